@@ -46,6 +46,7 @@ pub mod panics;
 pub mod process;
 pub mod random;
 pub mod record;
+mod recording;
 pub mod report;
 pub mod run;
 pub mod scenario;

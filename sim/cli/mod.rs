@@ -22,6 +22,7 @@ mod man;
 mod merge;
 mod mutants;
 mod progress;
+mod recording;
 mod scenarios;
 mod shrink;
 mod subject;
@@ -43,6 +44,7 @@ use crate::standard;
 use crate::time::WorldTime;
 use crate::units::plural;
 use crate::workload::Workload;
+use recording::Replayer;
 use subject::{Subject, SubjectArgs};
 
 /// Simulate Chronon clusters with injected faults, and check their invariants.
@@ -74,10 +76,18 @@ enum Command {
 #[derive(Debug, Subcommand)]
 enum SharedCommand {
     Run(scenarios::RunArgs),
-    /// Run one seed or scenario file again.
+    /// Run one seed, scenario file or recording again.
     Replay {
         #[command(flatten)]
         what: SubjectArgs,
+        /// Replay the files of `chronon serve --record` instead of a seed or a scenario.
+        ///
+        /// Every node and broker gets its recorded inputs and must produce the recorded effects.
+        /// Repeat the option for nodes that have directories of their own. It also takes one file.
+        #[arg(long, value_name = "DIR")]
+        #[arg(conflicts_with_all = ["what", "seed", "consensus", "fork_at", "branch", "forks"])]
+        #[arg(conflicts_with_all = ["check_determinism", "save"])]
+        recording: Vec<PathBuf>,
         /// Run branches 1 to K from the fork point, and count their failures by cause.
         #[arg(long, alias = "futures", value_name = "K", requires = "fork_at", group = "ways")]
         #[arg(conflicts_with_all = ["trace", "check_determinism", "save", "html"])]
@@ -156,8 +166,10 @@ fn run_standard(version: &str, arguments: Vec<OsString>) -> ExitCode {
     let versioned = definition::<Cli>(PROGRAM).version(version.to_owned());
     let (Cli { command }, json) = parse(versioned, arguments);
     let simulation = standard::simulation();
+    // `Standard` behaves like the server's `Builtin`, and its node is compiled here anyway.
+    let replayer = Replayer { application: standard::Standard, is_custom: false, version };
     end(match command {
-        Command::SharedCommand(runs) => run_one(&simulation, runs, json),
+        Command::SharedCommand(runs) => run_one(&simulation, &replayer, runs, json),
         Command::Mutants(args) => mutants::run(&args, json),
         Command::Bench(args) => bench::run(&args, json),
         Command::Example => Ok(example::print(json)),
@@ -184,7 +196,9 @@ where
     record::PROGRAM.get_or_init(|| program);
     let arguments = std::iter::once(program.into()).chain(arguments);
     let (CustomCli { command }, json) = parse(definition::<CustomCli>(program), arguments.collect());
-    end(run_one(&Simulation::new(application, workload), command, json))
+    let version = env!("CARGO_PKG_VERSION");
+    let replayer = Replayer { application: application.clone(), is_custom: true, version };
+    end(run_one(&Simulation::new(application, workload), &replayer, command, json))
 }
 
 /// Returns the complete clap definition of the command line `C`.
@@ -217,7 +231,12 @@ fn end(result: Result<u8, String>) -> ExitCode {
     }
 }
 
-fn run_one<A, W>(simulation: &Simulation<A, W>, command: SharedCommand, json: bool) -> Result<u8, String>
+fn run_one<A, W>(
+    simulation: &Simulation<A, W>,
+    replayer: &Replayer<'_, A>,
+    command: SharedCommand,
+    json: bool,
+) -> Result<u8, String>
 where
     A: ChrApplication,
     W: Workload<A>,
@@ -225,6 +244,9 @@ where
 {
     match command {
         SharedCommand::Run(args) => scenarios::run(simulation, &args, json),
+        SharedCommand::Replay { recording, trace, html, .. } if !recording.is_empty() => {
+            recording::run(replayer, &recording, trace, html.as_deref(), json)
+        }
         SharedCommand::Replay { what, forks, .. } if let Some(fork) = what.fork_at.zip(forks) => {
             forks::run(simulation, &what, fork, json)
         }
@@ -353,7 +375,7 @@ Exit status (of several failures, the first of 10, 12, 11, 13, 14):
   10   a safety invariant was violated
   11   the cluster made no progress, and no fault explains it
   12   a node panicked or halted
-  13   two runs of one seed differed
+  13   two runs of one seed differed, or a replay differed from its recording
   14   nothing was checked, or a scenario's expectations were not met
   15   a limit was reached before there was a verdict
   130  stopped by Ctrl-C before any failure

@@ -20,8 +20,9 @@ use crate::workload::Workload;
 #[derive(Clone, Debug, Args)]
 pub(super) struct SubjectArgs {
     /// A seed (decimal or 0x hex) or a scenario file.
-    #[arg(value_name = "SEED|FILE")]
-    what: String,
+    // Only `replay --recording` may leave it out, because it conflicts with that option.
+    #[arg(value_name = "SEED|FILE", required = true)]
+    what: Option<String>,
     /// Run the scenario file with this seed instead of its own.
     #[arg(long, value_name = "S", value_parser = parse_seed)]
     seed: Option<u64>,
@@ -56,13 +57,17 @@ pub(super) struct Subject {
 }
 
 impl SubjectArgs {
+    fn what(&self) -> Result<&String, String> {
+        self.what.as_ref().ok_or_else(|| "give a seed or a scenario file".to_owned())
+    }
+
     /// Checks that no output file is the input file or another output file. `outputs` pairs each
     /// option with its path.
     ///
     /// # Errors
     /// A message that names the option with the clashing path.
     pub(super) fn check_distinct_files(&self, outputs: &[(&str, Option<&Path>)]) -> Result<(), String> {
-        let read = Some(current_path(Path::new(&self.what))?).filter(|what| what.exists());
+        let read = Some(current_path(Path::new(self.what()?))?).filter(|what| what.exists());
         let read = read.map(|what| ("this is the input file".to_owned(), canonical_path(&what)));
         let mut taken = Vec::from_iter(read);
         for (option, path) in outputs.iter().filter_map(|(option, path)| Some((option, (*path)?))) {
@@ -83,7 +88,7 @@ impl SubjectArgs {
         &self,
         simulation: &Simulation<A, W>,
     ) -> Result<Subject, String> {
-        let Self { ref what, seed, consensus, fork_at, branch } = *self;
+        let (what, Self { seed, consensus, fork_at, branch, .. }) = (self.what()?, self.clone());
         let looks_like_a_file = Path::new(what).exists() || what.ends_with(".toml") || what.contains('/');
         let mut subject = if looks_like_a_file {
             let scenario = Scenario::load(Path::new(what), simulation.kinds())?;

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::TopicConfig;
 use chronon_core::types::{Archiving, GroupId, GroupInit, Hash, NodeId};
 
 /// The configuration of one broker. It does not change while the broker runs.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Config {
     /// The node that the broker runs on.
     pub node: NodeId,
@@ -19,7 +21,8 @@ pub struct Config {
 }
 
 /// The rules for creating topics and addressing their partitions.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct TopicPolicy {
     /// The first publish or subscription creates a topic.
     pub creates_topics: bool,
@@ -31,7 +34,8 @@ pub struct TopicPolicy {
 }
 
 /// The hash of routing keys. It never changes during the life of a cluster.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum KeyHash {
     #[default]
     Blake3,
@@ -41,7 +45,8 @@ pub enum KeyHash {
 
 /// The node's memory budget for buffered events, in bytes. Each use has a fixed share, so that a
 /// stuck consumer cannot block publishers, and the other way round.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Buffers {
     /// Requests that a front end is receiving or decoding. The front end enforces this share.
     pub requests: usize,
@@ -56,7 +61,8 @@ pub struct Buffers {
 }
 
 /// Limits on counts and sizes.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Limits {
     /// Calls that have not been answered.
     pub calls: usize,
@@ -87,7 +93,8 @@ pub struct Limits {
 }
 
 /// Timeouts and intervals.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Timeouts {
     /// The time for which a command, query or lookup is retried.
     pub request: Duration,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::engine::{LogLookup, LookupResult};
 use chronon_core::node::{self, AdminRequest, Answer, PinnedArchive, Query, QueryAnswer};
 use chronon_core::types::{GroupId, NodeId};
@@ -48,7 +49,8 @@ pub enum Input {
 
 /// An action that a broker asks its driver to perform. A driver should match it without a wildcard
 /// arm.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Effect {
     /// Add an item to a call's stream. `bytes` count against the budget until [`Input::Consumed`].
     Item { call: CallId, item: Item, bytes: usize },
@@ -74,15 +76,18 @@ pub enum Effect {
 }
 
 /// The id of one request to a node. It is unique within a broker's life.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Hash)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Hash, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RequestId(pub u64);
 
 /// The id of one HTTP request. It is unique within a broker's life.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Hash)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Hash, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PostId(pub u64);
 
 /// A request to a node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum NodeRequest {
     Command(node::Request),
     Query(Query),
@@ -92,7 +97,8 @@ pub enum NodeRequest {
 }
 
 /// A node's answer.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum NodeReply {
     /// The answer to a command or an admin request.
     Answer(Answer),
@@ -120,7 +126,8 @@ pub struct Post {
 }
 
 /// The result of a webhook request.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum PostOutcome {
     /// The status was 2xx.
     Accepted,
@@ -135,7 +142,8 @@ pub enum PostOutcome {
 pub type Zone = Result<TimeZone, String>;
 
 /// The state of the node that a broker runs on.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct LocalStatus {
     pub report: StatusReport,
     /// The result of [`node::Node::pinned_archive`] for each group that has one.

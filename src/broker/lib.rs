@@ -14,7 +14,7 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`] |
+//! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`], [`recording`] |
 //! | Calls | `calls`, `operations`, `jobs`, `publisher`, `consumer` |
 //! | Background work | `controllers` |
 //! | Procedures | `topics`, `cluster`, `recurrence` |
@@ -35,6 +35,7 @@ pub mod io;
 mod jobs;
 mod operations;
 mod publisher;
+pub mod recording;
 mod recurrence;
 pub mod report;
 mod router;

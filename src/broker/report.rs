@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::events::{PartitionView, Published};
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 use chronon_status::EndpointReport;
@@ -11,7 +12,8 @@ use crate::api::{Partition, Refused};
 use crate::trace_context::Traced;
 
 /// An observation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Report {
     /// A background action failed. The broker retries it, or a timeout has the same effect.
     Retrying { action: &'static str, error: Refused },
@@ -50,7 +52,8 @@ pub enum Report {
 }
 
 /// A change of an endpoint's state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum EndpointChange {
     /// The circuit breaker has opened for this time.
     BreakerOpened(Duration),
@@ -66,7 +69,8 @@ pub enum EndpointChange {
 }
 
 /// The partitions in the local replica of one consensus group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupSurvey {
     pub group: GroupId,
     /// The time of the group's next timer.
@@ -76,7 +80,8 @@ pub struct GroupSurvey {
 }
 
 /// The cause of a compaction.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CompactionReason {
     /// The archive exceeds its configured length.
     Overlong,
@@ -89,7 +94,8 @@ pub enum CompactionReason {
 }
 
 /// A notice about a recurring schedule.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum ScheduleNotice {
     /// The partition refused `count` occurrences, which will not fire.
     OccurrencesRefused { count: usize, why: String },

@@ -1,10 +1,12 @@
 //! Propagates W3C Trace Context (level 1), which an event carries as `traceparent` in its meta.
 //! Events of a sampled trace are logged with its ids, and webhooks receive the context as headers.
 
+use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::events::NewEvent;
 
 /// An event of a sampled trace.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Traced {
     pub trace_id: String,
     /// The span that the event was published in.

@@ -127,7 +127,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> 
 /// # Errors
 /// As for [`run`].
 pub fn run_with_version(version: &str, arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
-    let Some(arguments) = chronosdb::serve_if_meant(arguments)? else { return Ok(()) };
+    let Some(arguments) = chronosdb::serve_if_meant(version, arguments)? else { return Ok(()) };
     let matches = help::lay_out(Cli::command().version(version.to_owned()))
         .try_get_matches_from(&arguments)
         .unwrap_or_else(|error| exit_with_usage(help::with_tip(error, &Cli::command(), &arguments)));
@@ -135,14 +135,14 @@ pub fn run_with_version(version: &str, arguments: impl IntoIterator<Item = OsStr
     let is_server = matches!(cli.verb, Verb::Serve(_));
     start_logs(if is_server { LevelFilter::INFO } else { LevelFilter::WARN })?;
     let output = if cli.json { Format::Json } else { cli.output };
-    dispatch(cli.verb, &matches, output).map_err(|error| ports::explain(error, &matches))
+    dispatch(cli.verb, &matches, output, version).map_err(|error| ports::explain(error, &matches))
 }
 
-fn dispatch(verb: Verb, matches: &ArgMatches, output: Format) -> anyhow::Result<()> {
+fn dispatch(verb: Verb, matches: &ArgMatches, output: Format, version: &str) -> anyhow::Result<()> {
     let given = args::innermost(matches);
     let answer = match verb {
         Verb::Format(args) => format::run(&args)?,
-        Verb::Serve(args) => serve::run(serve::builtin(), &args, given, output)?,
+        Verb::Serve(args) => serve::run(serve::builtin(version), &args, given, output)?,
         Verb::Publish(args) => events::publish(&args)?,
         Verb::Subscribe(args) => events::subscribe(&args, output)?,
         Verb::Replay(args) => events::replay(&args, output)?,
@@ -236,7 +236,9 @@ pub fn serve_own<A: ChrApplication>(
     let args = serve::ServeArgs::from_arg_matches(&given).unwrap_or_else(|error| error.exit());
     start_logs(LevelFilter::INFO)?;
     let start = Box::new(|parts| chronon_server::any_runtime::start(application, parts));
-    let served = serve::Served { start, groups, banner: "" };
+    let (build, custom_name) = (env!("CARGO_PKG_VERSION").to_owned(), Some(program.to_owned()));
+    let program = chronon_server::recorder::Program { build, custom_name };
+    let served = serve::Served { start, groups, banner: "", program };
     let answer = serve::run(served, &args, &given, Format::Text)?;
     print(Format::Text, &answer);
     Ok(())

@@ -27,6 +27,11 @@ fn run(what: &mut dyn FnMut()) -> Result<(), String> {
     })
 }
 
+/// Returns true while this thread runs application code, whose panics are caught.
+pub(super) fn is_in_application() -> bool {
+    GUARDED.get()
+}
+
 /// Installs a hook that aborts the process on a panic in any thread, except in application code. A
 /// node that lost one of its threads would wait for it forever.
 pub(super) fn abort_on_other_panics() {

@@ -17,6 +17,7 @@ pub mod net;
 pub mod open_files;
 mod platform;
 pub mod poster;
+pub mod recorder;
 pub mod runtime;
 pub mod status_cell;
 mod status_log;

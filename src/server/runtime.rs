@@ -45,6 +45,7 @@ use crate::net::peer_resolver::Place;
 use crate::net::peers::{LocalNode, Peers};
 use crate::net::raft_carrier::RaftPort;
 use crate::platform::BOOT_CLOCK;
+use crate::recorder::Track;
 use crate::status_cell::StatusCell;
 use crate::status_log;
 use chronon_wire::handshake::Profile;
@@ -120,6 +121,8 @@ impl std::fmt::Display for HaltWords {
 /// A node together with its disk, sockets and clock.
 pub struct Runtime<A: ChrApplication> {
     node: Node<A, Counted>,
+    /// Every call that changes the node goes through this, so that a recording has it.
+    track: Track,
     disk: Box<dyn VirtualDisk>,
     poll: Poll,
     peer_listener: TcpListener,
@@ -197,6 +200,7 @@ impl<A: ChrApplication> Runtime<A> {
         let (now, broker) = (Instant::now(), status.local_queue());
         broker.attach(wake.clone());
         Ok(Self {
+            track: Track::of_node(status.recording(), &config.node, entropy),
             node: Node::with_marks(config.node, application, entropy, metrics.marks.clone()).guarded(GUARD),
             disk,
             poll,
@@ -243,7 +247,7 @@ impl<A: ChrApplication> Runtime<A> {
         port: Option<RaftPort>,
     ) -> Self {
         if let Some(entries) = snapshot_threshold {
-            self.node = self.node.with_snapshot_threshold(entries);
+            self.node = self.track.with_snapshot_threshold(self.node, entries);
         }
         if let Some(port) = port {
             port.inbox.attach(self.wake.clone());
@@ -442,7 +446,7 @@ impl<A: ChrApplication> Runtime<A> {
         if self.status_due.is_none() {
             self.status_due = Some(Instant::now() + STATUS_EVERY);
         }
-        self.node.step(self.clock.now(), input, &mut self.effects);
+        self.track.step_node(&mut self.node, self.clock.now(), input, &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {
                 Effect::Send { to, message } => self.peers.send(to, message),
@@ -499,7 +503,7 @@ impl<A: ChrApplication> Runtime<A> {
 
     fn publish(&mut self) {
         self.publish_memberships();
-        self.node.hold_archives(self.status.are_archives_held());
+        self.track.hold_archives(&mut self.node, self.status.are_archives_held());
         let report = self.report();
         let groups = report.groups.iter().map(|group| GroupId::new(group.group));
         let pinned = groups.filter_map(|group| Some((group, self.node.pinned_archive(group)?)));

@@ -11,6 +11,7 @@ use chronon_core::types::{GroupId, NodeId};
 use chronon_wire::status::{ConsensusReport, EndpointReport, StatusReport};
 
 use crate::net::local::LocalQueue;
+use crate::recorder::{Queues, Recorder};
 
 /// The latest status report, readable from any thread.
 #[derive(Clone, Debug, Default)]
@@ -20,9 +21,20 @@ pub struct StatusCell {
     pinned: Arc<Mutex<BTreeMap<GroupId, PinnedArchive>>>,
     are_archives_held: Arc<AtomicBool>,
     queue: Arc<LocalQueue>,
+    recording: Option<Arc<Queues>>,
 }
 
 impl StatusCell {
+    /// Returns a cell whose node and broker are recorded by `recorder`. It serves one of each.
+    #[doc(hidden)]
+    pub fn recorded_by(recorder: &Recorder) -> Self {
+        Self { recording: Some(recorder.queues()), ..Self::default() }
+    }
+
+    pub(crate) fn recording(&self) -> Option<Arc<Queues>> {
+        self.recording.clone()
+    }
+
     /// Returns true if the node is the primary of `group`.
     pub fn leads(&self, group: GroupId) -> bool {
         let (report, _) = &*self.report.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,5 +1,9 @@
-//! Builds the HTML report of a run whose nodes are not Chronon's: it has lanes, steps, messages and
-//! roles, but no groups and no ops.
+//! Builds the HTML report of a run that does not come from the simulator's world.
+//!
+//! A [`Sketch`] draws nodes that are not Chronon's: it has lanes, steps, messages and roles, but no
+//! groups and no ops. A [`ClusterSketch`] draws real Chronon nodes, from a recording.
+
+mod cluster;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::Hash;
@@ -13,6 +17,7 @@ use super::columns::NONE;
 pub(crate) use super::facts::STORY_MAX;
 use super::facts::columns_of;
 use super::tape::{About, Step, Tape};
+pub(crate) use cluster::{ClusterSketch, abridged_text};
 
 /// Maximum number of steps in a report.
 pub(crate) const STEPS_MAX: u64 = super::STEPS_MAX;

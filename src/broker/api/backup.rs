@@ -1,5 +1,6 @@
 //! Backups and restores. A backup is the sequence of calls that recreates its topics.
 
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
 use chronon_core::events::{Ending, EventStatus, NewEvent, PastName};
 
@@ -10,13 +11,15 @@ use super::topics::{AlterTopic, PauseTopic};
 use crate::config::KeyHash;
 
 /// Streams a backup of these topics, or of all if the list is empty.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Backup {
     pub topics: Vec<String>,
 }
 
 /// One record of a backup.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum BackupRecord {
     /// A topic. A restore into a cluster with another hash must place the events anew.
     Topic {
@@ -42,7 +45,8 @@ pub enum BackupRecord {
 }
 
 /// An event in a backup.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct BackedUpEvent {
     pub topic: String,
     /// The partition's own id. With the offset, it tells the events of a backup apart.
@@ -63,7 +67,8 @@ pub struct BackedUpEvent {
 
 /// Restores the next records of a backup. The broker keeps no state between the calls of a restore:
 /// each passes on the reply of the previous one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Restore {
     pub progress: RestoreProgress,
     pub records: Vec<BackupRecord>,

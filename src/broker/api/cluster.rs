@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use chronon_status::GroupReport;
 
 /// Asks every node for its status.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ClusterStatus;
 
 /// The state of the cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ClusterState {
     /// The most recent report of each consensus group, with its kind.
     pub groups: Vec<(GroupReport, String)>,
@@ -19,7 +22,8 @@ pub struct ClusterState {
 }
 
 /// Makes a voter the primary of a consensus group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct TransferLeader {
     pub group: GroupId,
     pub to: NodeId,
@@ -27,7 +31,8 @@ pub struct TransferLeader {
 
 /// Changes the members of every consensus group, one step at a time, and streams the steps.
 /// Completed steps are left out, so an interrupted call can be repeated.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ChangeNodes {
     pub change: NodeChange,
     /// The time allowed for each step.
@@ -35,7 +40,8 @@ pub struct ChangeNodes {
 }
 
 /// A change of the cluster's nodes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum NodeChange {
     /// Add the node to every group, as a voter or a learner.
     Join { node: NodeId, address: String, votes: bool },
@@ -46,7 +52,8 @@ pub enum NodeChange {
 }
 
 /// The progress of one step of a [`ChangeNodes`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct MembershipStep {
     pub group: GroupId,
     pub change: MembershipChange,

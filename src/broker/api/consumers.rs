@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{
     DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, NewEvent, Settled, Settlement, Start,
 };
@@ -14,7 +15,8 @@ use super::topics::Partition;
 
 /// The options that a client gives for a consumer group. An option that is not given comes from the
 /// existing group, or else from the defaults. One that is given must match an existing group.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupRequest {
     pub mode: Option<Mode>,
     /// Applies only if the group is created.
@@ -28,7 +30,8 @@ pub struct GroupRequest {
 }
 
 /// Creates a consumer group in every partition of its topic.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct CreateGroup {
     pub topic: String,
     pub group: String,
@@ -36,7 +39,8 @@ pub struct CreateGroup {
 }
 
 /// Changes the options of a consumer group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct AlterGroup {
     pub topic: String,
     pub group: String,
@@ -44,7 +48,8 @@ pub struct AlterGroup {
 }
 
 /// Pauses or resumes a consumer group.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PauseGroup {
     pub topic: String,
     pub group: String,
@@ -52,7 +57,8 @@ pub struct PauseGroup {
 }
 
 /// Moves a consumer group to another position, in one partition or in all.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct SeekGroup {
     pub topic: String,
     pub group: String,
@@ -61,7 +67,8 @@ pub struct SeekGroup {
 }
 
 /// The result of a seek in one partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Sought {
     pub partition_id: i32,
     /// The position at which the group resumes.
@@ -71,7 +78,8 @@ pub struct Sought {
 }
 
 /// Deletes a consumer group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeleteGroup {
     pub topic: String,
     pub group: String,
@@ -80,14 +88,16 @@ pub struct DeleteGroup {
 }
 
 /// The numbers of open deliveries and dead letters that were deleted with a group.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeletedGroup {
     pub closed: u64,
     pub dead: u64,
 }
 
 /// Joins a consumer group, and streams its deliveries until the call is cancelled or fails.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Subscribe {
     pub topic: String,
     pub group: String,
@@ -103,14 +113,16 @@ pub struct Subscribe {
 }
 
 /// Changes the credits of a subscription. Open deliveries stay.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct SetCredits {
     pub subscription: CallId,
     pub credits: u32,
 }
 
 /// Pulls deliveries for a worker, waiting up to `wait` for the first one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Claim {
     pub topic: String,
     pub group: String,
@@ -122,7 +134,8 @@ pub struct Claim {
 }
 
 /// A member of a consumer group in one partition.
-#[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
+#[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Membership {
     /// The partition's own id.
     pub partition: i32,
@@ -131,7 +144,8 @@ pub struct Membership {
 }
 
 /// A delivery together with its event.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Delivered {
     pub partition: Partition,
     pub membership: Arc<Membership>,
@@ -145,14 +159,16 @@ pub struct Delivered {
 }
 
 /// Settles deliveries of one member, batched with its concurrent calls. Any node takes it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Settle {
     pub membership: Membership,
     pub settlements: Vec<Settlement>,
 }
 
 /// The results of a [`Settle`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Settlements {
     /// One result per settlement, in order.
     pub results: Vec<Settled>,
@@ -161,14 +177,16 @@ pub struct Settlements {
 }
 
 /// Identifies a dead letter within its consumer group.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct LetterId {
     pub partition_id: i32,
     pub seq: u64,
 }
 
 /// A dead letter with its event.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Letter {
     pub event: StoredEvent,
     pub seq: u64,
@@ -176,7 +194,8 @@ pub struct Letter {
 }
 
 /// Lists the dead letters of a consumer group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListDead {
     pub topic: String,
     pub group: String,
@@ -186,7 +205,8 @@ pub struct ListDead {
 }
 
 /// Reads one dead letter.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GetDead {
     pub topic: String,
     pub group: String,
@@ -194,7 +214,8 @@ pub struct GetDead {
 }
 
 /// Redrives or discards dead letters. The reply is their number.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ResolveDead {
     pub topic: String,
     pub group: String,
@@ -204,14 +225,16 @@ pub struct ResolveDead {
 }
 
 /// An operator's decision about dead letters.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Resolution {
     Redrive,
     Discard,
 }
 
 /// Redrives the dead letters that match every given criterion, and streams the progress.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RedriveMatching {
     pub topic: String,
     pub group: String,
@@ -229,7 +252,8 @@ pub struct RedriveMatching {
 }
 
 /// The progress of a [`RedriveMatching`].
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RedriveProgress {
     pub matched: u64,
     pub redriven: u64,

@@ -3,11 +3,13 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chronon_core::catalog::Endpoint;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Nanos;
 use chronon_status::EndpointReport;
 
 /// Creates or changes an endpoint. A setting that is not given keeps its value or gets the default.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct SetEndpoint {
     pub topic: String,
     pub name: String,
@@ -26,20 +28,23 @@ pub struct SetEndpoint {
 }
 
 /// Removes an endpoint. Its consumer group stays.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RemoveEndpoint {
     pub topic: String,
     pub name: String,
 }
 
 /// Lists the endpoints of one topic, or of all.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListEndpoints {
     pub topic: Option<String>,
 }
 
 /// An endpoint and its circuit breaker.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct EndpointState {
     pub topic: String,
     pub endpoint: Endpoint,

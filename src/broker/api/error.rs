@@ -2,8 +2,11 @@
 
 use std::fmt::Debug;
 
+use chronon_core::codec::wire::EncodeDerive as Encode;
+
 /// The reason why a call failed.
-#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Refused {
     /// The cluster is unavailable. The call may or may not have taken effect.
     #[error("{0}")]

@@ -1,5 +1,6 @@
 //! Calls that publish, change and read events.
 
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{
     DeliveryState, Due, EventName, EventStatus, FateReport, KeptFrom, NewEvent, Published,
 };
@@ -8,7 +9,8 @@ use chronon_core::types::Timestamp;
 use super::topics::Partition;
 
 /// Publishes an event, batched with concurrent ones.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Publish {
     pub topic: String,
     pub event: NewEvent,
@@ -16,7 +18,8 @@ pub struct Publish {
 }
 
 /// The behaviour of a publish when the memory budget is exhausted.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum WhenFull {
     /// Wait. The front end must bound such calls, as a stream with backpressure does.
     Wait,
@@ -27,13 +30,15 @@ pub enum WhenFull {
 /// Publishes events, each to its topic. Those of one partition keep their order, and go into one
 /// log entry if they fit. The reply has a result for each event; an error is the reason why that
 /// event is invalid.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PublishBatch {
     pub events: Vec<(String, NewEvent)>,
 }
 
 /// The result of publishing an event.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Receipt {
     /// The partition's id as clients see it.
     pub partition_id: i32,
@@ -43,14 +48,16 @@ pub struct Receipt {
 }
 
 /// Publishes an event, and cancels the scheduled events of its id.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ReplaceEvent {
     pub topic: String,
     pub event: NewEvent,
 }
 
 /// The result of a [`ReplaceEvent`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Replaced {
     pub receipt: Receipt,
     /// The number of cancelled events.
@@ -58,14 +65,16 @@ pub struct Replaced {
 }
 
 /// Cancels every scheduled event of an id. The reply is the offset of one of them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct CancelEvents {
     pub topic: String,
     pub event: EventName,
 }
 
 /// Moves every scheduled event of an id. The reply describes the first.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RescheduleEvents {
     pub topic: String,
     pub event: EventName,
@@ -73,21 +82,24 @@ pub struct RescheduleEvents {
 }
 
 /// An event and its new due time.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Rescheduled {
     pub offset: u64,
     pub due_ms: i64,
 }
 
 /// Reads an event that is not due yet.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GetScheduled {
     pub topic: String,
     pub event: EventName,
 }
 
 /// An event as the log holds it.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct StoredEvent {
     pub partition: Partition,
     pub offset: u64,
@@ -97,7 +109,8 @@ pub struct StoredEvent {
 }
 
 /// One page of a listing.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Page<T> {
     pub rows: Vec<T>,
     /// The token of the next page, or empty at the end.
@@ -105,7 +118,8 @@ pub struct Page<T> {
 }
 
 /// Lists the events of a topic that are not due yet, by due time.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListScheduled {
     pub topic: String,
     /// 0 means the default.
@@ -114,7 +128,8 @@ pub struct ListScheduled {
 }
 
 /// Lists the events of a topic that have a status.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListEvents {
     pub topic: String,
     pub status: EventStatus,
@@ -126,7 +141,8 @@ pub struct ListEvents {
 }
 
 /// A row of a [`ListEvents`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListedEvent {
     pub event: StoredEvent,
     /// The position in the ready sequence, unless the event is scheduled.
@@ -135,7 +151,8 @@ pub struct ListedEvent {
 }
 
 /// Reads the fates of the events that have an id.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DescribeEvents {
     pub topic: String,
     pub event: EventName,
@@ -144,7 +161,8 @@ pub struct DescribeEvents {
 }
 
 /// The events of an id: scheduled ones by due time, then unfinished ones, then the newest.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Described {
     pub events: Vec<Fate>,
     /// The statuses of the further events that were found.
@@ -156,7 +174,8 @@ pub struct Described {
 }
 
 /// The fate of one event.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Fate {
     pub partition: Partition,
     /// The partition's report, with the verdicts of the groups' filters applied.
@@ -166,7 +185,8 @@ pub struct Fate {
 }
 
 /// A reason why a buffered delivery is not granted.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Obstacle {
     TopicPaused,
     GroupPaused,
@@ -175,7 +195,8 @@ pub enum Obstacle {
 
 /// Streams the fate of an event and each change of it. When the event has finished, the stream goes
 /// on with another unfinished event of its id, such as its replacement.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct WatchEvent {
     pub topic: String,
     pub event: EventName,
@@ -183,7 +204,8 @@ pub struct WatchEvent {
 
 /// Streams a topic's retained events in the order in which they became ready. Consumer groups are
 /// not affected.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Replay {
     pub topic: String,
     /// -1 means all partitions.
@@ -199,7 +221,8 @@ pub struct Replay {
 }
 
 /// Streams pages of a partition's retained events. An empty page is the last.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct SyncPartition {
     pub partition_id: i32,
     pub from_seq: u64,

@@ -16,6 +16,7 @@ mod topics;
 use std::sync::Arc;
 
 use chronon_core::catalog::Endpoint;
+use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 
 pub use backup::*;
 pub use cluster::*;
@@ -29,7 +30,8 @@ pub use topics::*;
 use crate::drain::CallClass;
 
 /// The driver's id for a call. It must not be reused within a broker's life.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Hash)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Hash, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct CallId(pub u64);
 
 /// A call of the API.
@@ -53,6 +55,37 @@ macro_rules! calls {
         #[derive(Clone, Debug)]
         pub enum Response {
             $($call($reply),)*
+        }
+
+        /// The tag of a call in a recording. Inside a macro, the derives fail on variants with fields.
+        #[derive(Encode, Decode)]
+        #[bincode(crate = "chronon_core::codec::wire")]
+        enum Tag {
+            $($call,)*
+        }
+
+        impl wire::Encode for Request {
+            fn encode<E: wire::Encoder>(&self, encoder: &mut E) -> Result<(), wire::error::EncodeError> {
+                match self {
+                    $(Self::$call(call) => wire::Encode::encode(&(Tag::$call, call), encoder),)*
+                }
+            }
+        }
+
+        impl<C> wire::Decode<C> for Request {
+            fn decode<D: wire::Decoder<Context = C>>(decoder: &mut D) -> Result<Self, wire::error::DecodeError> {
+                match wire::Decode::decode(decoder)? {
+                    $(Tag::$call => wire::Decode::decode(decoder).map(Self::$call),)*
+                }
+            }
+        }
+
+        impl wire::Encode for Response {
+            fn encode<E: wire::Encoder>(&self, encoder: &mut E) -> Result<(), wire::error::EncodeError> {
+                match self {
+                    $(Self::$call(reply) => wire::Encode::encode(&(Tag::$call, reply), encoder),)*
+                }
+            }
         }
 
         impl Request {
@@ -139,7 +172,8 @@ calls! {
 }
 
 /// An item of a streaming call.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Item {
     /// The request is valid. It is the first item of [`Subscribe`], [`WatchEvent`], [`Replay`] and
     /// [`SyncPartition`].

@@ -1,9 +1,11 @@
 //! Calls about recurring schedules.
 
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{NewEvent, Rule};
 
 /// Creates or changes a schedule. An unchanged declaration changes nothing, and a pause stays.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct SetSchedule {
     pub topic: String,
     pub name: String,
@@ -18,7 +20,8 @@ pub struct SetSchedule {
 }
 
 /// A recurring schedule.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Schedule {
     pub topic: String,
     pub name: String,
@@ -29,13 +32,15 @@ pub struct Schedule {
 }
 
 /// Lists the schedules of a topic by name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListSchedules {
     pub topic: String,
 }
 
 /// Pauses a schedule, or resumes it from now.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PauseSchedule {
     pub topic: String,
     pub name: String,
@@ -43,21 +48,24 @@ pub struct PauseSchedule {
 }
 
 /// Deletes a schedule, and cancels its planned occurrences.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeleteSchedule {
     pub topic: String,
     pub name: String,
 }
 
 /// Publishes one occurrence now, named after the current instant.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct TriggerSchedule {
     pub topic: String,
     pub name: String,
 }
 
 /// Publishes the occurrences of a past period, including both of its ends.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Backfill {
     pub topic: String,
     pub name: String,
@@ -66,7 +74,8 @@ pub struct Backfill {
 }
 
 /// The result of a [`Backfill`].
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Backfilled {
     pub published: u32,
     pub duplicates: u32,

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::Topic;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{PartitionView, TopicConfig};
 use chronon_core::types::{GroupId, Nanos};
 
 /// A topic's name and its catalog record.
-#[derive(Debug, Eq, PartialEq)]
+#[derive(Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct KnownTopic {
     pub name: String,
     pub topic: Topic,
@@ -19,7 +21,8 @@ pub struct KnownTopic {
 /// partitions 0..n-1 that all topics share. With `TopicPolicy::numbers_from_zero`, id `k` therefore
 /// means position `k` of the topic that a call names, or of every topic if the call names none. Only
 /// requests and answers use those ids: the log, delivery ids and webhook ids do not.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Partition {
     pub topic: Arc<KnownTopic>,
     /// Unique in the cluster.
@@ -30,7 +33,8 @@ pub struct Partition {
 }
 
 /// Creates a topic, or returns the existing one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct CreateTopic {
     pub topic: String,
     /// 0 means one per event group.
@@ -39,24 +43,28 @@ pub struct CreateTopic {
 }
 
 /// Lists all topics by name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ListTopics;
 
 /// Reads the partitions and consumer groups of one topic, or of all.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DescribeTopics {
     pub topic: Option<String>,
 }
 
 /// A topic and its partitions.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct TopicState {
     pub topic: Arc<KnownTopic>,
     pub partitions: Vec<PartitionState>,
 }
 
 /// A partition and its state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PartitionState {
     pub partition: Partition,
     /// `None` if the partition has never been used.
@@ -64,7 +72,8 @@ pub struct PartitionState {
 }
 
 /// Changes the configuration of a topic. A field that is `None` keeps its value.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct AlterTopic {
     pub topic: String,
     pub payload_bytes_max: Option<u32>,
@@ -80,20 +89,23 @@ pub struct AlterTopic {
 }
 
 /// Pauses or resumes delivery in every partition of a topic.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PauseTopic {
     pub topic: String,
     pub pauses: bool,
 }
 
 /// Deletes a topic with its events.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeleteTopic {
     pub topic: String,
 }
 
 /// The numbers of events removed by deleting a topic.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeletedCounts {
     pub scheduled: u64,
     pub ready: u64,
@@ -101,13 +113,15 @@ pub struct DeletedCounts {
 }
 
 /// Resolves a partition id without a topic.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct SelectPartition {
     pub partition_id: i32,
 }
 
 /// The partitions that an id means in a call that names no topic.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Selected {
     pub id: i32,
     /// Exactly one for a partition's own id; at most one of each topic for a ChronosDB id.
@@ -117,7 +131,8 @@ pub struct Selected {
 }
 
 /// Reads the state of partitions.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum DescribePartitions {
     Id(i32),
     Topic(String),
@@ -125,7 +140,8 @@ pub enum DescribePartitions {
 }
 
 /// The totals of the partitions that one id selects.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct SelectedState {
     pub selected: Selected,
     pub scheduled: u64,
@@ -135,7 +151,8 @@ pub struct SelectedState {
 }
 
 /// Deletes the ready events of a partition that exceed any of the bounds.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RunRetention {
     pub partition_id: i32,
     pub age: Option<Nanos>,
@@ -145,7 +162,8 @@ pub struct RunRetention {
 }
 
 /// The events that retention has deleted.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Retained {
     pub events: u64,
     pub bytes: u64,

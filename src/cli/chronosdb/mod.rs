@@ -26,6 +26,7 @@ use syntax::Parsed;
 
 /// Runs a node if the command line is ChronosDB's; otherwise returns the arguments.
 pub(super) fn serve_if_meant(
+    version: &str,
     arguments: impl IntoIterator<Item = OsString>,
 ) -> anyhow::Result<Option<Vec<OsString>>> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
@@ -38,7 +39,7 @@ pub(super) fn serve_if_meant(
     }
     let variables = std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"CRONOS_"));
     let answer = match syntax::parse(arguments.into_iter().skip(1), variables) {
-        Ok(Parsed::Values(values)) => serve(plan::plan(values).map_err(anyhow::Error::msg)?)?,
+        Ok(Parsed::Values(values)) => serve(version, plan::plan(values).map_err(anyhow::Error::msg)?)?,
         Ok(Parsed::Help) => Answer { text: flags::help(), json: json!({}) },
         Err(why) => clap::Error::raw(ErrorKind::InvalidValue, format!("{why}\n")).exit(),
     };
@@ -46,7 +47,7 @@ pub(super) fn serve_if_meant(
     Ok(None)
 }
 
-fn serve(plan: Plan) -> anyhow::Result<Answer> {
+fn serve(version: &str, plan: Plan) -> anyhow::Result<Answer> {
     crate::logging::start_logs(LevelFilter::INFO)?;
     tracing::info!(node_id = plan.node_id, "ChronosDB's command line: starting `serve --chronosdb`");
     for warning in &plan.warnings {
@@ -75,7 +76,7 @@ fn serve(plan: Plan) -> anyhow::Result<Answer> {
     }
     let launch =
         Launch { settings, dev: false, consensus: None, partitions: plan.partitions, topics: plan.topics };
-    serve::launch(serve::builtin(), launch, Format::Text)
+    serve::launch(serve::builtin(version), launch, Format::Text)
 }
 
 /// Parses an address as Go does: the host may be a name, and no host means every interface.

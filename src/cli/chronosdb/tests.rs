@@ -163,10 +163,10 @@ fn an_address_may_lack_its_host() {
 fn the_most_partitions_fit_into_a_directory_and_chronosdbs_files_are_left_alone() {
     let folder = tempfile::tempdir().unwrap();
     let identity =
-        open_or_format(&folder.path().join("new"), builtin().groups, Some(PARTITIONS_MAX), None).unwrap();
+        open_or_format(&folder.path().join("new"), builtin("").groups, Some(PARTITIONS_MAX), None).unwrap();
     assert_eq!(identity.groups.iter().filter(|init| init.kind == "events").count(), 56);
     std::fs::create_dir_all(folder.path().join("old/partitions")).unwrap();
     let why =
-        open_or_format(&folder.path().join("old"), builtin().groups, None, None).unwrap_err().to_string();
+        open_or_format(&folder.path().join("old"), builtin("").groups, None, None).unwrap_err().to_string();
     assert!(why.contains("ChronosDB's files"), "{why}");
 }

@@ -32,7 +32,8 @@ use chronon_server::any_runtime::{RaftParts, RuntimeParts, Started, start_builti
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node_with, require_protocol};
 use chronon_server::broker::{self, ClusterMap};
 use chronon_server::config::{
-    Given, RaftSettings, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file, switch, variable,
+    Given, RaftSettings, RecordSettings, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file,
+    switch, variable,
 };
 use chronon_server::disk::DataDirectory;
 use chronon_server::disk::usage::DiskUsage;
@@ -40,6 +41,7 @@ use chronon_server::metrics::Metrics;
 use chronon_server::net::address_book::AddressBook;
 use chronon_server::open_files::ConnectionLimits;
 use chronon_server::poster::{Poster, Receivers};
+use chronon_server::recorder::{Program, Recorder};
 use chronon_server::runtime::{Listeners, RuntimeConfig, RuntimeError};
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::tls;
@@ -155,6 +157,14 @@ pub(super) struct ServeArgs {
     /// the journal's size only].
     #[arg(long, env = "CHRONON_RAFT_SNAPSHOT_THRESHOLD", value_name = "N")]
     raft_snapshot_threshold: Option<String>,
+    /// Record every input of the node in this directory, for `chronon-sim replay --recording`. The
+    /// files contain payloads and webhook secrets [default: off].
+    #[arg(long, env = "CHRONON_RECORD", value_name = "DIR")]
+    record: Option<String>,
+    /// Stop recording once the files of this start have this size; the node goes on [default:
+    /// 1GiB].
+    #[arg(long, env = "CHRONON_RECORD_LIMIT", value_name = "SIZE")]
+    record_limit: Option<String>,
 }
 
 /// An application, and the settings that `serve` needs for it.
@@ -165,14 +175,17 @@ pub(super) struct Served<'a> {
     pub groups: Groups,
     /// The commands that `--dev` suggests, with the placeholders of [`Banner::commands`].
     pub banner: &'static str,
+    /// The identity of this program in recordings.
+    pub program: Program,
 }
 
-/// The built-in applications of the `chronon` binary.
-pub(super) fn builtin() -> Served<'static> {
+/// The built-in applications of the `chronon` binary. `version` is the text of `--version`.
+pub(super) fn builtin(version: &str) -> Served<'static> {
     Served {
         start: Box::new(start_builtin),
         groups: &[(0, "bank"), (1, "register"), (2, "post"), (3, "catalog"), (4, "events"), (5, "events")],
         banner: banner::COMMANDS,
+        program: Program { build: version.lines().next().unwrap_or_default().to_owned(), custom_name: None },
     }
 }
 
@@ -210,6 +223,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     let buffers = chronon_server::config::buffers(&launch.settings)?;
     let raft = RaftSettings::resolve(&launch.settings)?;
+    let record = RecordSettings::resolve(&launch.settings)?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
     let (mut temporary, mut shutdown) = (None, None);
     if launch.dev && !launch.settings.contains_key("data_dir") {
@@ -278,7 +292,11 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         limits: Limits::default(),
         timeouts: Timeouts { clock_tolerance: config.clock_tolerance, ..Timeouts::default() },
     };
-    let status = StatusCell::default();
+    let recorder = match &record {
+        Some(record) => Recorder::start(record, &served.program, &node, grpc.is_some())?,
+        None => None,
+    };
+    let status = recorder.as_ref().map_or_else(StatusCell::default, StatusCell::recorded_by);
     let (peers, room) = (config.peers, ConnectionLimits::claim());
     let poster = Poster::new(config.cluster, webhooks.clone());
     let clients_max = room.requests;

@@ -78,6 +78,16 @@ pub fn encode_to<T: wire::Encode>(value: &T, out: &mut Vec<u8>) {
     }
 }
 
+/// Passes the encoding of `value` to `writer`, piece by piece.
+///
+/// # Panics
+/// If the type's encoder or the writer fails.
+pub fn encode_with<T: wire::Encode>(value: &T, writer: impl wire::Writer) {
+    if let Err(error) = bincode::encode_into_writer(value, writer, CONFIG) {
+        panic!("the value cannot be encoded: {error}");
+    }
+}
+
 struct Appender<'a>(&'a mut Vec<u8>);
 
 impl wire::Writer for Appender<'_> {
@@ -110,6 +120,18 @@ pub fn decode_in_place<'a, T: wire::BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Re
 /// [`CodecError::Malformed`].
 pub fn take_in_place<'a, T: wire::BorrowDecode<'a, ()>>(bytes: &mut &'a [u8]) -> Result<T, CodecError> {
     let read = bincode::borrow_decode_from_slice(bytes, CONFIG);
+    let (value, used) = read.map_err(|error| CodecError::Malformed(error.to_string()))?;
+    *bytes = &bytes[used..];
+    Ok(value)
+}
+
+/// Decodes a value from the front of `bytes` and advances `bytes` past it. The value may take
+/// `BYTES_MAX` bytes instead of [`BODY_BYTES_MAX`].
+///
+/// # Errors
+/// [`CodecError::Malformed`].
+pub fn take_within<T: wire::Decode<()>, const BYTES_MAX: usize>(bytes: &mut &[u8]) -> Result<T, CodecError> {
+    let read = bincode::decode_from_slice(bytes, CONFIG.with_limit::<BYTES_MAX>());
     let (value, used) = read.map_err(|error| CodecError::Malformed(error.to_string()))?;
     *bytes = &bytes[used..];
     Ok(value)

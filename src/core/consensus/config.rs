@@ -1,10 +1,12 @@
 //! Size limits and timeouts of a consensus group.
 
 use super::{Patience, Trust};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::Nanos;
 
 /// Size limits of queues and messages, per group unless stated otherwise.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct Limits {
     /// Maximum number of entries that are prepared but not yet committed.
     pub pipeline_entries_max: u32,
@@ -31,7 +33,8 @@ pub struct Limits {
 
 /// Timer durations and clock tolerances. Timers that would fire on several nodes at once get a
 /// random jitter of up to half their duration.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct Timeouts {
     /// Interval between heartbeats to each peer.
     pub heartbeat: Nanos,

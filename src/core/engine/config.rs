@@ -1,12 +1,14 @@
 //! Limits and intervals of the storage engine.
 
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::identity::FormatError;
 use crate::engine::snapshot::file::CHUNK_BYTES_MAX;
 use crate::types::{Nanos, u64_of, usize_of};
 
 /// The storage engine's limits and intervals.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct EngineConfig {
     /// Size of a journal segment. Must be a multiple of the block size and at least twice the
     /// largest flush.

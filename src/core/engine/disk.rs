@@ -5,6 +5,7 @@ use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::gather::Gather;
 use crate::types::notation::{Notation, NotationError, Scanner};
 use crate::types::{Blob, GroupId, Marks};
@@ -13,7 +14,8 @@ use crate::types::{Blob, GroupId, Marks};
 pub const BLOCK_BYTES: usize = 4096;
 
 /// A file of a node's data directory.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode)]
+#[bincode(crate = "crate::codec::wire")]
 pub enum FileId {
     /// The manifest: two areas of four copies.
     Manifest,
@@ -53,7 +55,8 @@ notation_enum!(FileId {
 });
 
 /// The id that matches a completion to its operation. It is unique within one boot.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct DiskOpId(pub u64);
 
 impl Notation for DiskOpId {
@@ -66,7 +69,8 @@ impl Notation for DiskOpId {
 }
 
 /// An operation for the disk. Operations may complete in any order; only a barrier orders them.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "crate::codec::wire")]
 pub enum DiskOp {
     /// Creates or replaces `file` with `bytes` zeros, physically written rather than only reserved.
     /// Completes once the content and the directory entry are durable.
@@ -161,7 +165,8 @@ impl DiskOut<'_> {
 }
 
 /// The completion of a disk operation.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct DiskDone {
     /// The operation that completed.
     pub id: DiskOpId,
@@ -172,7 +177,8 @@ pub struct DiskDone {
 notation_struct!("done" => DiskDone { id, outcome });
 
 /// The result of a disk operation.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub enum DiskOutcome {
     /// Success. For a barrier, all earlier writes are durable.
     Done,

@@ -5,6 +5,7 @@ use core::{fmt, iter};
 
 use bytes::Bytes;
 
+use crate::codec::wire::{self, Writer as _, enc, error};
 use crate::types::Blob;
 use crate::types::notation::{Notation, NotationError, Scanner};
 
@@ -73,6 +74,14 @@ impl PartialEq for Gather {
 }
 
 impl Eq for Gather {}
+
+/// Encodes like a [`Blob`] of the concatenated bytes.
+impl wire::Encode for Gather {
+    fn encode<E: enc::Encoder>(&self, encoder: &mut E) -> Result<(), error::EncodeError> {
+        wire::Encode::encode(&self.bytes(), encoder)?;
+        self.pieces().try_for_each(|piece| encoder.writer().write(piece))
+    }
+}
 
 impl Notation for Gather {
     fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

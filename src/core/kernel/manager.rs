@@ -52,7 +52,8 @@ impl Attempt {
 }
 
 /// An executor's result for an attempt.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct AttemptDone {
     /// The log position that identifies the side effect.
     pub place: Place,

@@ -1,5 +1,6 @@
 //! A node's configuration and its validation.
 
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::consensus::{Limits, Timeouts};
 use crate::engine::EngineConfig;
 use crate::kernel::COMMAND_OVERHEAD_BYTES;
@@ -7,7 +8,8 @@ use crate::types::{ClusterId, ENTRY_HEADER_BYTES, NodeId, u64_of};
 
 /// A node's configuration. The bootstrap parameters of its groups are not part of it: formatting
 /// writes them to the manifest.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct NodeConfig {
     /// The cluster id. It must match the manifest.
     pub cluster: ClusterId,

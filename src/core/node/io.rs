@@ -17,7 +17,8 @@ use crate::node::transfer::snapshot::RequestSnapshot;
 use crate::types::{Blob, ClientId, GroupId, MembershipChange, Nanos, NodeId, Op, RequestNumber, View};
 
 /// An input to a node.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub enum Input {
     /// The node's deadline has passed.
     Timeout,
@@ -95,7 +96,8 @@ notation_enum!(Input {
 
 /// An action that a node asks its driver to perform. A driver should match it without a wildcard
 /// arm.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "crate::codec::wire")]
 pub enum Effect {
     /// Send a message. The network may lose, duplicate or reorder it. Anything that it claims to be
     /// durable is already durable.
@@ -173,7 +175,8 @@ notation_enum!(Effect {
 });
 
 /// The driver's id for a client connection. It must not be reused within one boot of the node.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct Route(pub u64);
 
 notation_newtype!(Route);
@@ -538,7 +541,8 @@ notation_enum!(QueryAnswer {
 });
 
 /// The reason a node stopped.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "crate::codec::wire")]
 pub enum HaltReason {
     /// A write or an fsync barrier failed, so the node no longer knows which data is durable.
     Disk {

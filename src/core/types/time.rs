@@ -115,7 +115,8 @@ impl Nanos {
 }
 
 /// The clock readings that the driver supplies for a step. The core has no other source of time.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct Now {
     /// The monotonic clock, used for deadlines.
     pub monotonic: Monotonic,

@@ -2,7 +2,8 @@
 //! publish is durable on a quorum before it is acknowledged.
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -26,6 +27,7 @@ use super::member::Member;
 use super::paced::Publisher;
 use super::{Folder, READY_WAIT, baseline};
 use crate::consensus::ConsensusArgs;
+use crate::local_cluster::LocalCluster;
 use crate::report::Report;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
@@ -58,6 +60,10 @@ pub struct PublishArgs {
     /// flight.
     #[arg(long = "baseline", alias = "yardstick", value_name = "PATH")]
     yardstick: Option<PathBuf>,
+    /// Run the nodes with `serve --record`, to measure its cost. The recording is deleted
+    /// afterwards.
+    #[arg(long)]
+    record: bool,
 }
 
 /// One row of the table.
@@ -78,6 +84,11 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     let flush = watch.flush();
     let shared_ms = shared_wait_p99_ms(&folder.0, 3)?;
     let mut cluster = args.consensus.cluster(&folder.0, 3)?.for_events();
+    let recording = folder.0.join("recording");
+    for index in (0..cluster.size()).filter(|_| args.record) {
+        let flags = [format!("--record={}", recording.display()), "--record-limit=1024GiB".to_owned()];
+        cluster.add_serve_flags(index, flags);
+    }
     cluster.format_all()?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;
@@ -94,13 +105,33 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     let Measured { rows, tenth } = runtime.block_on(measure(args, &servers)).with_context(|| {
         format!("the benchmark failed; its temporary cluster was in {}", folder.0.display())
     })?;
+    let recorded_bytes = args.record.then(|| recorded_bytes(&cluster, &recording)).transpose()?;
     drop(cluster);
     let machine = watch.end(&folder.0)?;
     let baseline = yardstick.as_ref().map(|row| row.figure);
     let rows: Vec<Row> = yardstick.into_iter().chain(rows).collect();
     let mut report = shown(&rows, tenth.p99_ms / flush.p99_ms(), shared_ms, machine);
     report.json["baseline"] = json!(baseline);
+    if let Some(bytes) = recorded_bytes {
+        report.text += &format!("\nrecorded: {} MiB", bytes >> 20);
+        report.json["recorded_bytes"] = json!(bytes);
+    }
     Ok(report)
+}
+
+/// Returns the size of the recording. Fails if a node has stopped recording, because its figures
+/// would understate the cost.
+fn recorded_bytes(cluster: &LocalCluster, recording: &Path) -> anyhow::Result<u64> {
+    for index in 0..cluster.size() {
+        let log = fs::read_to_string(cluster.log(index)).context("cannot read a node's log")?;
+        let is_problem =
+            |line: &&str| line.contains("recording has stopped") || line.contains("cannot record");
+        if let Some(line) = log.lines().find(is_problem) {
+            anyhow::bail!("node {} did not record the whole benchmark: {line}", index + 1);
+        }
+    }
+    let sizes = fs::read_dir(recording).and_then(|files| files.map(|file| Ok(file?.metadata()?.len())).sum());
+    sizes.with_context(|| format!("cannot list {}", recording.display()))
 }
 
 async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measured> {

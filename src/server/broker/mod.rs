@@ -29,6 +29,7 @@ use crate::bootstrap::is_for_chronosdb;
 use crate::metrics::GatewayMetrics;
 use crate::net::address_book::AddressBook;
 use crate::poster::{self, Posted, Poster};
+use crate::recorder::Track;
 use crate::status_cell::StatusCell;
 pub use handle::{BrokerHandle, Caller, Held, Items, Pending};
 use handle::{Message, Sink};
@@ -50,6 +51,7 @@ pub struct ClusterMap {
 #[derive(Debug)]
 pub struct Driver {
     broker: Broker,
+    track: Track,
     inbox: mpsc::UnboundedReceiver<Message>,
     outbox: mpsc::UnboundedSender<Message>,
     /// The receivers of the calls that are not answered yet.
@@ -97,6 +99,7 @@ impl Driver {
         let handle = BrokerHandle::new(outbox.clone(), serving.subscribe(), drained.subscribe());
         let driver = Self {
             nodes: Nodes::new(config.node, addresses, status.local_queue(), outbox.clone()),
+            track: Track::of_broker(status.recording(), &config, entropy),
             broker: Broker::new(config, entropy).map_err(io::Error::other)?,
             inbox,
             outbox,
@@ -180,7 +183,7 @@ impl Driver {
 
     fn step(&mut self, now: Now, input: Input) {
         let mut effects = std::mem::take(&mut self.effects);
-        self.broker.step(now, input, &mut effects);
+        self.track.step_broker(&mut self.broker, now, input, &mut effects);
         effects.drain(..).for_each(|effect| self.perform(effect));
         self.effects = effects;
     }

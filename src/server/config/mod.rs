@@ -5,6 +5,7 @@
 //! key, the value and what is allowed.
 
 mod raft;
+mod record;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,6 +23,7 @@ use super::allowed::Allowed;
 use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
 pub use raft::RaftSettings;
+pub use record::RecordSettings;
 
 /// The validated configuration of a node.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -100,13 +102,15 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 6] = [
+const OTHER_KEYS: [(&str, &str); 8] = [
     ("chronosdb", "true or false"),
     ("buffer_memory", "a size from 128MiB to 1024GiB, such as 512MiB or 2GiB"),
     ("raft_listen", "an IP address and a port, such as 10.0.0.1:9300"),
     ("raft_advertise", "a host and a port that other nodes can reach, such as node-1.example.com:9300"),
     ("raft_ca", "the path of the CA certificate (PEM) that signs the nodes' `grpc_certificate`"),
     ("raft_snapshot_threshold", "a number of entries from 1 to 1000000000"),
+    ("record", "the path of a directory for recordings"),
+    ("record_limit", "a size from 1MiB to 1024GiB, such as 512MiB or 2GiB"),
 ];
 
 const AUTHORITY: &str = "the path of a CA certificate in PEM";

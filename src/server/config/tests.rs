@@ -3,7 +3,10 @@ use std::path::PathBuf;
 use chronon_core::engine::EngineConfig;
 use chronon_core::types::Nanos;
 
-use super::{ConfigError, Given, KEYS, ServeConfig, Settings, Source, TlsFiles, parse_cluster, read_file};
+use super::{
+    ConfigError, Given, KEYS, RecordSettings, ServeConfig, Settings, Source, TlsFiles, parse_cluster,
+    read_file,
+};
 use crate::disk::backend::{Backend, HAS_IO_URING};
 
 const WHOLE: &str = r#"
@@ -138,7 +141,7 @@ fn a_flag_overrides_the_file() {
 fn errors_name_the_source_key_value_and_allowed_values() {
     assert_eq!(
         error("node = 1\n  colour = 3"),
-        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, chronosdb, buffer_memory, raft_listen, raft_advertise, raft_ca, raft_snapshot_threshold"
+        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, chronosdb, buffer_memory, raft_listen, raft_advertise, raft_ca, raft_snapshot_threshold, record, record_limit"
     );
     assert_eq!(
         error(&WHOLE.replace("node = 2", "node = 0")),
@@ -224,4 +227,19 @@ fn no_raft_key_is_ignored_and_its_tls_is_always_mutual() {
     }
     let authority = |keys| raft(keys).unwrap().tls.unwrap().client_ca.unwrap();
     assert_eq!([&all[..4], &all].map(authority), ["clients", "nodes"].map(PathBuf::from));
+}
+
+#[test]
+fn a_recording_has_a_bounded_limit_and_the_limit_needs_a_directory() {
+    let limit = |keys: &[(&'static str, &str)]| {
+        let given = |text: &str| Given { text: text.to_owned(), source: Source::Default };
+        let settings = keys.iter().map(|(key, text)| (*key, given(text))).collect();
+        let resolved = RecordSettings::resolve(&settings).map_err(|error| error.to_string())?;
+        Ok::<_, String>(resolved.map(|record| record.bytes_max))
+    };
+    assert_eq!(limit(&[]), Ok(None));
+    assert_eq!(limit(&[("record", "r")]), Ok(Some(1 << 30)));
+    assert_eq!(limit(&[("record", "r"), ("record_limit", "64MiB")]), Ok(Some(64 << 20)));
+    assert!(limit(&[("record", "r"), ("record_limit", "0")]).unwrap_err().contains("from 1MiB to 1024GiB"));
+    assert!(limit(&[("record_limit", "1GiB")]).unwrap_err().starts_with("key `record` is missing"));
 }

@@ -2,6 +2,7 @@
 
 mod bench;
 mod health;
+mod recording;
 mod single_node;
 mod smoke;
 mod typed_input;

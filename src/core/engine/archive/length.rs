@@ -4,10 +4,12 @@
 use alloc::collections::BTreeMap;
 
 use super::{ArchiveMeta, ChunkName};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{GroupId, Op};
 
 /// The excess of an archive that is over its length limit.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub struct Overlong {
     /// All excess entries are below this op. The application refers to some of them.
     pub below: Op,

@@ -2,13 +2,15 @@
 
 use alloc::vec::Vec;
 
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::{DiskOut, Engine, Overlong};
 use crate::kernel::ChrApplication;
 use crate::node::{Effects, Group, Lifecycle, Node, Running};
 use crate::types::{GroupId, Mark, Marks, NodeId};
 
 /// The part of an archive that is kept only because the application refers to some of it.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 #[non_exhaustive]
 pub struct PinnedArchive {
     /// Prefixes that would be dropped if nothing referred to them, shortest first.

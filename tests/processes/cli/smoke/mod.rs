@@ -9,3 +9,5 @@ mod chronon;
 mod coverage;
 mod script;
 mod simulator;
+
+pub(super) use simulator::run_simulator;

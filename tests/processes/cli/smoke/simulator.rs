@@ -89,6 +89,14 @@ fn run_steps(folder: &Folder, format: Format) {
     runner.run(STEPS, format);
 }
 
+/// Runs `chronon-sim`. Returns its exit status, its output and its error output.
+pub fn run_simulator(arguments: &[&str]) -> (i32, String, String) {
+    let arguments = Vec::from_iter(arguments.iter().map(ToString::to_string));
+    let output = Simulator.command(&arguments, Format::Text).output().unwrap();
+    let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    (output.status.code().unwrap(), Simulator.own_output(&stdout).to_owned(), stderr)
+}
+
 struct Simulator;
 
 impl Program for Simulator {
