@@ -136,7 +136,7 @@ impl Painter<'_> {
                     self.sketch.start(at, lane, &text);
                     self.tell(at, None, text);
                 }
-                self.draw_node(event, lane, input, effects);
+                self.draw_node(event, input, effects);
             }
             Step::Broker(input, effects) => self.draw_broker(event, lane, input, effects),
         }
@@ -145,7 +145,7 @@ impl Painter<'_> {
         }
     }
 
-    fn draw_node(&mut self, event: &Event<'_>, lane: u32, input: &Input, effects: &[Effect]) {
+    fn draw_node(&mut self, event: &Event<'_>, input: &Input, effects: &[Effect]) {
         let (at, node) = (event.at, event.file.origin.node);
         let elected = self.sketch.node_step(at, node, input, effects, (event.status)().as_ref());
         for GroupStatus { group, view, .. } in

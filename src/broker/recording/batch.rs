@@ -31,7 +31,10 @@ impl Batch {
             self.bytes.truncate(before);
             return Err(RecordTooLong);
         }
-        if length >= FRAME_BYTES_TARGET {
+        // A constructor's arguments get a frame of their own, so the steps begin at a frame.
+        let is_constructor =
+            matches!(record, RecordRef::NodeCreated { .. } | RecordRef::BrokerCreated { .. });
+        if is_constructor || length >= FRAME_BYTES_TARGET {
             self.ends.push(self.bytes.len());
         }
         Ok(())
