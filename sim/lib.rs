@@ -50,6 +50,7 @@ pub mod panics;
 pub mod process;
 pub mod random;
 pub mod record;
+mod recording;
 pub mod report;
 pub mod run;
 pub mod scenario;
