@@ -4,6 +4,7 @@
 //! applied to a copy of the source tree, which is then built. A swarm runs each mutant until an
 //! oracle fails or the budget is spent. No mutant is ever part of a shipped binary.
 
+pub(crate) mod blind;
 mod directed;
 mod exposed;
 mod faults;

@@ -161,7 +161,8 @@ fn crate_root(file: &str) -> Option<String> {
     CRATES.iter().find(|folder| file.starts_with(*folder)).map(|folder| format!("{folder}lib.rs"))
 }
 
-const CRATES: [&str; 2] = ["src/core/", "src/broker/"];
+/// The folders of the crates whose mutants can be selected at run time.
+pub(super) const CRATES: [&str; 2] = ["src/core/", "src/broker/"];
 
 #[cfg(test)]
 mod tests {

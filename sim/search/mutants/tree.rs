@@ -22,6 +22,24 @@ pub struct Tree {
     _lock: File,
 }
 
+/// A Cargo profile of the workspace, chosen by the number of builds that will follow.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Profile {
+    /// Incremental, for a build per mutant.
+    Repeated,
+    /// Optimizes in one pass instead of two, for a single build with changes all over the tree.
+    Once,
+}
+
+impl Profile {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Repeated => "mutants",
+            Self::Once => "release",
+        }
+    }
+}
+
 /// File contents by path in the source tree.
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
@@ -87,7 +105,17 @@ impl Tree {
     /// Builds the simulator with these files replaced. Returns the binary's path or the compiler
     /// error.
     pub(super) fn build(&self, texts: &Texts, stop: &AtomicBool) -> Result<Result<PathBuf, String>, Ended> {
-        self.with(texts, || self.build_copy(stop)).map_err(Ended::Failed)?
+        self.build_as(Profile::Repeated, texts, stop)
+    }
+
+    /// Like [`Self::build`], with the given profile.
+    pub(super) fn build_as(
+        &self,
+        profile: Profile,
+        texts: &Texts,
+        stop: &AtomicBool,
+    ) -> Result<Result<PathBuf, String>, Ended> {
+        self.with(texts, || self.build_copy(profile.name(), stop)).map_err(Ended::Failed)?
     }
 
     /// Runs `cargo check` on the core and the broker with these files replaced. Fails with the compiler's output.
@@ -120,19 +148,19 @@ impl Tree {
         cargo
     }
 
-    fn build_copy(&self, stop: &AtomicBool) -> Result<Result<PathBuf, String>, Ended> {
+    fn build_copy(&self, profile: &str, stop: &AtomicBool) -> Result<Result<PathBuf, String>, Ended> {
         let (target, log) = (self.work.join("target"), self.work.join("build.log"));
         self.drop_half_built(&target)?;
         let errors = File::create(&log).map_err(failed(&log))?;
         let half_built = self.work.join(HALF_BUILT);
         File::create(&half_built).map_err(failed(&half_built))?;
         let mut cargo = self.cargo("build", &target);
-        cargo.args(["--profile", PROFILE, "-p", "chronon-sim", "--bin", "chronon-sim"]);
+        cargo.args(["--profile", profile, "-p", "chronon-sim", "--bin", "chronon-sim"]);
         cargo.stdout(Stdio::null()).stderr(errors);
         let status = Running::start(&mut cargo)?.wait(stop, None)?;
         fs::remove_file(&half_built).map_err(failed(&half_built))?;
         if status.success() {
-            return Ok(Ok(target.join(PROFILE).join("chronon-sim")));
+            return Ok(Ok(target.join(profile).join("chronon-sim")));
         }
         let log = fs::read_to_string(&log).unwrap_or_else(|error| format!("{}: {error}", log.display()));
         let first = log.lines().find(|line| line.starts_with("error")).or(log.lines().next());
@@ -142,9 +170,8 @@ impl Tree {
     /// Removes the output of a killed build. It may mix objects of two trees, which Cargo would
     /// link.
     fn drop_half_built(&self, target: &Path) -> Result<(), Ended> {
-        let built = target.join(PROFILE);
-        if self.work.join(HALF_BUILT).exists() && built.exists() {
-            fs::remove_dir_all(&built).map_err(failed(&built))?;
+        if self.work.join(HALF_BUILT).exists() && target.exists() {
+            fs::remove_dir_all(target).map_err(failed(target))?;
         }
         Ok(())
     }
@@ -211,8 +238,6 @@ fn is_left_out(name: &OsStr) -> bool {
 const COPY: &str = "tree";
 /// A marker file that exists while Cargo is building.
 const HALF_BUILT: &str = "half-built";
-/// The Cargo profile, declared in the workspace's Cargo.toml.
-const PROFILE: &str = "mutants";
 /// A mutant may leave code unused, which must not fail the build.
 const ALLOW_LINTS: &str = "--cap-lints allow";
 const LEFT_OUT: [&str; 2] = ["target", ".git"];
@@ -221,7 +246,7 @@ const LEFT_OUT: [&str; 2] = ["target", ".git"];
 mod tests {
     use std::fs;
 
-    use super::{HALF_BUILT, PROFILE, Tree};
+    use super::{HALF_BUILT, Profile, Tree};
 
     #[test]
     fn links_inside_the_tree_are_copied_as_their_content_and_others_are_skipped() {
@@ -254,7 +279,7 @@ mod tests {
         let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         let tree = Tree::copy(root.path(), work.path()).expect("a copy");
         let target = work.path().join("target");
-        let object = target.join(PROFILE).join("object");
+        let object = target.join(Profile::Repeated.name()).join("object");
         super::write(&target, &object, b"of a tree").expect("a file");
         tree.drop_half_built(&target).expect("nothing to do");
         assert!(object.exists());

@@ -1,4 +1,6 @@
-//! `chronon-sim mutants`: mutation testing of the simulator with known bugs.
+//! `chronon-sim mutants`: mutation testing of the simulator with known bugs or random ones.
+
+mod blind;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -29,6 +31,8 @@ use crate::units::{parse_span, show_span};
 /// Afterwards `CHRONON_MUTANT=NAME
 /// target/mutants/chronon-sim` is a simulator with that bug, for `replay`, `explain` and `shrink`.
 ///
+/// With --blind, the mutants are mechanical changes that are drawn at random instead.
+///
 /// Exit status: 0 if every bug was found and no equivalent mutant was flagged, otherwise 10. Ctrl-C
 /// prints the verdicts so far, and exits with 130 if they are all correct; --resume continues.
 #[derive(Debug, Args)]
@@ -56,12 +60,14 @@ pub(super) struct MutantsArgs {
     /// Shrink each failing run for at most SPAN, and write it to DIR/MUTANT.toml.
     #[arg(long, value_name = "SPAN", requires = "out", value_parser = parse_span)]
     shrink: Option<u64>,
-    /// Write each verdict to DIR/mutants.jsonl.
+    /// Write each verdict to DIR/mutants.jsonl, or for mechanical mutants to DIR/blind.jsonl.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Skip the mutants that have a verdict in DIR, unless their file has changed.
     #[arg(long, requires = "out")]
     resume: bool,
+    #[command(flatten)]
+    blind: blind::BlindArgs,
 }
 
 /// Tests the mutants and returns the exit status.
@@ -69,6 +75,13 @@ pub(super) fn run(args: &MutantsArgs, json: bool) -> Result<u8, String> {
     let began = Instant::now();
     let root =
         args.root.canonicalize().map_err(|error| format!("--root {}: {error}", args.root.display()))?;
+    if args.blind.is_selected() {
+        if !root.join("src/core/lib.rs").is_file() {
+            return Err(format!("--root {}: this is not a checkout of Chronon", root.display()));
+        }
+        let common = blind::Common { seeds: args.seeds, out: args.out.as_deref(), resume: args.resume };
+        return blind::run(&Tree::copy(&root, &root.join(WORK))?, &args.blind, &common, json);
+    }
     let mut mutants = Mutant::load_all(&root, &args.names)?;
     // Validate all mutants before the first build.
     mutants.iter().try_for_each(|mutant| mutant.planted(&root).map(drop))?;

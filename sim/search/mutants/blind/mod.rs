@@ -1,0 +1,22 @@
+//! Blind mutation testing: mechanical mutants, drawn at random from the core and the broker.
+//!
+//! The known bugs in `sim/mutants/` were written by people who knew the oracles. A random draw
+//! cannot be tuned to, so its score estimates how much of the code the simulator really checks.
+//!
+//! ```text
+//! sites -> draw -> instrument -> one build -> baseline runs -> runs of each mutant -> verdicts
+//! ```
+//!
+//! The baseline records which sites each seed and scenario reaches. Runs are deterministic, so only
+//! those can find the mutant. See `docs/mutants.md`.
+
+mod campaign;
+mod draw;
+mod instrument;
+mod runner;
+mod sites;
+mod tokens;
+mod verdict;
+
+pub(crate) use campaign::{Campaign, Entry, Observer, Plan};
+pub(crate) use verdict::Score;
