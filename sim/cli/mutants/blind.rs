@@ -185,3 +185,50 @@ const RESULTS: &str = "blind.jsonl";
 const RUNS_DEFAULT: u16 = 24;
 /// The baseline of every seed stays in memory.
 const SEEDS_MAX: u64 = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::{Common, Plan, open};
+    use crate::cli::Cli;
+
+    #[test]
+    fn an_option_that_would_have_no_effect_is_refused() {
+        let parse =
+            |words: &str| Cli::try_parse_from(["chronon-sim", "mutants"].into_iter().chain(words.split(' ')));
+        for words in ["--blind 5 --draw 0x7 --runs 3 --seeds 9 --site a", "--site a --site b --runs 3"] {
+            assert!(parse(words).is_ok(), "{words}");
+        }
+        for (words, expected) in [
+            ("--blind 0", "1..=2000"),
+            ("--draw 1", "--blind <N>"),
+            ("--site a --draw 1", "--blind <N>"),
+            ("--runs 3", "--blind <N>"),
+            ("--blind 5 name", "cannot be used with"),
+            ("--draw 1 name", "cannot be used with"),
+            ("--blind 5 --for 1m", "cannot be used with"),
+            ("--blind 5 --consensus raft", "cannot be used with"),
+            ("--site a --exhaust", "cannot be used with"),
+            ("--site a --shrink 1m --out d", "cannot be used with"),
+        ] {
+            let error = parse(words).expect_err(words).to_string();
+            assert!(error.contains(expected), "{words} gives {error}");
+        }
+    }
+
+    #[test]
+    fn resuming_takes_the_draw_from_the_results_and_refuses_another_plan() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let opened = |draw, seeds, has_seed, resume| {
+            let mut plan =
+                Plan { tree: "t".to_owned(), draw, count: 5, named: Vec::new(), seeds, runs_max: 3 };
+            open(&Common { seeds, out: Some(dir.path()), resume }, &mut plan, has_seed).map(|_| plan.draw)
+        };
+        assert_eq!(opened(7, 10, false, false), Ok(7));
+        assert!(opened(7, 10, true, false).is_err_and(|error| error.contains("--resume")));
+        assert_eq!(opened(8, 10, false, true), Ok(7));
+        assert!(opened(8, 10, true, true).is_err_and(|error| error.contains("--draw 7")));
+        assert!(opened(7, 11, true, true).is_err_and(|error| error.contains("--seeds 10")));
+    }
+}

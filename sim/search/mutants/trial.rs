@@ -247,7 +247,7 @@ pub(super) fn millis(since: Instant) -> u64 {
 const LINES_WAITING_MAX: usize = 64;
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
     use std::path::PathBuf;
@@ -258,7 +258,7 @@ mod tests {
     use crate::search::mutants::Tree;
 
     /// Returns a shell command that prints a run's result line.
-    fn run(seed: u64, exit: u8) -> String {
+    pub(in crate::search::mutants) fn run(seed: u64, exit: u8) -> String {
         let rest = match exit {
             0 => r#""kind":null,"site":null,"cause":null"#,
             _ => r#""kind":"StateSafety","site":"a.rs:1","cause":"op 7""#,

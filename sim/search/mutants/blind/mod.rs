@@ -20,3 +20,6 @@ mod verdict;
 
 pub(crate) use campaign::{Campaign, Entry, Observer, Plan};
 pub(crate) use verdict::Score;
+
+#[cfg(test)]
+mod tests;
