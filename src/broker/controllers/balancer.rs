@@ -97,6 +97,7 @@ mod tests {
     fn a_node_that_leads_two_more_groups_than_another_transfers_its_last() {
         assert_eq!(moved(&[7, 0, 0], &[]), Some((6, 2)));
         assert_eq!(moved(&[2, 4, 1], &[]), Some((5, 3)));
+        assert_eq!(moved(&[3, 1, 2], &[]), Some((2, 2)));
         assert_eq!(moved(&[3, 2, 2], &[]), None);
         assert_eq!(moved(&[7], &[]), None);
         assert_eq!(moved(&[3, 0], &[2]), None);

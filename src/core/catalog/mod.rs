@@ -392,9 +392,8 @@ mod tests {
         assert_eq!(state.create(String::new(), 1, TopicConfig::default()), Err(CatalogError::BadName));
     }
 
-    #[test]
-    fn an_endpoint_keeps_the_original_options_of_its_consumer_group() {
-        let endpoint = |name: &str| Endpoint {
+    fn endpoint(name: &str) -> Endpoint {
+        Endpoint {
             name: name.to_string(),
             target: "https://hooks.example.com/in".to_string(),
             concurrency: 4,
@@ -406,7 +405,11 @@ mod tests {
             secrets: Vec::new(),
             rate: 0,
             failures_max: 5,
-        };
+        }
+    }
+
+    #[test]
+    fn an_endpoint_keeps_the_original_options_of_its_consumer_group() {
         let mut endpoints = Vec::new();
         for name in ["b", "a"] {
             assert_eq!(set_endpoint(&mut endpoints, endpoint(name)), Ok(()));
@@ -492,5 +495,15 @@ mod tests {
         }
         assert!(slices > 1);
         assert_eq!(restored, state);
+    }
+
+    #[test]
+    fn deleting_a_topic_removes_its_endpoints_at_once() {
+        let mut state = CatalogState::default();
+        state.create("a".to_string(), 1, TopicConfig::default()).expect("a new topic");
+        let set = CatalogCommand::SetEndpoint { topic: "a".to_string(), endpoint: endpoint("hook") };
+        assert_eq!(state.execute(set).map(|topic| topic.endpoints.len()), Ok(1));
+        let deleted = state.execute(CatalogCommand::Delete { name: "a".to_string() });
+        assert_eq!(deleted.map(|topic| topic.endpoints), Ok(Vec::new()));
     }
 }

@@ -131,3 +131,24 @@ const BETWEEN_CHECKPOINTS: Nanos = Nanos::from_secs(1);
 const BETWEEN_QUESTIONS: Nanos = Nanos::from_secs(2);
 /// Number of checkpoints retained. A replica that lags by more is compared after it has caught up.
 const CHECKPOINTS_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::{Checkpoint, Comparison};
+    use crate::types::{Hash, Monotonic, NodeId, Op};
+
+    #[test]
+    fn a_voter_is_asked_until_it_reports_the_latest_checkpoint_and_again_after_a_removal() {
+        let checkpoint = |op| Checkpoint { op: Op::new(op), digest: Hash::of(b"outcomes") };
+        let at = |secs: u64| Monotonic::from_nanos(secs * 1_000_000_000);
+        let [current, behind, silent] = [1, 2, 3].map(NodeId::new);
+        let mut comparison = Comparison::new(checkpoint(5));
+        comparison.hear(current, vec![checkpoint(5)]);
+        comparison.hear(behind, vec![checkpoint(4)]);
+        assert_eq!(comparison.voters_to_ask(at(10), &[current, behind, silent]), [behind, silent]);
+        assert_eq!(comparison.voters_to_ask(at(20), &[behind]), [behind]);
+        assert_eq!(comparison.voters_to_ask(at(30), &[current]), [current]);
+    }
+}

@@ -175,3 +175,33 @@ pub(super) fn renamed(position: String, event: NewEvent) -> Result<NewEvent, Str
 /// The meta key that counts how often an event has been forwarded.
 const HOPS: &str = "chronon-hops";
 const HOPS_MAX: u32 = 16;
+
+#[cfg(test)]
+mod tests {
+    use chronon_core::types::Nanos;
+
+    use super::{Disposition, Endpoint, Refused, disposition};
+
+    #[test]
+    fn a_forward_to_a_missing_topic_is_dead_lettered_only_at_its_last_attempt() {
+        let is_dead = |attempts_max, attempt| {
+            let endpoint = Endpoint {
+                name: "onward".to_owned(),
+                target: "topic:missing".to_owned(),
+                concurrency: 1,
+                timeout: Nanos::from_secs(1),
+                is_ordered: false,
+                attempts_max,
+                rest: Nanos::from_secs(1),
+                rest_max: Nanos::from_secs(1),
+                secrets: Vec::new(),
+                rate: 0,
+                failures_max: 0,
+            };
+            let missing = Err(Refused::NotFound("no such topic".to_owned()));
+            matches!(disposition(&endpoint, attempt, missing), Disposition::Term { .. })
+        };
+        assert_eq!([2, 3, 4].map(|attempt| is_dead(3, attempt)), [false, true, true]);
+        assert!(!is_dead(0, 9), "0 means no limit");
+    }
+}

@@ -141,7 +141,7 @@ fn block_of(read: &ReadSpan, at: u64) -> Option<Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Span, blocks, pieces};
+    use super::{BLOCK_BYTES, ReadSpan, Span, blocks, majority, pieces};
     use crate::engine::manifest::SegmentMeta;
 
     #[test]
@@ -151,5 +151,19 @@ mod tests {
         let pieces: alloc::vec::Vec<Span> = pieces(span).collect();
         assert_eq!(pieces.len(), 3);
         assert!(pieces.iter().flat_map(blocks).eq(blocks(&span)));
+    }
+
+    #[test]
+    fn a_block_is_unreadable_only_if_all_three_reads_failed() {
+        let meta = SegmentMeta { slot: 1, bytes: 32 << 20, generation: 7, from: 0, end: None };
+        let span = Span { meta, from: 0, to: crate::types::u64_of(2 * BLOCK_BYTES) };
+        let read = |unreadable: &[usize]| ReadSpan {
+            span,
+            bytes: alloc::vec![7; 2 * BLOCK_BYTES].into(),
+            unreadable: unreadable.to_vec(),
+        };
+        let (both, second) = (read(&[0, BLOCK_BYTES]), read(&[BLOCK_BYTES]));
+        let voted = majority([&both, &second, &second]);
+        assert_eq!((voted.bytes[0], voted.unreadable), (7, alloc::vec![BLOCK_BYTES]));
     }
 }

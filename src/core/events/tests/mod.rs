@@ -3,6 +3,7 @@
 mod administration;
 mod forwarding;
 mod late;
+mod limits;
 mod recurring;
 mod references;
 mod retention;

@@ -204,4 +204,24 @@ mod tests {
         fetch.gone_at(LIVING, 12);
         assert_eq!(asked(&mut fetch), Some((LIVING, 12)));
     }
+
+    #[test]
+    fn a_fetch_that_receives_data_between_timeouts_continues() {
+        let mut fetch = fetch();
+        for _ in 0..10 {
+            fetch.peers.advance();
+            assert!(!fetch.is_exhausted());
+            fetch.on_data(b"piece");
+        }
+    }
+
+    #[test]
+    fn a_fetch_that_skips_starts_the_later_chunk_at_its_beginning() {
+        let mut fetch = fetch();
+        fetch.on_data(b"piece");
+        fetch.gone.insert(LIVING, 9);
+        assert!(fetch.skip());
+        let asked = fetch.ask(Monotonic::default(), 4096).map(|(_, ask)| (ask.number, ask.offset));
+        assert_eq!(asked, Some((9, 0)));
+    }
 }
