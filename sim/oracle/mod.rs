@@ -15,6 +15,7 @@ mod descriptions;
 mod event_fates;
 mod kernel;
 mod linearizability;
+pub(crate) mod prose;
 mod simple;
 mod small_map;
 mod storage;

@@ -1,5 +1,6 @@
 //! Collects the comparisons and violations of the end-to-end oracles.
 
+use crate::oracle::prose::in_words;
 use crate::oracle::{Counts, Violation};
 
 /// The results of all checks so far.
@@ -15,7 +16,7 @@ impl Findings {
     pub(crate) fn check(&mut self, invariant: &'static str, holds: bool, what: impl FnOnce() -> String) {
         self.counts.add(invariant, 1);
         if !holds {
-            self.violations.push(Violation::new(invariant, what()));
+            self.violations.push(Violation::new(invariant, in_words(&what())));
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::panic::Location;
 
 use crate::oracle::Violation;
+use crate::oracle::prose::in_words;
 
 /// A violated invariant, its message and the source line that detected it.
 #[derive(Debug)]
@@ -20,6 +21,6 @@ impl Broken {
 
     pub(super) fn violation(self) -> Violation {
         let (node, group) = (None, None);
-        Violation { invariant: self.invariant, node, group, what: self.what, site: self.site }
+        Violation { invariant: self.invariant, node, group, what: in_words(&self.what), site: self.site }
     }
 }
