@@ -198,7 +198,7 @@ fn a_resumed_swarm_keeps_its_protocol_in_results_and_replay_commands() {
         let out = folder.path().to_str().expect("a plain path");
         let words = ["sim", "swarm", "--start", "5", "--seeds", "1", "--resume", "--out", out];
         let cli = CustomCli::try_parse_from(words.iter().chain(more)).expect("a swarm");
-        super::run_one(&standard::simulation(), cli.command, false)
+        super::run_one(&standard::simulation(), &REPLAYER, cli.command, false)
     };
     assert_eq!(swarm(&["--consensus", "raft"]), Ok(0));
     assert_eq!(swarm(&[]), Ok(0));
@@ -220,7 +220,7 @@ fn a_swarm_runs_a_scenario_under_each_seed_and_its_replay_commands_repeat_the_ru
     let simulation = standard::simulation();
     let run = |line: String| {
         let (cli, _) = parsed::<CustomCli>(&format!("chronon-sim {line}")).expect(&line);
-        super::run_one(&simulation, cli.command, false)
+        super::run_one(&simulation, &REPLAYER, cli.command, false)
     };
     assert_eq!(run(format!("swarm '{file}' --start 7 --seeds 2 --jobs 1 --out {out}")), Ok(14));
     let records = crate::search::swarm::read(out.as_ref()).expect("results").expect("a header").records;
@@ -245,3 +245,6 @@ fn a_swarm_runs_a_scenario_under_each_seed_and_its_replay_commands_repeat_the_ru
         run("replay 5 --seed 6".to_owned()).is_err_and(|error| error.contains("only applies to a scenario"))
     );
 }
+
+const REPLAYER: super::Replayer<'_, standard::Standard> =
+    super::Replayer { application: standard::Standard, is_custom: false, version: "test" };

@@ -199,7 +199,8 @@ pub(crate) fn setup(config: &Setup) -> String {
         .map(|init| {
             let voters: Vec<String> = init.voters.iter().map(ToString::to_string).collect();
             let raft = if config.consensus.of(init.group) == Protocol::Raft { ", raft" } else { "" };
-            format!("group {} ({}{raft}) on nodes {}", init.group, init.kind, voters.join(", "))
+            let nodes = if voters.len() == 1 { "node" } else { "nodes" };
+            format!("group {} ({}{raft}) on {nodes} {}", init.group, init.kind, voters.join(", "))
         })
         .collect();
     let clients: Vec<String> = config.client_ids().iter().map(ToString::to_string).collect();
@@ -283,6 +284,9 @@ impl fmt::Display for Explanation {
                 "\nThe parts of the run that the failure needs cannot be determined: the run is not \
                  deterministic"
             );
+        }
+        if self.parts.is_empty() {
+            return write!(f, "\nThe run has no faults: the workload alone causes the failure.");
         }
         writeln!(f, "\nThe parts of the run that the failure needs, found by removing each in turn:")?;
         for part in &self.parts {

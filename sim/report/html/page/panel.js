@@ -42,7 +42,7 @@ function tellVerdict(run, follow, select) {
     several(facts.lanes.length - run.nodes, "client"),
     several(facts.faults.length, "fault"),
   ];
-  say("setup", `${capital(facts.name)}: ${size.join(", ")}.${thinned} Replay: ${facts.replay}`);
+  say("setup", `${facts.name}: ${size.join(", ")}.${thinned} Replay: ${facts.replay}`);
   document.getElementById("setup").title = facts.setup;
 }
 
