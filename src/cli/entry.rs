@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 
 use anyhow::anyhow;
 use chronon_client::ClientError;
+use chronon_core::catalog::CatalogCommand;
+use chronon_core::codec;
 use chronon_core::engine::{At, LookupResult};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op, Timestamp};
@@ -13,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::times::{ZoneArgs, since_1970};
 use crate::args::{NodesArgs, parse_group};
-use crate::output::Answer;
+use crate::output::{Answer, text_or_hex};
 use chronon_wire::protocol::LookUp;
 
 /// Show a committed log entry, fetched from a running node.
@@ -109,7 +111,8 @@ fn show(entry: &Entry) -> Answer {
         && let Ok(commands) = commands(entry.payload()).collect::<Result<Vec<_>, _>>()
     {
         for command in commands {
-            let (client, number, body) = (command.client, command.number, crate::output::show(&command.body));
+            let (client, number, body) =
+                (command.client, command.number, without_secrets(command.body.as_slice()));
             let _ = write!(text, "\n  client {client} request {number}: {}", escape_line(&body));
             shown.push(json!({ "client": client.to_string(), "number": number.get(), "body": body }));
         }
@@ -125,4 +128,13 @@ fn show(entry: &Entry) -> Answer {
         "commands": shown,
     });
     Answer { text, json }
+}
+
+/// Shows the body of a command. An endpoint's signing secrets are replaced.
+fn without_secrets(body: &[u8]) -> String {
+    let Ok(CatalogCommand::SetEndpoint { topic, mut endpoint }) = codec::decode(body) else {
+        return text_or_hex(body);
+    };
+    endpoint.secrets.fill("(hidden)".to_owned());
+    text_or_hex(&codec::encode(&CatalogCommand::SetEndpoint { topic, endpoint }))
 }

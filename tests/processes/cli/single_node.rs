@@ -180,6 +180,46 @@ fn a_backup_moves_between_clusters_that_hash_keys_differently() {
 }
 
 #[test]
+fn a_webhook_secret_is_in_no_encrypted_backup_and_no_output() {
+    const SECRET: &str = "c2lnbmluZyBzZWNyZXQgb2YgdGhlIHRlc3Q=";
+    let folder = Folder::new("encrypted-backup");
+    let has_secret = |name| {
+        let bytes = fs::read(folder.path().join(name)).unwrap();
+        String::from_utf8_lossy(&bytes).contains(SECRET)
+    };
+    for name in ["right", "wrong"] {
+        fs::write(folder.path().join(name), name.repeat(8)).unwrap();
+    }
+    let node = Node::start(&folder, &format!("{DEV} --requests 127.0.0.1:0 --data-dir first"));
+    node.ask("publish t x --in 1h");
+    node.ask(&format!("endpoint set t hook http://127.0.0.1:9/ --secret whsec_{SECRET}"));
+    node.ask("cluster backup plain");
+    node.ask("cluster backup sealed --key-file right");
+    assert_eq!(["plain", "sealed", "log"].map(has_secret), [true, false, false]);
+    assert!(!node.ask("endpoint list t")[0].to_string().contains(SECRET));
+
+    let requests = node.logged("serving")["requests"].as_str().unwrap().to_owned();
+    let entry = |op| run(folder.path(), &format!("log entry --group 3 --op {op} --nodes {requests}"));
+    let entries = (1..).map(entry).take_while(|output| output.status.success());
+    let log = String::from_utf8(entries.flat_map(|output| output.stdout).collect()).unwrap();
+    let hex = |text: &str| String::from_iter(text.bytes().map(|byte| format!("{byte:02x}")));
+    let shows = |text: &str| log.contains(text) || log.contains(&hex(text));
+    assert!(shows("(hidden)") && !shows(SECRET), "{log}");
+    drop(node);
+
+    let node = Node::start(&folder, &format!("{DEV} --data-dir second"));
+    for (arguments, cause) in [
+        ("sealed", "give its key"),
+        ("sealed --key-file wrong", "not the key of this backup"),
+        ("plain --key-file right", "not an encrypted backup"),
+    ] {
+        let output = run(folder.path(), &format!("cluster restore {arguments} --server {}", node.grpc));
+        assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
+    }
+    assert_eq!(node.ask("cluster restore sealed --key-file right")[0]["events"], 1);
+}
+
+#[test]
 fn a_flag_that_asks_for_protection_is_refused_before_anything_is_written() {
     let folder = Folder::new("chronosdb-refused");
     for (flag, status) in [("-auth-enabled", 1), ("-replication-factor=3", 1), ("-colour", 2)] {

@@ -7,9 +7,11 @@
 //! A record is a `BackupRecord`; lengths are u32, little endian. A restore verifies the entire file
 //! before it sends anything to the cluster.
 
+mod encryption;
+
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufReader, BufWriter, Read, Write};
+use std::io::{BufRead as _, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -28,6 +30,7 @@ use chronon_wire::proto::ext::cluster_service_client::ClusterServiceClient;
 use chronon_wire::proto::ext::{
     BackedUpEvent, BackupEnd, BackupRecord, BackupRequest, PauseTopicRequest, RestoreResponse,
 };
+use encryption::{Decrypting, Encrypting, Key};
 
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
@@ -37,6 +40,9 @@ pub(crate) struct BackupArgs {
     /// Back up only this topic; may be repeated [default: all topics].
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
+    /// Encrypt the backup with the key in this file, which `openssl rand -hex 32` makes.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -49,6 +55,9 @@ pub(crate) struct RestoreArgs {
     /// may still deliver the same events.
     #[arg(long)]
     paused: bool,
+    /// The key of an encrypted backup.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -67,7 +76,8 @@ pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
 
 fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
     let cannot = || format!("cannot write {}", path.display());
-    let mut file = BackupWriter::create(path).with_context(cannot)?;
+    let key = args.key_file.as_deref().map(Key::read).transpose()?;
+    let mut file = BackupWriter::create(path, key.as_ref()).with_context(cannot)?;
     let progress = progress("events written");
     block_on(async {
         let cluster = connect(&args.server).await?;
@@ -107,7 +117,8 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
         latest.note(&record);
         Ok(())
     };
-    read(&args.file, note).with_context(cannot)?;
+    let key = args.key_file.as_deref().map(Key::read).transpose()?;
+    read(&args.file, key.as_ref(), note).with_context(cannot)?;
     let (path, paused) = (args.file.clone(), args.paused);
     let RestoreResponse { topics, events, expired, names } = block_on(async {
         let channel = connect(&args.server).await?.channel().await?;
@@ -115,7 +126,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
         let reading = tokio::task::spawn_blocking(move || {
             let progress = progress("events restored");
             let (mut number, mut added) = (0, 0);
-            read(&path, |record| {
+            read(&path, key.as_ref(), |record| {
                 let pause = match &record.what {
                     Some(What::Topic(topic)) if paused => Some(topic.topic.clone()),
                     _ => None,
@@ -197,13 +208,16 @@ fn position(backed_up: &BackedUpEvent) -> (i32, i64) {
 struct BackupWriter {
     file: BufWriter<File>,
     hasher: Hasher,
+    encrypting: Option<Encrypting>,
 }
 
 impl BackupWriter {
-    fn create(path: &Path) -> std::io::Result<Self> {
+    fn create(path: &Path, key: Option<&Key>) -> std::io::Result<Self> {
         use std::os::unix::fs::OpenOptionsExt as _;
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        let mut written = Self { file: BufWriter::new(file), hasher: Hasher::default() };
+        let mut file = BufWriter::new(file);
+        let encrypting = key.map(|key| Encrypting::start(key, &mut file)).transpose()?;
+        let mut written = Self { file, hasher: Hasher::default(), encrypting };
         written.put(MAGIC)?;
         Ok(written)
     }
@@ -216,31 +230,62 @@ impl BackupWriter {
     /// Writes the end marker and the checksum, and syncs the file.
     fn end(&mut self) -> std::io::Result<()> {
         self.put(&0_u32.to_le_bytes())?;
-        self.file.write_all(self.hasher.finish().as_bytes())?;
+        let checksum = self.hasher.finish();
+        self.put(checksum.as_bytes())?;
+        if let Some(encrypting) = self.encrypting.take() {
+            encrypting.finish(&mut self.file)?;
+        }
         self.file.flush()?;
         self.file.get_ref().sync_all()
     }
 
     fn put(&mut self, bytes: &[u8]) -> std::io::Result<()> {
         self.hasher.update(bytes);
-        self.file.write_all(bytes)
+        match &mut self.encrypting {
+            Some(encrypting) => encrypting.write(bytes, &mut self.file),
+            None => self.file.write_all(bytes),
+        }
+    }
+}
+
+/// Opens a backup file, and decrypts it if there is a key.
+fn open(path: &Path, key: Option<&Key>) -> anyhow::Result<Box<dyn Read>> {
+    let mut file = BufReader::new(File::open(path)?);
+    match (file.fill_buf()?.starts_with(encryption::MAGIC), key) {
+        (false, None) => Ok(Box::new(file)),
+        (false, Some(_)) => {
+            bail!("the file is not an encrypted backup; to restore a plain one, omit --key-file")
+        }
+        (true, None) => bail!("the backup is encrypted; give its key with --key-file"),
+        (true, Some(key)) => {
+            file.consume(encryption::MAGIC.len());
+            Ok(Box::new(Decrypting::start(key, file).context(TRUNCATED)?))
+        }
     }
 }
 
 /// Passes each record of a backup file to `take`, then verifies the checksum.
-fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let mut file = BufReader::new(File::open(path)?);
+fn read(
+    path: &Path,
+    key: Option<&Key>,
+    mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut file = open(path, key)?;
     let mut hasher = Hasher::default();
     let mut next = |bytes: &mut [u8]| {
-        file.read_exact(bytes).context("the file is truncated; use a complete copy of the backup")?;
+        match file.read_exact(bytes) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => bail!(TRUNCATED),
+            read => read?,
+        }
         hasher.update(bytes);
         anyhow::Ok(hasher.finish())
     };
     let mut magic = [0; MAGIC.len()];
-    ensure!(
-        next(&mut magic).is_ok() && magic == *MAGIC,
-        "the file is not a Chronon backup, or has an unsupported version"
-    );
+    match next(&mut magic) {
+        Ok(_) if magic == *MAGIC => {}
+        Err(error) if error.is::<std::io::Error>() => return Err(error),
+        _ => bail!("the file is not a Chronon backup, or has an unsupported version"),
+    }
     loop {
         let mut length = [0; 4];
         let before = next(&mut length)?;
@@ -269,6 +314,7 @@ fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -
 }
 
 const MAGIC: &[u8; 17] = b"chronon backup 1\n";
+const TRUNCATED: &str = "the file is truncated; use a complete copy of the backup";
 /// The number of records that may be read ahead of the upload.
 const RECORDS_AHEAD: usize = 64;
 
