@@ -133,6 +133,19 @@ pub(super) struct ServeArgs {
     /// An additional CA certificate to trust for https:// webhooks (PEM).
     #[arg(long, env = "CHRONON_WEBHOOK_CA", value_name = "FILE")]
     webhook_ca: Option<String>,
+    /// Also trust the operating system's CA certificates for https:// webhooks.
+    #[arg(long, env = "CHRONON_WEBHOOK_SYSTEM_CA", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    webhook_system_ca: Option<String>,
+    /// The networks that a webhook's host name may resolve to: public, private, loopback, link-local,
+    /// or ranges such as 10.2.0.0/16 [default: public,private,loopback].
+    #[arg(long, env = "CHRONON_WEBHOOK_NETWORKS", value_name = "NETWORK,...")]
+    webhook_networks: Option<String>,
+    /// Send webhooks through this HTTP proxy, as in http://USER:PASSWORD@HOST:PORT.
+    #[arg(long, env = "CHRONON_WEBHOOK_PROXY", value_name = "URL", hide_env_values = true)]
+    webhook_proxy: Option<String>,
+    /// Domains, addresses and ranges that bypass --webhook-proxy, as in localhost,.internal.
+    #[arg(long, env = "CHRONON_WEBHOOK_NO_PROXY", value_name = "HOST,...")]
+    webhook_no_proxy: Option<String>,
     /// The largest error allowed in a node's wall clock, in milliseconds or as a span. A majority
     /// of clocks must agree within twice this [default: 500].
     #[arg(long, env = "CHRONON_CLOCK_TOLERANCE_MS", value_name = "MS")]
@@ -249,6 +262,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         webhooks.authorities =
             tls::authorities(path).context("cannot load the CA certificate for webhooks")?;
     }
+    chronon_server::config::add_system_authorities(&launch.settings, &mut webhooks.authorities)?;
     let directory = DataDirectory::open_to_serve(&config.data_dir)?;
     let groups = directory.identity()?.groups;
     let protocols = directory.protocols()?;

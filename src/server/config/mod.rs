@@ -6,6 +6,7 @@
 
 mod raft;
 mod record;
+mod webhooks;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,6 +25,7 @@ use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
+pub use webhooks::add_system_authorities;
 
 /// The validated configuration of a node.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -102,7 +104,14 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 8] = [
+const OTHER_KEYS: [(&str, &str); 12] = [
+    (
+        "webhook_networks",
+        "a list of up to 256 of public, private, loopback, link-local and ranges such as 10.2.0.0/16",
+    ),
+    ("webhook_proxy", "http://HOST:PORT, or http://USER:PASSWORD@HOST:PORT with a percent-encoded password"),
+    ("webhook_no_proxy", "a list of domains, addresses and ranges, such as localhost,.internal,10.0.0.0/8"),
+    ("webhook_system_ca", "true or false"),
     ("chronosdb", "true or false"),
     ("buffer_memory", "a size from 128MiB to 1024GiB, such as 512MiB or 2GiB"),
     ("raft_listen", "an IP address and a port, such as 10.0.0.1:9300"),
@@ -284,7 +293,7 @@ impl ServeConfig {
             grpc_tls: tls_files(&settings)?,
             peers: get(&settings, "peers", parse_peers)?,
             peers_requests: get(&settings, "peers_requests", parse_peers)?,
-            webhooks: get(&settings, "webhooks", Allowed::parse)?,
+            webhooks: webhooks::allowed(&settings)?,
             webhook_ca: path(&settings, "webhook_ca")?,
             clock_tolerance: get(&settings, "clock_tolerance_ms", parse_tolerance)?,
         })

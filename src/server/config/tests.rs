@@ -141,7 +141,7 @@ fn a_flag_overrides_the_file() {
 fn errors_name_the_source_key_value_and_allowed_values() {
     assert_eq!(
         error("node = 1\n  colour = 3"),
-        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, chronosdb, buffer_memory, raft_listen, raft_advertise, raft_ca, raft_snapshot_threshold, record, record_limit"
+        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, webhook_networks, webhook_proxy, webhook_no_proxy, webhook_system_ca, chronosdb, buffer_memory, raft_listen, raft_advertise, raft_ca, raft_snapshot_threshold, record, record_limit"
     );
     assert_eq!(
         error(&WHOLE.replace("node = 2", "node = 0")),
@@ -242,4 +242,20 @@ fn a_recording_has_a_bounded_limit_and_the_limit_needs_a_directory() {
     assert_eq!(limit(&[("record", "r"), ("record_limit", "64MiB")]), Ok(Some(64 << 20)));
     assert!(limit(&[("record", "r"), ("record_limit", "0")]).unwrap_err().contains("from 1MiB to 1024GiB"));
     assert!(limit(&[("record_limit", "1GiB")]).unwrap_err().starts_with("key `record` is missing"));
+}
+
+#[test]
+fn a_wrong_proxy_is_refused_without_its_password() {
+    let with = |line: &str| resolve(Settings::new(), &format!("{WHOLE}{line}"));
+    for right in ["proxy:3128", " http://ada:s%40cret@proxy:3128/", "http://[::1]:8080"] {
+        assert!(with(&format!("webhook_proxy = '{right}'")).is_ok(), "{right}");
+    }
+    for wrong in
+        ["https://ada:cret@proxy:1", "ada:s@cret@proxy:1", "http://ada:cret@proxy", "proxy:1/path", ""]
+    {
+        let error = with(&format!("webhook_proxy = '{wrong}'")).unwrap_err();
+        assert!(error.contains("http://HOST:PORT") && !error.contains("cret"), "{error}");
+    }
+    assert!(with("webhook_no_proxy = ['localhost']").unwrap_err().contains("`webhook_proxy` is missing"));
+    assert!(with("webhook_networks = ['intranet']").unwrap_err().contains("link-local"));
 }

@@ -119,9 +119,13 @@ fn serve(folder: &Folder, flags: &[&str]) -> Command {
 }
 
 fn start(folder: &Folder, flags: &[&str]) -> Node {
+    spawn(folder, &mut serve(folder, flags))
+}
+
+fn spawn(folder: &Folder, serve: &mut Command) -> Node {
     let log = folder.path().join("node.log");
     let stderr = File::create(&log).unwrap();
-    let mut process = Running(serve(folder, flags).stdout(Stdio::piped()).stderr(stderr).spawn().unwrap());
+    let mut process = Running(serve.stdout(Stdio::piped()).stderr(stderr).spawn().unwrap());
     let mut line = String::new();
     BufReader::new(process.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
     let said: Value = serde_json::from_str(&line).unwrap();
@@ -292,7 +296,7 @@ fn webhooks_reach_receivers_with_a_private_ca() {
     let files = own.sign("receiver");
     let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://{}/in", receiver.local_addr().unwrap());
-    let receiving = thread::spawn(move || receive_over_tls(&receiver, &files));
+    let receiving = thread::spawn(move || receive_over_tls(receiver.accept().unwrap().0, &files));
     let node = start(&folder, &["--webhooks", "https://127.0.0.1:*/", "--webhook-ca", &own.file()]);
     let sent =
         Command::new(CHRONON).args(["post", "send", &url, "hello", "--nodes", &node.requests]).output();
@@ -300,14 +304,43 @@ fn webhooks_reach_receivers_with_a_private_ca() {
     assert!(receiving.join().unwrap().ends_with("hello"));
 }
 
+#[test]
+fn webhooks_tunnel_through_a_proxy_and_trust_the_systems_authorities() {
+    let folder = Folder::new("webhook-proxy");
+    let own = Authority::new(&folder, "ca.pem");
+    let files = own.sign("receiver");
+    // The proxy is the end of its own tunnel. Nobody accepts on the target's port.
+    let [proxy, target] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [via, to] = [&proxy, &target].map(|listener| listener.local_addr().unwrap());
+    let receiving = thread::spawn(move || {
+        let mut tcp = proxy.accept().unwrap().0;
+        let lines = BufReader::new(&tcp).lines().map(Result::unwrap);
+        let head = Vec::from_iter(lines.take_while(|line| !line.is_empty())).join("\n");
+        tcp.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+        (head, receive_over_tls(tcp, &files))
+    });
+    let via = format!("http://user:pass@{via}");
+    let flags = ["--webhooks", "https://127.0.0.1:*/", "--webhook-proxy", &via, "--webhook-system-ca"];
+    let node =
+        spawn(&folder, serve(&folder, &flags).env("SSL_CERT_FILE", own.file()).env_remove("SSL_CERT_DIR"));
+    let send = ["post", "send", &format!("https://{to}/in"), "hello", "--nodes", &node.requests];
+    assert_answered(&Command::new(CHRONON).args(send).output().unwrap());
+    let (head, request) = receiving.join().unwrap();
+    assert!(head.starts_with(&format!("CONNECT {to} ")) && head.contains("Proxy-Authorization"), "{head}");
+    assert!(
+        request.ends_with("hello") && !request.to_lowercase().contains("proxy-authorization"),
+        "{request}"
+    );
+}
+
 /// Answers the first request and returns it.
-fn receive_over_tls(receiver: &TcpListener, [certificate, key]: &[String; 2]) -> String {
+fn receive_over_tls(tcp: TcpStream, [certificate, key]: &[String; 2]) -> String {
     let certificate = CertificateDer::from_pem_file(certificate).unwrap();
     let shown = ServerConfig::builder()
         .with_no_client_auth()
         .with_single_cert(vec![certificate], PrivateKeyDer::from_pem_file(key).unwrap());
     let connection = ServerConnection::new(Arc::new(shown.unwrap())).unwrap();
-    let mut stream = StreamOwned::new(connection, receiver.accept().unwrap().0);
+    let mut stream = StreamOwned::new(connection, tcp);
     let (mut request, mut bytes) = (String::new(), [0; 4096]);
     while !request.ends_with("hello") {
         let read = stream.read(&mut bytes).unwrap();

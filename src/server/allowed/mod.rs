@@ -1,12 +1,23 @@
 //! The allow-list of URLs that a node may post webhooks and side effects to. Clients choose the
 //! targets, so the operator must permit them.
 
+mod networks;
+mod proxy;
+
 use http::Uri;
 use percent_encoding::percent_decode;
 
-/// An allow-list of URL prefixes.
+pub(crate) use networks::Class;
+pub use networks::Networks;
+pub use proxy::Proxy;
+
+/// An allow-list of URL prefixes, and the ways by which they may be reached.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Allowed(Vec<Receiver>);
+pub struct Allowed {
+    prefixes: Vec<Receiver>,
+    pub(crate) networks: Networks,
+    pub(crate) proxy: Option<Proxy>,
+}
 
 /// One allowed URL prefix.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -26,7 +37,19 @@ impl Allowed {
     pub fn parse(text: &str) -> Option<Self> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         let receiver = |part: &str| Receiver::parse(part).filter(|_| !part.contains('?'));
-        parts.map(receiver).collect::<Option<_>>().map(Self)
+        Some(Self { prefixes: parts.map(receiver).collect::<Option<_>>()?, ..Self::default() })
+    }
+
+    /// Sets the networks that host names may resolve to.
+    #[must_use]
+    pub fn within(self, networks: Networks) -> Self {
+        Self { networks, ..self }
+    }
+
+    /// Sends requests through a proxy, which then resolves their host names.
+    #[must_use]
+    pub fn through(self, proxy: Proxy) -> Self {
+        Self { proxy: Some(proxy), ..self }
     }
 
     /// Returns true if `target` is a URL that some allow-list could permit.
@@ -42,7 +65,7 @@ impl Allowed {
                 && (receiver.port.is_none() || receiver.port == port)
                 && path.starts_with(&receiver.path)
         };
-        port.is_some() && self.0.iter().any(is_there)
+        port.is_some() && self.prefixes.iter().any(is_there)
     }
 }
 

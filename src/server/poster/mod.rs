@@ -15,6 +15,8 @@
 //!
 //! A target outside the allow-list also counts as failed, because an operator may allow it later.
 
+mod connector;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -27,7 +29,6 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body as HttpBody;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
@@ -36,6 +37,7 @@ use tokio::time::timeout;
 use super::allowed::Allowed;
 use chronon_wire::causes::in_words;
 use chronon_wire::tls;
+use connector::{Connector, Lookup};
 
 /// The targets that a node may post to, and the CAs that it verifies them with.
 #[derive(Clone, Debug)]
@@ -58,7 +60,8 @@ impl Receivers {
 #[derive(Debug)]
 pub struct Poster {
     allowed: Allowed,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    connector: Connector,
     /// The cluster id, so that receivers can separate the fencing tokens of different clusters.
     cluster: String,
 }
@@ -95,6 +98,10 @@ impl Poster {
     ///
     /// Panics if the crypto provider does not support the default TLS versions.
     pub fn new(cluster: ClusterId, receivers: Receivers) -> Self {
+        Self::resolving_with(cluster, receivers, connector::system_lookup)
+    }
+
+    fn resolving_with(cluster: ClusterId, receivers: Receivers, lookup: Lookup) -> Self {
         let Receivers { allowed, authorities: mut trusted } = receivers;
         trusted.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -102,14 +109,14 @@ impl Poster {
             .expect(tls::USUAL_VERSIONS)
             .with_root_certificates(trusted)
             .with_no_client_auth();
-        let connector =
-            HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
+        let connector = Connector::new(&allowed, lookup);
+        let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(connector);
-        Self { allowed, client, cluster: format!("{:032x}", cluster.get()) }
+            .build(https.wrap_connector(connector.clone()));
+        Self { allowed, client, connector, cluster: format!("{:032x}", cluster.get()) }
     }
 
     /// Returns true if the allow-list permits `target`.
@@ -159,6 +166,9 @@ impl Poster {
             .header(header::CONTENT_TYPE, HeaderValue::from_bytes(post.content_type.as_bytes())?);
         for (name, value) in post.headers {
             request = request.header(*name, HeaderValue::from_bytes(value.as_bytes())?);
+        }
+        if let Some(credentials) = request.uri_ref().and_then(|uri| self.connector.proxy_authorization(uri)) {
+            request = request.header(header::PROXY_AUTHORIZATION, credentials);
         }
         request.body(Full::new(post.body))
     }
@@ -226,25 +236,4 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
 
 #[cfg(test)]
-mod tests {
-    use std::time::{Duration, SystemTime};
-
-    use http::header::{self, HeaderMap, HeaderValue};
-
-    use super::retry_after;
-
-    #[test]
-    fn retry_after_is_seconds_or_a_date() {
-        let now = httpdate::parse_http_date("Sun, 22 Nov 2026 20:00:00 GMT").unwrap();
-        let rest = |text: &'static str| {
-            let value = HeaderValue::from_static(text);
-            retry_after(&HeaderMap::from_iter([(header::RETRY_AFTER, value)]), now)
-        };
-        assert_eq!(rest("120"), Duration::from_secs(120));
-        assert_eq!(rest("Sun, 22 Nov 2026 20:01:00 GMT"), Duration::from_secs(60));
-        assert_eq!(rest("Sun, 22 Nov 2026 19:00:00 GMT"), Duration::ZERO);
-        assert_eq!(rest("soon"), Duration::ZERO);
-        assert_eq!(rest("99999999999"), Duration::from_secs(24 * 3600));
-        assert_eq!(retry_after(&HeaderMap::new(), SystemTime::now()), Duration::ZERO);
-    }
-}
+mod tests;

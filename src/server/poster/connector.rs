@@ -1,0 +1,179 @@
+//! Opens the TCP connection of a webhook: to a checked address, or to the proxy.
+//!
+//! The addresses that pass the check are the ones that are dialled, so a DNS record that changes in
+//! between has no effect. A URL with an IP address is not resolved; the allow-list has named it.
+
+use std::error::Error;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use http::uri::Scheme;
+use http::{HeaderValue, Uri};
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
+use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tower::Service;
+
+use crate::allowed::{Allowed, Class, Networks, Proxy};
+
+/// Resolves a host name. It may block.
+pub(super) type Lookup = fn(&str) -> io::Result<Vec<IpAddr>>;
+
+type Opening<T> = Pin<Box<dyn Future<Output = Result<T, Box<dyn Error + Send + Sync>>> + Send>>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Connector {
+    direct: HttpConnector<Resolver>,
+    proxy: Option<Arc<Matcher>>,
+}
+
+#[derive(Clone, Debug)]
+struct Resolver {
+    networks: Arc<Networks>,
+    lookup: Lookup,
+}
+
+/// A connection to a receiver, through a tunnel, or to a proxy that forwards each request.
+#[derive(Debug)]
+pub(super) struct Stream {
+    tcp: TokioIo<TcpStream>,
+    is_forwarded: bool,
+}
+
+pub(super) fn system_lookup(host: &str) -> io::Result<Vec<IpAddr>> {
+    Ok((host, 0).to_socket_addrs()?.map(|address| address.ip()).collect())
+}
+
+impl Connector {
+    pub(super) fn new(allowed: &Allowed, lookup: Lookup) -> Self {
+        let networks = Arc::new(allowed.networks.clone());
+        let mut direct = HttpConnector::new_with_resolver(Resolver { networks, lookup });
+        direct.enforce_http(false);
+        Self { direct, proxy: allowed.proxy.as_ref().map(Proxy::matcher).map(Arc::new) }
+    }
+
+    /// Returns the `Proxy-Authorization` of a request. A tunnel sends its own, which the receiver must
+    /// not see.
+    pub(super) fn proxy_authorization(&self, target: &Uri) -> Option<HeaderValue> {
+        let proxy = self.proxy.as_ref().filter(|_| target.scheme() == Some(&Scheme::HTTP))?;
+        proxy.intercept(target)?.basic_auth().cloned()
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = Stream;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = Opening<Stream>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, target: Uri) -> Self::Future {
+        let Some(proxy) = self.proxy.as_ref().and_then(|proxy| proxy.intercept(&target)) else {
+            let opening = self.direct.call(target);
+            return Box::pin(async { Ok(Stream { tcp: opening.await?, is_forwarded: false }) });
+        };
+        Box::pin(async move {
+            let (address, mut dialler) = (proxy.uri().clone(), HttpConnector::new());
+            let failed = |error: &dyn Error| {
+                format!("the proxy {address} (key `webhook_proxy`) failed: {}", super::in_words(error))
+            };
+            if target.scheme() == Some(&Scheme::HTTP) {
+                let tcp = dialler.call(address.clone()).await.map_err(|error| failed(&error))?;
+                return Ok(Stream { tcp, is_forwarded: true });
+            }
+            let mut tunnel = Tunnel::new(address.clone(), dialler);
+            if let Some(credentials) = proxy.basic_auth() {
+                tunnel = tunnel.with_auth(credentials.clone());
+            }
+            Ok(Stream {
+                tcp: tunnel.call(target).await.map_err(|error| failed(&error))?,
+                is_forwarded: false,
+            })
+        })
+    }
+}
+
+impl Service<Name> for Resolver {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = Opening<Self::Response>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        let resolver = self.clone();
+        Box::pin(async {
+            let resolved = tokio::task::spawn_blocking(move || resolver.resolve(name.as_str()));
+            Ok(resolved.await??.into_iter())
+        })
+    }
+}
+
+impl Resolver {
+    /// Returns the allowed addresses of a host. The connector fills in their port.
+    fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+        let (allowed, refused): (Vec<IpAddr>, Vec<IpAddr>) =
+            (self.lookup)(host)?.into_iter().partition(|address| self.networks.allow(host, *address));
+        match refused.first() {
+            Some(address) if allowed.is_empty() => Err(io::Error::other(format!(
+                "{host} resolves to the {} address {address}, which this node may not post to (key \
+                 `webhook_networks`)",
+                Class::of(*address).word()
+            ))),
+            _ => Ok(allowed.into_iter().map(|address| SocketAddr::new(address, 0)).collect()),
+        }
+    }
+}
+
+impl Connection for Stream {
+    fn connected(&self) -> Connected {
+        self.tcp.connected().proxy(self.is_forwarded)
+    }
+}
+
+impl Read for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.tcp).poll_read(cx, into)
+    }
+}
+
+impl Write for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.tcp).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.tcp).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.tcp.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.tcp).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.tcp).poll_shutdown(cx)
+    }
+}
