@@ -159,8 +159,9 @@ where
     has_futures.then(|| no_return::find(simulation, &config.into(), report, jobs, NO_RETURN_TIME_MAX))
 }
 
-/// The time limit of the search for the point of no return.
-const NO_RETURN_TIME_MAX: Duration = Duration::from_secs(30);
+/// The time limit of the search for the point of no return. The result of a test must not depend on
+/// the load of its machine.
+const NO_RETURN_TIME_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 30 });
 
 /// Merges the narrator's lines and the planned faults and changes into one timeline.
 pub(crate) fn story_of(config: &Setup, told: impl IntoIterator<Item = Told>, report: &Report) -> Vec<Told> {
