@@ -97,7 +97,7 @@ const HEADINGS: [(&str, &[Section]); 3] = [
         &[
             ("Events", &["publish", "subscribe", "schedule", "event", "replay", "topic", "consumers", "dlq"]),
             ("Webhooks and workers", &["endpoint", "effect"]),
-            ("Cluster", &["serve", "format", "health", "status", "cluster", "group"]),
+            ("Cluster", &["serve", "format", "health", "status", "cluster", "tls", "group"]),
             ("Tools", &["log", "bench", "crash-test", "completions", "man"]),
             ("Demos", &["kv", "bank", "post"]),
         ],

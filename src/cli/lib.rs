@@ -21,6 +21,7 @@ mod ports;
 mod serve;
 mod status;
 mod times;
+mod tls;
 mod work;
 
 use std::ffi::OsString;
@@ -93,6 +94,8 @@ enum Verb {
     Group(group::GroupVerb),
     #[command(subcommand)]
     Cluster(cluster::ClusterVerb),
+    #[command(subcommand)]
+    Tls(tls::TlsVerb),
     #[command(subcommand)]
     Log(log::LogVerb),
     #[command(subcommand)]
@@ -172,6 +175,7 @@ fn dispatch(verb: Verb, matches: &ArgMatches, output: Format, version: &str) -> 
         Verb::Man(args) => man::run(&args, Cli::command())?,
         Verb::Group(verb) => group::run(&verb)?,
         Verb::Cluster(verb) => cluster::run(&verb, output)?,
+        Verb::Tls(verb) => tls::run(&verb)?,
         Verb::Log(verb) => {
             let (answer, is_sound) = log::run(&verb)?;
             print(output, &answer);

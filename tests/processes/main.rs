@@ -1,6 +1,7 @@
 //! End-to-end tests with real processes on a real disk. Nodes are killed, paused, misused and sent
 //! malformed input, and must keep their guarantees.
 
+mod auth;
 mod cli;
 mod cluster;
 mod events;
@@ -8,3 +9,4 @@ mod folder;
 mod space_load;
 mod storage;
 mod support;
+mod tls;

@@ -1,0 +1,1 @@
+//! Identities, rights, quotas and the audit trail.
