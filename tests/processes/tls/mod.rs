@@ -1,1 +1,4 @@
 //! TLS on every port.
+
+mod certificates;
+mod setup;

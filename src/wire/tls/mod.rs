@@ -1,6 +1,16 @@
-//! Reads certificates and keys from PEM files, and builds the TLS configuration of clients.
+//! The parts of TLS that clients and servers share: PEM files, the identities in certificates, the
+//! configuration of clients, and explanations of failures.
 
-use std::fs;
+mod certificate;
+mod der;
+mod failure;
+mod records;
+#[cfg(test)]
+mod tests;
+mod verifier;
+
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -8,6 +18,11 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
+
+pub use certificate::{Description, Identity, describe, expiry, first_objection, identity};
+pub use failure::{cause_of, explain, is_plain_text};
+pub use records::{decrypt, starts_tls};
+pub use verifier::{node_client, node_name, verify_chain};
 
 /// An error in loading TLS certificates or keys.
 #[derive(Debug, thiserror::Error)]
@@ -102,7 +117,14 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
 }
 
 fn bytes(path: &Path) -> Result<Vec<u8>, TlsError> {
-    fs::read(path).map_err(|cause| TlsError::Unreadable { path: path.to_owned(), cause })
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    let cause = match read {
+        Ok(count) if count as u64 <= FILE_BYTES_MAX => return Ok(bytes),
+        Ok(_) => io::Error::other(format!("a PEM file may have at most {} MiB", FILE_BYTES_MAX >> 20)),
+        Err(cause) => cause,
+    };
+    Err(TlsError::Unreadable { path: path.to_owned(), cause })
 }
 
 fn malformed(path: &Path, wanted: &'static str, error: &dyn std::error::Error) -> TlsError {
@@ -124,6 +146,8 @@ pub const HTTP_2: &[u8] = b"h2";
 
 pub const NEEDS_CA_FALSE: &str = "the certificate is a CA certificate (CA:TRUE), and a server or client needs one with \
     CA:FALSE; make it with `openssl req -x509 -addext basicConstraints=critical,CA:FALSE ...`";
+
+const FILE_BYTES_MAX: u64 = 16 << 20;
 
 const CERTIFICATE: &str = "CERTIFICATE";
 

@@ -1,0 +1,59 @@
+//! Tests of the fields that are read from certificates.
+
+use chronon_core::types::NodeId;
+use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
+use rustls::pki_types::CertificateDer;
+
+use super::{Identity, der, describe, identity};
+
+fn certificate(common_name: Option<&str>, hosts: &[&str], uris: &[&str]) -> CertificateDer<'static> {
+    let mut params = CertificateParams::new(Vec::from_iter(hosts.iter().map(ToString::to_string))).unwrap();
+    params.subject_alt_names.extend(uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())));
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::OrganizationName, "example");
+    common_name.into_iter().for_each(|name| params.distinguished_name.push(DnType::CommonName, name));
+    params.self_signed(&KeyPair::generate().unwrap()).unwrap().into()
+}
+
+#[test]
+fn only_one_well_formed_uri_gives_a_role() {
+    let (admin, client) =
+        (Identity::Admin("ada@example.com".to_owned()), Identity::Client("shop".to_owned()));
+    for holder in [Identity::Node(NodeId::new(3)), admin, client] {
+        assert_eq!(
+            identity(&certificate(Some("other"), &[], &["spiffe://x/y", &holder.uri()])),
+            Some(holder)
+        );
+    }
+    for uris in [
+        &["chronon://node/1", "chronon://node/2"][..],
+        &["chronon://node/0"],
+        &["chronon://node/+1"],
+        &["chronon://node/1/2"],
+        &["chronon://admin/"],
+        &["chronon://root/ada"],
+    ] {
+        assert_eq!(identity(&certificate(Some("other"), &[], uris)), None, "{uris:?}");
+    }
+}
+
+#[test]
+fn a_certificate_without_the_uri_is_a_clients() {
+    let client = |name: &str| Some(Identity::Client(name.to_owned()));
+    assert_eq!(
+        identity(&certificate(Some("chronon://node/1"), &["a.example"], &[])),
+        client("chronon://node/1")
+    );
+    assert_eq!(identity(&certificate(None, &["a.example"], &[])), client("a.example"));
+    assert_eq!(identity(&certificate(Some("a\x1b[2J"), &[], &[])), None);
+    assert_eq!(identity(&certificate(None, &[], &[])), None);
+}
+
+#[test]
+fn hosts_are_read_from_a_whole_certificate_and_none_from_a_cut_one() {
+    let whole = certificate(Some("x"), &["10.0.0.1", "a.example", "fd00::1"], &["chronon://node/1"]);
+    assert_eq!(describe(&whole).unwrap().hosts, ["a.example", "10.0.0.1", "fd00::1"]);
+    for length in 0..whole.len() {
+        assert_eq!((identity(&whole[..length]), der::ip_addresses(&whole[..length])), (None, Vec::new()));
+    }
+}
