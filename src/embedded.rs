@@ -134,6 +134,7 @@ impl Embedded {
             status: status.clone(),
             metrics: metrics.driver,
             raft: RaftParts::default(),
+            warnings: Vec::new(),
         };
         let thread = thread::Builder::new().name("chronon".to_owned()).spawn(move || {
             let runtime = match start_builtin(parts) {

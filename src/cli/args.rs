@@ -1,13 +1,15 @@
 //! Options and value parsers that several commands share.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use chronon_client::{ClientConfig, LastAnswered};
+use chronon_client::{Client, ClientConfig, Connector, LastAnswered};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId};
-use chronon_server::config::parse_node;
+use chronon_server::config::{flag, parse_node, variable};
 use chronon_server::net::peer_resolver::{NoPlace, Place};
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
@@ -33,6 +35,8 @@ pub(crate) struct NodesArgs {
     pub nodes: Vec<SocketAddr>,
     #[command(flatten)]
     pub timeout: Timeout,
+    #[command(flatten)]
+    pub tls: Tls,
     /// The node that answered last. All requests of one command share it, and try it first.
     #[arg(skip)]
     pub last_answered: LastAnswered,
@@ -49,6 +53,70 @@ impl NodesArgs {
             last_answered: self.last_answered.clone(),
             ..ClientConfig::new(self.nodes.clone())
         }
+    }
+
+    pub(crate) fn connector(&self) -> &Connector {
+        &self.tls.0
+    }
+
+    /// Returns a client for commands.
+    pub(crate) fn session(&self) -> Client {
+        Client::new(self.client()).over(self.connector().clone())
+    }
+}
+
+/// The TLS of the requests port, with the same flags and variables as that of gRPC.
+///
+/// A flag demands TLS. Variables alone also allow plain TCP, because they may have been set
+/// only for gRPC. `Args` is implemented by hand for that, and because `effect` has these options
+/// already.
+#[derive(Clone, Debug)]
+pub(crate) struct Tls(Connector);
+
+impl Tls {
+    const OPTIONS: [(&str, &str); 3] = [
+        ("tls_ca", "Connect over TLS, and trust this CA certificate (PEM)"),
+        ("tls_certificate", "An administrator's certificate (PEM), for nodes that require TLS"),
+        ("tls_key", "The private key of that certificate (PEM)"),
+    ];
+
+    pub(crate) fn load(matches: &ArgMatches) -> anyhow::Result<Self> {
+        let [ca, certificate, key] = Self::OPTIONS.map(|(id, _)| matches.get_one::<PathBuf>(id));
+        let connector = match (ca, certificate, key) {
+            (None, None, None) => return Ok(Self(Connector::default())),
+            (Some(ca), None, None) => Connector::tls(ca, None)?,
+            (Some(ca), Some(certificate), Some(key)) => Connector::tls(ca, Some((certificate, key)))?,
+            _ => anyhow::bail!("--tls-certificate and --tls-key must be given together, and need --tls-ca"),
+        };
+        let is_demanded = Self::OPTIONS.iter().any(|(id, _)| is_flag_given(matches, id));
+        Ok(Self(if is_demanded { connector } else { connector.or_plain() }))
+    }
+}
+
+impl Args for Tls {
+    fn augment_args(command: Command) -> Command {
+        if command.get_arguments().any(|arg| arg.get_id() == "tls_ca") {
+            return command;
+        }
+        command.args(Self::OPTIONS.map(|(id, help)| {
+            let arg = Arg::new(id).long(flag(id)).env(variable(id)).global(true).value_name("FILE");
+            arg.value_parser(clap::value_parser!(PathBuf)).help(help).help_heading(CONNECTION)
+        }))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for Tls {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Self::load(matches).map_err(|error| clap::Error::raw(ErrorKind::InvalidValue, format!("{error}\n")))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
     }
 }
 

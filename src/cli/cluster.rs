@@ -20,7 +20,7 @@ use crate::output::note;
 use crate::output::{Format, counted};
 use crate::status::survey::Survey;
 use crate::status::{self, view};
-use chronon_client::{self, ClientError};
+use chronon_client::ClientError;
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::status::members;
 use chronon_wire::status::{GroupReport, MemberReport};
@@ -197,7 +197,7 @@ fn remove(args: &RemoveArgs) -> anyhow::Result<Answer> {
 /// Returns the id and address of each given node that answers.
 fn answering(nodes: &NodesArgs) -> BTreeMap<u64, SocketAddr> {
     let answers = |address: &SocketAddr| {
-        let report = chronon_client::status(*address, nodes.timeout()).ok()?;
+        let report = nodes.connector().status(*address, nodes.timeout()).ok()?;
         Some((report.node, *address))
     };
     nodes.nodes.iter().filter_map(answers).collect()
@@ -291,10 +291,10 @@ fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
             });
         }
         is_asked = true;
-        match chronon_client::order(
-            &nodes.client(),
-            AdminRequest { group: *group, deed: AdminOp::Lead(*node) },
-        ) {
+        match nodes
+            .connector()
+            .order(&nodes.client(), AdminRequest { group: *group, deed: AdminOp::Lead(*node) })
+        {
             // The node declines if it is the primary already. The next iteration reports that.
             Err(ClientError::Declined { .. }) if leads(nodes, *group, *node) => {}
             Err(ClientError::TimedOut { last, .. }) if start.elapsed() < timeout => {
@@ -343,7 +343,7 @@ impl GroupAdmin<'_> {
         let (start, timeout) = (Instant::now(), Duration::from_secs(self.catch_up.seconds));
         loop {
             let order = AdminRequest { group: self.group, deed: AdminOp::Change(change.clone()) };
-            let why = match chronon_client::order(&self.nodes.client(), order) {
+            let why = match self.nodes.connector().order(&self.nodes.client(), order) {
                 Ok(op) => return Ok(Changed { group: self.group, change, op: op.get() }),
                 Err(error @ (ClientError::Declined { .. } | ClientError::TimedOut { .. })) => error,
                 Err(error) => return Err(error.into()),

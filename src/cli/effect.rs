@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::events::{self, EndpointArgs, ServerArgs, effect};
 use super::work::{self, WorkArgs};
 use crate::args::is_flag_given;
-use crate::args::{FreshnessArgs, NodesArgs, parse_group};
+use crate::args::{FreshnessArgs, NodesArgs, Tls, parse_group};
 use crate::output::{Answer, show};
 use crate::output::{counted, table, warn};
 
@@ -116,6 +116,8 @@ enum EffectVerb {
 
 pub(super) fn run(args: &EffectArgs, given: &clap::ArgMatches) -> anyhow::Result<Answer> {
     warn_of_unused_flags(&args.verb, given);
+    // `args.server` has taken the TLS options that both ports share.
+    let nodes = || anyhow::Ok(NodesArgs { tls: Tls::load(given)?, ..args.nodes.clone() });
     match &args.verb {
         EffectVerb::Claim(claim) => effect::claim(claim, &args.server),
         EffectVerb::Renew(delivery) => effect::renew(delivery, &args.server),
@@ -127,11 +129,11 @@ pub(super) fn run(args: &EffectArgs, given: &clap::ArgMatches) -> anyhow::Result
         EffectVerb::List { topic: Some(topic), consumer_group: Some(group), .. } => {
             effect::list_unfinished((topic, group), &args.server)
         }
-        EffectVerb::List { freshness, .. } => list(args, *freshness),
-        EffectVerb::Show { id, freshness } => show_one(args, *id, *freshness),
-        EffectVerb::Work(work) => work::run(work, &args.nodes, args.group),
-        EffectVerb::Redrive { id } => order(args, *id, AdminOp::Redrive(*id), "redriven"),
-        EffectVerb::Discard { id } => order(args, *id, AdminOp::Discard(*id), "discarded"),
+        EffectVerb::List { freshness, .. } => list(&nodes()?, args.group, *freshness),
+        EffectVerb::Show { id, freshness } => show_one(&nodes()?, args.group, *id, *freshness),
+        EffectVerb::Work(work) => work::run(work, &nodes()?, args.group),
+        EffectVerb::Redrive { id } => order(&nodes()?, args.group, *id, AdminOp::Redrive(*id), "redriven"),
+        EffectVerb::Discard { id } => order(&nodes()?, args.group, *id, AdminOp::Discard(*id), "discarded"),
     }
 }
 
@@ -160,13 +162,13 @@ fn warn_of_unused_flags(verb: &EffectVerb, given: &clap::ArgMatches) {
     }
 }
 
-fn list(args: &EffectArgs, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
+fn list(nodes: &NodesArgs, group: GroupId, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
     let mut rows: Vec<DeadRow> = Vec::new();
     let mut after = None;
     let (op, last) = loop {
         let question = DeadQuery::List { after };
         let (op, view) =
-            chronon_client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
+            nodes.connector().query_dead(&nodes.client(), group, &question, freshness.freshness())?;
         let DeadView::List(DeadPage { rows: page, next, count, bytes, dropped }) = view else {
             anyhow::bail!(
                 "unexpected reply: the node answered a list query with a single side effect; check that \
@@ -212,10 +214,15 @@ fn json_of(row: &DeadRow) -> Value {
     })
 }
 
-fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
+fn show_one(
+    nodes: &NodesArgs,
+    group: GroupId,
+    id: SideEffectId,
+    freshness: FreshnessArgs,
+) -> anyhow::Result<Answer> {
     let question = DeadQuery::Show { id };
     let (op, view) =
-        chronon_client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
+        nodes.connector().query_dead(&nodes.client(), group, &question, freshness.freshness())?;
     let DeadView::Show(found) = view else {
         anyhow::bail!(
             "unexpected reply: the node answered a query for one side effect with a list; check that it \
@@ -225,7 +232,7 @@ fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> an
     let Some(Dead { place, since, side_effect, attempts, why, .. }) = found else {
         anyhow::bail!(
             "group {} has no dead side effect {id}; `chronon effect list` shows the dead ones",
-            args.group
+            group
         );
     };
     let (target, body, why) = (side_effect.target(), show(side_effect.body()), show(&why));
@@ -251,11 +258,17 @@ fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> an
     Ok(Answer { text, json })
 }
 
-fn order(args: &EffectArgs, id: SideEffectId, deed: AdminOp, done: &str) -> anyhow::Result<Answer> {
-    let at = chronon_client::order(&args.nodes.client(), AdminRequest { group: args.group, deed })?;
-    let mut json = json!({ "group": args.group.get(), "id": id.to_string() });
+fn order(
+    nodes: &NodesArgs,
+    group: GroupId,
+    id: SideEffectId,
+    deed: AdminOp,
+    done: &str,
+) -> anyhow::Result<Answer> {
+    let at = nodes.connector().order(&nodes.client(), AdminRequest { group, deed })?;
+    let mut json = json!({ "group": group.get(), "id": id.to_string() });
     json[format!("{done}_by")] = at.get().into();
-    Ok(Answer { text: format!("side effect {id} of group {} is {done}, by op {at}", args.group), json })
+    Ok(Answer { text: format!("side effect {id} of group {} is {done}, by op {at}", group), json })
 }
 
 fn parse_id(text: &str) -> Result<SideEffectId, String> {

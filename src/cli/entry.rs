@@ -71,7 +71,7 @@ pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
     let mut why = anyhow::Error::from(ClientError::NoAddress);
     for address in &args.nodes.nodes {
         let look_up = LookUp { group: args.group, sought: at.into() };
-        why = match chronon_client::look_up(*address, args.nodes.timeout(), look_up) {
+        why = match args.nodes.connector().look_up(*address, args.nodes.timeout(), look_up) {
             Ok(LookupResult::Entries(entries)) => match entries.first() {
                 Some(entry) => return Ok(show(entry)),
                 None => anyhow!("{address} returned no log entry; try another node with --nodes"),

@@ -59,10 +59,10 @@ pub(super) fn run(verb: &GroupVerb) -> anyhow::Result<Answer> {
 
 fn skip(args: &SkipArgs) -> anyhow::Result<Answer> {
     let place = EventPlace { op: Op::new(args.op), index: args.event };
-    let at = chronon_client::order(
-        &args.nodes.client(),
-        AdminRequest { group: args.group, deed: AdminOp::Skip(place) },
-    )?;
+    let at = args
+        .nodes
+        .connector()
+        .order(&args.nodes.client(), AdminRequest { group: args.group, deed: AdminOp::Skip(place) })?;
     let (group, op, event) = (args.group, args.op, args.event);
     Ok(Answer {
         text: format!("event {event} of op {op} of group {group} is skipped, by op {at}"),
@@ -72,10 +72,10 @@ fn skip(args: &SkipArgs) -> anyhow::Result<Answer> {
 
 fn activate(args: &ActivateArgs) -> anyhow::Result<Answer> {
     let (group, schema) = (args.group, args.schema);
-    let at = chronon_client::order(
-        &args.nodes.client(),
-        AdminRequest { group, deed: AdminOp::Activate(Schema(schema)) },
-    )?;
+    let at = args
+        .nodes
+        .connector()
+        .order(&args.nodes.client(), AdminRequest { group, deed: AdminOp::Activate(Schema(schema)) })?;
     Ok(Answer {
         text: format!("group {group} uses schema {schema} from op {at} on"),
         json: json!({ "group": group.get(), "schema": schema, "activated_by": at.get() }),

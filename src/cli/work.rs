@@ -49,7 +49,8 @@ struct Tally {
 }
 
 pub(super) fn run(args: &WorkArgs, nodes: &NodesArgs, group: GroupId) -> anyhow::Result<Answer> {
-    let mut worker = Worker::new(nodes.client(), group, args.queue.clone(), args.lease);
+    let mut worker =
+        Worker::new(nodes.client(), group, args.queue.clone(), args.lease).over(nodes.connector().clone());
     let mut tally = Tally::default();
     let is_over = |tally: &Tally| args.count.is_some_and(|count| tally.total() >= count);
     while !is_over(&tally) {

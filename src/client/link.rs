@@ -1,15 +1,20 @@
-//! A blocking TCP connection to a node, which sends and receives frames of the native protocol.
+//! A blocking TCP or TLS connection to a node, which sends and receives frames of the native protocol.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use chronon_core::codec::frame::{Frame, FrameError, read_frame, write_frame};
 use chronon_core::codec::wire::Encode;
 use chronon_core::node::Request;
+use rustls::{ClientConnection, Connection};
 
-use chronon_wire::protocol::{CLIENTS, Packer, REQUESTS, write_one};
+use super::connector::Connector;
+use super::error::ClientError;
+use chronon_wire::protocol::{CLIENTS, Packer, REFUSAL, REQUESTS, read_refusal, write_one};
+use chronon_wire::tls;
 
 /// The reason that a link failed.
 #[derive(Debug, thiserror::Error)]
@@ -20,27 +25,93 @@ pub(super) enum LinkError {
     Io(#[from] io::Error),
     #[error("{0}")]
     Frame(#[from] FrameError),
+    #[error("{}", tls::explain(.0))]
+    Tls(#[from] rustls::Error),
+    #[error("{0}")]
+    Refused(String),
+    #[error("no answer within {0:?}")]
+    Silent(Duration),
+    #[error("{0}")]
+    Invalid(String),
 }
+
+/// The addresses at which TLS has failed or the client was not admitted. Retrying cannot help once
+/// that holds for all.
+#[derive(Debug, Default)]
+pub(super) struct Refusals(BTreeSet<SocketAddr>);
 
 /// A connection and its buffers.
 #[derive(Debug)]
 pub(super) struct Link {
     stream: TcpStream,
+    tls: Option<Box<Connection>>,
     incoming: BytesMut,
     outgoing: Vec<u8>,
     requests: Packer,
     scratch: Vec<u8>,
 }
 
+impl LinkError {
+    pub(super) fn at(&self, address: SocketAddr) -> ClientError {
+        ClientError::Unreachable { address, what: self.to_string() }
+    }
+}
+
+impl Refusals {
+    /// Records a failure. Returns true if the last failure at each of `all` was a refusal.
+    pub(super) fn is_final(&mut self, address: SocketAddr, error: &LinkError, all: &[SocketAddr]) -> bool {
+        if !matches!(error, LinkError::Tls(_) | LinkError::Refused(_)) {
+            self.0.remove(&address);
+            return false;
+        }
+        self.0.insert(address);
+        all.iter().all(|address| self.0.contains(address))
+    }
+}
+
 impl Link {
-    /// Connects to a node. `timeout` bounds the connect and each later write.
-    pub(super) fn connect(address: SocketAddr, timeout: Duration) -> Result<Self, LinkError> {
+    /// Connects to a node. `timeout` bounds the connect, the TLS handshake and each later write.
+    pub(super) fn connect(
+        connector: &Connector,
+        address: SocketAddr,
+        timeout: Duration,
+    ) -> Result<Self, LinkError> {
+        let mut link = Self::plain(address, timeout)?;
+        let Some(config) = connector.config() else { return Ok(link) };
+        link.tls = Some(Box::new(ClientConnection::new(config, address.ip().into())?.into()));
+        match (link.shake_hands(timeout), connector.fallback()) {
+            (Err(LinkError::Tls(error)), Some(warning)) if tls::is_plain_text(&error) => {
+                warning.call_once(|| {
+                    tracing::warn!("{address} does not use TLS, so it is reached in plain TCP")
+                });
+                Self::plain(address, timeout)
+            }
+            (shaken, _) => shaken.map(|()| link),
+        }
+    }
+
+    fn shake_hands(&mut self, timeout: Duration) -> Result<(), LinkError> {
+        let start = Instant::now();
+        loop {
+            self.flush()?;
+            if self.tls.as_ref().is_none_or(|tls| !tls.is_handshaking()) {
+                return Ok(());
+            }
+            if start.elapsed() >= timeout {
+                return Err(LinkError::Silent(timeout));
+            }
+            self.read()?;
+        }
+    }
+
+    fn plain(address: SocketAddr, timeout: Duration) -> Result<Self, LinkError> {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(timeout))?;
         stream.set_read_timeout(Some(READ_WAIT))?;
         Ok(Self {
             stream,
+            tls: None,
             incoming: BytesMut::new(),
             outgoing: Vec::new(),
             requests: Packer::new(CLIENTS, REQUESTS),
@@ -73,7 +144,10 @@ impl Link {
     /// Sends all queued frames.
     pub(super) fn flush(&mut self) -> Result<(), LinkError> {
         self.requests.finish(&mut self.outgoing);
-        self.stream.write_all(&self.outgoing)?;
+        match &mut self.tls {
+            Some(tls) => write_encrypted(tls, &mut self.stream, &self.outgoing)?,
+            None => self.stream.write_all(&self.outgoing)?,
+        }
         self.outgoing.clear();
         Ok(())
     }
@@ -92,19 +166,50 @@ impl Link {
 
     /// Returns the frames that have arrived, waiting up to [`READ_WAIT`] for data.
     pub(super) fn receive(&mut self) -> Result<Vec<Frame>, LinkError> {
+        self.read()?;
+        let mut frames = Vec::new();
+        while let Some(frame) = read_frame(&mut self.incoming)? {
+            if frame.kind == REFUSAL {
+                return Err(LinkError::Refused(read_refusal(&frame.body)));
+            }
+            frames.push(frame);
+        }
+        Ok(frames)
+    }
+
+    fn read(&mut self) -> Result<(), LinkError> {
         match self.stream.read(&mut self.scratch) {
             Ok(0) => return Err(LinkError::Closed),
+            Ok(count) if let Some(connection) = &mut self.tls => {
+                let sink = |plain: &[u8]| self.incoming.extend_from_slice(plain);
+                if let Err(error) = tls::decrypt(connection, &self.scratch[..count], sink) {
+                    // The alert lets the node log the reason.
+                    if let Err(unsent) = connection.write_tls(&mut self.stream) {
+                        tracing::debug!("cannot send a TLS alert: {unsent}");
+                    }
+                    return Err(error.into());
+                }
+            }
             Ok(count) => self.incoming.extend_from_slice(&self.scratch[..count]),
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error.into()),
         }
-        let mut frames = Vec::new();
-        while let Some(frame) = read_frame(&mut self.incoming)? {
-            frames.push(frame);
-        }
-        Ok(frames)
+        Ok(())
     }
+}
+
+/// Writes the connection's own output and all of `plain`, which must be empty during a handshake.
+fn write_encrypted(tls: &mut Connection, stream: &mut TcpStream, mut plain: &[u8]) -> io::Result<()> {
+    while !plain.is_empty() || tls.wants_write() {
+        plain = &plain[tls.writer().write(plain)?..];
+        match tls.write_tls(stream) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(())
 }
 
 /// The read timeout. It is short, so that callers can check their deadlines.

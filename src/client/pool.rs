@@ -13,8 +13,9 @@ use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::{Answer, Reply, Request};
 use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op, RequestNumber, SessionId};
 
-use super::link::Link;
-use super::{ClientConfig, ClientError, PAUSE, check_length, describe_halt, resolve_node};
+use super::connector::Connector;
+use super::link::{Link, LinkError, Refusals};
+use super::{ClientConfig, ClientError, PAUSE, check_length, describe_halt};
 use chronon_wire::protocol::{CLOCKS_DISAGREE, GREETING, Greeting, REPLIES};
 
 /// A finished request.
@@ -32,6 +33,8 @@ pub struct Completion {
 #[derive(Debug)]
 pub struct SessionPool {
     config: ClientConfig,
+    connector: Connector,
+    refusals: Refusals,
     group: GroupId,
     sessions: Vec<Session>,
     link: Option<Link>,
@@ -91,6 +94,8 @@ impl SessionPool {
         let sessions = (0..sessions).map(|index| Session::new(base.get() | index as u128)).collect();
         Ok(Self {
             config,
+            connector: Connector::default(),
+            refusals: Refusals::default(),
             group,
             sessions,
             link: None,
@@ -103,6 +108,12 @@ impl SessionPool {
             turn: 0,
             last: "no node has answered".to_owned(),
         })
+    }
+
+    /// Makes the pool connect with `connector`.
+    #[must_use]
+    pub fn over(self, connector: Connector) -> Self {
+        Self { connector, link: None, ..self }
     }
 
     /// Queues a command on a session. [`SessionPool::poll`] sends it.
@@ -155,7 +166,7 @@ impl SessionPool {
 
     /// Sends the requests that are due, and handles the replies that have arrived.
     fn exchange(&mut self, completions: &mut Vec<Completion>) {
-        if !self.connect() {
+        if !self.connect(completions) {
             return;
         }
         let Some(link) = &mut self.link else { return };
@@ -174,6 +185,7 @@ impl SessionPool {
         let frames = match link.flush().and_then(|()| link.receive()) {
             Ok(frames) => frames,
             Err(error) => {
+                self.give_up_if_refused(&error, completions);
                 self.fail_over(None, &error.to_string());
                 return;
             }
@@ -187,7 +199,7 @@ impl SessionPool {
     }
 
     /// Connects if necessary. Returns false if that fails.
-    fn connect(&mut self) -> bool {
+    fn connect(&mut self, completions: &mut Vec<Completion>) -> bool {
         if self.link.is_some() {
             return true;
         }
@@ -196,15 +208,30 @@ impl SessionPool {
             std::thread::sleep(hold);
         }
         let address = self.config.addresses[self.address % self.config.addresses.len()];
-        match Link::connect(address, self.config.attempt_timeout) {
+        match Link::connect(&self.connector, address, self.config.attempt_timeout) {
             Ok(link) => {
                 self.link = Some(link);
                 true
             }
             Err(error) => {
+                self.give_up_if_refused(&error, completions);
                 self.fail_over(None, &format!("{address}: {error}"));
                 false
             }
+        }
+    }
+
+    /// Fails all requests once every node has refused the client. Their sessions are reset, as after
+    /// a timeout.
+    fn give_up_if_refused(&mut self, error: &LinkError, completions: &mut Vec<Completion>) {
+        let address = self.config.addresses[self.address];
+        if !self.refusals.is_final(address, error, &self.config.addresses) {
+            return;
+        }
+        self.refusals = Refusals::default();
+        for (index, session) in self.sessions.iter_mut().enumerate().filter(|(_, it)| it.work.is_some()) {
+            completions.extend(session.end(index, Err(error.at(address))));
+            session.reset();
         }
     }
 
@@ -214,7 +241,9 @@ impl SessionPool {
             return;
         }
         let addresses = &mut self.config.addresses;
-        let Some(found) = resolve_node(addresses[self.address], self.config.attempt_timeout, node) else {
+        let Some(found) =
+            self.connector.resolve_node(addresses[self.address], self.config.attempt_timeout, node)
+        else {
             return;
         };
         let index = addresses.iter().position(|known| *known == found).unwrap_or_else(|| {
@@ -256,6 +285,7 @@ impl SessionPool {
             GREETING => {
                 let greeting: Greeting = codec::decode(&frame.body).map_err(|error| error.to_string())?;
                 self.nodes.insert(greeting.node, self.address);
+                self.refusals = Refusals::default();
                 Ok(())
             }
             REPLIES => {

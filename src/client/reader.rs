@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use chronon_core::codec;
 use chronon_core::node::Query;
 
+use super::connector::Connector;
 use super::link::Link;
 use super::{ClientError, check_length};
 use chronon_wire::protocol::{ANSWERS, Answered, CLIENTS, GREETING, Packer, QUERIES};
@@ -14,6 +15,7 @@ use chronon_wire::protocol::{ANSWERS, Answered, CLIENTS, GREETING, Packer, QUERI
 #[derive(Debug)]
 pub struct Reader {
     address: SocketAddr,
+    connector: Connector,
     link: Link,
     questions: Packer,
     timeout: Duration,
@@ -27,9 +29,23 @@ impl Reader {
     /// # Errors
     /// [`ClientError::Unreachable`] if that fails or takes longer than `timeout`.
     pub fn connect(address: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
-        let link = Link::connect(address, timeout).map_err(|error| unreachable(address, &error))?;
+        Self::connect_over(Connector::default(), address, timeout)
+    }
+
+    /// Like [`Reader::connect`], with `connector`.
+    ///
+    /// # Errors
+    /// As for [`Reader::connect`].
+    pub fn connect_over(
+        connector: Connector,
+        address: SocketAddr,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        let link =
+            Link::connect(&connector, address, timeout).map_err(|error| unreachable(address, &error))?;
         Ok(Self {
             address,
+            connector,
             link,
             questions: Packer::new(CLIENTS, QUERIES),
             timeout,
@@ -76,7 +92,7 @@ impl Reader {
 
     fn renew_if_unused(&mut self) -> Result<(), ClientError> {
         if self.unused_since.is_some_and(|since| since.elapsed() > UNUSED_MAX) {
-            *self = Self::connect(self.address, self.timeout)?;
+            *self = Self::connect_over(self.connector.clone(), self.address, self.timeout)?;
         }
         Ok(())
     }

@@ -14,7 +14,8 @@ use chronon_core::kernel::{Attempt, AttemptResult, Held};
 use chronon_core::node::{Work, WorkAnswer, WorkerRequest};
 use chronon_core::types::{Blob, GroupId, Nanos};
 
-use super::link::Link;
+use super::connector::Connector;
+use super::link::{Link, LinkError, Refusals};
 use super::{ClientConfig, ClientError, PAUSE, describe_halt};
 use chronon_wire::protocol::{GREETING, WORK, WORKED, Worked};
 
@@ -22,6 +23,7 @@ use chronon_wire::protocol::{GREETING, WORK, WORKED, Worked};
 #[derive(Debug)]
 pub struct Worker {
     config: ClientConfig,
+    connector: Connector,
     group: GroupId,
     queue: String,
     lease: Duration,
@@ -35,7 +37,13 @@ impl Worker {
     /// Creates a worker for `queue`. It connects on the first claim. It holds each claimed side
     /// effect for `lease`, 100 ms to 1 hour, unless it renews it.
     pub fn new(config: ClientConfig, group: GroupId, queue: String, lease: Duration) -> Self {
-        Self { config, group, queue, lease, link: None, at: 0, asked: 0 }
+        Self { config, connector: Connector::default(), group, queue, lease, link: None, at: 0, asked: 0 }
+    }
+
+    /// Makes the worker connect with `connector`.
+    #[must_use]
+    pub fn over(self, connector: Connector) -> Self {
+        Self { connector, link: None, ..self }
     }
 
     /// Returns the lease duration.
@@ -104,7 +112,7 @@ impl Worker {
     /// Tries the nodes in turn until the group's primary answers.
     fn ask(&mut self, wish: &WorkerRequest) -> Result<WorkAnswer, ClientError> {
         let start = Instant::now();
-        let mut last = None;
+        let (mut last, mut refusals) = (None, Refusals::default());
         while start.elapsed() < self.config.request_timeout {
             let addresses = &self.config.addresses;
             let Some(address) = addresses.get(self.at % addresses.len().max(1)).copied() else { break };
@@ -126,6 +134,10 @@ impl Worker {
                 Ok(WorkAnswer::NotPrimary { .. }) => format!("{address} is not the group's primary"),
                 Ok(WorkAnswer::Busy) => format!("{address} was busy"),
                 Ok(answer) => return Ok(answer),
+                Err(error) if refusals.is_final(address, &error, &self.config.addresses) => {
+                    self.link = None;
+                    return Err(error.at(address));
+                }
                 Err(what) => format!("{address}: {what}"),
             };
             last = Some(why);
@@ -137,31 +149,32 @@ impl Worker {
         Err(ClientError::TimedOut { after: self.config.request_timeout, last })
     }
 
-    fn ask_at(&mut self, address: SocketAddr, wish: &WorkerRequest) -> Result<WorkAnswer, String> {
+    fn ask_at(&mut self, address: SocketAddr, wish: &WorkerRequest) -> Result<WorkAnswer, LinkError> {
         let (start, patience) = (Instant::now(), self.config.attempt_timeout);
         self.asked += 1;
         let number = self.asked;
         let link = match &mut self.link {
             Some(link) => link,
-            none => none.insert(Link::connect(address, patience).map_err(|error| error.to_string())?),
+            none => none.insert(Link::connect(&self.connector, address, patience)?),
         };
         let work = Work { number, group: self.group, wish: wish.clone() };
-        link.ask_for(WORK, &work).map_err(|error| error.to_string())?;
+        link.ask_for(WORK, &work)?;
         while start.elapsed() < patience {
-            for frame in link.receive().map_err(|error| error.to_string())? {
+            for frame in link.receive()? {
                 match frame.kind {
                     WORKED => {
-                        let worked: Worked = codec::decode(&frame.body).map_err(|error| error.to_string())?;
+                        let worked: Worked = codec::decode(&frame.body)
+                            .map_err(|error| LinkError::Invalid(error.to_string()))?;
                         if worked.number == number {
                             return Ok(worked.answer);
                         }
                     }
                     GREETING => {}
-                    kind => return Err(format!("it sent a frame of kind {kind}")),
+                    kind => return Err(LinkError::Invalid(format!("it sent a frame of kind {kind}"))),
                 }
             }
         }
-        Err(format!("no answer within {patience:?}"))
+        Err(LinkError::Silent(patience))
     }
 }
 

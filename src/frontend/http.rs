@@ -18,10 +18,13 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_stream::StreamExt as _;
 use tower::ServiceExt as _;
 
-use chronon_server::metrics::Metrics;
-use chronon_server::net::listening::{Accepted, Listening};
+use crate::tls::{self, ServerTls};
+use chronon_server::metrics::{GatewayMetrics, Metrics};
+use chronon_server::net::listening::{Activity, Listening};
 use chronon_server::status_cell::StatusCell;
 
 /// Serves HTTP on `listener` from a new thread until the process ends, with at most `max`
@@ -31,6 +34,22 @@ use chronon_server::status_cell::StatusCell;
 ///
 /// Fails if the thread or its runtime cannot be started.
 pub fn start(listener: TcpListener, status: StatusCell, metrics: Metrics, max: usize) -> io::Result<()> {
+    start_with(listener, None, status, metrics, max)
+}
+
+/// Like [`start`], over TLS if `tls` is given. That must come from [`ServerTls::read_for_http`].
+///
+/// # Errors
+///
+/// As for [`start`].
+pub fn start_with(
+    listener: TcpListener,
+    tls: Option<ServerTls>,
+    status: StatusCell,
+    metrics: Metrics,
+    max: usize,
+) -> io::Result<()> {
+    let tls = tls.map(|tls| (tls, metrics.gateway.clone()));
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let started = Instant::now();
@@ -49,7 +68,7 @@ pub fn start(listener: TcpListener, status: StatusCell, metrics: Metrics, max: u
         .route("/status", get(report))
         .route("/metrics", get(scrape))
         .with_state((status, metrics));
-    let serve = serve(listener, router, max);
+    let serve = serve(listener, tls, router, max);
     thread::Builder::new().name("http".to_owned()).spawn(move || {
         let Err(error) = runtime.block_on(serve);
         tracing::error!(%error, "the HTTP server has stopped, so this node serves no health checks or metrics until it is \
@@ -58,17 +77,32 @@ pub fn start(listener: TcpListener, status: StatusCell, metrics: Metrics, max: u
     Ok(())
 }
 
-async fn serve(listener: TcpListener, router: Router, max: usize) -> io::Result<Infallible> {
+async fn serve(
+    listener: TcpListener,
+    tls: Option<(ServerTls, GatewayMetrics)>,
+    router: Router,
+    max: usize,
+) -> io::Result<Infallible> {
     let mut listening = Listening::new(listener, "HTTP", max)?;
+    if let Some((server_tls, metrics)) = tls {
+        let mut incoming = tls::incoming(listening, server_tls, metrics);
+        while let Some(stream) = incoming.try_next().await? {
+            tokio::spawn(serve_connection(stream.get_ref().0.activity(), stream, router.clone()));
+        }
+        return Err(io::Error::other("the task that accepts connections has ended"));
+    }
     loop {
         let (connection, _) = listening.next().await;
-        tokio::spawn(serve_connection(connection, router.clone()));
+        tokio::spawn(serve_connection(connection.activity(), connection, router.clone()));
     }
 }
 
 /// Serves one connection until it ends or times out. No route reads a request's body.
-async fn serve_connection(connection: Accepted, router: Router) {
-    let activity = connection.activity();
+async fn serve_connection(
+    activity: Activity,
+    connection: impl AsyncRead + AsyncWrite + Unpin,
+    router: Router,
+) {
     let service = service_fn(|request| {
         let (call, response) = (activity.begin(), router.clone().oneshot(request));
         async move { response.await.map(|response| call.until_sent(response)) }

@@ -1,5 +1,5 @@
 //! The network front ends of a node: the gRPC API of the event database, the HTTP endpoints for
-//! health and metrics, the `RaftService` between nodes, and TLS for gRPC.
+//! health and metrics, the `RaftService` between nodes, and TLS for all three.
 //!
 //! The gRPC services validate and convert requests, and leave the event logic to `chronon-gateway`.
 //! This crate is internal and has no stable API. Use `chronon::gateway` and `chronon::server::http`

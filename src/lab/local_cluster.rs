@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use chronon_client;
+use chronon_client::Connector;
 use chronon_core::types::Protocol;
 use chronon_server::disk::backend::Backend;
 use chronon_wire::status::StatusReport;
@@ -34,6 +34,7 @@ pub struct LocalCluster {
     protocol: Protocol,
     /// Additional arguments for `chronon format`.
     format_flags: Vec<String>,
+    connector: Connector,
     nodes: Vec<LocalNode>,
 }
 
@@ -132,6 +133,7 @@ impl LocalCluster {
             archive: None,
             protocol: Protocol::default(),
             format_flags: Vec::new(),
+            connector: Connector::default(),
             nodes,
         })
     }
@@ -191,6 +193,16 @@ impl LocalCluster {
     /// Adds arguments to a node's `chronon serve`, from its next start on.
     pub fn add_serve_flags(&mut self, index: usize, flags: impl IntoIterator<Item = impl Into<String>>) {
         self.nodes[index].serve_flags.extend(flags.into_iter().map(Into::into));
+    }
+
+    /// Removes the arguments that start with `prefix` from a node's `chronon serve`.
+    pub fn remove_serve_flags(&mut self, index: usize, prefix: &str) {
+        self.nodes[index].serve_flags.retain(|flag| !flag.starts_with(prefix));
+    }
+
+    /// Sets the connector with which [`LocalCluster::wait_ready`] reaches the nodes.
+    pub fn set_connector(&mut self, connector: Connector) {
+        self.connector = connector;
     }
 
     /// Selects the disk backend.
@@ -322,7 +334,7 @@ impl LocalCluster {
         let mut reports = Vec::new();
         for (index, node) in self.nodes.iter().enumerate() {
             loop {
-                let last = match chronon_client::status(node.requests, Duration::from_secs(1)) {
+                let last = match self.connector.status(node.requests, Duration::from_secs(1)) {
                     Ok(report) if report.ready => {
                         reports.push(report);
                         break;

@@ -29,6 +29,8 @@ pub struct RuntimeParts {
     pub metrics: DriverMetrics,
     /// The options of its Raft groups.
     pub raft: RaftParts,
+    /// The warnings about unprotected ports that its status shows.
+    pub warnings: Vec<String>,
 }
 
 /// The options of a node's Raft groups.
@@ -59,9 +61,9 @@ pub type Started<'a> = Result<Box<dyn AnyRuntime + 'a>, RuntimeError>;
 ///
 /// As [`Runtime::new`].
 pub fn start<'a, A: ChrApplication + 'a>(application: A, parts: RuntimeParts) -> Started<'a> {
-    let RuntimeParts { config, directory, listeners, status, metrics, raft } = parts;
+    let RuntimeParts { config, directory, listeners, status, metrics, raft, warnings } = parts;
     let runtime = Runtime::new(application, config, directory, listeners, status, metrics)?;
-    Ok(Box::new(runtime.with_raft(raft.snapshot_threshold, raft.port)))
+    Ok(Box::new(runtime.with_raft(raft.snapshot_threshold, raft.port).with_warnings(warnings)))
 }
 
 /// Assembles a node for the built-in applications.

@@ -44,13 +44,14 @@ use crate::net::local::{self, LocalQueue};
 use crate::net::peer_resolver::Place;
 use crate::net::peers::{LocalNode, Peers};
 use crate::net::raft_carrier::RaftPort;
+use crate::net::tls::{NodeTls, TlsMode};
 use crate::platform::BOOT_CLOCK;
 use crate::recorder::Track;
 use crate::status_cell::StatusCell;
 use crate::status_log;
 use chronon_wire::handshake::Profile;
 use chronon_wire::protocol::{Greeting, LookUp, Worked};
-use chronon_wire::status::{ConsensusReport, StatusReport};
+use chronon_wire::status::{ConsensusReport, SecurityReport, StatusReport};
 
 /// The configuration of a [`Runtime`].
 #[derive(Debug)]
@@ -152,6 +153,8 @@ pub struct Runtime<A: ChrApplication> {
     wake: Wake,
     /// Time of the next leadership-transfer attempt, once a graceful shutdown has begun.
     next_transfer: Option<Instant>,
+    /// The warnings about unprotected ports, for the status.
+    warnings: Vec<String>,
 }
 
 /// Inputs that were read but not yet fed. Kept between rounds only to reuse the allocations.
@@ -199,6 +202,7 @@ impl<A: ChrApplication> Runtime<A> {
         let identity = Greeting { cluster: config.node.cluster, node: config.node.node };
         let (now, broker) = (Instant::now(), status.local_queue());
         broker.attach(wake.clone());
+        let clients = Clients::new(identity, config.clients_max, config.nodes.tls().cloned());
         Ok(Self {
             track: Track::of_node(status.recording(), &config.node, entropy),
             node: Node::with_marks(config.node, application, entropy, metrics.marks.clone()).guarded(GUARD),
@@ -218,7 +222,7 @@ impl<A: ChrApplication> Runtime<A> {
                 &config.peers,
                 now,
             ),
-            clients: Clients::new(identity, config.clients_max),
+            clients,
             broker,
             broker_replies: Vec::new(),
             webhooks,
@@ -237,6 +241,7 @@ impl<A: ChrApplication> Runtime<A> {
             stop,
             wake,
             next_transfer: None,
+            warnings: Vec::new(),
         })
     }
 
@@ -254,6 +259,11 @@ impl<A: ChrApplication> Runtime<A> {
             self.peers.attach(port);
         }
         self
+    }
+
+    /// Sets the warnings about unprotected ports that the status shows.
+    pub(crate) fn with_warnings(self, warnings: Vec<String>) -> Self {
+        Self { warnings, ..self }
     }
 
     /// Returns a handle that stops the node.
@@ -486,7 +496,23 @@ impl<A: ChrApplication> Runtime<A> {
     }
 
     fn consensus_report(&self) -> ConsensusReport {
-        ConsensusReport::of(&self.node, self.peers.refusals())
+        ConsensusReport::of(&self.node, self.peers.refusals()).with_security(self.security_report())
+    }
+
+    fn security_report(&self) -> SecurityReport {
+        let tls = self.peers.tls();
+        let expires = tls.and_then(NodeTls::expires).and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        SecurityReport {
+            node_tls: Some(tls.map_or(TlsMode::Off, NodeTls::mode).name().to_owned()),
+            tls_peers: self.peers.linked_over_tls(),
+            certificate_expires: expires.map(|since| since.as_secs()),
+            warnings: self
+                .warnings
+                .iter()
+                .cloned()
+                .chain(tls.into_iter().flat_map(NodeTls::warnings))
+                .collect(),
+        }
     }
 
     /// Tells the `RaftService` which nodes may call it.

@@ -9,20 +9,33 @@ use chronon_core::node::Node;
 use chronon_core::types::{GroupId, Marks, NodeId, Protocol, Protocols};
 use serde_json::{Value, json};
 
-use crate::{GroupReport, StatusReport};
+use crate::{GroupReport, SecurityReport, StatusReport};
 
-/// The consensus protocols of a node's groups, and the peers that it cannot replicate with.
+/// The consensus protocols of a node's groups, the peers that it cannot replicate with, and the
+/// protection of its ports.
 #[derive(Clone, Debug, Default, Eq, PartialEq, EncodeDerive, DecodeDerive)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct ConsensusReport {
     protocols: Protocols,
     refused: Vec<(NodeId, String)>,
+    security: SecurityReport,
 }
 
 impl ConsensusReport {
     /// Creates a report. `refused` has each incompatible peer, with the reason.
     pub fn new(protocols: Protocols, refused: Vec<(NodeId, String)>) -> Self {
-        Self { protocols, refused }
+        Self { protocols, refused, security: SecurityReport::default() }
+    }
+
+    /// Sets the protection of the node's ports.
+    #[must_use]
+    pub fn with_security(self, security: SecurityReport) -> Self {
+        Self { security, ..self }
+    }
+
+    /// Returns the protection of the node's ports.
+    pub fn security(&self) -> &SecurityReport {
+        &self.security
     }
 
     /// Like [`ConsensusReport::new`], with the protocols of the groups that `node` has recovered.
@@ -54,6 +67,7 @@ impl ConsensusReport {
         }
         json["refused_peers"] =
             self.refusals().map(|(node, reason)| json!({ "node": node, "reason": reason })).collect();
+        json["security"] = json!(self.security);
         json
     }
 }

@@ -7,6 +7,7 @@ mod consensus;
 mod json;
 pub mod members;
 mod of_node;
+mod security;
 
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use serde::Serialize;
 
 pub use consensus::ConsensusReport;
 use of_node::role;
+pub use security::SecurityReport;
 
 /// The status of a node, its replicas and its peer links.
 #[derive(Clone, Debug, Default, Eq, PartialEq, EncodeDerive, DecodeDerive)]

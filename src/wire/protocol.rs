@@ -25,6 +25,8 @@
 //!   worker   <-------------- WORKED ---               (any order; matched by number)
 //! ```
 //!
+//! Either port may run inside TLS. A node that does not admit a connection sends one `REFUSAL`.
+//!
 //! The protocol version is in the header of every frame, so there is none in the bodies. Two nodes
 //! use the version of the older one. Clients always use version 1, because their messages have not
 //! changed since.
@@ -77,6 +79,9 @@ pub const WORKED: u16 = 14;
 
 /// Frame kind of [`Listening`], sent once in each direction on a peer link.
 pub const LISTENING: u16 = 15;
+
+/// Frame kind of the reason why a node closes a connection that it does not admit, in UTF-8.
+pub const REFUSAL: u16 = 17;
 
 pub use chronon_status::CLOCKS_DISAGREE;
 
@@ -224,6 +229,13 @@ pub fn write_one<T: Encode>(version: ProtocolVersion, kind: u16, value: &T, out:
     seal_frame(version, kind, &mut out[start..]);
 }
 
+/// Returns the text of a [`REFUSAL`]. Its sender may be anyone, so the text is shortened and loses
+/// its control characters.
+pub fn read_refusal(body: &[u8]) -> String {
+    String::from_utf8_lossy(&body[..body.len().min(REFUSAL_BYTES_MAX)]).replace(char::is_control, " ")
+}
+
+const REFUSAL_BYTES_MAX: usize = 1024;
 /// Size of the item count that precedes the items.
 const COUNT_BYTES: usize = 8;
 const ITEMS_AT: usize = FRAME_HEADER_BYTES + COUNT_BYTES;

@@ -10,7 +10,6 @@ use serde_json::json;
 use crate::args::{FreshnessArgs, NodesArgs, parse_group};
 use crate::output::Answer;
 use crate::output::counted;
-use chronon_client::{self, Client};
 
 /// Open accounts and transfer money in a replicated bank.
 #[derive(Args, Debug)]
@@ -72,7 +71,7 @@ pub(crate) fn run(args: &BankArgs) -> anyhow::Result<Answer> {
         }
         BankVerb::Audit => BankCommand::Audit,
     };
-    Ok(match Client::new(args.nodes.client()).bank(args.group, &command)? {
+    Ok(match args.nodes.session().bank(args.group, &command)? {
         BankAnswer::Opened => Answer { text: "opened".to_owned(), json: json!({ "opened": true }) },
         BankAnswer::Transferred => {
             Answer { text: "transferred".to_owned(), json: json!({ "transferred": true }) }
@@ -90,7 +89,7 @@ pub(crate) fn run(args: &BankArgs) -> anyhow::Result<Answer> {
 
 fn balance(args: &BankArgs, account: u64, freshness: Freshness) -> anyhow::Result<Answer> {
     let question = BuiltinQuery::Balance { account };
-    let (op, view) = chronon_client::query(&args.nodes.client(), args.group, &question, freshness)?;
+    let (op, view) = args.nodes.connector().query(&args.nodes.client(), args.group, &question, freshness)?;
     let BuiltinView::Balance(balance) = view else {
         anyhow::bail!(
             "group {} does not run the bank demo; choose another with --consensus-group",

@@ -9,7 +9,6 @@ use serde_json::json;
 
 use crate::args::{FreshnessArgs, NodesArgs, parse_group};
 use crate::output::{Answer, show};
-use chronon_client::{self, Client};
 
 /// Read and write a linearizable key-value store.
 #[derive(Args, Debug)]
@@ -63,7 +62,7 @@ pub(crate) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
         KvVerb::Get { key, freshness } => {
             let (config, freshness) = (args.nodes.client(), freshness.freshness());
             let question = BuiltinQuery::Value { key: blob(key) };
-            let (op, view) = chronon_client::query(&config, args.group, &question, freshness)?;
+            let (op, view) = args.nodes.connector().query(&config, args.group, &question, freshness)?;
             let BuiltinView::Value(value) = view else {
                 anyhow::bail!(
                     "group {} holds no registers; choose another with --consensus-group, one that runs \
@@ -81,7 +80,7 @@ pub(crate) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
             (key, RegisterCommand::CompareAndSet { key: blob(key), expected, value: blob(value) })
         }
     };
-    let answer = Client::new(args.nodes.client()).register(args.group, &command)?;
+    let answer = args.nodes.session().register(args.group, &command)?;
     Ok(match answer {
         RegisterAnswer::Value(_) => anyhow::bail!(
             "unexpected reply: the node answered a write with a value; check that --consensus-group runs \

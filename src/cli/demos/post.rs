@@ -10,7 +10,6 @@ use serde_json::json;
 use crate::args::{FreshnessArgs, NodesArgs, parse_group};
 use crate::output::counted;
 use crate::output::{Answer, show};
-use chronon_client::{self, Client};
 
 /// Send "letters": HTTP POSTs that are retried under one idempotency key.
 #[derive(Args, Debug)]
@@ -60,14 +59,14 @@ pub(crate) fn run(args: &PostArgs) -> anyhow::Result<Answer> {
 fn send(args: &PostArgs, url: &str, body: &str, attempts_max: u32) -> anyhow::Result<Answer> {
     let (target, body) = (url.to_owned(), Blob::from(body.as_bytes().to_vec()));
     let command = PostCommand::Send { target, body, retry: Retry { attempts_max, ..Retry::default() } };
-    let PostAnswer::Sent { letter } = Client::new(args.nodes.client()).post(args.group, &command)?;
+    let PostAnswer::Sent { letter } = args.nodes.session().post(args.group, &command)?;
     Ok(Answer { text: letter.to_string(), json: json!({ "letter": letter.to_string() }) })
 }
 
 fn show_letter(args: &PostArgs, letter: SideEffectId, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
     let question = BuiltinQuery::Letter { letter };
     let (op, view) =
-        chronon_client::query(&args.nodes.client(), args.group, &question, freshness.freshness())?;
+        args.nodes.connector().query(&args.nodes.client(), args.group, &question, freshness.freshness())?;
     let BuiltinView::Letter(found) = view else {
         anyhow::bail!(
             "group {} does not run the post demo; choose another with --consensus-group",

@@ -19,6 +19,9 @@ pub(super) struct Banner<'a> {
     pub http: SocketAddr,
     pub grpc: Option<SocketAddr>,
     pub tls: Option<&'a TlsFiles>,
+    /// True if the requests port admits only administrators' certificates.
+    pub requires_admin: bool,
+    pub https: bool,
     pub data_dir: &'a Path,
     pub is_temporary: bool,
 }
@@ -39,9 +42,16 @@ impl Banner<'_> {
             9100 => String::new(),
             _ => format!(" --nodes {}", reachable(requests)),
         };
+        let admin = if self.requires_admin {
+            " --tls-ca AUTHORITY.pem --tls-certificate ADMIN.pem --tls-key ADMIN.key"
+        } else {
+            ""
+        };
+        let curl = if self.https { "curl --cacert AUTHORITY.pem https" } else { "curl http" };
         let commands = format!("{commands}{HEALTH}")
+            .replace("curl http", curl)
             .replace("{grpc}", &self.server_flags())
-            .replace("{nodes}", &nodes)
+            .replace("{nodes}", &(nodes + admin))
             .replace("{http}", &reachable(http).to_string());
         let json = json!({
             "requests": requests.to_string(),

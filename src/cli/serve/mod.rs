@@ -3,6 +3,7 @@
 
 mod banner;
 pub(super) mod chronosdb_layout;
+mod protection;
 mod raft;
 pub(super) mod shutdown;
 mod temporary;
@@ -32,19 +33,21 @@ use chronon_server::any_runtime::{RaftParts, RuntimeParts, Started, start_builti
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node_with, require_protocol};
 use chronon_server::broker::{self, ClusterMap};
 use chronon_server::config::{
-    Given, RaftSettings, RecordSettings, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file,
-    switch, variable,
+    Given, RaftSettings, RecordSettings, ServeConfig, Settings, Source, TlsFiles, TlsSettings, flag, keys,
+    read_file, switch, variable,
 };
 use chronon_server::disk::DataDirectory;
 use chronon_server::disk::usage::DiskUsage;
 use chronon_server::metrics::Metrics;
 use chronon_server::net::address_book::AddressBook;
+use chronon_server::net::tls::TlsMode;
 use chronon_server::open_files::ConnectionLimits;
 use chronon_server::poster::{Poster, Receivers};
 use chronon_server::recorder::{Program, Recorder};
 use chronon_server::runtime::{Listeners, RuntimeConfig, RuntimeError};
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::tls;
+use protection::Protection;
 use temporary::Temporary;
 
 /// Run a node.
@@ -119,6 +122,30 @@ pub(super) struct ServeArgs {
     /// Require gRPC clients to present a certificate signed by this CA (PEM).
     #[arg(long, env = "CHRONON_GRPC_CLIENT_CA", value_name = "FILE")]
     grpc_client_ca: Option<String>,
+    /// This node's certificate from `chronon tls init` (PEM). It turns on mutual TLS for peer links,
+    /// the requests port and RaftService.
+    #[arg(long, env = "CHRONON_NODE_CERTIFICATE", value_name = "FILE")]
+    node_certificate: Option<String>,
+    /// The private key of --node-certificate (PEM).
+    #[arg(long, env = "CHRONON_NODE_KEY", value_name = "FILE")]
+    node_key: Option<String>,
+    /// The CAs that sign the certificates of nodes and administrators (PEM).
+    #[arg(long, env = "CHRONON_NODE_CA", value_name = "FILE")]
+    node_ca: Option<String>,
+    /// TLS on peer links and the requests port: off, prefer or require. prefer also allows plain
+    /// TCP, while a running cluster moves to TLS [default: require with --node-certificate or
+    /// --grpc-client-ca, else off].
+    #[arg(long, env = "CHRONON_NODE_TLS", value_name = "MODE")]
+    node_tls: Option<String>,
+    /// Serve HTTP over TLS with this certificate, followed by any intermediates (PEM).
+    #[arg(long, env = "CHRONON_HTTP_CERTIFICATE", value_name = "FILE")]
+    http_certificate: Option<String>,
+    /// The private key of --http-certificate (PEM).
+    #[arg(long, env = "CHRONON_HTTP_KEY", value_name = "FILE")]
+    http_key: Option<String>,
+    /// Require HTTP clients, including probes, to present a certificate signed by this CA (PEM).
+    #[arg(long, env = "CHRONON_HTTP_CLIENT_CA", value_name = "FILE")]
+    http_client_ca: Option<String>,
     /// The requests addresses of other nodes, as in 1=10.0.0.1:9100,2=10.0.0.2:9100. Needed only if
     /// they differ from the addresses that those nodes announce.
     #[arg(long, env = "CHRONON_PEERS_REQUESTS", value_name = "ID=ADDRESS,...")]
@@ -149,8 +176,8 @@ pub(super) struct ServeArgs {
     /// wildcard, this node's host in their --peers].
     #[arg(long, env = "CHRONON_RAFT_ADVERTISE", value_name = "ADDRESS")]
     raft_advertise: Option<String>,
-    /// The CA that signs every node's --grpc-certificate, for mutual TLS on --raft-listen (PEM)
-    /// [default: --grpc-client-ca].
+    /// The CA that signs every node's --grpc-certificate, for mutual TLS on --raft-listen without
+    /// --node-certificate (PEM) [default: --grpc-client-ca].
     #[arg(long, env = "CHRONON_RAFT_CA", value_name = "FILE")]
     raft_ca: Option<String>,
     /// Take a snapshot of a Raft group after this many entries, and compact its log [default: by
@@ -223,6 +250,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     let buffers = chronon_server::config::buffers(&launch.settings)?;
     let raft = RaftSettings::resolve(&launch.settings)?;
+    let tls_settings = TlsSettings::resolve(&launch.settings)?;
     let record = RecordSettings::resolve(&launch.settings)?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
     let (mut temporary, mut shutdown) = (None, None);
@@ -244,7 +272,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     }
     let tls =
         config.grpc_tls.as_ref().map(ServerTls::read).transpose().context("cannot serve gRPC over TLS")?;
-    let mut webhooks = Receivers::new(config.webhooks);
+    let mut webhooks = Receivers::new(config.webhooks.clone());
     if let Some(path) = &config.webhook_ca {
         webhooks.authorities =
             tls::authorities(path).context("cannot load the CA certificate for webhooks")?;
@@ -253,7 +281,11 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let groups = directory.identity()?.groups;
     let protocols = directory.protocols()?;
     raft::check_groups(&launch.settings, &protocols)?;
-    raft::check_first_start(&directory, &protocols, &config.peers)?;
+    let protection = Protection::start(&tls_settings, &config, &raft, &groups)?;
+    // A release without Raft has no TLS either, so it can only be a peer over plain TCP.
+    if protection.mode() != TlsMode::Require {
+        raft::check_first_start(&directory, &protocols, &config.peers)?;
+    }
     check_kinds(served.groups, &groups)
         .with_context(|| format!("data directory {}", config.data_dir.display()))?;
     if for_chronosdb {
@@ -280,7 +312,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let requests = listeners.requests.local_addr().context("cannot listen for requests")?;
     let mut nodes = config.peers_requests;
     nodes.insert(config.node, reachable(requests));
-    let nodes = AddressBook::new(nodes);
+    let nodes = AddressBook::new(nodes).with_tls(protection.node.clone());
     let gateway = ClusterMap { local: config.node, nodes: nodes.clone(), groups };
     let grpc = grpc::is_wanted(&gateway).then(|| bind("grpc", config.grpc)).transpose()?;
     let grpc_address = grpc.as_ref().map(TcpListener::local_addr).transpose().context("cannot serve gRPC")?;
@@ -302,7 +334,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let clients_max = room.requests;
     let runtime_config = RuntimeConfig { node, disk: config.disk, peers, nodes, webhooks, clients_max };
     let metrics = Metrics::default();
-    let port = raft::start(&raft, &runtime_config.node, &protocols, &metrics)?;
+    let port = raft::start(&raft, protection.for_raft_service(), &runtime_config.node, &protocols, &metrics)?;
     let runtime = (served.start)(RuntimeParts {
         config: runtime_config,
         directory,
@@ -310,10 +342,13 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         status: status.clone(),
         metrics: metrics.driver.clone(),
         raft: RaftParts { snapshot_threshold: raft.snapshot_threshold, port },
+        warnings: protection.warnings.clone(),
     })?;
     let disk = DiskUsage { data_dir: config.data_dir.clone() };
     let beside = NodeHandle { status: status.clone(), disk, metrics: metrics.gateway.clone(), room };
-    http::start(http_listener, status, metrics, room.http).context("cannot serve HTTP")?;
+    let (node_tls, https) = (protection.mode().name(), protection.http.is_some());
+    http::start_with(http_listener, protection.http, status, metrics, room.http)
+        .context("cannot serve HTTP")?;
     let mut broker = broker::config(&gateway, launch.dev || for_chronosdb);
     (broker.policy.numbers_from_zero, broker.policy.config) = (for_chronosdb, launch.topics);
     broker.buffers = buffers;
@@ -332,8 +367,11 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         http = %http_address,
         grpc = grpc_address.map(tracing::field::display),
         grpc_over = grpc_address.map(|_| transport_security(config.grpc_tls.as_ref())),
+        node_tls,
+        https,
         "serving"
     );
+    protection.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if launch.dev {
         let banner = Banner {
             commands: served.banner,
@@ -341,6 +379,8 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
             http: http_address,
             grpc: grpc_address,
             tls: config.grpc_tls.as_ref(),
+            requires_admin: node_tls == TlsMode::Require.name(),
+            https,
             data_dir: &config.data_dir,
             is_temporary: temporary.is_some(),
         };

@@ -13,6 +13,7 @@ use chronon_server::metrics::Metrics;
 use chronon_server::net::peer_resolver::Place;
 use chronon_server::net::preflight;
 use chronon_server::net::raft_carrier::{RaftInbox, RaftPort};
+use chronon_server::net::tls::NodeTls;
 
 use super::{bind, transport_security};
 
@@ -44,20 +45,22 @@ pub(super) fn check_first_start(
 /// Starts the `RaftService`, if the settings ask for it.
 pub(super) fn start(
     settings: &RaftSettings,
+    node_tls: Option<NodeTls>,
     node: &NodeConfig,
     protocols: &Protocols,
     metrics: &Metrics,
 ) -> anyhow::Result<Option<RaftPort>> {
     let Some(listen) = settings.listen else { return Ok(None) };
     let mut config = TransportConfig::new(node.cluster, node.node, protocols.raft_groups());
-    (config.tls, config.metrics) = (settings.tls.clone(), metrics.clone());
+    let over = if node_tls.is_some() { "TLS, for nodes" } else { transport_security(settings.tls.as_ref()) };
+    (config.tls, config.node_tls, config.metrics) = (settings.tls.clone(), node_tls, metrics.clone());
     let inbox = RaftInbox::default();
     let queue = inbox.clone();
     let transport = RaftTransport::start(bind("raft_listen", listen)?, config, move |from, message| {
         queue.push(from, message)
     })
     .context("cannot serve RaftService")?;
-    let (listen, over) = (transport.address(), transport_security(settings.tls.as_ref()));
+    let listen = transport.address();
     let address = settings.advertise.clone().unwrap_or_else(|| listen.into());
     tracing::info!(%listen, advertised = %address, over, "RaftService is listening");
     Ok(Some(RaftPort { carrier: Box::new(transport), inbox, address }))

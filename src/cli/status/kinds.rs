@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use chronon_client::Reader;
+use chronon_client::{Connector, Reader};
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogQuery;
 use chronon_core::codec;
@@ -27,7 +27,7 @@ pub(crate) fn of(survey: &Survey) -> Kinds {
     let mut kinds = Kinds::new();
     if let Some((address, report)) = survey.own().min_by_key(|(_, report)| !report.ready) {
         let groups = report.groups.iter().map(|group| group.group);
-        if let Err(error) = probe(address, groups, &mut kinds) {
+        if let Err(error) = probe(&survey.connector, address, groups, &mut kinds) {
             tracing::debug!(
                 "cannot find out which application each consensus group at {address} runs: {error:#}"
             );
@@ -36,9 +36,14 @@ pub(crate) fn of(survey: &Survey) -> Kinds {
     kinds
 }
 
-fn probe(address: SocketAddr, groups: impl Iterator<Item = u32>, kinds: &mut Kinds) -> anyhow::Result<()> {
+fn probe(
+    connector: &Connector,
+    address: SocketAddr,
+    groups: impl Iterator<Item = u32>,
+    kinds: &mut Kinds,
+) -> anyhow::Result<()> {
     let (start, reads) = (Instant::now(), reads());
-    let mut reader = Reader::connect(address, TIMEOUT)?;
+    let mut reader = Reader::connect_over(connector.clone(), address, TIMEOUT)?;
     for group in groups {
         for (number, (_, read)) in (0..).zip(&reads) {
             let (group, body) = (GroupId::new(group), Blob::from(codec::encode(read)));

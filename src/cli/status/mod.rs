@@ -213,6 +213,7 @@ fn node_notes(report: &StatusReport, consensus: &ConsensusReport) -> Vec<String>
         .map(|reason| format!("node {node}: {reason}"))
         .chain(halts)
         .chain(refusals)
+        .chain(consensus.security().warnings.iter().map(|warning| format!("node {node}: warning: {warning}")))
         .collect()
 }
 

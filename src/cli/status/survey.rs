@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
-use chronon_client::ClientError;
+use chronon_client::{ClientError, Connector};
 use chronon_core::types::Protocol;
 use chronon_wire::status::{ConsensusReport, GroupReport, PeerReport, StatusReport};
 
@@ -17,6 +17,8 @@ pub(crate) struct Survey {
     pub answers: Vec<(SocketAddr, Result<StatusReport, ClientError>)>,
     /// The consensus report from each address that answered.
     pub consensus: BTreeMap<SocketAddr, ConsensusReport>,
+    /// The connector that reached them.
+    pub connector: Connector,
 }
 
 impl Survey {
@@ -34,7 +36,7 @@ impl Survey {
     }
 
     fn take(nodes: &NodesArgs, peer_timeout: Duration, is_wanted: fn(&PeerReport) -> bool) -> Self {
-        let mut survey = Self::default();
+        let mut survey = Self { connector: nodes.connector().clone(), ..Self::default() };
         survey.ask(&nodes.nodes, nodes.timeout());
         loop {
             let peers = survey.reports().flat_map(|report| &report.peers);
@@ -52,10 +54,10 @@ impl Survey {
 
     /// Asks all addresses at once, so that unresponsive nodes cost one timeout together.
     fn ask(&mut self, addresses: &[SocketAddr], timeout: Duration) {
+        let connector = &self.connector;
         thread::scope(|scope| {
-            let ask = |&address| {
-                scope.spawn(move || (address, chronon_client::status_with_consensus(address, timeout)))
-            };
+            let ask =
+                |&address| scope.spawn(move || (address, connector.status_with_consensus(address, timeout)));
             for asking in addresses.iter().map(ask).collect::<Vec<_>>() {
                 let (address, answer) =
                     asking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));

@@ -46,7 +46,8 @@ fn verdict(answering: &[u64], change: impl Fn(&mut StatusReport)) -> String {
         (address(node), if answering.contains(&node) { Ok(report) } else { Err(refused) })
     };
     let consensus = answering.iter().map(|node| (address(*node), ConsensusReport::default())).collect();
-    Verdict::of(&Survey { answers: (1..=3).map(answer).collect(), consensus }).to_string()
+    Verdict::of(&Survey { answers: (1..=3).map(answer).collect(), consensus, ..Survey::default() })
+        .to_string()
 }
 
 /// Returns the verdict if all nodes answer, and `nodes` have a problem.

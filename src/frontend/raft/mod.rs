@@ -10,6 +10,7 @@
 //!
 //! Like any network, the transport may lose, repeat or delay a message. See `docs/raft-service.md`.
 
+mod callers;
 mod convert;
 mod dial;
 mod open_calls;

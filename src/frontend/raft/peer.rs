@@ -120,7 +120,7 @@ async fn run(
 impl Session {
     /// Connects, and tests that the right node answers and accepts this node's certificate.
     async fn open(state: Arc<State>, route: Route, place: &Place) -> Result<Self, Status> {
-        let mut client = dial::client(place, state.tls.as_ref())?;
+        let mut client = dial::client(route.to, place, &state.security)?;
         let tested = bounded(client.step(route.step(Bytes::new()))).await;
         state.count(Direction::Sent, "Step", &tested);
         let (calls, appends, snapshots) = Default::default();

@@ -2,8 +2,7 @@
 //!
 //! Nothing reaches the replica, and no state changes here, until a message has passed every check.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronon_core::codec;
@@ -16,7 +15,6 @@ use chronon_wire::proto::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     RequestVoteRequest, RequestVoteResponse, StepRequest, StepResponse,
 };
-use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -25,8 +23,8 @@ use super::state::{State, lock};
 
 pub(super) struct Service {
     state: Arc<State>,
-    /// The sequence number of the latest append that was delivered, by sender and group.
-    sequences: Mutex<BTreeMap<(NodeId, GroupId), watch::Sender<u64>>>,
+    /// The node in the caller's certificate, if certificates name nodes.
+    caller: Option<NodeId>,
 }
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -54,8 +52,19 @@ impl RaftService for Service {
 }
 
 impl Service {
-    pub(super) fn new(state: Arc<State>) -> Self {
-        Self { state, sequences: Mutex::default() }
+    pub(super) fn new(state: Arc<State>, caller: Option<NodeId>) -> Self {
+        Self { state, caller }
+    }
+
+    /// Returns the sender that a request names, unless the certificate is another node's.
+    fn sender(&self, id: u64) -> Result<NodeId, Status> {
+        match self.caller {
+            Some(caller) if caller.get() != id => Err(Status::permission_denied(format!(
+                "the call claims to be from node {id}, but its certificate belongs to node {caller}; check the \
+                 caller's id and certificate"
+            ))),
+            _ => Ok(NodeId::new(id)),
+        }
     }
 
     fn reply<T>(&self, method: &'static str, result: Result<T, Status>) -> Reply<T> {
@@ -65,13 +74,13 @@ impl Service {
 
     async fn append(&self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
         let (from, sequence, pipelined) =
-            (NodeId::new(request.leader_id), request.sequence, request.pipelined);
+            (self.sender(request.leader_id)?, request.sequence, request.pipelined);
         let group = lock(&self.state.roster).find(request.recipient.as_ref(), request.group)?;
         let append = convert::read_append(group, &request)?;
         drop(request);
         lock(&self.state.roster).check_member(group, from, append.term())?;
         // HTTP/2 interleaves calls, so a short append overtakes a long one.
-        let latest = lock(&self.sequences).entry((from, group)).or_default().clone();
+        let latest = lock(&self.state.sequences).entry((from, group)).or_default().clone();
         let is_next = |latest: &u64| *latest >= sequence.saturating_sub(1);
         if pipelined && timeout(REORDER_TIMEOUT, latest.subscribe().wait_for(is_next)).await.is_err() {
             tracing::debug!(%from, %group, sequence, "the append before this one has not arrived");
@@ -82,7 +91,7 @@ impl Service {
     }
 
     async fn vote(&self, request: RequestVoteRequest) -> Result<RequestVoteResponse, Status> {
-        let from = NodeId::new(request.candidate_id);
+        let from = self.sender(request.candidate_id)?;
         let group = lock(&self.state.roster).find(request.recipient.as_ref(), request.group)?;
         let vote = convert::read_vote(&request)?;
         lock(&self.state.roster).check_member(group, from, vote.term())?;
@@ -115,7 +124,7 @@ impl Service {
             |_| Status::deadline_exceeded(format!("no chunk came for {CHUNK_TIMEOUT:?}; open a new stream"));
         let mut term = None;
         while let Some(request) = timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(silent)?? {
-            let from = NodeId::new(request.leader_id);
+            let from = self.sender(request.leader_id)?;
             let group = lock(&self.state.roster).find(request.recipient.as_ref(), request.group)?;
             let chunk = convert::read_chunk(group, &request)?;
             lock(&self.state.roster).check_snapshot(group, from, Instant::now())?;
@@ -128,7 +137,7 @@ impl Service {
     }
 
     fn take_other(&self, request: &StepRequest) -> Result<(), Status> {
-        let (from, recipient) = (NodeId::new(request.sender_id), request.recipient.as_ref());
+        let (from, recipient) = (self.sender(request.sender_id)?, request.recipient.as_ref());
         lock(&self.state.roster).check_recipient(recipient)?;
         if request.message.is_empty() {
             return Ok(());

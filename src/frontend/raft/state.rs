@@ -7,6 +7,8 @@ use chronon_core::node::Message;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_server::config::TlsFiles;
 use chronon_server::metrics::{Direction, RaftServiceMetrics};
+use chronon_server::net::tls::NodeTls;
+use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use super::open_calls::OpenCalls;
@@ -14,12 +16,24 @@ use super::roster::Roster;
 
 pub(super) struct State {
     pub carries_all: bool,
-    pub tls: Option<TlsFiles>,
+    pub security: Security,
     pub metrics: RaftServiceMetrics,
     pub roster: Mutex<Roster>,
     /// Only senders that the roster admits get an entry.
     pub calls: Mutex<BTreeMap<(NodeId, GroupId), OpenCalls>>,
+    /// The sequence number of the latest append that was delivered, by sender and group.
+    pub sequences: Mutex<BTreeMap<(NodeId, GroupId), watch::Sender<u64>>>,
     pub receiver: Box<dyn Fn(NodeId, Message) -> bool + Send + Sync>,
+}
+
+/// The protection of calls in both directions.
+#[derive(Clone)]
+pub(super) enum Security {
+    Plain,
+    /// Mutual TLS in which any certificate of the CA may speak for any node.
+    AnyCertificate(TlsFiles),
+    /// Mutual TLS in which a certificate speaks only for the node that it names.
+    NodeCertificates(NodeTls),
 }
 
 impl State {

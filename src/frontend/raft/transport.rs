@@ -15,19 +15,21 @@ use chronon_server::metrics::{GatewayMetrics, Metrics};
 use chronon_server::net::listening::{Accepted, Listening};
 use chronon_server::net::peer_resolver::Place;
 use chronon_server::net::raft_carrier::RaftCarrier;
+use chronon_server::net::tls::{NodeTls, NodeTlsError, NodeTlsFiles, TlsMode};
 use chronon_wire::limits::REQUEST_BYTES_MAX;
 use chronon_wire::proto::raft::DESCRIPTORS;
 use chronon_wire::proto::raft::raft_service_server::RaftServiceServer;
-use chronon_wire::tls::TlsError;
+use chronon_wire::tls::{Identity, TlsError, certificates, identity};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tonic::service::Routes;
 
+use super::callers;
 use super::convert::{self, Route};
 use super::peer::Peer;
 use super::roster::Roster;
 use super::service::Service;
-use super::state::{State, lock};
+use super::state::{Security, State, lock};
 use crate::grpc::transport::{Schema, Transport};
 use crate::tls::{self, ServerTls};
 
@@ -44,7 +46,10 @@ pub struct TransportConfig {
     /// Carry all other messages too, by the `Step` call. Replicas without peer links need this.
     pub carries_all: bool,
     /// The files for mutual TLS. `client_ca` is required, and verifies peers in both directions.
+    /// If the certificate names a node, as those of `chronon tls` do, each peer's must name that peer.
     pub tls: Option<TlsFiles>,
+    /// The running TLS of a server's node, which takes the place of `tls`.
+    pub node_tls: Option<NodeTls>,
     /// The metrics that count the calls.
     pub metrics: Metrics,
 }
@@ -56,6 +61,9 @@ pub enum TransportError {
     /// A certificate or key cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// A certificate that names a node cannot be used.
+    #[error(transparent)]
+    NodeTls(#[from] NodeTlsError),
     /// TLS is configured without a CA.
     #[error("TLS between replicas is mutual; set `client_ca` to the CA that signs their certificates")]
     NoAuthority,
@@ -81,7 +89,15 @@ impl TransportConfig {
     /// Returns the settings for a transport without TLS and without `Step`.
     pub fn new(cluster: ClusterId, node: NodeId, groups: impl IntoIterator<Item = GroupId>) -> Self {
         let groups = groups.into_iter().collect();
-        Self { cluster, node, groups, carries_all: false, tls: None, metrics: Metrics::default() }
+        Self {
+            cluster,
+            node,
+            groups,
+            carries_all: false,
+            tls: None,
+            node_tls: None,
+            metrics: Metrics::default(),
+        }
     }
 }
 
@@ -98,16 +114,16 @@ impl RaftTransport {
         config: TransportConfig,
         deliver: impl Fn(NodeId, Message) -> bool + Send + Sync + 'static,
     ) -> Result<Self, TransportError> {
-        let TransportConfig { cluster, node, groups, carries_all, tls, metrics } = config;
-        if tls.as_ref().is_some_and(|files| files.client_ca.is_none()) {
-            return Err(TransportError::NoAuthority);
-        }
+        let TransportConfig { cluster, node, groups, carries_all, tls, node_tls, metrics } = config;
+        let security =
+            node_tls.map_or_else(|| security(node, tls), |own| Ok(Security::NodeCertificates(own)))?;
         let state = Arc::new(State {
             carries_all,
-            tls,
+            security,
             metrics: metrics.raft_service,
             roster: Mutex::new(Roster::new(cluster, node, &groups)),
             calls: Mutex::default(),
+            sequences: Mutex::default(),
             receiver: Box::new(deliver),
         });
         let (address, (close, closing)) = (listener.local_addr()?, watch::channel(false));
@@ -219,6 +235,16 @@ impl Drop for RaftTransport {
     }
 }
 
+fn security(node: NodeId, files: Option<TlsFiles>) -> Result<Security, TransportError> {
+    let Some(files) = files else { return Ok(Security::Plain) };
+    let authorities = files.client_ca.clone().ok_or(TransportError::NoAuthority)?;
+    if !matches!(identity(&certificates(&files.certificate)?[0]), Some(Identity::Node(_))) {
+        return Ok(Security::AnyCertificate(files));
+    }
+    let files = NodeTlsFiles { certificate: files.certificate, key: files.key, authorities };
+    Ok(Security::NodeCertificates(NodeTls::start(files, TlsMode::Require, Some(node))?))
+}
+
 /// Starts the thread. It uses the HTTP/2 server of the clients' port, with its limits on requests.
 fn serve(
     listener: TcpListener,
@@ -226,19 +252,30 @@ fn serve(
     metrics: GatewayMetrics,
     mut closing: watch::Receiver<bool>,
 ) -> Result<(Handle, JoinHandle<()>), TransportError> {
-    let server_tls = state.tls.as_ref().map(ServerTls::read).transpose()?;
-    let schema = Schema::new(&[DESCRIPTORS]).map_err(io::Error::other)?;
-    let service = RaftServiceServer::new(Service::new(state)).max_decoding_message_size(REQUEST_BYTES_MAX);
-    let server = Transport::new(Routes::new(service), schema, REQUESTS_BYTES_MAX, closing.clone());
+    let (server_tls, node_tls) = match &state.security {
+        Security::Plain => (None, None),
+        Security::AnyCertificate(files) => (Some(ServerTls::read(files)?), None),
+        Security::NodeCertificates(own) => (None, Some(own.clone())),
+    };
+    let closes = closing.clone();
+    let server_for = move |caller| {
+        let schema = Schema::new(&[DESCRIPTORS]).map_err(io::Error::other)?;
+        let service = RaftServiceServer::new(Service::new(Arc::clone(&state), caller));
+        let routes = Routes::new(service.max_decoding_message_size(REQUEST_BYTES_MAX));
+        io::Result::Ok(Transport::new(routes, schema, REQUESTS_BYTES_MAX, closes.clone()))
+    };
     listener.set_nonblocking(true)?;
     let serving = async move {
         let listening = Listening::new(listener, "RaftService", CONNECTIONS_MAX)?;
-        match server_tls {
-            Some(server_tls) => {
-                let incoming = tls::incoming(listening, server_tls, metrics);
-                server.serve(incoming, |stream| stream.get_ref().0.activity()).await
+        match (node_tls, server_tls) {
+            (Some(own), _) => {
+                callers::serve(listening, own, metrics, |caller| server_for(Some(caller))).await
             }
-            None => server.serve(listening.incoming(), Accepted::activity).await,
+            (None, Some(server_tls)) => {
+                let incoming = tls::incoming(listening, server_tls, metrics);
+                server_for(None)?.serve(incoming, |stream| stream.get_ref().0.activity()).await
+            }
+            (None, None) => server_for(None)?.serve(listening.incoming(), Accepted::activity).await,
         }
     };
     let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -258,5 +295,5 @@ fn serve(
 
 /// A peer uses one connection.
 const CONNECTIONS_MAX: usize = 64;
-/// The memory for the large requests of all callers.
+/// The memory for the large requests of all callers, or of one connection from a certified node.
 const REQUESTS_BYTES_MAX: usize = 256 << 20;

@@ -1,5 +1,5 @@
-//! Performs the TLS handshakes of the gRPC port. A failure is reported to the client as an alert,
-//! and is logged and counted.
+//! Performs the TLS handshakes of the gRPC and HTTP ports. A failure is reported to the client as
+//! an alert, and is logged and counted.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -19,16 +19,26 @@ use super::ServerTls;
 use super::reload::watch_files;
 use chronon_server::metrics::{GatewayMetrics, HandshakeFailure};
 use chronon_server::net::listening::{Accepted, Listening};
+use chronon_wire::tls::{cause_of, explain, is_plain_text};
 
 /// Returns a stream of established connections. Handshakes run concurrently, so a slow client
 /// delays no other.
 pub(crate) fn incoming(
-    mut listening: Listening,
+    listening: Listening,
     server_tls: ServerTls,
     metrics: GatewayMetrics,
 ) -> ReceiverStream<io::Result<TlsStream<Accepted>>> {
-    let (sender, accepted) = mpsc::channel(1);
     let current = watch_files(server_tls, metrics.clone());
+    incoming_with(listening, move || Arc::clone(&current.borrow()), metrics)
+}
+
+/// Like [`incoming`], with the configuration that `current` returns for each connection.
+pub(crate) fn incoming_with(
+    mut listening: Listening,
+    current: impl Fn() -> Arc<ServerConfig> + Send + 'static,
+    metrics: GatewayMetrics,
+) -> ReceiverStream<io::Result<TlsStream<Accepted>>> {
+    let (sender, accepted) = mpsc::channel(1);
     tokio::spawn(async move {
         let mut refusals = Refusals { metrics, warned: None };
         // The listener's connection limit bounds this set.
@@ -37,7 +47,7 @@ pub(crate) fn incoming(
             tokio::select! {
                 () = sender.closed() => return,
                 (stream, peer) = listening.next() => {
-                    let config = Arc::clone(&current.borrow());
+                    let config = current();
                     handshakes.spawn(async move { (shake_hands(config, stream).await, peer) });
                 }
                 Some(Ok((shaken, peer))) = handshakes.join_next() => match shaken {
@@ -88,15 +98,23 @@ impl Refusals {
         let is_news = error.kind() != ErrorKind::UnexpectedEof;
         if is_news && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
             self.warned = Some(Instant::now());
-            tracing::warn!(%peer, why = %error, remedy = chronon_wire::tls::remedy(error), "a TLS handshake failed");
+            tracing::warn!(%peer, why = %error, remedy = cause_of(error).map(remedy), "a TLS handshake failed");
         } else {
             tracing::debug!(%peer, why = %error, "a TLS handshake failed");
         }
     }
 }
 
+fn remedy(error: &rustls::Error) -> String {
+    if is_plain_text(error) {
+        "the client does not use TLS; it needs https://".to_owned()
+    } else {
+        explain(error)
+    }
+}
+
 fn failure(error: &io::Error) -> HandshakeFailure {
-    match error.get_ref().and_then(|error| error.downcast_ref()) {
+    match cause_of(error) {
         Some(rustls::Error::NoCertificatesPresented) => HandshakeFailure::NoCertificate,
         Some(rustls::Error::InvalidCertificate(_)) => HandshakeFailure::BadCertificate,
         _ => HandshakeFailure::Other,

@@ -1,30 +1,37 @@
-//! Loads the TLS configuration of the gRPC server from PEM files, and checks its certificates.
+//! Loads the TLS configuration of a gRPC or HTTP server from PEM files, and checks its certificates.
 
 mod accepting;
 mod reload;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, RootCertStore, ServerConfig};
+use rustls::server::WebPkiClientVerifier;
 
 use chronon_server::config::TlsFiles;
 use chronon_wire::tls::{
-    HTTP_2, NEEDS_CA_FALSE, TlsError, USUAL_VERSIONS, certificates, private_key, provider, remedy, trusted,
+    HTTP_2, NEEDS_CA_FALSE, TlsError, USUAL_VERSIONS, certificates, expiry, first_objection, private_key,
+    provider, remedy, trusted,
 };
 
-pub(crate) use accepting::incoming;
+pub(crate) use accepting::{incoming, incoming_with};
 
 /// The TLS configuration of a server: its certificate and key, and optionally the CAs of its
 /// clients.
 #[derive(Debug)]
 pub struct ServerTls {
+    port: Port,
     files: TlsFiles,
     contents: Contents,
     config: Arc<ServerConfig>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Port {
+    Grpc,
+    Http,
 }
 
 #[derive(Debug, Eq, PartialEq)]
@@ -40,16 +47,28 @@ impl ServerTls {
     /// # Errors
     /// [`TlsError`] naming the file.
     pub fn read(files: &TlsFiles) -> Result<Self, TlsError> {
-        Self::of(files, Contents::read(files)?)
+        Self::of(Port::Grpc, files, Contents::read(files)?)
+    }
+
+    /// Reads the files of the HTTP port.
+    ///
+    /// # Errors
+    /// [`TlsError`] naming the file.
+    pub fn read_for_http(files: &TlsFiles) -> Result<Self, TlsError> {
+        Self::of(Port::Http, files, Contents::read(files)?)
     }
 
     /// Reads the files again. Returns `None` if they are unchanged.
     fn read_again(&self) -> Result<Option<Self>, TlsError> {
         let contents = Contents::read(&self.files)?;
-        if contents == self.contents { Ok(None) } else { Self::of(&self.files, contents).map(Some) }
+        if contents == self.contents {
+            Ok(None)
+        } else {
+            Self::of(self.port, &self.files, contents).map(Some)
+        }
     }
 
-    fn of(files: &TlsFiles, contents: Contents) -> Result<Self, TlsError> {
+    fn of(port: Port, files: &TlsFiles, contents: Contents) -> Result<Self, TlsError> {
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect(USUAL_VERSIONS);
@@ -68,12 +87,12 @@ impl ServerTls {
             key: files.key.clone(),
             what,
         })?;
-        config.alpn_protocols.push(HTTP_2.into());
+        config.alpn_protocols.push(if port == Port::Grpc { HTTP_2 } else { b"http/1.1" }.into());
         if contents.certificates.first().is_some_and(is_authority) {
             let certificate = files.certificate.display();
             tracing::warn!(%certificate, "Chronon's own clients will refuse this node: {NEEDS_CA_FALSE}");
         }
-        Ok(Self { files: files.clone(), contents, config: Arc::new(config) })
+        Ok(Self { port, files: files.clone(), contents, config: Arc::new(config) })
     }
 
     /// Returns the earliest expiry time in the certificate chain.
@@ -93,26 +112,7 @@ impl Contents {
     }
 }
 
-/// Returns a certificate's expiry time, taken from the error of verifying it at a time far in the
-/// future.
-fn expiry(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
-    match first_objection(certificate, UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX)))? {
-        rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
-            SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(not_after.as_secs()))
-        }
-        _ => None,
-    }
-}
-
 /// Returns true for a currently valid certificate with `CA:TRUE`.
 fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     first_objection(certificate, UnixTime::now()).is_some_and(|error| remedy(&error).is_some())
-}
-
-/// Verifies a certificate against no authority at all. The verifier checks dates and constraints
-/// before it looks for the issuer, so its error describes the certificate itself.
-fn first_objection(certificate: &CertificateDer<'_>, at: UnixTime) -> Option<rustls::Error> {
-    let parsed = ParsedCertificate::try_from(certificate).ok()?;
-    let algorithms = provider().signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], at, algorithms).err()
 }

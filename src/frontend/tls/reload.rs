@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::ServerTls;
+use super::{Port, ServerTls};
 use chronon_server::metrics::GatewayMetrics;
 
 /// Starts the reload task, and returns a receiver of the current configuration. The task ends when
@@ -78,15 +78,21 @@ impl Reloader {
 
     fn check_expiry(&mut self) {
         let Some(expires) = self.server_tls.expires() else { return };
-        self.metrics.certificate_expires(expires);
+        let (port, key) = match self.server_tls.port {
+            Port::Grpc => {
+                self.metrics.certificate_expires(expires);
+                ("gRPC", "grpc_certificate")
+            }
+            Port::Http => ("HTTP", "http_certificate"),
+        };
         if expires < SystemTime::now()
             && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL)
         {
             self.warned = Some(Instant::now());
             let expired = chronon_text::format_time_seconds(expires);
             let certificate = self.server_tls.files.certificate.display();
-            tracing::warn!(expired, %certificate, "the certificate for gRPC has expired: clients refuse it; replace the file that \
-                 `grpc_certificate` names");
+            tracing::warn!(expired, %certificate, "the certificate for {port} has expired: clients refuse it; replace the file that \
+                 `{key}` names");
         }
     }
 }

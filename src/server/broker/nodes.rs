@@ -15,15 +15,17 @@ use chronon_core::codec::wire::Decode;
 use chronon_core::node::Reply;
 use chronon_core::types::NodeId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
 use super::handle::{Outbox, feed};
 use crate::net::address_book::AddressBook;
+use crate::net::connection::set_user_timeout;
 use crate::net::link::Link;
 use crate::net::local::LocalQueue;
+use crate::net::tls::{NodeTls, dial};
 use chronon_wire::protocol::{
-    CLIENTS, GREETING, LookUp, ORDER, REPLIES, STATUS_ANSWER, STATUS_QUESTION, write_one,
+    CLIENTS, GREETING, LookUp, ORDER, REFUSAL, REPLIES, STATUS_ANSWER, STATUS_QUESTION, read_refusal,
+    write_one,
 };
 
 /// The broker's connections to all nodes.
@@ -36,6 +38,8 @@ pub(super) struct Nodes {
     outgoing: Vec<(RequestId, NodeRequest)>,
     addresses: AddressBook,
     links: BTreeMap<NodeId, Arc<Links>>,
+    /// The [`NodeTls::trust_epoch`] in which the links were made.
+    trust_epoch: Option<u64>,
     driver: Outbox,
 }
 
@@ -47,10 +51,25 @@ struct Links {
     lookups: Mutex<Option<Link>>,
 }
 
+/// The node that a request goes to.
+struct Target {
+    node: NodeId,
+    address: SocketAddr,
+    tls: Option<NodeTls>,
+}
+
 impl Nodes {
     pub(super) fn new(local: NodeId, addresses: AddressBook, queue: Arc<LocalQueue>, driver: Outbox) -> Self {
         let queue = Some(queue).filter(|queue| queue.claim());
-        Self { local, queue, outgoing: Vec::new(), addresses, links: BTreeMap::new(), driver }
+        Self {
+            local,
+            queue,
+            outgoing: Vec::new(),
+            addresses,
+            links: BTreeMap::new(),
+            trust_epoch: None,
+            driver,
+        }
     }
 
     pub(super) fn known(&self) -> Vec<NodeId> {
@@ -66,10 +85,15 @@ impl Nodes {
             let reply = Err("its request address is not known yet".to_owned());
             return feed(&self.driver, Input::Reply { id, reply });
         };
+        let target = Target { node: to, address, tls: self.addresses.tls().cloned() };
+        let trust_epoch = target.tls.as_ref().map(NodeTls::trust_epoch);
+        if std::mem::replace(&mut self.trust_epoch, trust_epoch) != trust_epoch {
+            self.links.clear();
+        }
         let (links, driver) = (Arc::clone(self.links.entry(to).or_default()), self.driver.clone());
         tokio::spawn(async move {
             // The broker keeps the same timeout, and needs no answer after it.
-            if let Ok(reply) = tokio::time::timeout(timeout, links.exchange(address, request)).await {
+            if let Ok(reply) = tokio::time::timeout(timeout, links.exchange(&target, request)).await {
                 feed(&driver, Input::Reply { id, reply: reply.map_err(|error| error.to_string()) });
             }
         });
@@ -93,21 +117,21 @@ impl Nodes {
 }
 
 impl Links {
-    async fn exchange(&self, address: SocketAddr, request: NodeRequest) -> io::Result<NodeReply> {
+    async fn exchange(&self, target: &Target, request: NodeRequest) -> io::Result<NodeReply> {
         let mut frame = Vec::new();
         Ok(match request {
             NodeRequest::Command(request) => NodeReply::Answer(
-                self.link(address).await?.request(request).await.map_err(io::Error::other)?.answer,
+                self.link(target).await?.request(request).await.map_err(io::Error::other)?.answer,
             ),
             NodeRequest::Query(query) => {
-                NodeReply::Query(self.link(address).await?.query(query).await.map_err(io::Error::other)?)
+                NodeReply::Query(self.link(target).await?.query(query).await.map_err(io::Error::other)?)
             }
             NodeRequest::LookUp { group, sought } => {
                 let mut slot = self.lookups.lock().await;
                 // A timeout drops the link, or the late response would be matched with the next lookup.
                 let link = match slot.take().filter(|link| !link.has_ended()) {
                     Some(link) => link,
-                    None => Link::connect(address).await?,
+                    None => target.link().await?,
                 };
                 let found = link.look_up(LookUp { group, sought }).await.map_err(io::Error::other)?;
                 *slot = Some(link);
@@ -115,38 +139,45 @@ impl Links {
             }
             NodeRequest::Admin(request) => {
                 write_one(CLIENTS, ORDER, &request, &mut frame);
-                let reply = ask::<Vec<Reply>>(address, &frame, REPLIES).await?.pop();
+                let reply = ask::<Vec<Reply>>(target, &frame, REPLIES).await?.pop();
                 NodeReply::Answer(
                     reply.ok_or_else(|| io::Error::other("the node sent an empty reply"))?.answer,
                 )
             }
             NodeRequest::Status => {
                 write_frame(CLIENTS, STATUS_QUESTION, &[], &mut frame);
-                NodeReply::Status(Box::new(ask(address, &frame, STATUS_ANSWER).await?))
+                NodeReply::Status(Box::new(ask(target, &frame, STATUS_ANSWER).await?))
             }
         })
     }
 
-    async fn link(&self, address: SocketAddr) -> io::Result<Arc<Link>> {
+    async fn link(&self, target: &Target) -> io::Result<Arc<Link>> {
         let mut slot = self.requests.lock().await;
         if let Some(link) = slot.as_ref().filter(|link| !link.has_ended()) {
             return Ok(Arc::clone(link));
         }
-        Ok(Arc::clone(slot.insert(Arc::new(Link::connect(address).await?))))
+        Ok(Arc::clone(slot.insert(Arc::new(target.link().await?))))
+    }
+}
+
+impl Target {
+    async fn link(&self) -> io::Result<Link> {
+        dial(self.node, self.address, self.tls.as_ref(), set_user_timeout).await.map(Link::over)
     }
 }
 
 /// Sends a frame over a new connection, and decodes the first frame of kind `answer`.
-async fn ask<T: Decode<()>>(address: SocketAddr, frame: &[u8], answer: u16) -> io::Result<T> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
+async fn ask<T: Decode<()>>(target: &Target, frame: &[u8], answer: u16) -> io::Result<T> {
+    let mut stream = dial(target.node, target.address, target.tls.as_ref(), |_| Ok(())).await?;
     stream.write_all(frame).await?;
+    stream.flush().await?;
     let mut incoming = BytesMut::new();
     loop {
         while let Some(frame) = read_frame(&mut incoming).map_err(io::Error::other)? {
             match frame.kind {
                 kind if kind == answer => return codec::decode(&frame.body).map_err(io::Error::other),
                 GREETING => {}
+                REFUSAL => return Err(io::Error::other(read_refusal(&frame.body))),
                 kind => {
                     return Err(io::Error::other(format!(
                         "the node sent an unexpected frame of kind {kind}"

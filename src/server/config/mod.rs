@@ -6,6 +6,7 @@
 
 mod raft;
 mod record;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,6 +25,7 @@ use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
+pub use tls::TlsSettings;
 
 /// The validated configuration of a node.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -102,9 +104,16 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 8] = [
+const OTHER_KEYS: [(&str, &str); 15] = [
     ("chronosdb", "true or false"),
     ("buffer_memory", "a size from 128MiB to 1024GiB, such as 512MiB or 2GiB"),
+    ("node_certificate", "the path of this node's certificate in PEM, from `chronon tls init`"),
+    ("node_key", "the path of a private key in PEM"),
+    ("node_ca", AUTHORITY),
+    ("node_tls", "off, prefer or require"),
+    ("http_certificate", "the path of a certificate in PEM"),
+    ("http_key", "the path of a private key in PEM"),
+    ("http_client_ca", AUTHORITY),
     ("raft_listen", "an IP address and a port, such as 10.0.0.1:9300"),
     ("raft_advertise", "a host and a port that other nodes can reach, such as node-1.example.com:9300"),
     ("raft_ca", "the path of the CA certificate (PEM) that signs the nodes' `grpc_certificate`"),
@@ -370,14 +379,19 @@ fn parse_peers<T: FromStr>(text: &str) -> Option<BTreeMap<NodeId, T>> {
     Some(peers)
 }
 
-/// Reads the TLS keys. If any is set, both the certificate and its key are required.
 fn tls_files(settings: &Settings) -> Result<Option<TlsFiles>, ConfigError> {
-    let path = |key| path(settings, key);
-    match (path("grpc_certificate")?, path("grpc_key")?, path("grpc_client_ca")?) {
+    server_files(settings, ["grpc_certificate", "grpc_key", "grpc_client_ca"])
+}
+
+/// Reads the keys of a server's certificate, its private key and its clients' CA. If any is set,
+/// the first two are required.
+fn server_files(settings: &Settings, keys: [&'static str; 3]) -> Result<Option<TlsFiles>, ConfigError> {
+    let [certificate, key, client_ca] = keys.map(|key| path(settings, key));
+    match (certificate?, key?, client_ca?) {
         (None, None, None) => Ok(None),
         (Some(certificate), Some(key), client_ca) => Ok(Some(TlsFiles { certificate, key, client_ca })),
-        (None, ..) => Err(ConfigError::Missing { key: "grpc_certificate" }),
-        (_, None, _) => Err(ConfigError::Missing { key: "grpc_key" }),
+        (None, ..) => Err(ConfigError::Missing { key: keys[0] }),
+        (_, None, _) => Err(ConfigError::Missing { key: keys[1] }),
     }
 }
 

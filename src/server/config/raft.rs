@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 
+use super::tls::TlsSettings;
 use super::{ConfigError, Settings, TlsFiles, get, path, tls_files};
 use crate::net::peer_resolver::Place;
 
@@ -15,6 +16,7 @@ pub struct RaftSettings {
     /// The address that peers call, if it is not `listen`.
     pub advertise: Option<Place>,
     /// The gRPC port's certificate and key, with the CA that signs the nodes' certificates.
+    /// `None` if the node has a certificate of its own, which the service then uses.
     pub tls: Option<TlsFiles>,
     /// The number of applied entries after which a Raft group takes a snapshot.
     pub snapshot_threshold: Option<NonZeroU64>,
@@ -34,7 +36,13 @@ impl RaftSettings {
         if listen.is_none() && (advertise.is_some() || authority.is_some()) {
             return Err(ConfigError::Missing { key: "raft_listen" });
         }
-        let tls = match tls_files(settings)?.filter(|_| listen.is_some()) {
+        let has_own = TlsSettings::resolve(settings)?.node_in_use().is_some();
+        if let Some(given) = settings.get("raft_ca").filter(|_| has_own) {
+            let allowed = "no value beside `node_ca`, which verifies the callers of RaftService too";
+            let (place, found) = (given.source.clone(), given.text.clone());
+            return Err(ConfigError::Value { place, key: "raft_ca", found, allowed });
+        }
+        let tls = match tls_files(settings)?.filter(|_| listen.is_some() && !has_own) {
             Some(files) => {
                 let authority =
                     authority.or(files.client_ca).ok_or(ConfigError::Missing { key: "raft_ca" })?;

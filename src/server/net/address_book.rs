@@ -7,17 +7,32 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use chronon_core::types::NodeId;
 
-/// The client addresses of all nodes. Peer links fill it in, and the gateway reads it.
+use super::tls::NodeTls;
+
+/// The client addresses of all nodes, and the TLS with which this node reaches them. Peer links
+/// fill it in, and the gateway reads it.
 #[derive(Clone, Debug)]
 pub struct AddressBook {
     told: Arc<BTreeMap<NodeId, SocketAddr>>,
     announced: Arc<Mutex<BTreeMap<NodeId, SocketAddr>>>,
+    tls: Option<NodeTls>,
 }
 
 impl AddressBook {
     /// Creates an address book from the configured addresses, including this node's.
     pub fn new(told: BTreeMap<NodeId, SocketAddr>) -> Self {
-        Self { told: Arc::new(told), announced: Arc::default() }
+        Self { told: Arc::new(told), announced: Arc::default(), tls: None }
+    }
+
+    /// Sets the TLS of the runtime and the gateway that are given this book. It covers peer links,
+    /// the requests port, and the gateway's connections to other nodes.
+    #[must_use]
+    pub fn with_tls(self, tls: Option<NodeTls>) -> Self {
+        Self { tls, ..self }
+    }
+
+    pub(crate) fn tls(&self) -> Option<&NodeTls> {
+        self.tls.as_ref()
     }
 
     /// Returns a node's address, if known.

@@ -20,8 +20,11 @@ use mio::net::TcpStream;
 use mio::{Registry, Token};
 
 use super::connection::{Connection, ConnectionError};
+use super::handshakes::Handshakes;
 use super::idle::{Usage, longest_idle};
 use super::listening::is_warning_due;
+use super::log_limit::LogLimit;
+use super::tls::{Layer, NodeTls, Port, TlsMode};
 use chronon_wire::protocol::{
     ANSWERS, Answered, CLIENTS, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER, Packer, QUERIES, REPLIES,
     REQUESTS, STATUS_ANSWER, STATUS_QUESTION, WORK, WORKED, Worked, write_one,
@@ -34,10 +37,14 @@ pub(crate) struct Clients {
     /// The connection limit.
     max: usize,
     clients: BTreeMap<Token, Client>,
+    tls: Option<NodeTls>,
+    /// The connections that are not admitted yet. Without TLS there are none.
+    handshakes: Handshakes,
     /// The time of the next search for idle connections.
     sweep_due: Instant,
     /// The time of the last warning that the port is full.
     warned: Option<Instant>,
+    failures: LogLimit,
 }
 
 /// A decoded client request.
@@ -68,11 +75,23 @@ struct Client {
 }
 
 impl Clients {
-    pub(crate) fn new(greeting: Greeting, max: usize) -> Self {
-        Self { greeting, max, clients: BTreeMap::new(), sweep_due: Instant::now(), warned: None }
+    /// With TLS, up to a quarter of the `max` connections is set aside for handshakes.
+    pub(crate) fn new(greeting: Greeting, max: usize, tls: Option<NodeTls>) -> Self {
+        let handshakes_max = if tls.is_some() { (max / 4).clamp(1, HANDSHAKES_MAX) } else { 0 };
+        let admits_plain = tls.as_ref().is_none_or(|tls| tls.mode() != TlsMode::Require);
+        Self {
+            greeting,
+            max: max.saturating_sub(handshakes_max),
+            clients: BTreeMap::new(),
+            tls,
+            handshakes: Handshakes::new(handshakes_max, admits_plain),
+            sweep_due: Instant::now(),
+            warned: None,
+            failures: LogLimit::default(),
+        }
     }
 
-    /// Accepts a connection and sends it the node's greeting.
+    /// Accepts a connection. Without TLS it is admitted at once.
     pub(crate) fn accept(
         &mut self,
         stream: TcpStream,
@@ -80,17 +99,26 @@ impl Clients {
         token: Token,
         registry: &Registry,
     ) {
+        let layer = Layer::Undecided { tls: self.tls.clone(), port: Port::Requests };
+        match Connection::accepted(stream, layer, address, token, registry) {
+            Ok(connection) if self.tls.is_some() => self.handshakes.add(connection, Instant::now()),
+            Ok(connection) => self.admit(connection),
+            Err(error) => tracing::warn!(%address, %error, "cannot set up an accepted client connection"),
+        }
+    }
+
+    /// Starts serving a connection, and sends it the node's greeting.
+    fn admit(&mut self, mut connection: Connection) {
+        let address = connection.address();
         if !self.make_room() {
             tracing::warn!(%address, "client refused: the limit of {} connections is reached, and none is idle", self.max);
             return;
         }
-        match Connection::accepted(stream, address, token, registry) {
-            Ok(mut connection) => {
-                write_one(CLIENTS, GREETING, &self.greeting, &mut connection.outgoing);
-                self.clients.insert(token, Client::new(connection, Instant::now()));
-            }
-            Err(error) => tracing::warn!(%address, %error, "cannot set up an accepted client connection"),
+        if let Some(holder) = connection.layer().identity() {
+            tracing::debug!(%address, %holder, "client admitted");
         }
+        write_one(CLIENTS, GREETING, &self.greeting, &mut connection.outgoing);
+        self.clients.insert(connection.token(), Client::new(connection, Instant::now()));
     }
 
     /// Evicts a connection if the port is full. Returns false if all are busy.
@@ -113,26 +141,30 @@ impl Clients {
 
     /// Returns the time by which [`Clients::flush`] must be called even if nothing happens.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        (!self.clients.is_empty()).then_some(self.sweep_due)
+        (!self.clients.is_empty() || !self.handshakes.is_empty()).then_some(self.sweep_due)
     }
 
     /// Passes a readiness event on.
     pub(crate) fn ready(&mut self, event: &Event) {
-        if let Some(client) = self.clients.get_mut(&event.token()) {
-            client.connection.ready(event);
+        match self.clients.get_mut(&event.token()) {
+            Some(client) => client.connection.ready(event),
+            None => self.handshakes.ready(event),
         }
     }
 
     /// Returns true if a connection has unread input.
     pub(crate) fn is_readable(&self) -> bool {
-        self.clients.values().any(Client::is_readable)
+        self.clients.values().any(Client::is_readable) || self.handshakes.is_readable()
     }
 
     /// Reads from all clients and appends their requests.
     pub(crate) fn receive(&mut self, scratch: &mut [u8], incoming: &mut Vec<ClientRequest>) {
+        for connection in self.handshakes.advance(scratch) {
+            self.admit(connection);
+        }
         self.clients.retain(|token, client| match client.receive(*token, scratch, incoming) {
             Ok(()) => true,
-            Err(error) => client.closed(&error),
+            Err(error) => client.closed(&error, &mut self.failures),
         });
     }
 
@@ -190,6 +222,7 @@ impl Clients {
         let sweeps = now >= self.sweep_due;
         if sweeps {
             self.sweep_due = now + SWEEP_INTERVAL;
+            self.handshakes.sweep(now);
         }
         self.clients.retain(|_, client| {
             if client.answered > 0 {
@@ -199,10 +232,14 @@ impl Clients {
                 tracing::debug!(address = %client.connection.address(), "client closed: it is idle");
                 return false;
             }
+            if sweeps && client.connection.layer().is_outdated(self.tls.as_ref()) {
+                tracing::debug!(address = %client.connection.address(), "client closed: an authority was removed");
+                return false;
+            }
             client.replies.finish(&mut client.connection.outgoing);
             client.answers.finish(&mut client.connection.outgoing);
             if let Err(error) = client.connection.flush() {
-                return client.closed(&error);
+                return client.closed(&error, &mut self.failures);
             }
             let backlog = client.connection.backlog();
             let is_overrun = client.is_overrun || backlog > BACKLOG_BYTES_MAX;
@@ -218,12 +255,12 @@ impl Clients {
 impl Client {
     fn new(connection: Connection, now: Instant) -> Self {
         Self {
+            has_frames: connection.has_input(),
             connection,
             replies: Packer::new(CLIENTS, REPLIES),
             answers: Packer::new(CLIENTS, ANSWERS),
             usage: Usage::new(now),
             answered: 0,
-            has_frames: false,
             is_overrun: false,
             is_reader: false,
         }
@@ -268,14 +305,17 @@ impl Client {
     }
 
     /// Logs why the connection is closed. Returns false, for use in `retain`.
-    fn closed(&self, error: &ConnectionError) -> bool {
-        let address = self.connection.address();
+    fn closed(&self, error: &ConnectionError, failures: &mut LogLimit) -> bool {
+        let (address, holder) = (self.connection.address(), self.connection.layer().identity());
         match error {
             ConnectionError::Closed | ConnectionError::Io(_) => {
                 tracing::debug!(%address, "client gone: {error}")
             }
             ConnectionError::Frame(_) | ConnectionError::Body(_) | ConnectionError::Kind { .. } => {
-                tracing::warn!(%address, "client closed: {error}");
+                tracing::warn!(%address, holder = holder.map(tracing::field::display), "client closed: {error}");
+            }
+            ConnectionError::Tls(_) | ConnectionError::Refused(_) => {
+                failures.warn("client closed", address, &error.to_string());
             }
         }
         false
@@ -324,6 +364,8 @@ fn decode_list<T: Decode<()>>(body: &[u8]) -> Result<Vec<T>, CodecError> {
     }
 }
 
+/// Connections that may be in their TLS handshake at once.
+const HANDSHAKES_MAX: usize = 256;
 /// Requests or queries in one frame. [`Packer`] puts far fewer into one.
 const FRAME_ITEMS_MAX: u64 = 65_536;
 /// After this many requests, a client's further frames wait for the next round.

@@ -1,15 +1,18 @@
 //! A non-blocking TCP connection that splits its input into frames and buffers its output.
 
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use chronon_core::codec::CodecError;
-use chronon_core::codec::frame::{Frame, FrameError, read_frame, read_timeless_frame};
+use chronon_core::codec::frame::{Frame, FrameError, read_frame, read_timeless_frame, write_frame};
+use chronon_wire::protocol::{CLIENTS, REFUSAL};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
+
+use super::tls::{Layer, TlsFailure};
 
 /// An error that ends a connection.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +27,10 @@ pub(crate) enum ConnectionError {
     Body(#[from] CodecError),
     #[error("unexpected frame of kind {kind}")]
     Kind { kind: u16 },
+    #[error("{0}")]
+    Tls(#[from] TlsFailure),
+    #[error("it refuses this node: {0}")]
+    Refused(String),
 }
 
 /// A connection and its buffers. The owner bounds `outgoing`.
@@ -32,6 +39,7 @@ pub(crate) struct Connection {
     token: Token,
     address: SocketAddr,
     stream: TcpStream,
+    layer: Layer,
     incoming: BytesMut,
     pub(crate) outgoing: Vec<u8>,
     written: usize,
@@ -43,28 +51,35 @@ impl Connection {
     /// Wraps an accepted connection.
     pub(crate) fn accepted(
         mut stream: TcpStream,
+        layer: Layer,
         address: SocketAddr,
         token: Token,
         registry: &Registry,
     ) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
-        Ok(Self::new(stream, address, token, true))
+        Ok(Self::new(stream, layer, address, token, true))
     }
 
     /// Starts connecting. The first writable event signals success.
-    pub(crate) fn dial(address: SocketAddr, token: Token, registry: &Registry) -> io::Result<Self> {
+    pub(crate) fn dial(
+        address: SocketAddr,
+        layer: Layer,
+        token: Token,
+        registry: &Registry,
+    ) -> io::Result<Self> {
         let mut stream = TcpStream::connect(address)?;
         set_user_timeout(&stream)?;
         registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
-        Ok(Self::new(stream, address, token, false))
+        Ok(Self::new(stream, layer, address, token, false))
     }
 
-    fn new(stream: TcpStream, address: SocketAddr, token: Token, connected: bool) -> Self {
+    fn new(stream: TcpStream, layer: Layer, address: SocketAddr, token: Token, connected: bool) -> Self {
         Self {
             token,
             address,
             stream,
+            layer,
             incoming: BytesMut::new(),
             outgoing: Vec::new(),
             written: 0,
@@ -79,6 +94,10 @@ impl Connection {
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    pub(crate) fn layer(&self) -> &Layer {
+        &self.layer
     }
 
     /// Returns true if the socket may have input.
@@ -104,10 +123,12 @@ impl Connection {
             match self.stream.read(scratch) {
                 Ok(0) => return Err(ConnectionError::Closed),
                 Ok(count) => {
-                    self.incoming.extend_from_slice(&scratch[..count]);
                     budget = budget.saturating_sub(count);
                     // A short read has drained the socket. Later data raises a new event.
                     self.readable = count == scratch.len();
+                    if let Err(failure) = self.layer.take(&scratch[..count], &mut self.incoming) {
+                        return Err(self.refuse(failure));
+                    }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.readable = false,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -115,6 +136,17 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// Tells the other side why it gets no further, with an alert or a refusal.
+    pub(crate) fn refuse(&mut self, failure: TlsFailure) -> ConnectionError {
+        if let TlsFailure::Refusal(reason) = &failure {
+            write_frame(CLIENTS, REFUSAL, reason.as_bytes(), &mut self.outgoing);
+        }
+        if let Err(error) = self.flush() {
+            tracing::debug!(address = %self.address, "cannot send a refusal: {error}");
+        }
+        failure.into()
     }
 
     /// Returns the next complete frame.
@@ -144,10 +176,10 @@ impl Connection {
 
     /// Writes as much as the socket takes.
     pub(crate) fn flush(&mut self) -> Result<(), ConnectionError> {
-        while self.writable && self.backlog() > 0 {
-            match self.stream.write(&self.outgoing[self.written..]) {
+        while self.writable && self.layer.has_output(&self.outgoing[self.written..]) {
+            match self.layer.write(&mut self.stream, &self.outgoing[self.written..], &mut self.written) {
                 Ok(0) => return Err(ConnectionError::Closed),
-                Ok(count) => self.written += count,
+                Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.writable = false,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error.into()),

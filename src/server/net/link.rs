@@ -1,8 +1,6 @@
 //! An async connection to a node's request port, multiplexed between many tasks.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
@@ -11,15 +9,15 @@ use chronon_core::codec::frame::{Frame, read_frame};
 use chronon_core::engine::LookupResult;
 use chronon_core::node::{Query, QueryAnswer, Reply, Request};
 use chronon_core::types::{ClientId, RequestNumber};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::net::connection::set_user_timeout;
+use super::tls::Stream;
 use chronon_wire::protocol::{
-    ANSWERS, Answered, CLIENTS, FOUND, LOOK_UP, LookUp, Packer, QUERIES, REPLIES, REQUESTS, write_one,
+    ANSWERS, Answered, CLIENTS, FOUND, LOOK_UP, LookUp, Packer, QUERIES, REFUSAL, REPLIES, REQUESTS,
+    read_refusal, write_one,
 };
+use chronon_wire::tls;
 
 /// A multiplexed connection. If it closes, all outstanding calls fail with [`Ended`].
 #[derive(Debug)]
@@ -30,8 +28,8 @@ pub struct Link {
 
 /// The error that the node has disconnected or stopped responding.
 #[derive(Debug, thiserror::Error)]
-#[error("the connection to the node has ended")]
-pub struct Ended;
+#[error("the connection to the node has ended{}", .0.as_ref().map(|why| format!(": {why}")).unwrap_or_default())]
+pub struct Ended(Option<String>);
 
 #[derive(Debug)]
 enum Outgoing {
@@ -47,20 +45,19 @@ struct Waiting {
     look_ups: VecDeque<oneshot::Sender<LookupResult>>,
     last_query: u64,
     has_ended: bool,
+    /// The reason why the node did not admit this one.
+    refusal: Option<String>,
 }
 
 impl Link {
-    /// Connects; the connection lives until the node closes it or the link is dropped.
-    pub async fn connect(address: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        set_user_timeout(&stream)?;
-        let (reader, writer) = stream.into_split();
+    /// Takes over a connection, which lives until the node closes it or the link is dropped.
+    pub(crate) fn over(stream: Box<dyn Stream>) -> Self {
+        let (reader, writer) = tokio::io::split(stream);
         let (outgoing, queue) = mpsc::channel(QUEUE_MAX);
         let waiting = Arc::new(Mutex::new(Waiting::default()));
         tokio::spawn(write(writer, queue));
         tokio::spawn(read(reader, Arc::clone(&waiting)));
-        Ok(Self { outgoing, waiting })
+        Self { outgoing, waiting }
     }
 
     pub fn has_ended(&self) -> bool {
@@ -74,8 +71,8 @@ impl Link {
             prune(&mut waiting.requests);
             waiting.requests.insert(name, sender);
         })?;
-        self.outgoing.send(Outgoing::Request(request)).await.map_err(|_| Ended)?;
-        answer.await.map_err(|_| Ended)
+        self.outgoing.send(Outgoing::Request(request)).await.map_err(|_| self.ended())?;
+        answer.await.map_err(|_| self.ended())
     }
 
     /// Sends a query and waits for its answer. The link assigns the query's number.
@@ -86,15 +83,19 @@ impl Link {
             query.number = waiting.last_query;
             waiting.queries.insert(query.number, sender);
         })?;
-        self.outgoing.send(Outgoing::Query(query)).await.map_err(|_| Ended)?;
-        answer.await.map_err(|_| Ended)
+        self.outgoing.send(Outgoing::Query(query)).await.map_err(|_| self.ended())?;
+        answer.await.map_err(|_| self.ended())
     }
 
     /// Looks up a log entry. The protocol allows one lookup at a time.
     pub async fn look_up(&self, look_up: LookUp) -> Result<LookupResult, Ended> {
         let answer = self.expect(|waiting, sender| waiting.look_ups.push_back(sender))?;
-        self.outgoing.send(Outgoing::LookUp(look_up)).await.map_err(|_| Ended)?;
-        answer.await.map_err(|_| Ended)
+        self.outgoing.send(Outgoing::LookUp(look_up)).await.map_err(|_| self.ended())?;
+        answer.await.map_err(|_| self.ended())
+    }
+
+    fn ended(&self) -> Ended {
+        Ended(lock(&self.waiting).refusal.clone())
     }
 
     fn expect<T>(
@@ -103,7 +104,7 @@ impl Link {
     ) -> Result<oneshot::Receiver<T>, Ended> {
         let mut waiting = lock(&self.waiting);
         if waiting.has_ended {
-            return Err(Ended);
+            return Err(Ended(waiting.refusal.clone()));
         }
         let (sender, answer) = oneshot::channel();
         note(&mut waiting, sender);
@@ -123,7 +124,7 @@ fn lock(waiting: &Mutex<Waiting>) -> MutexGuard<'_, Waiting> {
 }
 
 /// Writes queued items in batches, with one write per batch.
-async fn write(mut writer: OwnedWriteHalf, mut queue: mpsc::Receiver<Outgoing>) {
+async fn write(mut writer: WriteHalf<Box<dyn Stream>>, mut queue: mpsc::Receiver<Outgoing>) {
     let (mut requests, mut queries) = (Packer::new(CLIENTS, REQUESTS), Packer::new(CLIENTS, QUERIES));
     let (mut gathered, mut bytes) = (Vec::new(), Vec::new());
     while queue.recv_many(&mut gathered, GATHERED_MAX).await > 0 {
@@ -141,20 +142,34 @@ async fn write(mut writer: OwnedWriteHalf, mut queue: mpsc::Receiver<Outgoing>) 
         }
         requests.finish(&mut bytes);
         queries.finish(&mut bytes);
-        if let Err(error) = writer.write_all(&bytes).await {
+        let written = async {
+            writer.write_all(&bytes).await?;
+            writer.flush().await
+        };
+        if let Err(error) = written.await {
             tracing::debug!(%error, "the connection to a node has ended");
             return;
         }
         bytes.clear();
     }
+    // The node then closes its side, which ends the reading task.
+    if let Err(error) = writer.shutdown().await {
+        tracing::debug!(%error, "the connection to a node has ended");
+    }
 }
 
 /// Passes each response to its caller, until the connection closes.
-async fn read(mut reader: OwnedReadHalf, waiting: Arc<Mutex<Waiting>>) {
+async fn read(mut reader: ReadHalf<Box<dyn Stream>>, waiting: Arc<Mutex<Waiting>>) {
     let mut incoming = BytesMut::with_capacity(READ_BYTES);
     loop {
         match reader.read_buf(&mut incoming).await {
-            Ok(0) | Err(_) => break,
+            Err(error) => {
+                if let Some(cause) = tls::cause_of(&error) {
+                    lock(&waiting).refusal = Some(tls::explain(cause));
+                }
+                break;
+            }
+            Ok(0) => break,
             Ok(_) => {}
         }
         let taken = loop {
@@ -172,7 +187,8 @@ async fn read(mut reader: OwnedReadHalf, waiting: Arc<Mutex<Waiting>>) {
             break;
         }
     }
-    *lock(&waiting) = Waiting { has_ended: true, ..Waiting::default() };
+    let mut waiting = lock(&waiting);
+    *waiting = Waiting { has_ended: true, refusal: waiting.refusal.take(), ..Waiting::default() };
 }
 
 fn take(frame: &Frame, waiting: &Mutex<Waiting>) -> Result<(), codec::CodecError> {
@@ -198,6 +214,7 @@ fn take(frame: &Frame, waiting: &Mutex<Waiting>) -> Result<(), codec::CodecError
                 let _nobody_waits = sender.send(found);
             }
         }
+        REFUSAL => waiting.refusal = Some(read_refusal(&frame.body)),
         // The greeting is ignored.
         _ => {}
     }

@@ -3,11 +3,15 @@
 pub mod address_book;
 pub(super) mod clients;
 pub(crate) mod connection;
+mod handshakes;
+mod hello;
 pub mod idle;
 pub(crate) mod link;
 pub mod listening;
 pub(crate) mod local;
+mod log_limit;
 pub mod peer_resolver;
 pub(super) mod peers;
 pub mod preflight;
 pub mod raft_carrier;
+pub mod tls;

@@ -6,6 +6,9 @@
 //! link. Nodes that know Raft also compare their profiles first, and a node with a Raft group refuses
 //! a peer that has none to show. Each side then announces its address for client requests.
 //!
+//! Over TLS, each side's certificate must name the node id of its hello. A dialler that only prefers
+//! TLS dials again in plain TCP if the other side does not answer in TLS.
+//!
 //! Messages that cannot be sent are dropped, oldest first. The protocol tolerates loss, and fresh
 //! messages are worth more than stale ones.
 
@@ -25,21 +28,26 @@ use mio::{Registry, Token};
 
 use super::address_book::AddressBook;
 use super::connection::{Connection, ConnectionError, set_user_timeout};
-use super::peer_resolver::{NoPlace, PeerResolver, Place};
+use super::hello::{HelloError, Offer, is_hangup, read_hello, take_frame};
+use super::log_limit::LogLimit;
+use super::peer_resolver::{PeerResolver, Place};
 use super::raft_carrier::{RaftCarrier, RaftPort};
-use chronon_wire::handshake::{Incompatible, PROFILE, Profile, offers_profile, write_hello};
+use super::tls::{Layer, NodeTls, Port, TlsFailure, TlsMode};
+use chronon_wire::handshake::{PROFILE, Profile, write_hello};
 use chronon_wire::protocol::{HELLO, Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
 use chronon_wire::status::PeerReport;
+use chronon_wire::tls::Identity;
 
 /// All links of a node.
 #[derive(Debug)]
 pub(crate) struct Peers {
     own: LocalNode,
     links: BTreeMap<NodeId, Link>,
-    /// Accepted connections that have not sent a hello yet.
+    /// Accepted connections that have not sent a hello yet, oldest first.
     unidentified: Vec<Unidentified>,
     /// Nodes without a configured address for which a warning has been logged.
     unknown_logged: BTreeSet<NodeId>,
+    failures: LogLimit,
 }
 
 /// This node's identity, and the address book for the peers' announcements.
@@ -62,8 +70,10 @@ struct Link {
     pause: Duration,
     /// True if the current outage has been logged.
     outage_logged: bool,
-    /// The reason for which the peer was last refused, until the link is up.
-    refusal: Option<Incompatible>,
+    /// The reason for which either side last refused the other, until the link is up.
+    refusal: Option<String>,
+    /// True if the next dial is without TLS, because the last one found a peer without it.
+    falls_back: bool,
     messages: VecDeque<Message>,
     packer: Packer,
 }
@@ -84,46 +94,10 @@ enum Awaited {
     Profile,
 }
 
-/// The protocol that a peer's hello offers.
-#[derive(Clone, Copy, Debug)]
-struct Offer {
-    /// The latest version that both sides support.
-    version: ProtocolVersion,
-    has_profile: bool,
-}
-
 #[derive(Debug)]
 struct Unidentified {
     connection: Connection,
     deadline: Instant,
-}
-
-/// The reason for rejecting a hello.
-#[derive(Debug, thiserror::Error)]
-enum HelloError {
-    #[error(transparent)]
-    Connection(#[from] ConnectionError),
-    #[error(transparent)]
-    Incompatible(#[from] Incompatible),
-    #[error("it announces an unusable RaftService: {0}")]
-    RaftAddress(#[from] NoPlace),
-    #[error(
-        "it belongs to cluster {found:032x}, this node to {own:032x}; check the addresses in the key \
-         `peers`"
-    )]
-    Cluster { found: u128, own: u128 },
-    #[error("it is node {found}; node {expected} was expected there; check the addresses in the key `peers`")]
-    Node { found: NodeId, expected: NodeId },
-    #[error(
-        "it expected node {wanted} at this address, but this is node {own}; check the other node's key \
-         `peers`"
-    )]
-    Address { wanted: NodeId, own: NodeId },
-    #[error(
-        "node {found} is not among the peers of this node's configuration; add it to the key `peers` if \
-         it belongs to the cluster"
-    )]
-    Unknown { found: NodeId },
 }
 
 impl Peers {
@@ -131,8 +105,8 @@ impl Peers {
         let others = places.iter().filter(|(peer, _)| **peer != own.node);
         let links = others.map(|(peer, place)| (*peer, Link::new(place.clone(), own.node > *peer, now)));
         let links = links.collect();
-        let (unidentified, unknown_logged) = Default::default();
-        Self { own, links, unidentified, unknown_logged }
+        let (unidentified, unknown_logged, failures) = Default::default();
+        Self { own, links, unidentified, unknown_logged, failures }
     }
 
     /// Announces `port` to the peers, and offers it every outgoing message.
@@ -145,12 +119,19 @@ impl Peers {
         self.own.raft.as_ref().map(|port| &*port.carrier)
     }
 
-    /// Returns the peers that are refused as incompatible, each with the reason.
+    /// Returns the peers with which the protocols or the TLS settings do not fit, each with the reason.
     pub(crate) fn refusals(&self) -> Vec<(NodeId, String)> {
-        self.links
-            .iter()
-            .filter_map(|(peer, link)| Some((*peer, link.refusal.as_ref()?.to_string())))
-            .collect()
+        self.links.iter().filter_map(|(peer, link)| Some((*peer, link.refusal.clone()?))).collect()
+    }
+
+    pub(crate) fn tls(&self) -> Option<&NodeTls> {
+        self.own.book.tls()
+    }
+
+    /// Returns the peers whose link is up and uses TLS.
+    pub(crate) fn linked_over_tls(&self) -> Vec<u64> {
+        let is_tls = |link: &Link| matches!(&link.state, LinkState::Up { connection, .. } if connection.layer().is_tls());
+        self.links.iter().filter(|(_, link)| is_tls(link)).map(|(peer, _)| peer.get()).collect()
     }
 
     /// Adds a link to a node that has joined the cluster. A configured address takes precedence.
@@ -161,7 +142,10 @@ impl Peers {
         match address.parse::<Place>() {
             Ok(place) => {
                 tracing::info!(%peer, address, "a node joins");
-                self.links.insert(peer, Link::new(place, self.own.node > peer, now));
+                let refusal =
+                    self.tls().filter(|tls| !tls.names_its_node()).map(|_| NO_NODE_CERTIFICATE.to_owned());
+                refusal.iter().for_each(|reason| tracing::error!(%peer, "peer refused: {reason}"));
+                self.links.insert(peer, Link { refusal, ..Link::new(place, self.own.node > peer, now) });
             }
             Err(error) => {
                 tracing::warn!(%peer, address, %error, "cannot connect to a joining node: its address is invalid")
@@ -189,10 +173,14 @@ impl Peers {
         now: Instant,
     ) {
         if self.unidentified.len() >= UNIDENTIFIED_MAX {
-            tracing::warn!(%address, "peer connection refused: {UNIDENTIFIED_MAX} other connections are still in their handshake");
-            return;
+            // The oldest makes room, so that silent connections cannot keep a real peer out.
+            let why =
+                format!("{UNIDENTIFIED_MAX} connections are in their handshake, so the oldest is closed");
+            self.failures.warn(CLOSED, self.unidentified.remove(0).connection.address(), &why);
         }
-        match set_user_timeout(&stream).and_then(|()| Connection::accepted(stream, address, token, registry))
+        let layer = Layer::Undecided { tls: self.tls().cloned(), port: Port::Peers };
+        match set_user_timeout(&stream)
+            .and_then(|()| Connection::accepted(stream, layer, address, token, registry))
         {
             Ok(connection) => self.unidentified.push(Unidentified { connection, deadline: now + HELLO_WAIT }),
             Err(error) => tracing::warn!(%address, %error, "cannot set up an accepted peer connection"),
@@ -222,14 +210,21 @@ impl Peers {
                 LinkState::Handshake { deadline, .. } if *deadline <= now => {
                     link.lost(*peer, &self.own, &"the handshake timed out", now);
                 }
+                LinkState::Up { connection, .. } if connection.layer().is_outdated(self.own.book.tls()) => {
+                    link.lost(
+                        *peer,
+                        &self.own,
+                        &"an authority was removed, so the peer is verified again",
+                        now,
+                    );
+                }
                 LinkState::Down { .. } | LinkState::Handshake { .. } | LinkState::Up { .. } => {}
             }
         }
         self.unidentified.retain(|pending| {
             let patient = pending.deadline > now;
             if !patient {
-                let address = pending.connection.address();
-                tracing::warn!(%address, "peer connection closed: the handshake timed out");
+                self.failures.warn(CLOSED, pending.connection.address(), "the handshake timed out");
             }
             patient
         });
@@ -315,12 +310,15 @@ impl Peers {
                 index += 1;
                 continue;
             }
-            let mut connection = self.unidentified.swap_remove(index).connection;
+            let mut connection = self.unidentified.remove(index).connection;
             let address = connection.address();
             match hello.map_err(HelloError::from).and_then(|hello| self.check_hello(hello, &mut connection)) {
                 Ok((peer, offer)) => self.adopt(peer, offer, connection, now),
                 Err(error @ HelloError::Unknown { found }) if !self.unknown_logged.insert(found) => {
                     tracing::debug!(%address, "peer connection closed: {error}");
+                }
+                Err(HelloError::Connection(ConnectionError::Tls(failure))) => {
+                    self.failures.warn(CLOSED, address, &failure.to_string());
                 }
                 Err(error) => tracing::warn!(%address, "peer connection closed: {error}"),
             }
@@ -336,6 +334,14 @@ impl Peers {
         let Some((offer, Hello { cluster, from, to })) = hello else {
             return Err(ConnectionError::Closed.into());
         };
+        if let Some(holder) = connection.layer().identity().filter(|holder| **holder != Identity::Node(from))
+        {
+            let reason = format!(
+                "the dialling side claims to be node {from}, but its certificate belongs to {holder}; check its \
+                 keys `node` and `node_certificate`"
+            );
+            return Err(connection.refuse(TlsFailure::Refusal(reason)).into());
+        }
         // A node that has not been added yet gets no response, so its redials back off.
         let own = &self.own;
         if cluster == own.cluster && to == own.node && !self.links.contains_key(&from) {
@@ -387,6 +393,7 @@ impl Link {
             pause: PAUSE_MIN,
             outage_logged: false,
             refusal: None,
+            falls_back: false,
             messages: VecDeque::new(),
             packer: Packer::new(ProtocolVersion::LATEST, MESSAGES),
         }
@@ -422,8 +429,8 @@ impl Link {
     }
 
     fn up(&mut self, own: &LocalNode, peer: NodeId, version: ProtocolVersion, mut connection: Connection) {
-        let (address, protocol) = (connection.address(), version.number());
-        tracing::info!(%peer, %address, protocol, "peer link is up");
+        let (address, protocol, tls) = (connection.address(), version.number(), connection.layer().is_tls());
+        tracing::info!(%peer, %address, protocol, tls, "peer link is up");
         self.packer = Packer::new(version, MESSAGES);
         self.messages.clear();
         self.pause = PAUSE_MIN;
@@ -438,7 +445,11 @@ impl Link {
     fn dial(&mut self, own: &LocalNode, peer: NodeId, token: Token, registry: &Registry, now: Instant) {
         let address =
             self.place.address().ok_or_else(|| io::Error::other("its host name has not been resolved yet"));
-        match address.and_then(|address| Connection::dial(address, token, registry)) {
+        let layer = match own.book.tls().filter(|_| !std::mem::take(&mut self.falls_back)) {
+            Some(tls) => Layer::dialling(tls, peer).map_err(io::Error::other),
+            None => Ok(Layer::Plain),
+        };
+        match address.and_then(|address| Connection::dial(address, layer?, token, registry)) {
             Ok(mut connection) => {
                 write_hello(
                     &Hello { cluster: own.cluster, from: own.node, to: peer },
@@ -453,11 +464,16 @@ impl Link {
 
     /// Like [`Link::lost`]. A new reason to refuse the peer is logged even during an outage.
     fn fail(&mut self, peer: NodeId, own: &LocalNode, error: &HelloError, now: Instant) {
-        if let HelloError::Incompatible(reason) = error
-            && self.refusal.as_ref() != Some(reason)
-        {
+        let may_fall_back = own.book.tls().is_some_and(|tls| tls.mode() != TlsMode::Require);
+        if may_fall_back && error.shows_no_tls() && matches!(self.state, LinkState::Handshake { .. }) {
+            tracing::debug!(%peer, "the peer does not answer in TLS, so it is dialled in plain TCP");
+            (self.falls_back, self.state) = (true, LinkState::Down { redial: Some(now) });
+            return;
+        }
+        let reason = error.to_string();
+        if error.is_refusal() && self.refusal.as_ref() != Some(&reason) {
             tracing::error!(%peer, address = %self.place, "peer refused: {reason}");
-            (self.refusal, self.outage_logged) = (Some(reason.clone()), true);
+            (self.refusal, self.outage_logged) = (Some(reason), true);
         }
         self.lost(peer, own, error, now);
     }
@@ -485,7 +501,11 @@ impl Link {
         now: Instant,
     ) -> Result<(), HelloError> {
         if let LinkState::Handshake { connection, awaits: Awaited::Hello, .. } = &mut self.state {
-            let Some((offer, hello)) = read_hello(connection, scratch)? else { return Ok(()) };
+            let read = read_hello(connection, scratch).map_err(|error| match error {
+                _ if connection.layer().is_dialling() && is_hangup(&error) => HelloError::NoHandshake,
+                _ => error.into(),
+            });
+            let Some((offer, hello)) = read? else { return Ok(()) };
             if hello.cluster != own.cluster {
                 return Err(HelloError::Cluster { found: hello.cluster.get(), own: own.cluster.get() });
             }
@@ -566,36 +586,17 @@ impl Link {
     }
 }
 
-/// Returns the hello of a new connection, once it has arrived.
-fn read_hello(
-    connection: &mut Connection,
-    scratch: &mut [u8],
-) -> Result<Option<(Offer, Hello)>, ConnectionError> {
-    let received = connection.receive(scratch);
-    let has_profile = offers_profile(connection.input());
-    let Some((version, hello)) = take_frame(connection, HELLO)? else { return received.map(|()| None) };
-    Ok(Some((Offer { version, has_profile }, hello)))
-}
-
-/// Decodes the next frame of the handshake, which must be of this kind.
-fn take_frame<T: codec::wire::Decode<()>>(
-    connection: &mut Connection,
-    kind: u16,
-) -> Result<Option<(ProtocolVersion, T)>, ConnectionError> {
-    let Some(frame) = connection.timeless_frame()? else { return Ok(None) };
-    if frame.kind != kind {
-        return Err(ConnectionError::Kind { kind: frame.kind });
-    }
-    Ok(Some((frame.version, codec::decode(&frame.body)?)))
-}
-
+const NO_NODE_CERTIFICATE: &str = "this node requires TLS because of `grpc_client_ca`, but has no certificate for \
+    peer links; set `node_certificate`, `node_key` and `node_ca` from `chronon tls init` with node_tls = \
+    \"prefer\" until all nodes have them, or set node_tls = \"off\"";
+const CLOSED: &str = "peer connection closed";
 /// Maximum number of messages queued for a congested link.
 const MESSAGES_MAX: usize = 4096;
 /// Encoded bytes queued for a link, beyond which messages wait unencoded.
 const OUTGOING_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of connections that have not sent a hello.
 const UNIDENTIFIED_MAX: usize = 64;
-/// The timeout for a hello.
+/// The timeout for a hello, including a TLS handshake before it.
 const HELLO_WAIT: Duration = Duration::from_secs(3);
 /// The first redial delay. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(20);

@@ -1,0 +1,103 @@
+//! The choice between plain TCP and TLS for connections to the requests port.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::time::{Duration, Instant};
+
+use chronon_wire::tls::{self, TlsError};
+
+/// Opens the connections of the blocking client. The default uses plain TCP.
+///
+/// ```no_run
+/// use std::path::Path;
+/// use std::time::Duration;
+///
+/// use chronon_client::{Client, ClientConfig, Connector};
+///
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let admin = (Path::new("tls/admin.pem"), Path::new("tls/admin.key"));
+/// let connector = Connector::tls(Path::new("tls/ca.pem"), Some(admin))?;
+///
+/// let address = "10.0.0.1:9100".parse()?;
+/// let status = connector.status(address, Duration::from_secs(1))?;
+/// let client = Client::new(ClientConfig::new(vec![address])).over(connector);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Default)]
+pub struct Connector {
+    tls: Option<Arc<Credentials>>,
+    /// Set if a node without TLS is accepted. It logs the warning about that.
+    fallback: Option<Arc<Once>>,
+}
+
+struct Credentials {
+    authorities: PathBuf,
+    own: Option<(PathBuf, PathBuf)>,
+    /// The configuration, and the time at which the files were last read.
+    current: Mutex<(Arc<rustls::ClientConfig>, Instant)>,
+}
+
+impl Connector {
+    /// Connects over TLS to any node that one of `authorities` has certified. `own` gives the
+    /// client's certificate and key; a node that requires TLS admits only an administrator's.
+    ///
+    /// All are PEM files. Later connections read them again, so they can be replaced.
+    ///
+    /// # Errors
+    /// [`TlsError`] naming the file.
+    pub fn tls(authorities: &Path, own: Option<(&Path, &Path)>) -> Result<Self, TlsError> {
+        let own = own.map(|(certificate, key)| (certificate.to_owned(), key.to_owned()));
+        let current = Mutex::new((load(authorities, own.as_ref())?, Instant::now()));
+        let credentials = Credentials { authorities: authorities.to_owned(), own, current };
+        Ok(Self { tls: Some(Arc::new(credentials)), fallback: None })
+    }
+
+    /// Also accepts nodes that answer in plain TCP, and logs a warning the first time. Anyone on the
+    /// network can then pose as such a node.
+    #[must_use]
+    pub fn or_plain(self) -> Self {
+        Self { fallback: Some(Arc::new(Once::new())), ..self }
+    }
+
+    pub(crate) fn fallback(&self) -> Option<&Once> {
+        self.fallback.as_deref()
+    }
+
+    /// Returns the TLS configuration for a new connection.
+    pub(crate) fn config(&self) -> Option<Arc<rustls::ClientConfig>> {
+        let Credentials { authorities, own, current } = self.tls.as_deref()?;
+        let (config, read_at) = &mut *current.lock().unwrap_or_else(PoisonError::into_inner);
+        if read_at.elapsed() >= RELOAD_INTERVAL {
+            *read_at = Instant::now();
+            match load(authorities, own.as_ref()) {
+                Ok(loaded) => *config = loaded,
+                Err(error) => tracing::warn!("the previous TLS files stay in use: {error}"),
+            }
+        }
+        Some(Arc::clone(config))
+    }
+}
+
+impl fmt::Debug for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let files = self.tls.as_ref().map(|tls| (&tls.authorities, &tls.own));
+        f.debug_struct("Connector").field("tls", &files).field("or_plain", &self.fallback.is_some()).finish()
+    }
+}
+
+fn load(authorities: &Path, own: Option<&(PathBuf, PathBuf)>) -> Result<Arc<rustls::ClientConfig>, TlsError> {
+    let roots = tls::authorities(authorities)?;
+    let Some((certificate, key)) = own else {
+        return Ok(Arc::new(tls::node_client(roots, None).expect("only a key can be unusable")));
+    };
+    let config = tls::node_client(roots, Some((tls::certificates(certificate)?, tls::private_key(key)?)));
+    config.map(Arc::new).map_err(|what| TlsError::Unusable {
+        certificate: certificate.clone(),
+        key: key.clone(),
+        what,
+    })
+}
+
+const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
