@@ -7,6 +7,7 @@
 mod raft;
 mod record;
 mod webhooks;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,6 +27,7 @@ use crate::net::peer_resolver::Place;
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
 pub use webhooks::add_system_authorities;
+pub use tls::TlsSettings;
 
 /// The validated configuration of a node.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -104,7 +106,7 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 12] = [
+const OTHER_KEYS: [(&str, &str); 19] = [
     (
         "webhook_networks",
         "a list of up to 256 of public, private, loopback, link-local and ranges such as 10.2.0.0/16",
@@ -114,6 +116,13 @@ const OTHER_KEYS: [(&str, &str); 12] = [
     ("webhook_system_ca", "true or false"),
     ("chronosdb", "true or false"),
     ("buffer_memory", "a size from 128MiB to 1024GiB, such as 512MiB or 2GiB"),
+    ("node_certificate", "the path of this node's certificate in PEM, from `chronon tls init`"),
+    ("node_key", "the path of a private key in PEM"),
+    ("node_ca", AUTHORITY),
+    ("node_tls", "off, prefer or require"),
+    ("http_certificate", "the path of a certificate in PEM"),
+    ("http_key", "the path of a private key in PEM"),
+    ("http_client_ca", AUTHORITY),
     ("raft_listen", "an IP address and a port, such as 10.0.0.1:9300"),
     ("raft_advertise", "a host and a port that other nodes can reach, such as node-1.example.com:9300"),
     ("raft_ca", "the path of the CA certificate (PEM) that signs the nodes' `grpc_certificate`"),
@@ -379,14 +388,19 @@ fn parse_peers<T: FromStr>(text: &str) -> Option<BTreeMap<NodeId, T>> {
     Some(peers)
 }
 
-/// Reads the TLS keys. If any is set, both the certificate and its key are required.
 fn tls_files(settings: &Settings) -> Result<Option<TlsFiles>, ConfigError> {
-    let path = |key| path(settings, key);
-    match (path("grpc_certificate")?, path("grpc_key")?, path("grpc_client_ca")?) {
+    server_files(settings, ["grpc_certificate", "grpc_key", "grpc_client_ca"])
+}
+
+/// Reads the keys of a server's certificate, its private key and its clients' CA. If any is set,
+/// the first two are required.
+fn server_files(settings: &Settings, keys: [&'static str; 3]) -> Result<Option<TlsFiles>, ConfigError> {
+    let [certificate, key, client_ca] = keys.map(|key| path(settings, key));
+    match (certificate?, key?, client_ca?) {
         (None, None, None) => Ok(None),
         (Some(certificate), Some(key), client_ca) => Ok(Some(TlsFiles { certificate, key, client_ca })),
-        (None, ..) => Err(ConfigError::Missing { key: "grpc_certificate" }),
-        (_, None, _) => Err(ConfigError::Missing { key: "grpc_key" }),
+        (None, ..) => Err(ConfigError::Missing { key: keys[0] }),
+        (_, None, _) => Err(ConfigError::Missing { key: keys[1] }),
     }
 }
 
