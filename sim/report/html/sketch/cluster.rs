@@ -18,6 +18,7 @@ use crate::report::html::recorder::Recorder;
 use crate::report::html::rendered;
 use crate::report::html::tape::{About, Step};
 use crate::time::WorldTime;
+use crate::words::Words;
 
 /// A drawing in progress. Times are nanoseconds and must not decrease.
 pub(crate) struct ClusterSketch {
@@ -46,7 +47,8 @@ impl ClusterSketch {
     pub(crate) fn new(nodes: Vec<NodeId>) -> Self {
         // The recorder reads only the nodes and the clients of a configuration.
         let config = WorldConfig { nodes, asking: Vec::new(), ..WorldConfig::of_seed(0, &["register"]) };
-        let (recorder, replicas, waiting) = (Recorder::new(&config, 0), BTreeMap::new(), BTreeMap::new());
+        let (recorder, replicas, waiting) =
+            (Recorder::new(&config, 0, Words::none()), BTreeMap::new(), BTreeMap::new());
         Self { is_skipping: false, recorder, replicas, has_node_steps: false, waiting }
     }
 
