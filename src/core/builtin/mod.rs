@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::catalog::access::{AccessPage, AccessQuery};
 use crate::catalog::{Catalog, CatalogError, CatalogQuery, CatalogState, Topic};
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -52,7 +53,8 @@ pub enum BuiltinQuery {
     Catalog(CatalogQuery),
     /// Queries a partition of the event database.
     Events(EventsQuery),
-    /// Reads a register. A group of kind `events` decodes the key as a [`FateQuery`].
+    /// Reads a register. A group of kind `events` decodes the key as a [`FateQuery`], and one of
+    /// kind `catalog` as an [`AccessQuery`].
     Value {
         /// The register's key.
         key: Blob,
@@ -69,6 +71,11 @@ impl BuiltinQuery {
     pub fn fates(query: &FateQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(query)) }
     }
+
+    /// Wraps a query for the catalog's access state in the same way.
+    pub fn access(query: &AccessQuery) -> Self {
+        Self::Value { key: Blob::from(codec::encode(query)) }
+    }
 }
 
 /// The answer to a [`BuiltinQuery`].
@@ -82,7 +89,7 @@ pub enum BuiltinView {
     /// The answer from a partition of the event database.
     Events(EventsView),
     /// The register's value, if it is set. A group of kind `events` answers with an encoded
-    /// [`FateView`].
+    /// [`FateView`], and one of kind `catalog` with an [`AccessPage`].
     Value(Option<Blob>),
     /// The letter, if it is still retained.
     Letter(Option<Letter>),
@@ -93,6 +100,12 @@ pub enum BuiltinView {
 impl BuiltinView {
     /// Unwraps the answer to [`BuiltinQuery::fates`]. Returns `None` for any other answer.
     pub fn fates(&self) -> Option<FateView> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::access`]. Returns `None` for any other answer.
+    pub fn access(&self) -> Option<AccessPage> {
         let Self::Value(Some(value)) = self else { return None };
         codec::decode(value.as_slice()).ok()
     }
@@ -164,6 +177,14 @@ impl ChrApplication for Builtin {
             (BuiltinState::Catalog(state), BuiltinQuery::Catalog(query)) => {
                 BuiltinView::Topics(Catalog.query(state, query, ctx))
             }
+            (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => {
+                match codec::decode(key.as_slice()) {
+                    Ok(query) => {
+                        BuiltinView::Value(Some(Blob::from(codec::encode(&state.access_page(&query)))))
+                    }
+                    Err(_) => BuiltinView::WrongKind,
+                }
+            }
             (BuiltinState::Events(state), BuiltinQuery::Events(query)) => {
                 BuiltinView::Events(Events.query(state, query, ctx))
             }
@@ -212,10 +233,14 @@ impl ChrApplication for Builtin {
         }
     }
 
-    /// Only the events application has a second schema.
     fn migrate(&self, state: &mut BuiltinState, from: Schema, to: Schema) {
-        if let BuiltinState::Events(state) = state {
-            Events.migrate(state, from, to);
+        match state {
+            BuiltinState::Catalog(state) => Catalog.migrate(state, from, to),
+            BuiltinState::Events(state) => Events.migrate(state, from, to),
+            BuiltinState::Bank(_)
+            | BuiltinState::Post(_)
+            | BuiltinState::Register(_)
+            | BuiltinState::Unknown => {}
         }
     }
 

@@ -5,7 +5,10 @@
 //! kind `events`, starting at a group that the topic's number determines. The catalog holds the
 //! desired state; the first gateway that publishes to a partition or consumes from it opens it in
 //! its group.
+//!
+//! From schema 2 on, the catalog also holds the cluster's [`access`] state.
 
+pub mod access;
 mod endpoint;
 
 use alloc::string::{String, ToString};
@@ -21,7 +24,8 @@ use crate::events::{NAME_BYTES_MAX, TopicConfig, check_name};
 use crate::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
 };
-use crate::types::{GroupInit, u64_of};
+use crate::types::{GroupInit, Timestamp, u64_of};
+use access::{ACCESS_SCHEMA, AccessCommand, AccessPage, AccessQuery, AccessState};
 use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{Endpoint, TOPIC_SCHEME};
 
@@ -166,12 +170,15 @@ pub enum CatalogQuery {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Catalog;
 
-/// All topics, by name.
+/// All topics, by name, and the access state.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct CatalogState {
     topics: PersistentMap<String, Topic>,
     /// The id of the most recently created topic.
     last_number: u32,
+    access: AccessState,
+    /// True once [`ACCESS_SCHEMA`] is active.
+    has_access: bool,
 }
 
 /// A snapshot row. `LastNumber` comes first.
@@ -180,10 +187,19 @@ pub struct CatalogState {
 enum Row {
     LastNumber(u32),
     Topic(String, Topic),
+    Access(access::Row),
+}
+
+/// The position of a snapshot row.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+enum Key {
+    Topic(String),
+    Access(access::Key),
 }
 
 impl ChrApplication for Catalog {
-    const SCHEMA: Schema = Schema(1);
+    const SCHEMA: Schema = ACCESS_SCHEMA;
     type State = CatalogState;
     type QueryRequest = CatalogQuery;
     type QueryResponse = Vec<(String, Topic)>;
@@ -197,11 +213,10 @@ impl ChrApplication for Catalog {
         &self,
         state: &mut CatalogState,
         event: Event<'_>,
-        _ctx: &mut ApplyContext<'_>,
+        ctx: &mut ApplyContext<'_>,
     ) -> Result<Bytes, CatalogError> {
         let Event::Command(body) = event else { return Err(CatalogError::Malformed) };
-        let command = codec::decode(body).map_err(|_| CatalogError::Malformed)?;
-        Ok(Bytes::from(codec::encode(&state.execute(command)?)))
+        state.apply(body, ctx.timestamp()).map(Bytes::from)
     }
 
     fn query(
@@ -222,16 +237,27 @@ impl ChrApplication for Catalog {
     }
 
     fn snapshot(&self, state: &CatalogState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
-        let after = from.get::<String>();
+        let after = from.get::<Key>();
+        let (topics_from, access_after) = match &after {
+            None => (Some(Bound::Unbounded), None),
+            Some(Key::Topic(name)) => (Some(Bound::Excluded(name)), None),
+            Some(Key::Access(key)) => (None, Some(key)),
+        };
         // No topic has the empty name.
-        let first = after.is_none().then(|| (String::new(), Row::LastNumber(state.last_number)));
-        let rest = state.topics.range(after.as_ref().map_or(Bound::Unbounded, Bound::Excluded));
-        let rest = rest.map(|(name, topic)| (name.clone(), Row::Topic(name.clone(), topic.clone())));
-        write_rows(first.into_iter().chain(rest), out)
+        let first = after.is_none().then(|| (Key::Topic(String::new()), Row::LastNumber(state.last_number)));
+        let topics = topics_from.into_iter().flat_map(|from| state.topics.range(from));
+        let topics =
+            topics.map(|(name, topic)| (Key::Topic(name.clone()), Row::Topic(name.clone(), topic.clone())));
+        let access =
+            state.access.rows_after(access_after).map(|(key, row)| (Key::Access(key), Row::Access(row)));
+        write_rows(first.into_iter().chain(topics).chain(access), out)
     }
 
-    /// Allows the commands that an operator needs to free space.
+    /// Allows the commands that an operator needs to free space, or to end somebody's access.
     fn allowed_when_disk_full(&self, _state: &CatalogState, command: &[u8]) -> bool {
+        if let Some(command) = AccessCommand::read(command) {
+            return command.is_ok_and(|command| command.is_urgent());
+        }
         matches!(
             codec::decode(command),
             Ok(CatalogCommand::Alter { .. }
@@ -246,7 +272,8 @@ impl ChrApplication for Catalog {
         self.allowed_when_disk_full(state, command)
     }
 
-    fn restore(&self, state: &mut CatalogState, _from: Schema, chunk: &[u8]) -> Result<(), CatalogError> {
+    fn restore(&self, state: &mut CatalogState, from: Schema, chunk: &[u8]) -> Result<(), CatalogError> {
+        state.has_access = from >= ACCESS_SCHEMA;
         let rows: Vec<Row> = read_rows(chunk).map_err(|NoRows| CatalogError::Malformed)?;
         for row in rows {
             match row {
@@ -254,13 +281,33 @@ impl ChrApplication for Catalog {
                 Row::Topic(name, topic) => {
                     state.topics.insert(name, topic);
                 }
+                Row::Access(row) => state.access.insert(row),
             }
         }
         Ok(())
     }
+
+    fn migrate(&self, state: &mut CatalogState, _from: Schema, to: Schema) {
+        state.has_access = to >= ACCESS_SCHEMA;
+    }
 }
 
 impl CatalogState {
+    /// Returns a page of the access state, which is empty under schema 1.
+    pub fn access_page(&self, query: &AccessQuery) -> AccessPage {
+        self.access.page(query, self.has_access)
+    }
+
+    /// Executes a command body, and returns the encoded answer.
+    fn apply(&mut self, body: &[u8], now: Timestamp) -> Result<Vec<u8>, CatalogError> {
+        if let Some(command) = AccessCommand::read(body).filter(|_| self.has_access) {
+            let command = command.map_err(|_| CatalogError::Malformed)?;
+            return Ok(codec::encode(&self.access.execute(command, now)));
+        }
+        let command = codec::decode(body).map_err(|_| CatalogError::Malformed)?;
+        Ok(codec::encode(&self.execute(command)?))
+    }
+
     fn execute(&mut self, command: CatalogCommand) -> Result<Topic, CatalogError> {
         match command {
             CatalogCommand::Create { name, partitions, config } => self.create(name, partitions, config),
@@ -375,7 +422,7 @@ mod tests {
 
     use super::{Catalog, CatalogCommand, CatalogError, CatalogState, Endpoint, Topic, set_endpoint};
     use crate::events::TopicConfig;
-    use crate::kernel::{ChrApplication, Cursor};
+    use crate::kernel::{ChrApplication, Cursor, Schema};
     use crate::types::Nanos;
 
     #[test]
@@ -489,7 +536,7 @@ mod tests {
             let mut slice = alloc::vec::Vec::new();
             cursor = Catalog.snapshot(&state, from, &mut slice);
             Catalog
-                .restore(&mut restored, Catalog::SCHEMA, &slice)
+                .restore(&mut restored, Schema::FIRST, &slice)
                 .expect("the catalog restores its own slice");
             slices += 1;
         }

@@ -1,0 +1,204 @@
+//! The commands that change the access state. Each is safe to repeat.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{AccessState, Identity, JwtIssuer, Token, TokenId};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::codec::{self, CodecError};
+use crate::types::{Hash, Nanos, Timestamp};
+
+/// A command of the catalog's schema 2. Its log form is [`AccessCommand::body`].
+///
+/// While schema 1 is active, every build refuses it with
+/// [`CatalogError::Malformed`](crate::catalog::CatalogError::Malformed).
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum AccessCommand {
+    /// Turns checking on, and adds a token without expiry for the identity [`ADMIN`].
+    Enable {
+        /// The hash of the token.
+        hash: Hash,
+    },
+    /// Turns checking off. Identities and tokens stay.
+    Disable,
+    /// Makes [`ADMIN`] an administrator without limits, and replaces its tokens with one that does
+    /// not expire. It exceeds the limits on identities and tokens if it has to.
+    Recover {
+        /// The hash of the token.
+        hash: Hash,
+    },
+    /// Creates an identity, or replaces its rights and quotas.
+    SetIdentity {
+        /// Its name.
+        name: String,
+        /// Its new state.
+        identity: Identity,
+    },
+    /// Deletes an identity with its tokens. Does nothing for an unknown one.
+    DeleteIdentity {
+        /// Its name.
+        name: String,
+    },
+    /// Adds a token.
+    AddToken {
+        /// The hash of the token.
+        hash: Hash,
+        /// The name of its identity.
+        name: String,
+        /// The identity to create, which must equal an existing one. With `None`, it must exist.
+        identity: Option<Identity>,
+        /// The time until the token expires.
+        lifetime: Option<Nanos>,
+    },
+    /// Deletes a token. Does nothing for an unknown one.
+    RevokeToken(TokenId),
+    /// Sets or removes the issuer whose JWTs are accepted.
+    SetJwtIssuer(Option<JwtIssuer>),
+}
+
+/// The answer to an [`AccessCommand`]: the token that it has added or revoked, if any. An error is
+/// part of the answer, because `CatalogError` cannot gain a variant.
+pub type AccessAnswer = Result<Option<Token>, AccessError>;
+
+/// The reason why an [`AccessCommand`] was refused. The state is unchanged.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum AccessError {
+    /// A value is outside its limits.
+    #[error("{0}")]
+    Invalid(String),
+    /// Checking is on already.
+    #[error("access control is already enabled; create further tokens with `chronon token create`")]
+    AlreadyEnabled,
+    /// There is no identity of this name.
+    #[error("no such identity; give its rights to create it")]
+    UnknownIdentity,
+    /// The identity exists with other rights or quotas.
+    #[error("identity {0} exists with other rights or quotas; change them with `chronon identity set`")]
+    IdentityDiffers(String),
+    /// Another token has the same id.
+    #[error("a token with this id exists; create the token again with a new secret")]
+    TokenExists,
+    /// The cluster has reached its limit of identities.
+    #[error("the limit of {IDENTITIES_MAX} identities has been reached; delete one first")]
+    TooManyIdentities,
+    /// The cluster has reached its limit of tokens.
+    #[error("the limit of {TOKENS_MAX} tokens has been reached; revoke one first")]
+    TooManyTokens,
+}
+
+impl AccessCommand {
+    /// Encodes the command for the log.
+    pub fn body(&self) -> Vec<u8> {
+        codec::encode(&(TAG, self))
+    }
+
+    /// Decodes a command body. Returns `None` for a body of another command type.
+    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
+        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
+    }
+
+    /// Returns true if the command is accepted while a quorum's disks are full.
+    pub(in crate::catalog) fn is_urgent(&self) -> bool {
+        matches!(self, Self::Recover { .. } | Self::DeleteIdentity { .. } | Self::RevokeToken(_))
+    }
+}
+
+impl AccessState {
+    pub(in crate::catalog) fn execute(&mut self, command: AccessCommand, now: Timestamp) -> AccessAnswer {
+        let mut next = self.clone();
+        let token = next.change(command, now)?;
+        next.settings.revision += 1;
+        *self = next;
+        Ok(token)
+    }
+
+    /// Applies a command. It may leave a part of its changes behind if it fails.
+    fn change(&mut self, command: AccessCommand, now: Timestamp) -> AccessAnswer {
+        let token = |hash, identity, lifetime: Option<Nanos>| {
+            let expires = lifetime.map(|lifetime| now.after(lifetime));
+            Token { hash, identity, created: now, expires }
+        };
+        match command {
+            AccessCommand::Enable { hash } => {
+                if self.is_enabled() && self.token(&hash).is_none() {
+                    return Err(AccessError::AlreadyEnabled);
+                }
+                self.settings.is_enabled = true;
+                return self.add_token(token(hash, ADMIN.into(), None), Some(Identity::admin()));
+            }
+            AccessCommand::Disable => self.settings.is_enabled = false,
+            AccessCommand::Recover { hash } => {
+                let token = token(hash, ADMIN.into(), None);
+                self.revoke_where(|other| other.identity == ADMIN);
+                self.identities.insert(ADMIN.into(), Identity::admin());
+                self.tokens.insert(TokenId::of(&hash), token.clone());
+                return Ok(Some(token));
+            }
+            AccessCommand::SetIdentity { name, identity } => self.set_identity(name, identity)?,
+            AccessCommand::DeleteIdentity { name } => {
+                self.identities.remove(&name);
+                self.revoke_where(|token| token.identity == name);
+            }
+            AccessCommand::AddToken { hash, name, identity, lifetime } => {
+                return self.add_token(token(hash, name, lifetime), identity);
+            }
+            AccessCommand::RevokeToken(id) => return Ok(self.tokens.remove(&id)),
+            AccessCommand::SetJwtIssuer(issuer) => {
+                issuer.iter().try_for_each(JwtIssuer::check)?;
+                self.settings.jwt = issuer;
+            }
+        }
+        Ok(None)
+    }
+
+    fn set_identity(&mut self, name: String, identity: Identity) -> Result<(), AccessError> {
+        identity.check(&name)?;
+        if self.identities.len() >= IDENTITIES_MAX && !self.identities.contains_key(&name) {
+            return Err(AccessError::TooManyIdentities);
+        }
+        self.identities.insert(name, identity);
+        Ok(())
+    }
+
+    fn add_token(&mut self, token: Token, identity: Option<Identity>) -> AccessAnswer {
+        match (self.identities.get(&token.identity), identity) {
+            (None, None) => return Err(AccessError::UnknownIdentity),
+            (None, Some(wanted)) => self.set_identity(token.identity.clone(), wanted)?,
+            (Some(known), Some(wanted)) if *known != wanted => {
+                return Err(AccessError::IdentityDiffers(token.identity));
+            }
+            (Some(_), _) => {}
+        }
+        let id = TokenId::of(&token.hash);
+        if let Some(known) = self.tokens.get(&id) {
+            let is_repeated = known.hash == token.hash && known.identity == token.identity;
+            return if is_repeated { Ok(Some(known.clone())) } else { Err(AccessError::TokenExists) };
+        }
+        // Expired tokens stay until their room is needed, so that a refusal can name the cause.
+        if self.tokens.len() >= TOKENS_MAX {
+            self.revoke_where(|other| other.has_expired(token.created));
+        }
+        if self.tokens.len() >= TOKENS_MAX {
+            return Err(AccessError::TooManyTokens);
+        }
+        self.tokens.insert(id, token.clone());
+        Ok(Some(token))
+    }
+
+    fn revoke_where(&mut self, matches: impl Fn(&Token) -> bool) {
+        for (id, _) in self.tokens.clone().iter().filter(|(_, token)| matches(token)) {
+            self.tokens.remove(id);
+        }
+    }
+}
+
+/// The name of the first administrator.
+pub const ADMIN: &str = "admin";
+pub(super) const IDENTITIES_MAX: usize = 1000;
+pub(super) const TOKENS_MAX: usize = 10_000;
+/// The first four bytes of a body. `CatalogCommand` has its variant index there, which is far lower.
+const TAG: u32 = 2 << 16;

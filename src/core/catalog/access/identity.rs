@@ -1,0 +1,170 @@
+//! Identities, with their rights and quotas.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::AccessError;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::NAME_BYTES_MAX;
+use crate::types::u64_of;
+
+/// A user or a program that calls the cluster. The default has no rights.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Identity {
+    /// True for an administrator, who has every right and manages the cluster and its access state.
+    pub is_admin: bool,
+    /// Its rights on topics.
+    pub rights: Vec<Right>,
+    /// Its limits.
+    pub quota: Quota,
+    /// True if a client certificate whose common name is the identity's name authenticates it.
+    pub accepts_certificate: bool,
+    /// True if a JWT whose subject is the identity's name authenticates it.
+    pub accepts_jwt: bool,
+}
+
+/// The permission for one action on some topics.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Right {
+    /// The action.
+    pub action: Action,
+    /// The topics.
+    pub topics: Pattern,
+    /// The consumer groups. Only `*` also covers the calls that concern a whole topic.
+    pub groups: Pattern,
+}
+
+/// A class of calls.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub enum Action {
+    /// Publish, replace, cancel and reschedule events.
+    Publish,
+    /// Create and join consumer groups, and settle their deliveries.
+    Consume,
+    /// Read events, their fates and dead letters without consuming them.
+    Read,
+    /// Change topics, consumer groups, schedules and endpoints. It includes the other actions.
+    Manage,
+}
+
+/// One name, or with a final `*`, all names that start with the text before it.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Pattern(pub String);
+
+/// The limits of an identity. Each node enforces them by itself, and 0 means no limit.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Quota {
+    /// Calls a second.
+    pub requests_per_s: u64,
+    /// Bytes of published events a second.
+    pub bytes_per_s: u64,
+    /// Open connections.
+    pub connections: u64,
+    /// Scheduled and unsettled events in the topics that the identity may publish to.
+    pub pending_events: u64,
+}
+
+impl Identity {
+    /// Returns an administrator without limits.
+    pub fn admin() -> Self {
+        Self { is_admin: true, ..Self::default() }
+    }
+
+    /// Returns true if the identity may act on a consumer group, or with `None`, on a whole topic.
+    pub fn may(&self, action: Action, topic: &str, group: Option<&str>) -> bool {
+        self.holds(action, group, |topics| topics.matches(topic))
+    }
+
+    /// Like [`Self::may`], for all present and future topics.
+    pub fn may_everywhere(&self, action: Action, group: Option<&str>) -> bool {
+        self.holds(action, group, Pattern::is_all)
+    }
+
+    /// Returns true if the identity has any right on the topic.
+    pub fn sees_topic(&self, topic: &str) -> bool {
+        self.is_admin || self.rights.iter().any(|right| right.topics.matches(topic))
+    }
+
+    /// Returns true if the identity has any right on the consumer group.
+    pub fn sees_group(&self, topic: &str, group: &str) -> bool {
+        [Action::Consume, Action::Read].into_iter().any(|action| self.may(action, topic, Some(group)))
+    }
+
+    fn holds(&self, action: Action, group: Option<&str>, covers: impl Fn(&Pattern) -> bool) -> bool {
+        let grants = |right: &Right| {
+            (right.action == action || right.action == Action::Manage)
+                && covers(&right.topics)
+                && group.map_or(right.groups.is_all(), |group| right.groups.matches(group))
+        };
+        self.is_admin || self.rights.iter().any(grants)
+    }
+
+    /// Validates the identity and its name. The error texts are replicated, and must never change.
+    pub(super) fn check(&self, name: &str) -> Result<(), AccessError> {
+        let refuse = |why: String| Err(AccessError::Invalid(why));
+        if !(1..=IDENTITY_NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
+            return refuse(format!(
+                "an identity's name must have 1 to {IDENTITY_NAME_BYTES_MAX} bytes and no control character"
+            ));
+        }
+        if self.rights.len() > RIGHTS_MAX {
+            return refuse(format!("an identity has at most {RIGHTS_MAX} rights; combine them with `*`"));
+        }
+        for Right { action, topics, groups } in &self.rights {
+            topics.check()?;
+            groups.check()?;
+            if *action == Action::Publish && !groups.is_all() {
+                return refuse("the right to publish cannot be limited to consumer groups".into());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Action {
+    /// Returns the action's name in lower case.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Publish => "publish",
+            Self::Consume => "consume",
+            Self::Read => "read",
+            Self::Manage => "manage",
+        }
+    }
+}
+
+impl Pattern {
+    /// Returns `*`.
+    pub fn all() -> Self {
+        Self("*".into())
+    }
+
+    /// Returns true for `*`.
+    pub fn is_all(&self) -> bool {
+        self.0 == "*"
+    }
+
+    /// Returns true if the pattern covers `name`.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.strip_suffix('*').map_or(name == self.0, |prefix| name.starts_with(prefix))
+    }
+
+    fn check(&self) -> Result<(), AccessError> {
+        let fixed = self.0.strip_suffix('*').unwrap_or(&self.0);
+        if self.0.is_empty() || u64_of(fixed.len()) > u64::from(NAME_BYTES_MAX) || fixed.contains('*') {
+            return Err(AccessError::Invalid(format!(
+                "a pattern must be a name of 1 to {NAME_BYTES_MAX} bytes, or a prefix followed by one `*`"
+            )));
+        }
+        Ok(())
+    }
+}
+
+const IDENTITY_NAME_BYTES_MAX: usize = 128;
+const RIGHTS_MAX: usize = 32;

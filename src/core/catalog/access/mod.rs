@@ -1,0 +1,229 @@
+//! Access state: the identities that may call the cluster, their rights, quotas and tokens.
+//!
+//! It is part of the catalog from schema 2 on. Brokers copy it and check every call against it; see
+//! `docs/security.md`.
+//!
+//! * Until the first [`AccessCommand`], snapshots are byte for byte those of schema 1.
+//! * Every token belongs to an existing identity.
+//! * The state holds only the hash of a token.
+
+mod commands;
+mod identity;
+mod jwt;
+#[cfg(test)]
+mod tests;
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use core::ops::Bound;
+
+use crate::codec;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::PersistentMap;
+use crate::kernel::Schema;
+use crate::types::{Hash, Timestamp};
+pub use commands::{ADMIN, AccessAnswer, AccessCommand, AccessError};
+pub use identity::{Action, Identity, Pattern, Quota, Right};
+pub use jwt::{JwtAlgorithm, JwtIssuer, JwtKey};
+
+/// The access state of a cluster. A clone is cheap.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct AccessState {
+    settings: Settings,
+    identities: PersistentMap<String, Identity>,
+    tokens: PersistentMap<TokenId, Token>,
+}
+
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+struct Settings {
+    /// The number of commands that have succeeded.
+    revision: u64,
+    is_enabled: bool,
+    jwt: Option<JwtIssuer>,
+}
+
+/// An API token, without its secret.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct Token {
+    /// The hash of the secret.
+    pub hash: Hash,
+    /// The name of its identity.
+    pub identity: String,
+    /// The time of its creation.
+    pub created: Timestamp,
+    /// The time from which it is refused.
+    pub expires: Option<Timestamp>,
+}
+
+/// The public name of a token: the first 8 bytes of its hash.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct TokenId(pub u64);
+
+/// A query for one page of the access state. The default asks for the first.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct AccessQuery {
+    known_revision: Option<u64>,
+    after: Option<Key>,
+}
+
+/// The answer to an [`AccessQuery`]. Pages of one revision add up to the state.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct AccessPage {
+    /// The revision of the state that answered.
+    pub revision: u64,
+    /// True if [`ACCESS_SCHEMA`] is active.
+    pub is_active: bool,
+    /// The query for the next page, unless this is the last.
+    pub next: Option<AccessQuery>,
+    rows: Vec<Row>,
+}
+
+/// A row of a snapshot or a page.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) struct Row(Content);
+
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+enum Content {
+    Settings(Settings),
+    Identity(String, Identity),
+    Token(Token),
+}
+
+/// The position of a [`Row`].
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) enum Key {
+    Settings,
+    Identity(String),
+    Token(TokenId),
+}
+
+impl AccessState {
+    /// Returns a number that grows with every change.
+    pub fn revision(&self) -> u64 {
+        self.settings.revision
+    }
+
+    /// Returns true if brokers must check calls.
+    pub fn is_enabled(&self) -> bool {
+        self.settings.is_enabled
+    }
+
+    /// Returns the issuer whose JWTs are accepted.
+    pub fn jwt_issuer(&self) -> Option<&JwtIssuer> {
+        self.settings.jwt.as_ref()
+    }
+
+    /// Returns the identities by name.
+    pub fn identities(&self) -> &PersistentMap<String, Identity> {
+        &self.identities
+    }
+
+    /// Returns the tokens by id, including expired ones.
+    pub fn tokens(&self) -> &PersistentMap<TokenId, Token> {
+        &self.tokens
+    }
+
+    /// Returns the token whose secret has this hash, even if it has expired.
+    pub fn token(&self, hash: &Hash) -> Option<&Token> {
+        self.tokens.get(&TokenId::of(hash)).filter(|token| token.hash == *hash)
+    }
+
+    /// Adds a page to a copy that holds the earlier pages of the same revision.
+    pub fn load(&mut self, page: &AccessPage) {
+        page.rows.iter().cloned().for_each(|row| self.insert(row));
+    }
+
+    pub(super) fn page(&self, query: &AccessQuery, is_active: bool) -> AccessPage {
+        let mut page = AccessPage { revision: self.revision(), is_active, next: None, rows: Vec::new() };
+        if query.known_revision == Some(page.revision) {
+            return page;
+        }
+        let mut bytes = 0;
+        for (key, row) in self.rows_after(query.after.as_ref()) {
+            bytes += codec::encode(&row).len();
+            page.rows.push(row);
+            if bytes >= PAGE_BYTES {
+                page.next = Some(AccessQuery { known_revision: None, after: Some(key) });
+                break;
+            }
+        }
+        page
+    }
+
+    /// Returns the rows in order: the settings, the identities, the tokens.
+    pub(super) fn rows_after<'a>(&'a self, after: Option<&'a Key>) -> impl Iterator<Item = (Key, Row)> + 'a {
+        let (identities_from, tokens_from) = match after {
+            None | Some(Key::Settings) => (Some(Bound::Unbounded), Bound::Unbounded),
+            Some(Key::Identity(name)) => (Some(Bound::Excluded(name)), Bound::Unbounded),
+            Some(Key::Token(id)) => (None, Bound::Excluded(id)),
+        };
+        let settings = (after.is_none() && self.revision() > 0)
+            .then(|| (Key::Settings, Content::Settings(self.settings.clone())));
+        let identities = identities_from.into_iter().flat_map(|from| self.identities.range(from));
+        let identities = identities.map(|(name, identity)| {
+            (Key::Identity(name.clone()), Content::Identity(name.clone(), identity.clone()))
+        });
+        let tokens = self
+            .tokens
+            .range(tokens_from)
+            .map(|(id, token)| (Key::Token(*id), Content::Token(token.clone())));
+        settings.into_iter().chain(identities).chain(tokens).map(|(key, content)| (key, Row(content)))
+    }
+
+    pub(super) fn insert(&mut self, Row(content): Row) {
+        match content {
+            Content::Settings(settings) => self.settings = settings,
+            Content::Identity(name, identity) => drop(self.identities.insert(name, identity)),
+            Content::Token(token) => drop(self.tokens.insert(TokenId::of(&token.hash), token)),
+        }
+    }
+}
+
+impl Token {
+    /// Returns true if the token is refused at `now`.
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.expires.is_some_and(|expires| now >= expires)
+    }
+}
+
+impl TokenId {
+    /// Returns the id of the token with this hash.
+    pub fn of(hash: &Hash) -> Self {
+        Self(hash.as_bytes().iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte)))
+    }
+
+    /// Parses the 16 hexadecimal digits that `Display` writes.
+    pub fn parse(text: &str) -> Option<Self> {
+        let is_id = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        u64::from_str_radix(text, 16).ok().filter(|_| is_id).map(Self)
+    }
+}
+
+impl fmt::Display for TokenId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl AccessQuery {
+    /// Asks for the first page. It has no rows if the state is still at `revision`.
+    pub fn unless_at(revision: u64) -> Self {
+        Self { known_revision: Some(revision), after: None }
+    }
+}
+
+/// The first schema of the catalog that accepts [`AccessCommand`].
+pub const ACCESS_SCHEMA: Schema = Schema(2);
+/// The target size of a page. The row that reaches it is the last.
+const PAGE_BYTES: usize = 256 << 10;
