@@ -115,6 +115,7 @@ impl Host {
             Input::Call {
                 call,
                 request: Request::Publish(Publish { event, when_full: WhenFull::Refuse, .. }),
+                ..
             } => {
                 self.publishes.insert(*call, event_bytes(event));
             }

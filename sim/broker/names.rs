@@ -1,5 +1,7 @@
 //! The names of the topics, consumer groups and endpoints that simulated users create.
 
+use chronon_core::types::Hash;
+
 use crate::config::BrokerSetup;
 
 /// The topic of all publishers.
@@ -12,6 +14,9 @@ pub(super) const TICKS: &str = "ticks";
 pub(super) const VAULT: &str = "vault";
 /// The topic that the operator creates and deletes at random.
 pub(super) const SCRATCH: &str = "scratch";
+/// The topics and consumer groups on which tenants may have rights.
+pub(super) const TENANT_TOPICS: [&str; 2] = ["tenant-a", "tenant-b"];
+pub(super) const TENANT_GROUPS: [&str; 2] = ["first", "second"];
 
 /// The consumer group of fast, stuck and vanishing subscribers.
 pub(super) const SHARED: &str = "shared";
@@ -52,6 +57,21 @@ pub(super) fn served_groups(
 /// Returns the name of the schedule with this index.
 pub(super) fn schedule(index: usize) -> String {
     format!("cron-{index}")
+}
+
+/// Returns the hash of the administrator's token.
+pub(super) fn admin_token() -> Hash {
+    Hash::from_bytes([0xad; 32])
+}
+
+/// Returns the name of the tenant with this number.
+pub(super) fn tenant(number: u64) -> String {
+    format!("tenant-{number}")
+}
+
+/// Returns the hash of a tenant's token.
+pub(super) fn tenant_token(number: u64) -> Hash {
+    Hash::of(&number.to_le_bytes())
 }
 
 /// Describes a due time in the time of the run.

@@ -13,6 +13,7 @@ use crate::random::{Draw, Purpose, Randomness};
 pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> Config {
     let groups = world.groups.iter().filter(|init| setup.groups.contains(&init.group));
     let mut config = Config::new(node, groups.cloned().collect(), TopicPolicy::default());
+    config.assumes_no_access_control = !setup.access;
     if setup.tuning != 0 {
         let draw = &mut draw(setup, 0);
         config.policy.key_hash = *draw.pick(&[KeyHash::Blake3, KeyHash::Fnv1a]);
@@ -20,6 +21,7 @@ pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> 
         config.buffers = Buffers::of(*draw.pick(&[16 << 10, 64 << 10, 1 << 20]));
         (config.limits, config.timeouts) = (limits(draw), timeouts(draw));
     }
+    (config.timeouts.access_refresh, config.timeouts.access_age_max) = (ACCESS_REFRESH, ACCESS_AGE_MAX);
     config.timeouts.balance = balance(setup).unwrap_or(config.timeouts.balance);
     // A simulated node takes much shorter commands than a real one.
     let fitting = world.limits.command_bytes_max as usize / 2;
@@ -76,3 +78,7 @@ fn timeouts(draw: &mut Draw) -> Timeouts {
         ..Timeouts::default()
     }
 }
+
+pub(super) const ACCESS_REFRESH: Duration = Duration::from_millis(300);
+/// Shorter than a node takes to find that it is cut off, which would hide a stale copy.
+pub(super) const ACCESS_AGE_MAX: Duration = Duration::from_secs(2);

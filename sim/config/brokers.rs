@@ -55,6 +55,8 @@ pub struct BrokerSetup {
     pub outage_every_ns: u64,
     /// True to remove a node from the brokers' groups after the fault phase, if there are three.
     pub remove_node: bool,
+    /// True to enable access control, and to add tenants whose tokens come and go. No seed draws it.
+    pub access: bool,
 }
 
 /// An event that is published at a fixed time, or as soon as its topic exists.
@@ -105,6 +107,7 @@ impl BrokerSetup {
             drain_every_ns: *draw.pick(&[0, 0, 10 * SECOND]),
             outage_every_ns: *draw.pick(&[0, 5 * SECOND, 20 * SECOND]),
             remove_node,
+            access: false,
         })
     }
 

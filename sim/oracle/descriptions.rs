@@ -325,6 +325,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a backup holds a topic's events and settings, and a restored topic equals its backup",
     ),
     ("RetryAfterRests", "a broker posts nothing to an endpoint for the time that `Retry-After` asks"),
+    ("RightsNeeded", "no call succeeds, stream goes on or topic is listed without the caller's right"),
+    ("RightsSuffice", "no broker refuses a caller who has held the right since before the call"),
     ("TopicPauseHolds", "an event that was published to a paused topic waits until the topic is resumed"),
     ("UsersServed", "the calls of publishers and operators succeed once the faults have ended"),
     ("ValidAccepted", "a broker never rejects a valid event or schedule as invalid"),

@@ -435,7 +435,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 39] = [
+pub(crate) const OF_THE_WORLD: [&str; 41] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "Addressed",
@@ -468,6 +468,8 @@ pub(crate) const OF_THE_WORLD: [&str; 39] = [
     "RestoreEqualsBackup",
     "RestoreKeepsState",
     "RetryAfterRests",
+    "RightsNeeded",
+    "RightsSuffice",
     "TopicPauseHolds",
     "UsersServed",
     "ValidAccepted",

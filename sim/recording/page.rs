@@ -186,7 +186,7 @@ impl Painter<'_> {
             broker::Input::Reply { .. } => "query",
             broker::Input::Timeout => "timeout",
             broker::Input::Status(_) => "heartbeat",
-            broker::Input::Cancel { .. } => "cancel",
+            broker::Input::Cancel { .. } | broker::Input::Disconnected(_) => "cancel",
             broker::Input::Consumed { .. } => "consumed",
             broker::Input::Posted { .. } => "posted",
             broker::Input::Zone { .. } | broker::Input::ZoneTable(_) => "zone",

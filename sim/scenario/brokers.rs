@@ -43,6 +43,8 @@ pub(super) struct BrokerShape {
     outage_every: Option<Ns>,
     #[serde(default)]
     remove_node: bool,
+    #[serde(default)]
+    access: bool,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -102,6 +104,7 @@ impl BrokerShape {
             drain_every_ns: span(self.drain_every),
             outage_every_ns: span(self.outage_every),
             remove_node: self.remove_node,
+            access: self.access,
         };
         if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
             return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
@@ -157,6 +160,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         ("restore", restore),
         ("edits", setup.edits),
         ("remove_node", setup.remove_node),
+        ("access", setup.access),
     ];
     for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
         writeln!(f, "{key} = true")?;

@@ -606,6 +606,7 @@ const BROKER: &[Description] = &[
         "mean time between losses of all commands to a group; zero disables them",
     ),
     ("remove_node", "bool", "false", "removes a node from the brokers' groups after the faults"),
+    ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
 ];
 
 const PUBLISH: &[Description] = &[

@@ -3,7 +3,8 @@
 
 use chronon_core::types::{Monotonic, Now};
 
-use crate::api::{CallId, Refused, Request};
+use crate::access::{Guard, Viewer};
+use crate::api::{CallId, Credential, Refused, Request, Response};
 use crate::calls::Calls;
 use crate::config::Config;
 use crate::consumer::Subscriptions;
@@ -21,6 +22,7 @@ pub struct Broker {
     shared: Shared,
     drain: Drain,
     is_drained: bool,
+    guard: Guard,
     calls: Calls,
     publisher: Publisher,
     subscriptions: Subscriptions,
@@ -45,6 +47,7 @@ impl Broker {
         Ok(Self {
             drain: Drain::default(),
             is_drained: false,
+            guard: Guard::new(),
             calls: Calls::new(),
             publisher: Publisher::new(),
             subscriptions: Subscriptions::new(),
@@ -57,8 +60,11 @@ impl Broker {
     /// Takes one input, and appends the resulting effects.
     pub fn step(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) {
         self.shared.scheduler.set_time(now);
+        // After a pause of the process, the input must not feed a stream that has lost its right.
+        self.end_forbidden_calls();
         self.take(input);
         self.run_ready_tasks();
+        self.enforce_access();
         if *self.drain.state() == ServingState::ShuttingDown
             && self.subscriptions.is_idle()
             && self.endpoints.is_idle()
@@ -75,6 +81,13 @@ impl Broker {
         soonest.map(|at| Monotonic::from_nanos(nanos(at).as_nanos()))
     }
 
+    /// Returns true if the broker knows that access control is off. A front end may then leave out
+    /// [`Authorize`](crate::api::Authorize).
+    pub fn is_unrestricted(&self) -> bool {
+        let Shared { access, config, .. } = &self.shared;
+        !access.state.is_enabled() && access.is_usable(self.shared.now(), config.timeouts.access_age_max)
+    }
+
     fn take(&mut self, input: Input) {
         let shared = &mut self.shared;
         match input {
@@ -82,11 +95,13 @@ impl Broker {
                 shared.scheduler.fire_timers();
                 shared.router.on_timeout(&mut shared.scheduler);
             }
-            Input::Call { call, request } => self.call(call, request),
+            Input::Call { call, credential, request } => self.call(call, credential, request),
             Input::Cancel { call } => {
                 self.subscriptions.cancel(shared, call);
                 self.calls.cancel(shared, call);
+                self.guard.cancel(shared, call);
             }
+            Input::Disconnected(connection) => self.guard.disconnected(connection),
             Input::Consumed { call, bytes } => {
                 shared.responses.on_consumed(&mut shared.scheduler, call, bytes)
             }
@@ -103,7 +118,19 @@ impl Broker {
         }
     }
 
-    fn call(&mut self, call: CallId, request: Request) {
+    fn call(&mut self, call: CallId, credential: Credential, request: Request) {
+        // A draining node sends its clients away at once, even if it cannot judge their calls.
+        if let Some(why) = self.drain.state().rejection(request.class()) {
+            let result = Err(Refused::Unavailable(why));
+            self.shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
+        } else if let Some((viewer, request)) = self.guard.admit(&mut self.shared, call, credential, request)
+        {
+            self.serve(call, viewer, request);
+        }
+    }
+
+    /// Serves a call that the guard has accepted. The drain may have begun while the call waited.
+    fn serve(&mut self, call: CallId, viewer: Viewer, request: Request) {
         let shared = &mut self.shared;
         let max = shared.config.limits.calls;
         // These have limits of their own, and settlements must get through to free memory.
@@ -112,6 +139,7 @@ impl Broker {
         let result = match (self.drain.state().rejection(request.class()), request) {
             (Some(why), _) => Err(Refused::Unavailable(why)),
             (None, Request::SetCredits(request)) => self.subscriptions.set_credits(shared, &request),
+            (None, Request::Authorize(_)) => Ok(Response::Authorize(())),
             (None, _) if is_counted && shared.responses.len() >= max => {
                 Err(Refused::at_limit(max, "open calls"))
             }
@@ -123,9 +151,31 @@ impl Broker {
             (None, Request::Subscribe(request)) => {
                 return self.subscriptions.subscribe(shared, call, request);
             }
-            (None, request) => return self.calls.start(shared, call, request),
+            (None, Request::WatchCredential(_)) => return shared.responses.open(call),
+            (None, request) => return self.calls.start(shared, call, viewer, request),
         };
         shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
+    }
+
+    /// Serves the calls that waited for the access state, and ends those that it no longer allows.
+    fn enforce_access(&mut self) {
+        for (call, viewer, request) in self.guard.release(&mut self.shared) {
+            self.serve(call, viewer, request);
+        }
+        self.publisher.admit_overflow(&mut self.shared);
+        self.end_forbidden_calls();
+        self.run_ready_tasks();
+        self.guard.end_step(&mut self.shared);
+    }
+
+    fn end_forbidden_calls(&mut self) {
+        let shared = &mut self.shared;
+        for (call, error) in self.guard.review(shared) {
+            // As on a node that is cut off, a member may be about to resume at another node.
+            self.subscriptions.abort(shared, call, &error, !matches!(error, Refused::Unavailable(_)));
+            shared.responses.respond(&mut shared.scheduler, call, Err(error));
+            self.calls.cancel(shared, call);
+        }
     }
 
     fn on_status(&mut self, status: LocalStatus) {
@@ -133,6 +183,7 @@ impl Broker {
         let has_changed = self.drain.observe(now, status.is_outside(), status.report.cut_off(), grace);
         self.shared.router.set_nodes(&status.nodes);
         self.shared.status = status;
+        self.guard.on_status(&mut self.shared);
         if has_changed {
             self.on_serving_state_changed();
         }
@@ -166,6 +217,7 @@ impl Broker {
                 Owner::Endpoints | Owner::EndpointFeeds | Owner::EndpointSettler | Owner::Forwarder => {
                     self.endpoints.resume(shared, waiter, outcome);
                 }
+                Owner::Guard => self.guard.resume(shared, waiter, outcome),
                 Owner::Controllers => self.controllers.resume(shared, waiter, outcome),
             }
         }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::access::Viewer;
 use crate::api::{CallId, Refused, Request, Response, event_bytes};
 use crate::io::Effect;
 use crate::operations::{
-    dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, topics,
+    access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, topics,
 };
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
@@ -41,7 +42,7 @@ impl Calls {
         Self { tasks: Tasks::new(Owner::Calls), running: BTreeMap::new(), watchers: 0, log_readers: 0 }
     }
 
-    pub(crate) fn start(&mut self, shared: &mut Shared, call: CallId, request: Request) {
+    pub(crate) fn start(&mut self, shared: &mut Shared, call: CallId, viewer: Viewer, request: Request) {
         let kind = match &request {
             Request::ReplaceEvent(replace) => Kind::Publish(event_bytes(&replace.event)),
             Request::WatchEvent(_) => Kind::Watcher,
@@ -53,8 +54,11 @@ impl Calls {
         if let Err(error) = self.acquire(shared, kind) {
             return shared.responses.respond(&mut shared.scheduler, call, Err(error));
         }
-        let task =
-            self.tasks.spawn(shared, move |cx| serve(cx, call, &request), move |result| (call, result));
+        let task = self.tasks.spawn(
+            shared,
+            move |cx| serve(cx, call, &viewer, &request),
+            move |result| (call, result),
+        );
         self.running.insert(call, (task, kind));
     }
 
@@ -109,7 +113,7 @@ impl Calls {
     }
 }
 
-fn serve(cx: &mut Context<'_>, call: CallId, request: &Request) -> Step<Response> {
+fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request) -> Step<Response> {
     /// Pairs each request with the procedure that makes its reply.
     macro_rules! dispatch {
         ($($name:ident($request:pat) => $reply:expr,)*) => {
@@ -119,19 +123,21 @@ fn serve(cx: &mut Context<'_>, call: CallId, request: &Request) -> Step<Response
                 | Request::PublishBatch(_)
                 | Request::Subscribe(_)
                 | Request::SetCredits(_)
+                | Request::Authorize(_)
+                | Request::WatchCredential(_)
                 | Request::Settle(_) => unreachable!("{} does not run as a task", request.name()),
             }
         };
     }
     dispatch! {
         CreateTopic(request) => topics::create(cx, request),
-        ListTopics(_) => topics::list(cx),
-        DescribeTopics(request) => topics::describe(cx, request),
+        ListTopics(_) => topics::list(cx, viewer),
+        DescribeTopics(request) => topics::describe(cx, viewer, request),
         AlterTopic(request) => topics::alter(cx, request),
         PauseTopic(request) => topics::pause(cx, request),
         DeleteTopic(request) => topics::delete(cx, request),
-        SelectPartition(request) => partitions::select(cx, request),
-        DescribePartitions(request) => partitions::describe(cx, request),
+        SelectPartition(request) => partitions::select(cx, viewer, request),
+        DescribePartitions(request) => partitions::describe(cx, viewer, request),
         RunRetention(request) => partitions::run_retention(cx, request),
 
         ReplaceEvent(request) => ids::replace(cx, request),
@@ -165,12 +171,24 @@ fn serve(cx: &mut Context<'_>, call: CallId, request: &Request) -> Step<Response
 
         SetEndpoint(request) => endpoints::set(cx, request),
         RemoveEndpoint(request) => endpoints::remove(cx, request),
-        ListEndpoints(request) => endpoints::list(cx, request),
+        ListEndpoints(request) => endpoints::list(cx, viewer, request),
 
         ClusterStatus(_) => cluster::state(cx),
         TransferLeader(request) => cluster::transfer(cx, request.group, request.to),
         ChangeNodes(request) => jobs::change_nodes(cx, call, request),
         Backup(request) => jobs::back_up(cx, call, request),
         Restore(request) => jobs::restore(cx, request),
+
+        GetJwtIssuer(_) => access::jwt_issuer(cx),
+        SetJwtIssuer(request) => access::set_jwt_issuer(cx, request),
+        EnableAccess(request) => access::enable(cx, request),
+        DisableAccess(_) => access::disable(cx),
+        DescribeAccess(_) => access::describe(cx, viewer),
+        SetIdentity(request) => access::set_identity(cx, request),
+        ListIdentities(request) => access::list_identities(cx, request),
+        DeleteIdentity(request) => access::delete_identity(cx, request),
+        CreateToken(request) => access::create_token(cx, request),
+        ListTokens(_) => access::list_tokens(cx),
+        RevokeToken(request) => access::revoke_token(cx, request),
     }
 }

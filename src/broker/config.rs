@@ -18,6 +18,9 @@ pub struct Config {
     pub buffers: Buffers,
     pub limits: Limits,
     pub timeouts: Timeouts,
+    /// True if the cluster is known never to enable access control, which spares the broker its first
+    /// read of the access state. Only the simulator can know that.
+    pub assumes_no_access_control: bool,
 }
 
 /// The rules for creating topics and addressing their partitions.
@@ -116,13 +119,17 @@ pub struct Timeouts {
     pub balance: Duration,
     /// The interval between reviews of the plans of recurring schedules.
     pub review: Duration,
+    /// The interval between reads of the access state, and between checks of open calls.
+    pub access_refresh: Duration,
+    /// The age of its copy of the access state from which the broker serves no calls.
+    pub access_age_max: Duration,
 }
 
 impl Config {
     /// Returns the default configuration for a node of a cluster.
     pub fn new(node: NodeId, groups: Vec<GroupInit>, policy: TopicPolicy) -> Self {
         let (buffers, limits, timeouts) = Default::default();
-        Self { node, groups, policy, buffers, limits, timeouts }
+        Self { node, groups, policy, buffers, limits, timeouts, assumes_no_access_control: false }
     }
 
     /// Returns the groups of one kind in ascending order.
@@ -215,6 +222,9 @@ impl Default for Timeouts {
             survey: Duration::from_secs(5),
             balance: Duration::from_secs(10),
             review: Duration::from_secs(30),
+            access_refresh: Duration::from_millis(500),
+            // Several view changes, so that a failover of the catalog ends no stream.
+            access_age_max: Duration::from_secs(10),
         }
     }
 }

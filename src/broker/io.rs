@@ -12,7 +12,7 @@ use chronon_core::types::{GroupId, NodeId};
 use chronon_status::{AHEAD_TOLD, GroupReport, StatusReport};
 use jiff::tz::TimeZone;
 
-use crate::api::{CallId, Item, Refused, Request, Response};
+use crate::api::{CallId, ConnectionId, Credential, Item, Refused, Request, Response};
 use crate::drain::ServingState;
 use crate::report::Report;
 
@@ -27,9 +27,11 @@ pub enum Input {
     /// the broker combine them into few commands.
     Timeout,
     /// A client's call. It gets any number of [`Effect::Item`]s and then one [`Effect::Respond`].
-    Call { call: CallId, request: Request },
+    Call { call: CallId, credential: Credential, request: Request },
     /// The client of an unanswered call has gone. The driver drops any further effects of the call.
     Cancel { call: CallId },
+    /// A connection that an [`Authorize`](crate::api::Authorize) named has closed.
+    Disconnected(ConnectionId),
     /// The driver has written or dropped this many of the bytes that the call's effects carried. It
     /// must return all of them, also after the call has ended.
     Consumed { call: CallId, bytes: usize },

@@ -15,13 +15,14 @@
 //! | Layer | Modules |
 //! |---|---|
 //! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`], [`recording`] |
-//! | Calls | `calls`, `operations`, `jobs`, `publisher`, `consumer` |
+//! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer` |
 //! | Background work | `controllers` |
 //! | Procedures | `topics`, `cluster`, `recurrence` |
 //! | Foundation | `task`, `shared`, `router`, `scheduler` |
 //!
 //! This crate is internal and has no stable API. `docs/internals/broker.md` explains the design.
 
+mod access;
 pub mod api;
 mod batches;
 mod broker;

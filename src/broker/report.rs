@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::events::{PartitionView, Published};
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
@@ -49,6 +50,38 @@ pub enum Report {
     Compacted { group: GroupId, below: Op, events: usize, ended: usize, reason: CompactionReason },
     /// Something about a recurring schedule needs an operator's attention.
     Schedule { topic: String, schedule: String, notice: ScheduleNotice },
+    /// Access control has refused or ended a call: `unauthenticated`, `denied`, `quota` or `stale`.
+    AccessRefused { reason: &'static str },
+    /// An entry of the audit trail.
+    Audit(Box<AuditRecord>),
+}
+
+/// An administrative call or a refusal. Its texts come from users, and are not escaped.
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct AuditRecord {
+    pub call: &'static str,
+    /// The topic, consumer group, identity or token that the call concerns, or empty.
+    pub subject: String,
+    /// The caller, unless it is not authenticated.
+    pub identity: Option<String>,
+    /// The id of the token that the caller presented, even if that is not valid.
+    pub token: Option<TokenId>,
+    pub outcome: AuditOutcome,
+    /// The number of records of this kind that the rate limit has dropped since the last one.
+    pub dropped_before: u64,
+}
+
+/// The event that an [`AuditRecord`] reports.
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum AuditOutcome {
+    /// An administrative call has started.
+    Accepted,
+    /// Such a call has ended with this error.
+    Failed(String),
+    /// Access control has refused or ended a call for this reason.
+    Refused(String),
 }
 
 /// A change of an endpoint's state.

@@ -50,6 +50,7 @@ pub(crate) enum Owner {
     EndpointSettler,
     Forwarder,
     Controllers,
+    Guard,
 }
 
 /// The end of a wait.

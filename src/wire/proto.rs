@@ -24,6 +24,11 @@ pub mod raft {
 /// The encoded file descriptors of both `cronos_db` packages, for reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/cronos_db.bin"));
 
+/// The start of every API token, which lets secret scanners find one.
+pub const TOKEN_PREFIX: &str = "chronon_";
+/// The number of hexadecimal digits after [`TOKEN_PREFIX`].
+pub const TOKEN_DIGITS: usize = 64;
+
 impl From<ext::backup_record::What> for ext::BackupRecord {
     fn from(what: ext::backup_record::What) -> Self {
         Self { what: Some(what) }

@@ -3,6 +3,7 @@
 //! This file passes each call, reply, delivery and post to the part that it concerns. Every part
 //! checks those as they happen, and lists what must still happen before the run may end.
 
+mod access;
 mod cluster;
 mod deliveries;
 mod findings;
@@ -22,6 +23,7 @@ use chronon_core::types::{Entry, GroupId, Op};
 use super::names::{ORDERS, TICKS, VAULT};
 use crate::config::BrokerSetup;
 use crate::time::WorldTime;
+use access::Access;
 use cluster::Cluster;
 pub(crate) use cluster::Placement;
 use deliveries::Deliveries;
@@ -38,6 +40,8 @@ use vault::Vault;
 pub(crate) struct History {
     pub findings: Findings,
     pub journeys: Journeys,
+    /// The part for the officer's and the tenants' calls, which the other parts do not see.
+    pub access: Access,
     logs: LogTimes,
     orders: Orders,
     deliveries: Deliveries,
@@ -52,6 +56,7 @@ impl History {
         Self {
             findings: Findings::default(),
             journeys: Journeys::default(),
+            access: Access::new(setup),
             logs: LogTimes::new(&setup.groups),
             orders: Orders::new(setup),
             deliveries: Deliveries::default(),
@@ -87,6 +92,7 @@ impl History {
         self.schedules.owed(&mut findings);
         self.topics.owed_by_consumers(&mut findings);
         self.vault.owed(&mut findings);
+        self.access.owed(&mut findings);
         self.cluster.owed(now, placement, &mut findings);
         findings
     }

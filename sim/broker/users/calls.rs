@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use chronon_broker::api::{CallId, Item, Request};
+use chronon_broker::api::{CallId, Credential, Item, Request};
 use chronon_broker::io::Input;
 
 use super::super::history::History;
+use super::super::names;
 use crate::random::Draw;
 use crate::time::{SECOND, WorldTime};
 
@@ -20,6 +21,8 @@ pub(super) enum Caller {
     VaultWriter,
     VaultReader,
     Consumer(usize),
+    Officer,
+    Tenant,
     /// A user who does not wait for the result.
     Nobody,
 }
@@ -77,14 +80,30 @@ impl Turn<'_> {
         self.draw.below(self.machines as u64) as usize
     }
 
-    /// Calls the node on the machine `first`, or the next one that is not avoided.
+    /// Like [`Self::call_with`], with the token that becomes the administrator's.
     pub(super) fn call_at(&mut self, first: usize, caller: Caller, request: Request, patience_ns: u64) {
+        self.call_with(first, (caller, Credential::Token(names::admin_token())), request, patience_ns);
+    }
+
+    /// Calls the node on the machine `first`, or the next one that is not avoided.
+    pub(super) fn call_with(
+        &mut self,
+        first: usize,
+        (caller, credential): (Caller, Credential),
+        request: Request,
+        patience_ns: u64,
+    ) {
         self.calls.count += 1;
         let call = CallId(self.calls.count);
         let mut in_turn = (first..self.machines).chain(0..first);
         let machine = in_turn.find(|machine| !self.calls.avoided.contains(machine)).unwrap_or(first);
-        self.history.asked(self.now, call, &request);
-        self.calls.outbox.push((machine, Input::Call { call, request: request.clone() }));
+        match caller {
+            Caller::Officer | Caller::Tenant => {
+                self.history.access.asked(self.wall_ms, call, &credential, &request)
+            }
+            _ => self.history.asked(self.now, call, &request),
+        }
+        self.calls.outbox.push((machine, Input::Call { call, credential, request: request.clone() }));
         let until = self.now.after(patience_ns);
         self.calls
             .open

@@ -7,9 +7,11 @@ mod calls;
 mod consumer;
 mod editor;
 mod keeper;
+mod officer;
 mod operator;
 mod publisher;
 mod setup;
+mod tenants;
 
 use chronon_broker::api::{CallId, Item, Refused, Request, Response};
 use chronon_broker::io::Input;
@@ -24,8 +26,10 @@ use calls::{Caller, Calls, Turn};
 use consumer::Consumer;
 use editor::Editor;
 use keeper::Keeper;
+use officer::Officer;
 use operator::Operator;
 use publisher::Publisher;
+use tenants::Tenants;
 
 /// All users of a run.
 #[derive(Clone)]
@@ -39,6 +43,8 @@ pub(crate) struct Users {
     editor: Editor,
     keeper: Keeper,
     consumers: Vec<Consumer>,
+    officer: Officer,
+    tenants: Tenants,
 }
 
 /// An occasion for users to act.
@@ -78,6 +84,8 @@ impl Users {
             editor: Editor::new(setup),
             keeper: Keeper::new(setup),
             consumers: Consumer::all(setup),
+            officer: Officer::new(setup),
+            tenants: Tenants::new(setup),
         }
     }
 
@@ -93,8 +101,19 @@ impl Users {
         stimulus: Stimulus,
         draw: &mut Draw,
     ) -> Vec<(usize, Input)> {
-        let Self { history, calls, machines, is_healed, operator, publisher, editor, keeper, consumers } =
-            self;
+        let Self {
+            history,
+            calls,
+            machines,
+            is_healed,
+            operator,
+            publisher,
+            editor,
+            keeper,
+            consumers,
+            officer,
+            tenants,
+        } = self;
         let turn = Turn {
             now,
             wall_ms: wall_ms(now),
@@ -104,7 +123,7 @@ impl Users {
             calls,
             history,
         };
-        let mut scene = Scene { turn, operator, publisher, editor, keeper, consumers };
+        let mut scene = Scene { turn, operator, publisher, editor, keeper, consumers, officer, tenants };
         match stimulus {
             Stimulus::Tick => scene.tick(),
             Stimulus::Item { call, item, bytes } => scene.item(call, item, bytes),
@@ -140,6 +159,8 @@ struct Scene<'a> {
     editor: &'a mut Editor,
     keeper: &'a mut Keeper,
     consumers: &'a mut [Consumer],
+    officer: &'a mut Officer,
+    tenants: &'a mut Tenants,
 }
 
 impl Scene<'_> {
@@ -152,6 +173,8 @@ impl Scene<'_> {
             self.publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
             self.keeper.tick(&mut self.turn);
+            self.officer.tick(&mut self.turn);
+            self.tenants.tick(self.officer.tokens, &mut self.turn);
             for (index, consumer) in self.consumers.iter_mut().enumerate() {
                 consumer.tick(Caller::Consumer(index), &mut self.turn);
             }
@@ -185,6 +208,13 @@ impl Scene<'_> {
             (Caller::Consumer(index), _, Item::Deliveries(all)) => {
                 self.consumers[index].receive(all, &mut self.turn)
             }
+            (Caller::Tenant, request, Item::Deliveries(all)) => {
+                let history = &mut *self.turn.history;
+                history.access.streamed(self.turn.wall_ms, (call, request), &mut history.findings);
+                all.iter()
+                    .for_each(|of| history.access.delivered_from(of.partition.id, &of.partition.topic.name));
+                self.tenants.receive(&all, self.officer.tokens, &mut self.turn);
+            }
             (_, Request::WatchEvent(watch), Item::Fate(Some(fate))) => {
                 self.turn.history.watched(call, &watch.event, &fate);
             }
@@ -206,7 +236,11 @@ impl Scene<'_> {
             self.turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
         }
         let (turn, request) = (&mut self.turn, open.request);
-        turn.history.answered(turn.now, (call, &request), &open.items, &result);
+        if matches!(open.caller, Caller::Officer | Caller::Tenant) {
+            turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
+        } else {
+            turn.history.answered(turn.now, (call, &request), &open.items, &result);
+        }
         match open.caller {
             Caller::Publisher => {
                 self.editor.published(&request, &result, turn);
@@ -222,7 +256,8 @@ impl Scene<'_> {
             Caller::VaultWriter => self.keeper.wrote(&request, result, turn),
             Caller::VaultReader => self.keeper.read(&request, open.items, result, turn),
             Caller::Consumer(index) => self.consumers[index].ended(result, turn),
-            Caller::Nobody => {}
+            Caller::Officer => self.officer.ended(&result, turn),
+            Caller::Tenant | Caller::Nobody => {}
         }
     }
 

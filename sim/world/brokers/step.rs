@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 
 use super::{Asker, BrokerEvent, Brokers, USERS};
 use crate::broker::receiver;
-use crate::broker::users::Stimulus;
+use crate::broker::users::{Stimulus, wall_ms};
 use crate::config::SimZone;
 use crate::env::net::MessageKind;
 use crate::random::Purpose;
@@ -40,7 +40,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 format_args!("{node} <- {input:?}"),
             ),
         }
-        let effects = host.step(machine.clock.now(self.now), input, &mut users.history.findings);
+        let reading = machine.clock.now(self.now);
+        users.history.access.clock_read((reading.wall.as_nanos() / MILLISECOND) as i64 - wall_ms(self.now));
+        let effects = host.step(reading, input, &mut users.history.findings);
         let due = host.deadline().map(|deadline| machine.clock.when(deadline).max(self.now));
         let sooner = due.filter(|due| host.timer.is_none_or(|at| *due < at));
         host.timer = sooner.or(host.timer);
@@ -120,7 +122,11 @@ fn input_words(input: &Input) -> [u64; 2] {
         Input::Consumed { call, bytes } => [4 | (*bytes as u64) << 8, call.0],
         Input::Reply { id, reply } => [5 | u64::from(reply.is_ok()) << 8, id.0],
         Input::Posted { id, .. } => [6, id.0],
-        Input::Status(_) | Input::Zone { .. } | Input::ZoneTable(_) | Input::Drain => [7, 0],
+        Input::Status(_)
+        | Input::Zone { .. }
+        | Input::ZoneTable(_)
+        | Input::Drain
+        | Input::Disconnected(_) => [7, 0],
     }
 }
 

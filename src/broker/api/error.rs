@@ -1,6 +1,7 @@
 //! The error of every call.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
 
@@ -29,6 +30,15 @@ pub enum Refused {
          consumer its own"
     )]
     Replaced,
+    /// The call has no valid credential.
+    #[error("{0}")]
+    Unauthenticated(String),
+    /// The caller's identity lacks a right.
+    #[error("{0}")]
+    Denied(String),
+    /// The caller's identity has reached a quota. The call was not executed.
+    #[error("{why}; retry in {} ms", .retry_after.as_millis())]
+    OverQuota { why: String, retry_after: Duration },
 }
 
 impl Refused {
@@ -44,6 +54,10 @@ impl Refused {
 
     pub(crate) fn no_topic(name: &str) -> Self {
         Self::NotFound(format!("no such topic: {name}"))
+    }
+
+    pub(crate) fn no_partition(id: i32) -> Self {
+        Self::NotFound(format!("no such partition: {id}"))
     }
 
     pub(crate) fn no_group(group: &str) -> Self {

@@ -3,6 +3,7 @@
 //! Each call is a struct, and the table in this file gives the type of its reply. A streaming call
 //! also yields [`Item`]s before its reply.
 
+mod access;
 mod backup;
 mod cluster;
 mod consumers;
@@ -16,8 +17,10 @@ mod topics;
 use std::sync::Arc;
 
 use chronon_core::catalog::Endpoint;
+use chronon_core::catalog::access::{Identity, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 
+pub use access::*;
 pub use backup::*;
 pub use cluster::*;
 pub use consumers::*;
@@ -169,6 +172,20 @@ calls! {
     ChangeNodes -> (),
     Backup -> (),
     Restore -> RestoreProgress,
+
+    Authorize -> (),
+    WatchCredential -> (),
+    GetJwtIssuer -> Option<JwtIssuer>,
+    SetJwtIssuer -> (),
+    EnableAccess -> Token,
+    DisableAccess -> (),
+    DescribeAccess -> AccessDescription,
+    SetIdentity -> (),
+    ListIdentities -> Page<(String, Identity)>,
+    DeleteIdentity -> (),
+    CreateToken -> Token,
+    ListTokens -> Vec<Token>,
+    RevokeToken -> Token,
 }
 
 /// An item of a streaming call.
@@ -203,7 +220,8 @@ impl Request {
             | Self::TransferLeader(_)
             | Self::ChangeNodes(_)
             | Self::Backup(_)
-            | Self::Restore(_) => CallClass::Cluster,
+            | Self::Restore(_)
+            | Self::Authorize(_) => CallClass::Cluster,
             _ => CallClass::Other,
         }
     }

@@ -137,6 +137,12 @@ impl Subscriptions {
         self.end(shared, call, None, true);
     }
 
+    /// Ends a subscription with an error. Its members leave their groups only if `leave` is true.
+    /// Does nothing for another call.
+    pub(crate) fn abort(&mut self, shared: &mut Shared, call: CallId, error: &Refused, leave: bool) {
+        self.end(shared, call, Some(error.clone()), leave);
+    }
+
     /// Ends all subscriptions. Their members leave their groups only if `leave` is true.
     pub(crate) fn end_all(&mut self, shared: &mut Shared, error: &Refused, leave: bool) {
         let calls: Vec<CallId> = self.opening.keys().chain(self.open.keys()).copied().collect();

@@ -82,13 +82,16 @@ pub(super) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<()> 
     })
 }
 
-/// Reports the partitions of all local replicas periodically, for the metrics.
+/// Reports the partitions of all local replicas periodically, for the metrics and the quotas.
 pub(super) fn survey(cx: &mut Context<'_>) -> Step<()> {
     let groups = Arc::clone(&cx.placement().groups);
     cx.repeat((), |cx, ()| {
         cx.attempt("update the metrics of topics", |cx| {
             let surveys = cx.each(&groups, |cx, group| survey_group(cx, *group))?;
-            cx.once(|shared| shared.scheduler.report(Report::Survey(surveys.to_vec())))
+            cx.once(|shared| {
+                shared.scheduler.report(Report::Survey(surveys.to_vec()));
+                shared.survey = (shared.survey.0 + 1, surveys);
+            })
         })?;
         cx.sleep(cx.config().timeouts.survey)?;
         Ok(Next::Again)

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use chronon_core::catalog::{CatalogCommand, Endpoint};
 
 use super::groups;
+use crate::access::Viewer;
 use crate::api::{EndpointState, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, signing_key};
 use crate::task::{Context, Step};
 use crate::topics;
@@ -39,11 +40,17 @@ pub(crate) fn remove(cx: &mut Context<'_>, RemoveEndpoint { topic, name }: &Remo
     Ok(())
 }
 
-pub(crate) fn list(cx: &mut Context<'_>, request: &ListEndpoints) -> Step<Vec<EndpointState>> {
+/// Lists the endpoints that the caller may change. A URL often holds a secret.
+pub(crate) fn list(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    request: &ListEndpoints,
+) -> Step<Vec<EndpointState>> {
     let all = topics::list(cx)?;
     let statuses = cx.statuses()?;
     let mut states = Vec::new();
-    for known in all.iter().filter(|known| request.topic.as_ref().is_none_or(|topic| known.name == *topic)) {
+    let named = all.iter().filter(|known| request.topic.as_ref().is_none_or(|topic| known.name == *topic));
+    for known in named.filter(|known| viewer.manages(&known.name)) {
         for endpoint in &known.topic.endpoints {
             let reports =
                 statuses.values().flatten().flat_map(|node| node.endpoints.iter().map(|of| (node.node, of)));

@@ -1,5 +1,6 @@
 //! The procedures of the API's calls, by subject. `jobs` has the long-running ones.
 
+pub(crate) mod access;
 pub(crate) mod dead_letters;
 pub(crate) mod endpoints;
 pub(crate) mod fates;

@@ -4,22 +4,32 @@ use std::sync::Arc;
 
 use chronon_core::events::{BATCH_MAX, EventsAnswer, EventsCommand};
 
+use crate::access::Viewer;
 use crate::api::{
     DescribePartitions, Refused, Retained, RunRetention, SelectPartition, Selected, SelectedState,
 };
 use crate::task::{Context, Next, Step};
 use crate::topics;
 
-pub(crate) fn select(cx: &mut Context<'_>, request: &SelectPartition) -> Step<Selected> {
-    topics::select(cx, request.partition_id)
+pub(crate) fn select(cx: &mut Context<'_>, viewer: &Viewer, request: &SelectPartition) -> Step<Selected> {
+    Ok(visible(viewer, topics::select(cx, request.partition_id)?))
 }
 
-pub(crate) fn describe(cx: &mut Context<'_>, request: &DescribePartitions) -> Step<Vec<SelectedState>> {
+pub(crate) fn describe(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    request: &DescribePartitions,
+) -> Step<Vec<SelectedState>> {
     let all = cx.scope(|cx| {
         Ok(Arc::new(match request {
-            DescribePartitions::Id(id) => vec![topics::select(cx, *id)?],
+            DescribePartitions::Id(id) => vec![visible(viewer, topics::select(cx, *id)?)],
             DescribePartitions::Topic(topic) => topics::select_all(cx, Some(topic))?,
-            DescribePartitions::All => topics::select_all(cx, None)?,
+            DescribePartitions::All => {
+                let all = topics::select_all(cx, None)?.into_iter().map(|selected| visible(viewer, selected));
+                // ChronosDB's ids exist without any topic.
+                let has_fixed_ids = cx.config().policy.numbers_from_zero;
+                all.filter(|selected| has_fixed_ids || !selected.partitions.is_empty()).collect()
+            }
         }))
     })?;
     let states = cx.each(&all, |cx, selected| {
@@ -61,4 +71,10 @@ pub(crate) fn run_retention(cx: &mut Context<'_>, request: &RunRetention) -> Ste
         Ok(Next::Again)
     })?;
     Ok(total)
+}
+
+/// Leaves out the partitions of the topics that the caller has no right on.
+fn visible(viewer: &Viewer, mut selected: Selected) -> Selected {
+    selected.partitions.retain(|partition| viewer.sees_topic(&partition.topic.name));
+    selected
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronon_core::catalog::CatalogCommand;
 use chronon_core::events::TopicConfig;
 
+use crate::access::Viewer;
 use crate::api::{
     AlterTopic, CreateTopic, DeleteTopic, DeletedCounts, DescribeTopics, KnownTopic, PartitionState,
     PauseTopic, Refused, TopicState,
@@ -16,15 +17,24 @@ pub(crate) fn create(cx: &mut Context<'_>, request: &CreateTopic) -> Step<Arc<Kn
     topics::create(cx, &request.topic, request.partitions, request.config.clone())
 }
 
-pub(crate) fn list(cx: &mut Context<'_>) -> Step<Vec<Arc<KnownTopic>>> {
-    Ok(topics::list(cx)?.to_vec())
+pub(crate) fn list(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<Arc<KnownTopic>>> {
+    Ok(visible(viewer, &topics::list(cx)?))
 }
 
-pub(crate) fn describe(cx: &mut Context<'_>, request: &DescribeTopics) -> Step<Vec<TopicState>> {
+pub(crate) fn describe(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    request: &DescribeTopics,
+) -> Step<Vec<TopicState>> {
     let all = topics::named_or_all(cx, request.topic.as_deref())?;
+    let all = cx.once(|_| Arc::new(visible(viewer, &all)))?;
     let states = cx.each(&all, |cx, topic| {
         let partitions = cx.each(&cx.placement().partitions(topic), |cx, partition| {
-            Ok(PartitionState { partition: partition.clone(), view: topics::partition_view(cx, partition)? })
+            let mut view = topics::partition_view(cx, partition)?;
+            if let Some(view) = &mut view {
+                view.groups.retain(|group| viewer.sees_group(&topic.name, &group.name));
+            }
+            Ok(PartitionState { partition: partition.clone(), view })
         })?;
         Ok(TopicState { topic: Arc::clone(topic), partitions: partitions.to_vec() })
     })?;
@@ -55,6 +65,10 @@ fn change_everywhere(cx: &mut Context<'_>, name: &str, command: &CatalogCommand)
     let topic = topics::change(cx, name, command)?;
     cx.each(&cx.placement().partitions(&topic), |cx, partition| topics::open(cx, &topic, partition.group))?;
     Ok(topic)
+}
+
+fn visible(viewer: &Viewer, all: &[Arc<KnownTopic>]) -> Vec<Arc<KnownTopic>> {
+    all.iter().filter(|known| viewer.sees_topic(&known.name)).cloned().collect()
 }
 
 fn altered(config: &TopicConfig, wanted: &AlterTopic) -> Result<TopicConfig, Refused> {

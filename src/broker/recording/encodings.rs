@@ -66,7 +66,7 @@ impl Encode for Input {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         match self {
             Self::Timeout => 0_u8.encode(encoder),
-            Self::Call { call, request } => (1_u8, call, request).encode(encoder),
+            Self::Call { call, credential, request } => (1_u8, call, credential, request).encode(encoder),
             Self::Cancel { call } => (2_u8, call).encode(encoder),
             Self::Consumed { call, bytes } => (3_u8, call, bytes).encode(encoder),
             Self::Reply { id, reply } => (4_u8, id, reply).encode(encoder),
@@ -75,6 +75,7 @@ impl Encode for Input {
             Self::Zone { name, zone } => (7_u8, name, zone.as_ref().err()).encode(encoder),
             Self::ZoneTable(table) => (8_u8, table).encode(encoder),
             Self::Drain => 9_u8.encode(encoder),
+            Self::Disconnected(connection) => (10_u8, connection).encode(encoder),
         }
     }
 }
@@ -83,7 +84,11 @@ impl<C> Decode<C> for BrokerInput {
     fn decode<D: Decoder<Context = C>>(from: &mut D) -> Result<Self, DecodeError> {
         Ok(Self::Plain(Box::new(match u8::decode(from)? {
             0 => Input::Timeout,
-            1 => Input::Call { call: Decode::decode(from)?, request: Decode::decode(from)? },
+            1 => Input::Call {
+                call: Decode::decode(from)?,
+                credential: Decode::decode(from)?,
+                request: Decode::decode(from)?,
+            },
             2 => Input::Cancel { call: Decode::decode(from)? },
             3 => Input::Consumed { call: Decode::decode(from)?, bytes: Decode::decode(from)? },
             4 => Input::Reply { id: Decode::decode(from)?, reply: Decode::decode(from)? },
@@ -92,6 +97,7 @@ impl<C> Decode<C> for BrokerInput {
             7 => return Ok(Self::Zone { name: Decode::decode(from)?, error: Decode::decode(from)? }),
             8 => Input::ZoneTable(Decode::decode(from)?),
             9 => Input::Drain,
+            10 => Input::Disconnected(Decode::decode(from)?),
             _ => return Err(DecodeError::Other("unknown kind of broker input")),
         })))
     }

@@ -11,7 +11,7 @@ use super::{
     Batch, BrokerInput, Decoder, EffectDigest, FormatError, NodeInput, Record, RecordRef, frame_header,
     preamble,
 };
-use crate::api::{CallId, Restore, RestoreProgress};
+use crate::api::{CallId, ConnectionId, Credential, Restore, RestoreProgress};
 use crate::io::{Input, PostId, PostOutcome, RequestId};
 
 /// A file, the text of each of its records, and the end of each frame with the records up to it.
@@ -69,7 +69,11 @@ fn broker_input(prng: &mut Prng) -> Input {
     progress.origins.insert((1, 2), (3, call.0));
     match prng.below(9) {
         0 => Input::Timeout,
-        1 => Input::Call { call, request: Restore { progress, records: Vec::new() }.into() },
+        1 => {
+            let credential = Credential::Certificate(text.into());
+            Input::Call { call, credential, request: Restore { progress, records: Vec::new() }.into() }
+        }
+        2 if prng.chance(1, 2) => Input::Disconnected(ConnectionId(call.0)),
         2 => Input::Cancel { call },
         3 => Input::Consumed { call, bytes: text.len() },
         4 => Input::Reply { id: RequestId(call.0), reply: Err(text) },

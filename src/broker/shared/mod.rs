@@ -1,5 +1,6 @@
 //! The state that all parts of the broker use: the router, the caches and the memory budget.
 
+mod access;
 mod catalog;
 mod payloads;
 mod responses;
@@ -14,10 +15,11 @@ use chronon_core::types::{GroupId, Nanos, Timestamp};
 use crate::api::{Partition, Refused};
 use crate::config::Config;
 use crate::io::{Effect, LocalStatus, Zone};
-use crate::report::Report;
+use crate::report::{GroupSurvey, Report};
 use crate::router::Router;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 use crate::trace_context::Traced;
+pub(crate) use access::AccessCopy;
 pub(crate) use catalog::{Catalog, Placement};
 pub(crate) use payloads::PayloadCache;
 pub(crate) use responses::Responses;
@@ -31,6 +33,9 @@ pub(crate) struct Shared {
     pub router: Router,
     pub status: LocalStatus,
     pub catalog: Catalog,
+    pub access: AccessCopy,
+    /// The number of surveys of the local partitions so far, and the last one.
+    pub survey: (u64, Arc<Vec<GroupSurvey>>),
     pub payloads: PayloadCache,
     pub responses: Responses,
     pub zones: Zones,
@@ -63,6 +68,11 @@ impl Shared {
             router: Router::new(Arc::clone(&config)),
             status: LocalStatus::default(),
             catalog: Catalog::default(),
+            access: AccessCopy {
+                current_at: config.assumes_no_access_control.then_some(Duration::ZERO),
+                ..AccessCopy::default()
+            },
+            survey: Default::default(),
             payloads: PayloadCache::new(config.buffers.cache),
             responses: Responses::new(&config),
             zones: Zones::default(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{FATES_SCHEMA, FateQuery, FateView};
+use chronon_core::kernel::Schema;
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
@@ -19,11 +20,7 @@ pub(crate) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool
     if tracks_fates(cx, group, Freshness::Stale)? {
         return Ok(true);
     }
-    let activation = AdminRequest { group, deed: AdminOp::Activate(FATES_SCHEMA) };
-    let answer = match cx.admin(cx.config().node, activation.clone())? {
-        Ok(Answer::NotPrimary { primary, .. }) => cx.admin(primary, activation)?,
-        answer => answer,
-    };
+    let answer = request_activation(cx, group, FATES_SCHEMA)?;
     let pending = |why| Report::Retrying { action: "activate schema 2", error: Refused::Unavailable(why) };
     cx.report(match answer {
         Ok(Answer::Committed { op, .. }) => Report::SchemaActivated { group, op },
@@ -32,6 +29,19 @@ pub(crate) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool
     })?;
     // Another broker may have activated it first.
     tracks_fates(cx, group, Freshness::Linearizable)
+}
+
+/// Asks a group's primary once to activate a schema. The inner error says why there is no answer.
+pub(crate) fn request_activation(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    schema: Schema,
+) -> Step<Result<Answer, String>> {
+    let activation = AdminRequest { group, deed: AdminOp::Activate(schema) };
+    match cx.admin(cx.config().node, activation.clone())? {
+        Ok(Answer::NotPrimary { primary, .. }) => cx.admin(primary, activation),
+        answer => Ok(answer),
+    }
 }
 
 /// Returns true if schema 2 is active.

@@ -8,7 +8,7 @@ mod publish;
 mod schema;
 mod selection;
 
-pub(crate) use activation::{activate_schema, fates_as};
+pub(crate) use activation::{activate_schema, fates_as, request_activation};
 pub(crate) use catalog::{
     change, create, existing, find, finish_deletion, get, list, list_stale, named_or_all,
 };

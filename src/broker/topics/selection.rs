@@ -11,7 +11,7 @@ use crate::task::{Context, Step};
 
 /// Returns the partition with the cluster-wide `id`.
 pub(crate) fn partition(cx: &mut Context<'_>, id: i32) -> Step<Partition> {
-    let unknown = || Refused::NotFound(format!("no such partition: {id}"));
+    let unknown = || Refused::no_partition(id);
     let id = u32::try_from(id).map_err(|_| unknown())?;
     let (number, position) = (id / PARTITIONS_MAX, id % PARTITIONS_MAX);
     let topic = match cx.once(|shared| shared.catalog.by_number(number).cloned())? {

@@ -1,5 +1,6 @@
 //! The gRPC API of the event database: its server thread, HTTP/2 transport and services.
 
+mod access;
 mod admission;
 pub(crate) mod health;
 mod server;

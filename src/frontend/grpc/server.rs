@@ -11,8 +11,10 @@ use std::time::Duration;
 use axum::middleware::from_fn_with_state;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
 use tonic::service::Routes;
 
+use super::access::Peer;
 use super::health::Health;
 use super::state::{Gateway, NodeHandle};
 use super::transport::{Schema, Transport};
@@ -86,15 +88,18 @@ pub fn start_with(
         let listening = Listening::new(listener, "gRPC", room.grpc)?;
         let health = Health::server(schema.services(), gateway.status.clone(), gateway.broker.clone());
         let let_in = from_fn_with_state(gateway.broker.clone(), admission::admit);
-        let routes = Routes::from(service::routes(&gateway).into_axum_router().layer(let_in))
-            .add_service(reflection)
-            .add_service(reflection_before)
-            .add_service(health);
+        let checked = service::routes(&gateway).add_service(reflection).add_service(reflection_before);
+        let routes = Routes::from(checked.into_axum_router().layer(let_in)).add_service(health);
         let transport = Transport::new(routes, schema, gateway.config.buffers.requests, closing);
         match tls {
             Some(server_tls) => {
                 let incoming = tls::incoming(listening, server_tls, gateway.metrics.clone());
-                transport.serve(incoming, |stream| stream.get_ref().0.activity()).await
+                let peer = |stream: &TlsStream<Accepted>| {
+                    let (accepted, session) = stream.get_ref();
+                    let certificate = session.peer_certificates().and_then(<[_]>::first);
+                    (accepted.activity(), Peer::new(certificate.map(AsRef::as_ref)))
+                };
+                transport.serve_peers(incoming, peer).await
             }
             None => transport.serve(listening.incoming(), Accepted::activity).await,
         }

@@ -1,10 +1,10 @@
 //! The front ends' side of the broker: typed calls, their streams, and the memory that they hold.
 
 use std::marker::PhantomData;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use chronon_broker::api::{Call, CallId, Item, Refused, Request, Response};
+use chronon_broker::api::{Call, CallId, ConnectionId, Credential, Item, Refused, Request, Response};
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::Input;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -13,7 +13,9 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 #[derive(Clone, Debug)]
 pub struct BrokerHandle {
     driver: Outbox,
-    last_call: Arc<AtomicU64>,
+    /// The next id for a call or a connection.
+    next_id: Arc<AtomicU64>,
+    is_unrestricted: Arc<AtomicBool>,
     serving: watch::Receiver<ServingState>,
     drained: watch::Receiver<bool>,
 }
@@ -24,6 +26,13 @@ pub struct Caller {
     /// The memory of the responses that the transport has not taken yet.
     held: Arc<Mutex<Vec<Held>>>,
     hangup: Arc<Notify>,
+}
+
+/// A client's connection, as quotas count it. Dropping it tells the broker that it has closed.
+#[derive(Debug)]
+pub struct Connection {
+    id: ConnectionId,
+    driver: Outbox,
 }
 
 /// Bytes of the broker's memory budget. They return to it when this is dropped, which a front end
@@ -61,7 +70,7 @@ struct OpenCall {
 /// A message to the driver. The broker's limits bound their number.
 #[derive(Debug)]
 pub(super) enum Message {
-    Call { call: CallId, request: Request, sink: Sink, hangup: Option<Arc<Notify>> },
+    Call { call: CallId, credential: Credential, request: Request, sink: Sink, hangup: Option<Arc<Notify>> },
     Input(Input),
 }
 
@@ -80,22 +89,40 @@ type Output = (Result<Option<Item>, Refused>, Option<Held>);
 impl BrokerHandle {
     pub(super) fn new(
         driver: Outbox,
+        is_unrestricted: Arc<AtomicBool>,
         serving: watch::Receiver<ServingState>,
         drained: watch::Receiver<bool>,
     ) -> Self {
-        Self { driver, last_call: Arc::default(), serving, drained }
+        Self { driver, next_id: Arc::default(), is_unrestricted, serving, drained }
     }
 
     /// Sends a call. The broker takes calls in the order in which they were sent.
-    pub fn begin<C: Call>(&self, caller: Option<Caller>, call: C) -> Pending<C> {
+    pub fn begin<C: Call>(&self, credential: Credential, caller: Option<Caller>, call: C) -> Pending<C> {
         let (sink, end) = oneshot::channel();
-        Pending { open: self.send(caller, call.into(), Sink::Unary(sink)), end, call: PhantomData }
+        Pending {
+            open: self.send(credential, caller, call.into(), Sink::Unary(sink)),
+            end,
+            call: PhantomData,
+        }
     }
 
     /// Sends a streaming call.
-    pub fn stream(&self, caller: Option<Caller>, call: impl Call) -> Items {
+    pub fn stream(&self, credential: Credential, caller: Option<Caller>, call: impl Call) -> Items {
         let (sink, outputs) = mpsc::unbounded_channel();
-        Items { open: self.send(caller, call.into(), Sink::Stream(sink)), outputs }
+        Items { open: self.send(credential, caller, call.into(), Sink::Stream(sink)), outputs }
+    }
+
+    /// Returns true if the broker knows that access control is off. It checks each call in any case.
+    pub fn is_unrestricted(&self) -> bool {
+        self.is_unrestricted.load(Ordering::Relaxed)
+    }
+
+    /// Names a new connection.
+    pub fn connection(&self) -> Connection {
+        Connection {
+            id: ConnectionId(self.next_id.fetch_add(1, Ordering::Relaxed)),
+            driver: self.driver.clone(),
+        }
     }
 
     /// Returns the current serving state.
@@ -116,11 +143,11 @@ impl BrokerHandle {
         let _ = self.drained.clone().wait_for(|is_drained| *is_drained).await;
     }
 
-    fn send(&self, caller: Option<Caller>, request: Request, sink: Sink) -> OpenCall {
-        let call = CallId(self.last_call.fetch_add(1, Ordering::Relaxed));
+    fn send(&self, credential: Credential, caller: Option<Caller>, request: Request, sink: Sink) -> OpenCall {
+        let call = CallId(self.next_id.fetch_add(1, Ordering::Relaxed));
         let hangup = caller.as_ref().map(|caller| Arc::clone(&caller.hangup));
         // If the driver has stopped, the sink is dropped, and the call fails.
-        let _ = self.driver.send(Message::Call { call, request, sink, hangup });
+        let _ = self.driver.send(Message::Call { call, credential, request, sink, hangup });
         OpenCall { call, caller, driver: Some(self.driver.clone()) }
     }
 }
@@ -134,6 +161,18 @@ impl Caller {
     /// Takes the memory of the responses so far, which the transport is about to write.
     pub fn take_held(&self) -> Vec<Held> {
         std::mem::take(&mut self.held.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Connection {
+    pub fn id(&self) -> ConnectionId {
+        self.id
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        feed(&self.driver, Input::Disconnected(self.id));
     }
 }
 

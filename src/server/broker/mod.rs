@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chronon_broker::Broker;
@@ -31,7 +32,7 @@ use crate::net::address_book::AddressBook;
 use crate::poster::{self, Posted, Poster};
 use crate::recorder::Track;
 use crate::status_cell::StatusCell;
-pub use handle::{BrokerHandle, Caller, Held, Items, Pending};
+pub use handle::{BrokerHandle, Caller, Connection, Held, Items, Pending};
 use handle::{Message, Sink};
 use nodes::Nodes;
 use reports::Reports;
@@ -62,6 +63,7 @@ pub struct Driver {
     poster: Arc<Poster>,
     status: StatusCell,
     reports: Reports,
+    is_unrestricted: Arc<AtomicBool>,
     serving: watch::Sender<ServingState>,
     drained: watch::Sender<bool>,
     origin: Instant,
@@ -96,7 +98,13 @@ impl Driver {
         getrandom::fill(&mut entropy).map_err(|error| io::Error::other(error.to_string()))?;
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (serving, drained) = (watch::Sender::default(), watch::Sender::default());
-        let handle = BrokerHandle::new(outbox.clone(), serving.subscribe(), drained.subscribe());
+        let is_unrestricted = Arc::default();
+        let handle = BrokerHandle::new(
+            outbox.clone(),
+            Arc::clone(&is_unrestricted),
+            serving.subscribe(),
+            drained.subscribe(),
+        );
         let driver = Self {
             nodes: Nodes::new(config.node, addresses, status.local_queue(), outbox.clone()),
             track: Track::of_broker(status.recording(), &config, entropy),
@@ -108,6 +116,7 @@ impl Driver {
             poster,
             reports: Reports::new(metrics, status.clone()),
             status,
+            is_unrestricted,
             serving,
             drained,
             origin: Instant::now(),
@@ -141,6 +150,7 @@ impl Driver {
                 self.step(now, Input::Timeout);
             }
             self.nodes.flush();
+            self.is_unrestricted.store(self.broker.is_unrestricted(), Ordering::Relaxed);
 
             let deadline = self.deadline().map_or(status_due, |deadline| deadline.min(status_due));
             if deadline <= instant {
@@ -162,9 +172,9 @@ impl Driver {
 
     fn take(&mut self, now: Now, message: Message) {
         let input = match message {
-            Message::Call { call, request, sink, hangup } => {
+            Message::Call { call, credential, request, sink, hangup } => {
                 self.calls.insert(call, (sink, hangup));
-                Input::Call { call, request }
+                Input::Call { call, credential, request }
             }
             Message::Input(input) => input,
         };

@@ -1,7 +1,9 @@
 //! Turns the broker's reports into log lines and metrics.
 
 use chronon_broker::api::Partition;
-use chronon_broker::report::{CompactionReason, EndpointChange, Report, ScheduleNotice};
+use chronon_broker::report::{
+    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, Report, ScheduleNotice,
+};
 use chronon_broker::trace_context::Traced;
 use chronon_core::events::{FATES_SCHEMA, Published};
 
@@ -78,6 +80,8 @@ impl Reports {
                 }
             }
             Report::Schedule { topic, schedule, notice } => log_schedule(&topic, &schedule, notice),
+            Report::AccessRefused { reason } => self.metrics.access_refused(reason),
+            Report::Audit(record) => log_audit(*record),
         }
     }
 
@@ -92,6 +96,18 @@ impl Reports {
         }));
         self.status.set_endpoints(endpoints);
     }
+}
+
+/// Writes a line of the audit trail. Users' texts are string fields, which both log formats escape.
+fn log_audit(AuditRecord { call, subject, identity, token, outcome, dropped_before }: AuditRecord) {
+    let (outcome, reason) = match &outcome {
+        AuditOutcome::Accepted => ("accepted", None),
+        AuditOutcome::Failed(reason) => ("failed", Some(reason.as_str())),
+        AuditOutcome::Refused(reason) => ("refused", Some(reason.as_str())),
+    };
+    let (token_id, dropped_before) =
+        (token.map(|id| id.to_string()), Some(dropped_before).filter(|count| *count > 0));
+    tracing::info!(target: "audit", outcome, call, subject, identity, token_id, reason, dropped_before, "audit");
 }
 
 fn log_publish(

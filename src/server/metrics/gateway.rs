@@ -34,6 +34,7 @@ pub struct GatewayMetrics {
     overdue: Family<Labels, Seconds>,
     breakers: Family<Labels, Gauge>,
     posts: Family<Labels, Counter>,
+    access_refused: Family<Labels, Counter>,
     handshakes_failed: Family<Labels, Counter>,
     certificate_expires: Family<Labels, Seconds>,
 }
@@ -119,6 +120,7 @@ impl Default for GatewayMetrics {
             overdue: Family::default(),
             breakers: Family::default(),
             posts: Family::default(),
+            access_refused: Family::default(),
             handshakes_failed,
             certificate_expires: Family::default(),
         }
@@ -208,6 +210,11 @@ impl GatewayMetrics {
         );
         to.register("endpoint_posts", "Webhook requests to endpoints, by result", self.posts.clone());
         to.register(
+            "access_refused",
+            "Calls that access control refused or ended, by reason",
+            self.access_refused.clone(),
+        );
+        to.register(
             "tls_handshakes_failed",
             "Failed TLS handshakes on the gRPC port, by reason",
             self.handshakes_failed.clone(),
@@ -295,6 +302,11 @@ impl GatewayMetrics {
     /// Counts a webhook request by its result.
     pub fn posted(&self, result: &str) {
         self.posts.get_or_create(&vec![("result", result.to_owned())]).inc();
+    }
+
+    /// Counts a call that access control has refused or ended.
+    pub fn access_refused(&self, reason: &str) {
+        self.access_refused.get_or_create(&vec![("reason", reason.to_owned())]).inc();
     }
 
     /// Counts published events and records the latency of their request.

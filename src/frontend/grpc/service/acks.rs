@@ -2,6 +2,7 @@
 //! a batch, and are answered in order.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 
 use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
 use futures_util::stream::TryReadyChunksError;
@@ -10,8 +11,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Api, convert};
-use chronon_broker::api::{Membership, Settle, Settlements};
+use super::{Api, convert, status};
+use chronon_broker::api::{Membership, Refused, Settle, Settlements};
 use chronon_broker::drain::ServingState;
 use chronon_server::broker::Pending;
 use chronon_wire::limits::shorten;
@@ -40,8 +41,9 @@ impl Api {
         acks: Streaming<pb::AckRequest>,
     ) -> impl Stream<Item = Result<pb::AckResponse, Status>> + use<> {
         let (sender, receiver) = mpsc::channel(BURSTS_MAX);
-        let (api, mut bursts) = (self.clone(), acks.map_ok(shortened).try_ready_chunks(BURST_ACKS_MAX));
+        let (api, mut bursts) = (self.for_stream(), acks.map_ok(shortened).try_ready_chunks(BURST_ACKS_MAX));
         tokio::spawn(async move {
+            let mut credential_ends = pin!(api.credential_ends());
             loop {
                 let (acks, error) = tokio::select! {
                     burst = bursts.next() => match burst {
@@ -50,6 +52,7 @@ impl Api {
                         None => return,
                     },
                     why = api.0.broker.until(|state| *state != ServingState::Open) => (Vec::new(), Some(Status::unavailable(why))),
+                    error = &mut credential_ends => (Vec::new(), Some(error)),
                 };
                 // Start nothing while cut off: it might take effect without the client learning of
                 // it.
@@ -66,14 +69,14 @@ impl Api {
         let api = self.clone();
         let answers = ReceiverStream::new(receiver).then(move |burst| {
             let api = api.clone();
-            async move { api.unless_cut_off(api.settled(burst?)).await }
+            async move { api.unless_cut_off(api.settled(burst?)).await? }
         });
         answers.map_ok(|answers| stream::iter(answers).map(Ok)).try_flatten()
     }
 
-    pub(super) async fn settle_one(&self, ack: pb::AckRequest) -> pb::AckResponse {
+    pub(super) async fn settle_one(&self, ack: pb::AckRequest) -> Result<pb::AckResponse, Status> {
         let burst = self.begin_to_settle(vec![shortened(ack)]);
-        self.settled(burst).await.remove(0)
+        Ok(self.settled(burst).await?.remove(0))
     }
 
     async fn unless_cut_off<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
@@ -105,17 +108,20 @@ impl Api {
             }
             answers.push(answer);
         }
-        let begin = |(membership, (pending, settlements))| {
-            (pending, self.0.broker.begin(None, Settle { membership, settlements }))
-        };
+        let begin =
+            |(membership, (pending, settlements))| (pending, self.begin(Settle { membership, settlements }));
         Burst { answers, by_member: members.into_iter().map(begin).collect() }
     }
 
-    async fn settled(&self, Burst { mut answers, by_member }: Burst) -> Vec<pb::AckResponse> {
+    /// Waits for the responses. Only a refusal by access control fails the whole batch.
+    async fn settled(&self, Burst { mut answers, by_member }: Burst) -> Result<Vec<pb::AckResponse>, Status> {
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for (pending, begun) in by_member {
             let Settlements { results: settled, floor } = match begun.reply().await {
                 Ok(ends) => ends,
+                Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => {
+                    return Err(status(&error));
+                }
                 Err(error) => {
                     pending.iter().for_each(|pending| answers[pending.place].error = error.to_string());
                     continue;
@@ -132,7 +138,7 @@ impl Api {
             }
         }
         counts.into_iter().for_each(|(how, count)| self.0.metrics.settled(how, count));
-        answers
+        Ok(answers)
     }
 }
 

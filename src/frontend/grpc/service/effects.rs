@@ -67,12 +67,12 @@ impl EffectService for Api {
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<SettleResponse>, Status> {
         let RenewRequest { delivery_id } = request.into_inner();
-        Ok(self.settle_for_worker(delivery_id, pb::Disposition::InProgress, String::new(), 0).await)
+        self.settle_for_worker(delivery_id, pb::Disposition::InProgress, String::new(), 0).await
     }
 
     async fn complete(&self, request: Request<CompleteRequest>) -> Result<Response<SettleResponse>, Status> {
         let CompleteRequest { delivery_id } = request.into_inner();
-        Ok(self.settle_for_worker(delivery_id, pb::Disposition::Ack, String::new(), 0).await)
+        self.settle_for_worker(delivery_id, pb::Disposition::Ack, String::new(), 0).await
     }
 
     async fn fail(&self, request: Request<FailRequest>) -> Result<Response<SettleResponse>, Status> {
@@ -82,7 +82,7 @@ impl EffectService for Api {
             return Err(Status::invalid_argument(both));
         }
         let disposition = if give_up { pb::Disposition::Term } else { pb::Disposition::Nack };
-        Ok(self.settle_for_worker(delivery_id, disposition, error, retry_delay_ms).await)
+        self.settle_for_worker(delivery_id, disposition, error, retry_delay_ms).await
     }
 
     async fn list(

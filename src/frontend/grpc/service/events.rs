@@ -28,9 +28,7 @@ impl Api {
     ) -> Result<pb::PublishResponse, Status> {
         let asked_at = Instant::now();
         let receipt = match convert::published(event, allow_duplicate, now_ms()) {
-            Ok((topic, event)) => {
-                self.0.broker.begin(None, Publish { topic, event, when_full }).reply().await
-            }
+            Ok((topic, event)) => self.begin(Publish { topic, event, when_full }).reply().await,
             Err(invalid) => Err(invalid),
         };
         let answer = match receipt {
@@ -151,7 +149,7 @@ impl EventService for Api {
             deliveries_max: if wanted.max_events == 0 { u64::MAX } else { wanted.max_events },
         };
         let items = self.open(subscribe).await?;
-        let (api, subscription) = (self.clone(), items.call());
+        let (api, subscription) = (self.for_stream(), items.call());
         let deliveries = results(items).flat_map(|item| {
             let (deliveries, error) = match item {
                 Ok(Item::Deliveries(deliveries)) => (deliveries, None),

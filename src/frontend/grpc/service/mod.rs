@@ -25,10 +25,11 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tonic::service::Routes;
 use tonic::{Response, Status};
 
+use super::access::credential;
 use super::state::Gateway;
 use super::transport::caller;
-use chronon_broker::api::{Call, Item, Refused};
-use chronon_server::broker::Items;
+use chronon_broker::api::{Call, Credential, Item, Refused, WatchCredential};
+use chronon_server::broker::{Items, Pending};
 use chronon_wire::limits::{REQUEST_BYTES_MAX, shorten};
 use chronon_wire::proto::cronos_db::consumer_group_service_server::ConsumerGroupServiceServer;
 use chronon_wire::proto::cronos_db::event_service_server::EventServiceServer;
@@ -36,6 +37,7 @@ use chronon_wire::proto::cronos_db::partition_service_server::PartitionServiceSe
 use chronon_wire::proto::cronos_db::raft_service_server::RaftServiceServer;
 use chronon_wire::proto::cronos_db::replication_service_server::ReplicationServiceServer;
 use chronon_wire::proto::cronos_db::transaction_service_server::TransactionServiceServer;
+use chronon_wire::proto::ext::access_service_server::AccessServiceServer;
 use chronon_wire::proto::ext::cluster_service_server::ClusterServiceServer;
 use chronon_wire::proto::ext::consensus_service_server::ConsensusServiceServer;
 use chronon_wire::proto::ext::dead_letter_service_server::DeadLetterServiceServer;
@@ -47,16 +49,41 @@ use chronon_wire::proto::ext::lifecycle_service_server::LifecycleServiceServer;
 use chronon_wire::proto::ext::schedule_service_server::ScheduleServiceServer;
 use chronon_wire::proto::ext::topic_service_server::TopicServiceServer;
 
-/// The type that implements every service.
+/// The type that implements every service. It holds a credential only after [`Api::for_stream`].
 #[derive(Clone, Debug)]
-struct Api(Arc<Gateway>);
+struct Api(Arc<Gateway>, Option<Credential>);
 
 /// The stream of a method.
 type Answers<T> = BoxStream<'static, Result<T, Status>>;
 
 impl Api {
+    /// Returns a copy that calls on behalf of the current request after its method has returned.
+    fn for_stream(&self) -> Self {
+        Self(Arc::clone(&self.0), Some(self.credential()))
+    }
+
+    fn credential(&self) -> Credential {
+        self.1.clone().unwrap_or_else(credential)
+    }
+
+    /// Sends a call whose reply holds no event, and thus no memory of the budget.
+    fn begin<C: Call>(&self, call: C) -> Pending<C> {
+        self.0.broker.begin(self.credential(), None, call)
+    }
+
+    /// Waits until the caller's credential is no longer valid. A stream that began while access
+    /// control was off is refused only at its next message.
+    async fn credential_ends(&self) -> Status {
+        if !self.0.broker.is_unrestricted()
+            && let Err(error) = self.begin(WatchCredential).reply().await
+        {
+            return status(&error);
+        }
+        std::future::pending().await
+    }
+
     async fn call<C: Call>(&self, call: C) -> Result<C::Reply, Refused> {
-        self.0.broker.begin(caller(), call).reply().await
+        self.0.broker.begin(self.credential(), caller(), call).reply().await
     }
 
     /// Like [`Self::call`], with the error as a gRPC status.
@@ -65,7 +92,7 @@ impl Api {
     }
 
     fn stream(&self, call: impl Call) -> Items {
-        self.0.broker.stream(caller(), call)
+        self.0.broker.stream(self.credential(), caller(), call)
     }
 
     /// Starts a streaming call, and waits until the broker has accepted it.
@@ -105,7 +132,7 @@ fn given(text: String) -> Option<String> {
 }
 
 pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
-    let api = || Api(Arc::clone(gateway));
+    let api = || Api(Arc::clone(gateway), None);
     Routes::default()
         .add_service(EventServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(EventStreamServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
@@ -123,10 +150,11 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(ScheduleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(DeadLetterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(ClusterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(AccessServiceServer::new(api()).max_decoding_message_size(ACCESS_REQUEST_BYTES_MAX))
 }
 
 /// Converts an error to a gRPC status.
-fn status(refused: &Refused) -> Status {
+pub(super) fn status(refused: &Refused) -> Status {
     let mut why = refused.to_string();
     shorten(&mut why, STATUS_BYTES_MAX);
     match refused {
@@ -136,9 +164,22 @@ fn status(refused: &Refused) -> Status {
         Refused::NotFound(_) => Status::not_found(why),
         Refused::NotAMember => Status::failed_precondition(why),
         Refused::Replaced => Status::already_exists(why),
+        Refused::Unauthenticated(_) => Status::unauthenticated(why),
+        Refused::Denied(_) => Status::permission_denied(why),
+        Refused::OverQuota { retry_after, .. } => {
+            let mut status = Status::resource_exhausted(why);
+            status
+                .metadata_mut()
+                .insert(RETRY_AFTER, u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX).into());
+            status
+        }
     }
 }
 
+/// The metadata key with which a server tells gRPC clients when to retry, in milliseconds.
+const RETRY_AFTER: &str = "grpc-retry-pushback-ms";
+/// Room for the largest key set or identity.
+const ACCESS_REQUEST_BYTES_MAX: usize = 128 << 10;
 /// An error may quote a request, and travels in a header. Clients accept 8 KiB of headers by
 /// default, and percent-encoding can triple the text.
 const STATUS_BYTES_MAX: usize = 2 << 10;

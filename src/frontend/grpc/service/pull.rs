@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tonic::Response;
+use tonic::{Response, Status};
 
 use super::Api;
 use super::convert::Wanted;
@@ -36,7 +36,7 @@ impl Api {
         disposition: pb::Disposition,
         error: String,
         retry_delay_ms: u32,
-    ) -> Response<SettleResponse> {
+    ) -> Result<Response<SettleResponse>, Status> {
         let ack = pb::AckRequest {
             delivery_id,
             disposition: disposition.into(),
@@ -44,8 +44,8 @@ impl Api {
             retry_delay_ms: retry_delay_ms.into(),
             ..pb::AckRequest::default()
         };
-        let pb::AckResponse { success, error, .. } = self.settle_one(ack).await;
-        Response::new(SettleResponse { success, error })
+        let pb::AckResponse { success, error, .. } = self.settle_one(ack).await?;
+        Ok(Response::new(SettleResponse { success, error }))
     }
 
     /// Lists one page of a group's unfinished deliveries, in one state or in each state in turn.

@@ -1,6 +1,6 @@
 //! The `EventStream` service, which publishes many events concurrently over one gRPC stream.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use prost::Message as _;
@@ -9,7 +9,7 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::{Api, convert};
+use super::{Api, RETRY_AFTER, convert};
 use chronon_broker::api::WhenFull;
 use chronon_broker::drain::ServingState;
 use chronon_wire::proto::ext::event_stream_server::EventStream;
@@ -25,18 +25,22 @@ impl EventStream for Api {
     ) -> Result<Response<Self::PublishStreamStream>, Status> {
         let mut requests = request.into_inner();
         let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX as usize);
-        let api = self.clone();
+        let api = self.for_stream();
+        let (refuse, mut refusals) = mpsc::channel(1);
         let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
         tokio::spawn(async move {
+            let mut credential_ends = pin!(api.credential_ends());
             let error = loop {
                 let request = tokio::select! {
                     request = requests.message() => request,
                     why = api.0.broker.until(|state| *state != ServingState::Open) => Err(Status::unavailable(why)),
+                    error = &mut credential_ends => Err(error),
+                    Some(error) = refusals.recv() => Err(error),
                 };
                 let request = match request {
                     Ok(Some(request)) => request,
-                    Ok(None) => return,
-                    Err(error) => break error,
+                    Ok(None) => break None,
+                    Err(error) => break Some(error),
                 };
                 let places = u32::try_from(request.encoded_len() / PLACE_BYTES + 1).unwrap_or(u32::MAX);
                 let kib = u32::try_from(request.encoded_len().div_ceil(1024)).unwrap_or(u32::MAX);
@@ -47,7 +51,7 @@ impl EventStream for Api {
                 let Ok(memory) = Arc::clone(&api.0.streamed_kib).acquire_many_owned(kib).await else {
                     return;
                 };
-                let (api, sender) = (api.clone(), sender.clone());
+                let (api, sender, refuse) = (api.clone(), sender.clone(), refuse.clone());
                 tokio::spawn(async move {
                     let published = api.publish_one(event, allow_duplicate, WhenFull::Wait).await;
                     drop(memory);
@@ -58,17 +62,28 @@ impl EventStream for Api {
                         }
                         _ => Err(status),
                     });
-                    let answer = published.map(|result| StreamedResult { id, result: Some(result) });
-                    let _nobody_listens = sender.send(answer).await;
+                    match published.map(|result| StreamedResult { id, result: Some(result) }) {
+                        // The accepted events are answered first. Otherwise a client would send them
+                        // again, and spend its whole quota on duplicates.
+                        Err(error) if is_access_refusal(&error) => _ = refuse.try_send(error),
+                        answer => _ = sender.send(answer).await,
+                    }
                     drop(permit);
                 });
             };
             // The error ends the stream, so the events before it are answered first.
             let _all_answered = room.acquire_many(IN_FLIGHT_MAX).await;
-            let _nobody_listens = sender.send(Err(error)).await;
+            if let Some(error) = error.or_else(|| refusals.try_recv().ok()) {
+                let _nobody_listens = sender.send(Err(error)).await;
+            }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
+}
+
+fn is_access_refusal(error: &Status) -> bool {
+    matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied)
+        || error.metadata().contains_key(RETRY_AFTER)
 }
 
 /// Maximum number of unanswered events per stream, beyond which the client waits.

@@ -33,6 +33,7 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 
+use super::access::Peer;
 use budget::Budget;
 use chronon_server::broker::Caller;
 use chronon_server::net::listening::Activity;
@@ -64,8 +65,17 @@ impl Transport {
     /// Serves connections until the server closes, and then waits for their open calls.
     pub(crate) async fn serve<Io: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
         self: Arc<Self>,
-        mut incoming: impl Stream<Item = io::Result<Io>> + Unpin,
+        incoming: impl Stream<Item = io::Result<Io>> + Unpin,
         activity: fn(&Io) -> Activity,
+    ) -> io::Result<()> {
+        self.serve_peers(incoming, move |io| (activity(io), Peer::new(None))).await
+    }
+
+    /// Like [`Self::serve`], for connections whose clients may have shown certificates.
+    pub(crate) async fn serve_peers<Io: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+        self: Arc<Self>,
+        mut incoming: impl Stream<Item = io::Result<Io>> + Unpin,
+        describe: impl Fn(&Io) -> (Activity, Peer),
     ) -> io::Result<()> {
         let mut connections = JoinSet::new();
         loop {
@@ -74,7 +84,7 @@ impl Transport {
                 Some(_ended) = connections.join_next() => {}
                 io = incoming.next() => {
                     let Some(io) = io.transpose()? else { break };
-                    connections.spawn(Arc::clone(&self).serve_connection(activity(&io), io));
+                    connections.spawn(Arc::clone(&self).serve_connection(describe(&io), io));
                 }
             }
         }
@@ -85,13 +95,15 @@ impl Transport {
 
     async fn serve_connection(
         self: Arc<Self>,
-        activity: Activity,
+        (activity, peer): (Activity, Peer),
         io: impl AsyncRead + AsyncWrite + Unpin + 'static,
     ) {
         let (transport, of_calls) = (Arc::clone(&self), activity.clone());
         let hangup = Arc::new(Notify::new());
         let of_callers = Arc::clone(&hangup);
-        let service = service_fn(move |request| {
+        let peer = Arc::new(peer);
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(Arc::clone(&peer));
             let caller = Caller::new(Arc::clone(&of_callers));
             let (transport, call) = (Arc::clone(&transport), of_calls.begin());
             async move { Ok::<_, Infallible>(call.until_sent(transport.answer(request, caller).await)) }

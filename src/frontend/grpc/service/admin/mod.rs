@@ -1,6 +1,7 @@
 //! Cluster administration: status, membership, backup and restore.
 
-pub(super) mod backup;
+pub(super) mod access;
+mod backup;
 pub(super) mod backup_statuses;
 pub(super) mod cluster;
 mod consensus;

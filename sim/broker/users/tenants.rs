@@ -1,0 +1,117 @@
+//! Tenants, who make random calls with random credentials: none, a wrong one, or a token that is
+//! new, expired, revoked or without the right.
+
+use std::time::Duration;
+
+use chronon_broker::api::{
+    AlterTopic, Authorize, Claim, ConnectionId, Credential, Delivered, GroupRequest, ListDead, ListScheduled,
+    ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle, Subscribe, WhenFull,
+};
+use chronon_core::events::{Disposition, NewEvent, Settlement};
+
+use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};
+use super::calls::{Caller, Turn};
+use super::publisher::event;
+use crate::config::BrokerSetup;
+use crate::time::SECOND;
+
+#[derive(Clone)]
+pub(super) struct Tenants {
+    is_active: bool,
+    events: u64,
+}
+
+impl Tenants {
+    pub(super) fn new(setup: &BrokerSetup) -> Self {
+        Self { is_active: setup.access, events: 0 }
+    }
+
+    /// Makes one call. The officer has begun to create `tokens` tokens.
+    pub(super) fn tick(&mut self, tokens: u64, turn: &mut Turn<'_>) {
+        if !self.is_active || turn.is_healed {
+            return;
+        }
+        let topic = (*turn.draw.pick(&TENANT_TOPICS)).to_owned();
+        let group = (*turn.draw.pick(&TENANT_GROUPS)).to_owned();
+        // The administrator keeps events coming, so that a stream that should have ended shows it.
+        if turn.draw.below(5) == 0 {
+            let publish = Publish { topic, event: self.next_event(turn), when_full: WhenFull::Refuse };
+            return call(Credential::Token(names::admin_token()), publish.into(), turn);
+        }
+        let options = GroupRequest::default();
+        let request = match turn.draw.below(14) {
+            0 => Publish { topic, event: self.next_event(turn), when_full: WhenFull::Refuse }.into(),
+            1 => {
+                let events =
+                    [&*topic, TENANT_TOPICS[1]].map(|topic| (topic.to_owned(), self.next_event(turn)));
+                PublishBatch { events: events.into() }.into()
+            }
+            2..=4 => {
+                let (subscription_id, credits, deliveries_max) = (String::new(), 100, u64::MAX);
+                Subscribe {
+                    topic,
+                    group,
+                    partition_id: -1,
+                    options,
+                    subscription_id,
+                    credits,
+                    deliveries_max,
+                }
+                .into()
+            }
+            5 => Claim { topic, group, options, worker: "tenant".to_owned(), count: 1, wait: Duration::ZERO }
+                .into(),
+            6 => ListScheduled { topic, limit: 1, page: String::new() }.into(),
+            7 => ListDead { topic, group, limit: 1, page: String::new() }.into(),
+            8 => AlterTopic { topic, dead_max: Some(100), ..AlterTopic::default() }.into(),
+            9 => {
+                let (topic, target) = (TENANT_TOPICS[0].to_owned(), format!("topic:{}", TENANT_TOPICS[1]));
+                SetEndpoint { topic, name: "forward".to_owned(), target, ..SetEndpoint::default() }.into()
+            }
+            10 => ListTopics.into(),
+            11 => ListTokens.into(),
+            // Even a node that is cut off answers this call.
+            _ => {
+                Authorize { method: String::new(), connection: ConnectionId(0), shows_cluster: false }.into()
+            }
+        };
+        call(credential(tokens, turn), request, turn);
+    }
+
+    /// Acknowledges deliveries, each with any credential.
+    pub(super) fn receive(&self, deliveries: &[Delivered], tokens: u64, turn: &mut Turn<'_>) {
+        for Delivered { membership, delivery, .. } in deliveries {
+            let (seq, attempt, granted) = (delivery.grant.seq, delivery.attempt, delivery.grant.op);
+            let settlements = vec![Settlement { seq, attempt, granted, disposition: Disposition::Ack }];
+            call(
+                credential(tokens, turn),
+                Settle { membership: (**membership).clone(), settlements }.into(),
+                turn,
+            );
+        }
+    }
+
+    fn next_event(&mut self, turn: &Turn<'_>) -> NewEvent {
+        self.events += 1;
+        event(format!("tenant-event-{}", self.events), turn.wall_ms, "private")
+    }
+}
+
+fn credential(tokens: u64, turn: &mut Turn<'_>) -> Credential {
+    let number = match turn.draw.below(8) {
+        0 => return Credential::None,
+        // It may be the token that does not exist yet.
+        1 | 2 => turn.draw.below(tokens + 1),
+        3 => tokens.saturating_sub(1),
+        _ => tokens.saturating_sub(turn.draw.between(1, 8)),
+    };
+    Credential::Token(names::tenant_token(number))
+}
+
+fn call(credential: Credential, request: Request, turn: &mut Turn<'_>) {
+    let machine = turn.some_machine();
+    turn.call_with(machine, (Caller::Tenant, credential), request, PATIENCE_NS);
+}
+
+/// Longer than a token lasts together with the time in which its streams must end.
+const PATIENCE_NS: u64 = 8 * SECOND;

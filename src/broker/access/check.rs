@@ -1,0 +1,182 @@
+//! Judges one call by the broker's copy of the access state: finds the caller's identity, and
+//! compares its rights with the call's needs.
+
+use std::sync::Arc;
+
+use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_core::catalog::access::{AccessState, Action, Identity};
+use chronon_core::types::Timestamp;
+
+use super::needs::{Need, OVERVIEW, Target, each_need, find_need};
+use crate::api::{Claims, Credential, Refused, Request};
+use crate::shared::Shared;
+use crate::units::{nanos, usize_of};
+
+/// An authenticated caller.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Principal<'a> {
+    pub name: &'a String,
+    pub identity: &'a Identity,
+}
+
+/// The caller of a task, for listings. The default, for an unchecked call, sees everything.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Viewer(Option<Arc<(String, Identity)>>);
+
+/// Returns the caller of a call that may go ahead, or `None` if the call needs no check.
+pub(super) fn check<'a>(
+    shared: &'a Shared,
+    credential: &'a Credential,
+    request: &Request,
+) -> Result<Option<Principal<'a>>, Refused> {
+    let access = &shared.access;
+    let is_usable = access.is_usable(shared.now(), shared.config.timeouts.access_age_max);
+    if is_usable && !access.state.is_enabled() {
+        return Ok(None);
+    }
+    let Some(first) = find_need(request, |_| true) else { return Ok(None) };
+    if !is_usable {
+        // A node that has started without a quorum can still report its status, unless it has any
+        // sign of access control.
+        let has_recovered = shared.status.group(shared.placement.catalog).is_some();
+        return if first == OVERVIEW && has_recovered && !access.is_active { Ok(None) } else { Err(stale()) };
+    }
+    let caller = authenticate(shared, credential)?;
+    each_need(request, |need| authorize(shared, caller, need))?;
+    Ok(Some(caller))
+}
+
+/// The error for a call that the broker cannot judge.
+pub(super) fn stale() -> Refused {
+    Refused::Unavailable(
+        "this node cannot read the cluster's access rules from the catalog; retry on another node".to_owned(),
+    )
+}
+
+/// Finds the identity that a credential proves now.
+pub(super) fn authenticate<'a>(
+    shared: &'a Shared,
+    credential: &'a Credential,
+) -> Result<Principal<'a>, Refused> {
+    let (state, now) =
+        (&*shared.access.state, Timestamp::from_nanos(nanos(shared.scheduler.wall).as_nanos()));
+    let refuse = |why: &str| Refused::Unauthenticated(why.to_owned());
+    let named = |name: &'a String, accepts: fn(&Identity) -> bool| {
+        state
+            .identities()
+            .get(name)
+            .filter(|known| accepts(known))
+            .map(|identity| Principal { name, identity })
+    };
+    match credential {
+        Credential::None => Err(refuse(NO_TOKEN)),
+        Credential::Token(hash) => match state.token(hash) {
+            Some(token) if token.has_expired(now) => Err(refuse("the token has expired; get a new one")),
+            token => token
+                .and_then(|token| named(&token.identity, |_| true))
+                .ok_or_else(|| refuse("the token is unknown or revoked; get a new one")),
+        },
+        Credential::Jwt(claims) => {
+            check_claims(state, claims, now).map_err(refuse)?;
+            named(&claims.subject, |identity| identity.accepts_jwt)
+                .ok_or_else(|| refuse("the JWT's subject is not an identity that accepts JWTs"))
+        }
+        Credential::Certificate(name) => {
+            named(name, |identity| identity.accepts_certificate).ok_or_else(|| {
+                refuse(&format!(
+                    "the client certificate names no identity that accepts certificates, so {NO_TOKEN}"
+                ))
+            })
+        }
+        Credential::Rejected(why) => Err(refuse(why)),
+        Credential::Unverified => {
+            Err(Refused::Unavailable("access control was enabled during this call; call again".to_owned()))
+        }
+    }
+}
+
+/// Returns true if a call names a partition whose topic the broker has not cached.
+pub(super) fn names_unknown_partition(shared: &Shared, request: &Request) -> bool {
+    let is_unknown = |need: &Need<'_>| match need {
+        Need::Sight(target) | Need::Right(_, target, _) => topic_of(shared, *target).is_err(),
+        Need::Identity | Need::Admin => false,
+    };
+    find_need(request, is_unknown).is_some()
+}
+
+fn check_claims(state: &AccessState, claims: &Claims, now: Timestamp) -> Result<(), &'static str> {
+    let is_trusted = state.jwt_issuer().is_some_and(|trusted| {
+        trusted.issuer == claims.issuer
+            && trusted.audience == claims.audience
+            && trusted.keys.contains(&claims.key)
+    });
+    if !is_trusted {
+        Err("the JWT's issuer or key is no longer trusted; get a new one")
+    } else if now < claims.not_before {
+        Err("the JWT is not valid yet")
+    } else if now >= claims.expires {
+        Err("the JWT has expired; get a new one")
+    } else {
+        Ok(())
+    }
+}
+
+pub(super) fn authorize(
+    shared: &Shared,
+    Principal { name, identity }: Principal<'_>,
+    need: Need<'_>,
+) -> Result<(), Refused> {
+    let is_met = match need {
+        _ if identity.is_admin => true,
+        Need::Identity => true,
+        Need::Sight(target) => topic_of(shared, target)?.is_none_or(|topic| identity.sees_topic(topic)),
+        Need::Right(action, target, group) => match topic_of(shared, target)? {
+            Some(topic) => identity.may(action, topic, group),
+            None => identity.may_everywhere(action, group),
+        },
+        Need::Admin => false,
+    };
+    if is_met { Ok(()) } else { Err(Refused::Denied(format!("identity {name} lacks {need}"))) }
+}
+
+/// Returns the only topic of a target, or `None` if it can mean any. A topic's number is never
+/// reused, so the cache cannot give a wrong answer.
+fn topic_of<'a>(shared: &'a Shared, target: Target<'a>) -> Result<Option<&'a str>, Refused> {
+    let id = match target {
+        Target::Topic(name) => return Ok(Some(name)),
+        Target::All => return Ok(None),
+        Target::Partition(id) => id,
+    };
+    // All topics share ChronosDB's partition ids.
+    if shared.config.policy.numbers_from_zero && usize_of(id) < shared.placement.groups.len() {
+        return Ok(None);
+    }
+    let known = u32::try_from(id).ok().and_then(|id| shared.catalog.by_number(id / PARTITIONS_MAX));
+    known.map(|known| Some(known.name.as_str())).ok_or_else(|| Refused::no_partition(id))
+}
+
+impl Viewer {
+    pub(super) fn of(caller: Option<Principal<'_>>) -> Self {
+        Self(caller.map(|Principal { name, identity }| Arc::new((name.clone(), identity.clone()))))
+    }
+
+    /// Returns the caller's name and identity, unless the call was not checked.
+    pub(crate) fn caller(&self) -> Option<&(String, Identity)> {
+        self.0.as_deref()
+    }
+
+    pub(crate) fn sees_topic(&self, topic: &str) -> bool {
+        self.caller().is_none_or(|(_, identity)| identity.sees_topic(topic))
+    }
+
+    pub(crate) fn sees_group(&self, topic: &str, group: &str) -> bool {
+        self.caller().is_none_or(|(_, identity)| identity.sees_group(topic, group))
+    }
+
+    pub(crate) fn manages(&self, topic: &str) -> bool {
+        self.caller().is_none_or(|(_, identity)| identity.may(Action::Manage, topic, None))
+    }
+}
+
+const NO_TOKEN: &str =
+    "this cluster needs a token: pass --token or CHRONON_TOKEN, or the header `authorization: Bearer TOKEN`";

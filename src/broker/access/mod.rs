@@ -1,0 +1,291 @@
+//! Access control: the one check that every call passes before the broker serves it.
+//!
+//! The broker judges calls by its copy of the catalog's access state, which it refreshes with
+//! linearizable reads.
+//!
+//! * A call is accepted only by a copy that was current less than `access_age_max` ago.
+//! * A call is refused only after a read that began after its arrival, so a new token or right works
+//!   on every node at once. Until then the call waits, and calls that wait keep their order.
+//! * A call that can stay open is judged again whenever the copy or the time moves on.
+
+mod audit;
+mod bucket;
+mod check;
+mod needs;
+mod quotas;
+mod refresh;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::api::{CallId, ConnectionId, Credential, Refused, Request, WhenFull, event_bytes};
+use crate::io::Effect;
+use crate::scheduler::{Outcome, Owner, Waiter};
+use crate::shared::Shared;
+use crate::task::{Context, Tasks};
+use crate::topics;
+use audit::Audit;
+pub(crate) use check::Viewer;
+use check::{check, names_unknown_partition, stale};
+use quotas::Quotas;
+pub(crate) use refresh::refresh;
+
+/// The state of a broker's access control.
+#[derive(Clone)]
+pub(crate) struct Guard {
+    tasks: Tasks<Result<u64, Refused>>,
+    is_reading: bool,
+    /// The time of the next periodic read.
+    read_due: Duration,
+    /// The calls that arrived below this number have had their read.
+    read_below: u64,
+    /// The number of calls that have had to wait.
+    arrivals: u64,
+    waiting: BTreeMap<CallId, Waiting>,
+    /// The number of reads that had completed when the waiting calls were last judged.
+    judged_reads: u64,
+    /// The calls that can stay open. It also holds ended ones, until it has `open_max` entries.
+    open: BTreeMap<CallId, (Credential, Request)>,
+    open_max: usize,
+    /// The revision by which the open calls were last judged.
+    reviewed_revision: u64,
+    review_due: Duration,
+    quotas: Quotas,
+    audit: Audit,
+}
+
+#[derive(Clone)]
+struct Waiting {
+    arrival: u64,
+    since: Duration,
+    /// The part of the budget for publishes that it holds.
+    bytes: usize,
+    credential: Credential,
+    request: Request,
+}
+
+impl Guard {
+    pub(crate) fn new() -> Self {
+        Self {
+            tasks: Tasks::new(Owner::Guard),
+            is_reading: false,
+            read_due: Duration::ZERO,
+            read_below: 0,
+            arrivals: 0,
+            waiting: BTreeMap::new(),
+            judged_reads: 0,
+            open: BTreeMap::new(),
+            open_max: 0,
+            reviewed_revision: 0,
+            review_due: Duration::ZERO,
+            quotas: Quotas::default(),
+            audit: Audit::default(),
+        }
+    }
+
+    /// Returns the call if it may be served now. Otherwise the guard answers it, or returns it from
+    /// [`Self::release`].
+    pub(crate) fn admit(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        credential: Credential,
+        request: Request,
+    ) -> Option<(Viewer, Request)> {
+        if let Ok(viewer) = self.try_accept(shared, call, &credential, &request) {
+            return viewer.map(|viewer| (viewer, request));
+        }
+        let (max, bytes) = (shared.config.limits.calls, budget_bytes(&request));
+        if self.waiting.len() >= max {
+            respond(shared, call, Refused::at_limit(max, "calls that wait for the access rules"));
+        } else if let Some(Err(full)) = (bytes > 0).then(|| shared.admit_publish(bytes)) {
+            respond(shared, call, full);
+        } else {
+            self.waiting.insert(
+                call,
+                Waiting { arrival: self.arrivals, since: shared.now(), bytes, credential, request },
+            );
+            self.arrivals += 1;
+            self.read(shared);
+        }
+        None
+    }
+
+    /// Judges the waiting calls again if a read has completed. Returns those that may be served.
+    pub(crate) fn release(&mut self, shared: &mut Shared) -> Vec<(CallId, Viewer, Request)> {
+        let mut released = Vec::new();
+        if std::mem::replace(&mut self.judged_reads, shared.access.reads) == shared.access.reads {
+            return released;
+        }
+        let mut waiting: Vec<_> = std::mem::take(&mut self.waiting).into_iter().collect();
+        waiting.sort_by_key(|(_, waiting)| waiting.arrival);
+        for (call, waiting) in waiting {
+            match self.try_accept(shared, call, &waiting.credential, &waiting.request) {
+                Ok(viewer) => {
+                    shared.publish_bytes -= waiting.bytes;
+                    released.extend(viewer.map(|viewer| (call, viewer, waiting.request)));
+                }
+                Err(error) if waiting.arrival < self.read_below => self.refuse(shared, call, &waiting, error),
+                Err(_) => drop(self.waiting.insert(call, waiting)),
+            }
+        }
+        if !self.waiting.is_empty() {
+            self.read(shared);
+        }
+        released
+    }
+
+    /// Returns the open calls that have lost their right, which the broker must end.
+    pub(crate) fn review(&mut self, shared: &mut Shared) -> Vec<(CallId, Refused)> {
+        let (mut ended, revision) = (Vec::new(), shared.access.state.revision());
+        if !shared.access.is_active || (self.reviewed_revision == revision && shared.now() < self.review_due)
+        {
+            return ended;
+        }
+        self.reviewed_revision = revision;
+        self.review_due = shared.now() + shared.config.timeouts.access_refresh;
+        self.quotas.prune(&shared.access.state);
+        self.open.retain(|call, _| shared.responses.is_open(*call));
+        for (call, (credential, request)) in &self.open {
+            if let Err(error) = check(shared, credential, request) {
+                self.audit.refused(shared, credential, request, &error);
+                ended.push((*call, error));
+            }
+        }
+        ended
+    }
+
+    /// Starts a periodic read, and fails the calls that have waited for too long.
+    pub(crate) fn on_status(&mut self, shared: &mut Shared) {
+        let (now, timeout) = (shared.now(), shared.config.timeouts.request);
+        if let Some(catalog) = shared.status.group(shared.placement.catalog) {
+            shared.access.note_schema(now, catalog.schema);
+        }
+        let late: Vec<_> = self.waiting.extract_if(.., |_, waiting| now >= waiting.since + timeout).collect();
+        late.into_iter().for_each(|(call, waiting)| self.refuse(shared, call, &waiting, stale()));
+        let is_due = shared.access.is_active && now >= self.read_due;
+        if is_due || shared.access.current_at.is_none() || !self.waiting.is_empty() {
+            self.read(shared);
+        }
+    }
+
+    pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) {
+        let Some(result) = self.tasks.resume(shared, waiter, outcome) else { return };
+        self.is_reading = false;
+        match result {
+            Ok(arrivals) => self.read_below = arrivals,
+            Err(error) => shared.report_retry("read the access rules", error),
+        }
+    }
+
+    /// Handles the departure of a client.
+    pub(crate) fn cancel(&mut self, shared: &mut Shared, call: CallId) {
+        shared.publish_bytes -= self.waiting.remove(&call).map_or(0, |waiting| waiting.bytes);
+        self.audit.cancel(call);
+        if let Some((_, Request::WatchCredential(_))) = self.open.remove(&call) {
+            shared.responses.close(&mut shared.scheduler, call);
+        }
+    }
+
+    pub(crate) fn disconnected(&mut self, connection: ConnectionId) {
+        self.quotas.disconnected(connection);
+    }
+
+    /// Completes the audit trail with the responses of this step, and forgets ended calls in
+    /// amortized constant time.
+    pub(crate) fn end_step(&mut self, shared: &mut Shared) {
+        self.audit.note_responses(&mut shared.scheduler);
+        if self.open.len() > self.open_max {
+            self.open.retain(|call, _| shared.responses.is_open(*call));
+            self.open_max = 2 * self.open.len();
+        }
+    }
+
+    /// Accepts a call, or answers it and returns `None` if it exceeds a quota. An error is the
+    /// verdict of the current copy, and changes nothing.
+    fn try_accept(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        credential: &Credential,
+        request: &Request,
+    ) -> Result<Option<Viewer>, Refused> {
+        let caller = check(shared, credential, request)?;
+        if let Some(Err(error)) = caller.map(|caller| self.quotas.charge(shared, caller, request)) {
+            self.audit.refused(shared, credential, request, &error);
+            respond(shared, call, error);
+            return Ok(None);
+        }
+        let record = self.audit.accepted(shared, (call, credential, request), caller);
+        let viewer = Viewer::of(caller.filter(|_| has_listing(request)));
+        record.into_iter().for_each(|record| shared.scheduler.report(record));
+        if can_stay_open(request) {
+            self.open.insert(call, (credential.clone(), request.clone()));
+        }
+        Ok(Some(viewer))
+    }
+
+    fn refuse(&mut self, shared: &mut Shared, call: CallId, waiting: &Waiting, error: Refused) {
+        shared.publish_bytes -= waiting.bytes;
+        self.audit.refused(shared, &waiting.credential, &waiting.request, &error);
+        respond(shared, call, error);
+    }
+
+    /// Starts a read for all calls that wait now, unless one is running.
+    fn read(&mut self, shared: &mut Shared) {
+        if std::mem::replace(&mut self.is_reading, true) {
+            return;
+        }
+        self.read_due = shared.now() + shared.config.timeouts.access_refresh;
+        let needs_topics =
+            self.waiting.values().any(|waiting| names_unknown_partition(shared, &waiting.request));
+        let read = move |cx: &mut Context<'_>| {
+            if needs_topics {
+                topics::list(cx)?;
+            }
+            refresh(cx)
+        };
+        let arrivals = self.arrivals;
+        self.tasks.spawn(shared, read, move |result| result.map(|_| arrivals));
+    }
+}
+
+/// Returns the size of a call's events, unless its front end bounds the calls that wait.
+fn budget_bytes(request: &Request) -> usize {
+    match request {
+        Request::Publish(call) if call.when_full == WhenFull::Refuse => event_bytes(&call.event),
+        Request::PublishBatch(call) => call.events.iter().map(|(_, event)| event_bytes(event)).sum(),
+        Request::ReplaceEvent(call) => event_bytes(&call.event),
+        _ => 0,
+    }
+}
+
+/// Returns true if a call may go on for longer than a request timeout.
+fn can_stay_open(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Subscribe(_)
+            | Request::Claim(_)
+            | Request::WatchEvent(_)
+            | Request::Replay(_)
+            | Request::SyncPartition(_)
+            | Request::RedriveMatching(_)
+            | Request::ChangeNodes(_)
+            | Request::Backup(_)
+            | Request::WatchCredential(_)
+    )
+}
+
+/// Returns false for the frequent calls, which list nothing and thus need no copy of the identity.
+fn has_listing(request: &Request) -> bool {
+    !matches!(
+        request,
+        Request::Publish(_) | Request::PublishBatch(_) | Request::Settle(_) | Request::Authorize(_)
+    )
+}
+
+fn respond(shared: &mut Shared, call: CallId, error: Refused) {
+    shared.scheduler.effects.push(Effect::Respond { call, result: Err(error), bytes: 0 });
+}

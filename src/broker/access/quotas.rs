@@ -1,0 +1,117 @@
+//! Enforces the quotas of identities at this broker. The counts are soft state: each node has its
+//! own, and a restart clears them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chronon_core::catalog::access::{AccessState, Action, Quota};
+
+use super::bucket::Bucket;
+use super::check::Principal;
+use crate::api::{ConnectionId, Refused, Request, event_bytes};
+use crate::shared::Shared;
+use crate::units::u64_of;
+
+/// The usage of each identity that has a quota.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Quotas(BTreeMap<String, Usage>);
+
+#[derive(Clone, Debug, Default)]
+struct Usage {
+    /// The limits under which the buckets were charged.
+    quota: Quota,
+    requests: Bucket,
+    bytes: Bucket,
+    connections: BTreeSet<ConnectionId>,
+    /// The number of the survey that was last counted, and its pending events.
+    pending: (u64, u64),
+}
+
+impl Quotas {
+    /// Charges a call, or refuses it without a charge.
+    pub(super) fn charge(
+        &mut self,
+        shared: &Shared,
+        caller: Principal<'_>,
+        request: &Request,
+    ) -> Result<(), Refused> {
+        let (quota, now) = (caller.identity.quota, shared.now());
+        if quota == Quota::default() {
+            return Ok(());
+        }
+        let usage = self.0.entry(caller.name.clone()).or_default();
+        if std::mem::replace(&mut usage.quota, quota) != quota {
+            (usage.requests, usage.bytes) = Default::default();
+        }
+        let over = |max: u64, what: &str, retry_after| Refused::OverQuota {
+            why: format!("identity {} has reached its quota of {max} {what}", caller.name),
+            retry_after,
+        };
+        let published = match request {
+            Request::Authorize(call)
+                if quota.connections > 0 && !usage.connections.contains(&call.connection) =>
+            {
+                if u64_of(usage.connections.len()) >= quota.connections {
+                    return Err(over(quota.connections, "connections to this node", CONNECTION_RETRY));
+                }
+                usage.connections.insert(call.connection);
+                return Ok(());
+            }
+            // These belong to other calls. A refused settlement would only cause more deliveries.
+            Request::Authorize(_)
+            | Request::WatchCredential(_)
+            | Request::SetCredits(_)
+            | Request::Settle(_) => {
+                return Ok(());
+            }
+            Request::Publish(call) => Some(event_bytes(&call.event)),
+            Request::ReplaceEvent(call) => Some(event_bytes(&call.event)),
+            Request::PublishBatch(call) => {
+                Some(call.events.iter().map(|(_, event)| event_bytes(event)).sum())
+            }
+            Request::TriggerSchedule(_) | Request::Backfill(_) => Some(0),
+            _ => None,
+        };
+        if let Some(wait) = usage.requests.wait(now) {
+            return Err(over(quota.requests_per_s, "requests a second", wait));
+        }
+        if let Some(bytes) = published {
+            if let Some(wait) = usage.bytes.wait(now) {
+                return Err(over(quota.bytes_per_s, "bytes a second", wait));
+            }
+            if quota.pending_events > 0 && usage.pending_events(shared, caller) >= quota.pending_events {
+                return Err(over(quota.pending_events, "pending events", shared.config.timeouts.survey));
+            }
+            usage.bytes.charge(now, u64_of(bytes), quota.bytes_per_s);
+        }
+        usage.requests.charge(now, 1, quota.requests_per_s);
+        Ok(())
+    }
+
+    pub(super) fn disconnected(&mut self, connection: ConnectionId) {
+        for usage in self.0.values_mut() {
+            usage.connections.remove(&connection);
+        }
+    }
+
+    /// Forgets the identities that were deleted.
+    pub(super) fn prune(&mut self, state: &AccessState) {
+        self.0.retain(|name, _| state.identities().contains_key(name));
+    }
+}
+
+impl Usage {
+    /// Returns the pending events in the caller's topics, as of the last survey.
+    fn pending_events(&mut self, shared: &Shared, caller: Principal<'_>) -> u64 {
+        let (number, groups) = &shared.survey;
+        if self.pending.0 != *number {
+            let partitions = groups.iter().flat_map(|group| group.partitions.iter());
+            let own = partitions.filter(|(topic, _)| caller.identity.may(Action::Publish, topic, None));
+            self.pending = (*number, own.map(|(_, view)| view.scheduled + view.ready).sum());
+        }
+        self.pending.1
+    }
+}
+
+/// The broker cannot know when another connection closes, so this is only advice.
+const CONNECTION_RETRY: Duration = Duration::from_secs(1);

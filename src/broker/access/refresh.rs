@@ -1,0 +1,45 @@
+//! Reads the access state from the catalog into the broker's copy.
+
+use std::sync::Arc;
+
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::catalog::access::{AccessPage, AccessQuery, AccessState};
+use chronon_core::node::Freshness;
+
+use crate::api::Refused;
+use crate::shared::AccessCopy;
+use crate::task::{Context, Next, Step};
+
+/// Returns a copy that has every change committed before the call.
+pub(crate) fn refresh(cx: &mut Context<'_>) -> Step<AccessCopy> {
+    let (started, known) = cx.once(|shared| (shared.now(), Arc::clone(&shared.access.state)))?;
+    let first = read(cx, &AccessQuery::unless_at(known.revision()))?;
+    let state = if first.revision == known.revision() { known } else { Arc::new(read_rest(cx, &first)?) };
+    cx.once(|shared| {
+        shared.access.note_read(started, &state, first.is_active);
+        shared.access.clone()
+    })
+}
+
+/// Reads the pages after the first, and starts again if the state changes meanwhile.
+fn read_rest(cx: &mut Context<'_>, first: &Arc<AccessPage>) -> Step<AccessState> {
+    let (state, _) = cx.repeat((AccessState::default(), Arc::clone(first)), |cx, (state, page)| {
+        state.load(page);
+        let Some(query) = page.next.clone() else { return Ok(Next::Done) };
+        *page = read(cx, &query)?;
+        if page.revision != state.revision() {
+            (*state, *page) = (AccessState::default(), read(cx, &AccessQuery::default())?);
+        }
+        Ok(Next::Again)
+    })?;
+    Ok(state)
+}
+
+fn read(cx: &mut Context<'_>, query: &AccessQuery) -> Step<Arc<AccessPage>> {
+    let (_, page) = cx.query(
+        (cx.placement().catalog, Freshness::Linearizable),
+        || BuiltinQuery::access(query),
+        |view| view.access().map(Arc::new).ok_or_else(|| Refused::unexpected(&view)),
+    )?;
+    Ok(page)
+}

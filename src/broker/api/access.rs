@@ -1,0 +1,146 @@
+//! Credentials, and the calls about access control. No secret enters the broker: a front end passes
+//! the hash of a token, or the claims of a JWT whose signature it has verified.
+
+use std::sync::Arc;
+
+use chronon_core::catalog::access::{Identity, JwtIssuer, JwtKey, TokenId};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{Hash, Nanos, Timestamp};
+
+/// The proof of identity that comes with a call.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum Credential {
+    #[default]
+    None,
+    /// The hash of an API token.
+    Token(Hash),
+    Jwt(Arc<Claims>),
+    /// The common name of a client certificate that the TLS handshake has verified.
+    Certificate(Arc<String>),
+    /// The front end has rejected the credential for this reason.
+    Rejected(Arc<String>),
+    /// A JWT that the front end has not verified, because checking was off.
+    Unverified,
+}
+
+/// The content of a JWT with a valid signature.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Claims {
+    pub subject: String,
+    pub issuer: String,
+    /// The audience among the token's that the cluster required.
+    pub audience: String,
+    /// The key that has signed it.
+    pub key: JwtKey,
+    pub not_before: Timestamp,
+    pub expires: Timestamp,
+}
+
+/// The driver's id for a client's connection. It must not be reused within a broker's life.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ConnectionId(pub u64);
+
+/// Checks a client's request before the front end reads its body, and counts its connection. It is
+/// the only check of a request that the front end answers by itself.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Authorize {
+    /// The front end's name for the request, for the audit trail.
+    pub method: String,
+    pub connection: ConnectionId,
+    /// True if the answer shows the state of the cluster, as that of a `ClusterStatus` does.
+    pub shows_cluster: bool,
+}
+
+/// Fails as soon as the caller's credential is no longer valid, and never succeeds. A front end
+/// makes this call for a stream that has no other open call while it is idle.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct WatchCredential;
+
+/// Reads the keys with which a front end verifies a JWT. It needs no credential.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct GetJwtIssuer;
+
+/// Sets or removes the issuer whose JWTs are accepted.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SetJwtIssuer {
+    pub issuer: Option<JwtIssuer>,
+}
+
+/// Turns checking on, and adds the first administrator's token.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct EnableAccess {
+    pub hash: Hash,
+}
+
+/// Turns checking off.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct DisableAccess;
+
+/// Asks whether checking is on, and who the caller is.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct DescribeAccess;
+
+/// The result of a [`DescribeAccess`].
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct AccessDescription {
+    pub is_enabled: bool,
+    /// `None` if the call was not checked.
+    pub caller: Option<(String, Identity)>,
+    pub jwt_issuer: Option<String>,
+}
+
+/// Creates an identity, or replaces its rights and quotas.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SetIdentity {
+    pub name: String,
+    pub identity: Identity,
+}
+
+/// Lists identities by name.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ListIdentities {
+    pub page: String,
+}
+
+/// Deletes an identity with its tokens.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct DeleteIdentity {
+    pub name: String,
+}
+
+/// Adds a token to an identity.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct CreateToken {
+    pub hash: Hash,
+    pub name: String,
+    /// The identity to create, which must equal an existing one. With `None`, it must exist.
+    pub identity: Option<Identity>,
+    pub lifetime: Option<Nanos>,
+}
+
+/// Lists all tokens by id.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ListTokens;
+
+/// Deletes a token.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct RevokeToken {
+    pub id: TokenId,
+}

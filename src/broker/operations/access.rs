@@ -1,0 +1,151 @@
+//! Enables access control, and manages identities and tokens.
+
+use std::ops::Bound;
+use std::time::Duration;
+
+use chronon_core::catalog::access::{
+    ACCESS_SCHEMA, AccessAnswer, AccessCommand, AccessError, Identity, JwtIssuer, Token,
+};
+use chronon_core::node::Answer;
+use chronon_core::types::{Blob, NodeId};
+
+use crate::access::{Viewer, refresh};
+use crate::api::{
+    AccessDescription, CreateToken, DeleteIdentity, EnableAccess, ListIdentities, Page, Refused, RevokeToken,
+    SetIdentity, SetJwtIssuer,
+};
+use crate::task::{Context, Next, Step, refused};
+use crate::{cluster, topics};
+
+/// Turns checking on. Every member must first have applied the activation: from then on its broker
+/// refuses calls unless it can read the access state, so none can miss the change.
+pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token> {
+    activate(cx)?;
+    retry(cx, |cx| {
+        let (statuses, catalog) = (cx.statuses()?, cx.placement().catalog);
+        let has_applied = |node| {
+            let mut groups = statuses.get(&NodeId::new(node)).into_iter().flatten().flat_map(|of| &of.groups);
+            groups.any(|report| report.group == catalog.get() && report.schema >= ACCESS_SCHEMA.0)
+        };
+        let members = &cluster::latest_report(&statuses, catalog)?.members;
+        Ok(members.iter().map(|member| member.node).find(|node| !has_applied(*node)).map(|node| {
+            format!("node {node} does not answer or lags, and would go on without checks; start or remove it")
+        }))
+    })?;
+    added(execute(cx, &AccessCommand::Enable { hash: request.hash })?)
+}
+
+pub(crate) fn disable(cx: &mut Context<'_>) -> Step<()> {
+    if refresh(cx)?.state.is_enabled() {
+        execute(cx, &AccessCommand::Disable)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer) -> Step<AccessDescription> {
+    let state = refresh(cx)?.state;
+    Ok(AccessDescription {
+        is_enabled: state.is_enabled(),
+        caller: viewer.caller().cloned(),
+        jwt_issuer: state.jwt_issuer().map(|trusted| trusted.issuer.clone()),
+    })
+}
+
+pub(crate) fn set_identity(cx: &mut Context<'_>, SetIdentity { name, identity }: &SetIdentity) -> Step<()> {
+    activate(cx)?;
+    execute(cx, &AccessCommand::SetIdentity { name: name.clone(), identity: identity.clone() }).map(drop)
+}
+
+pub(crate) fn list_identities(
+    cx: &mut Context<'_>,
+    request: &ListIdentities,
+) -> Step<Page<(String, Identity)>> {
+    let state = refresh(cx)?.state;
+    let mut rest = state.identities().range(Bound::Excluded(&request.page));
+    let page = rest.by_ref().take(IDENTITIES_PER_PAGE);
+    let rows: Vec<_> = page.map(|(name, identity)| (name.clone(), identity.clone())).collect();
+    let next = rest.next().and(rows.last()).map(|(name, _)| name.clone()).unwrap_or_default();
+    Ok(Page { rows, next })
+}
+
+pub(crate) fn delete_identity(cx: &mut Context<'_>, DeleteIdentity { name }: &DeleteIdentity) -> Step<()> {
+    if !refresh(cx)?.state.identities().contains_key(name) {
+        return Err(Refused::NotFound(format!("no such identity: {name}")).into());
+    }
+    execute(cx, &AccessCommand::DeleteIdentity { name: name.clone() }).map(drop)
+}
+
+pub(crate) fn create_token(cx: &mut Context<'_>, request: &CreateToken) -> Step<Token> {
+    activate(cx)?;
+    let CreateToken { hash, name, identity, lifetime } = request.clone();
+    added(execute(cx, &AccessCommand::AddToken { hash, name, identity, lifetime })?)
+}
+
+pub(crate) fn list_tokens(cx: &mut Context<'_>) -> Step<Vec<Token>> {
+    Ok(refresh(cx)?.state.tokens().values().cloned().collect())
+}
+
+pub(crate) fn revoke_token(cx: &mut Context<'_>, RevokeToken { id }: &RevokeToken) -> Step<Token> {
+    let revoked = if refresh(cx)?.is_active { execute(cx, &AccessCommand::RevokeToken(*id))? } else { None };
+    let unknown = || Refused::NotFound(format!("no such token: {id}; `chronon token list` shows the ids"));
+    Ok(revoked.ok_or_else(unknown)?)
+}
+
+pub(crate) fn jwt_issuer(cx: &mut Context<'_>) -> Step<Option<JwtIssuer>> {
+    Ok(refresh(cx)?.state.jwt_issuer().cloned())
+}
+
+pub(crate) fn set_jwt_issuer(cx: &mut Context<'_>, request: &SetJwtIssuer) -> Step<()> {
+    activate(cx)?;
+    execute(cx, &AccessCommand::SetJwtIssuer(request.issuer.clone())).map(drop)
+}
+
+/// Activates the catalog's schema 2, which its primary declines until every member supports it.
+fn activate(cx: &mut Context<'_>) -> Step<()> {
+    retry(cx, |cx| {
+        if refresh(cx)?.is_active {
+            return Ok(None);
+        }
+        match topics::request_activation(cx, cx.placement().catalog, ACCESS_SCHEMA)? {
+            Ok(Answer::Committed { .. }) => Ok(None),
+            Ok(Answer::Declined { why }) => Ok(Some(format!("not every node supports it: {why}"))),
+            Ok(other) => {
+                Err(Refused::Unavailable(format!("the catalog's primary answered {other:?}")).into())
+            }
+            Err(why) => Err(Refused::Unavailable(why).into()),
+        }
+    })
+}
+
+/// Repeats `attempt` while it returns an obstacle, and fails with one that lasts.
+fn retry(cx: &mut Context<'_>, attempt: impl Fn(&mut Context<'_>) -> Step<Option<String>>) -> Step<()> {
+    let deadline = cx.now()? + OBSTACLE_TIMEOUT;
+    cx.repeat((), |cx, ()| {
+        let Some(obstacle) = attempt(cx)? else { return Ok(Next::Done) };
+        if cx.now()? >= deadline {
+            return Err(Refused::Invalid(format!("cannot set up access control: {obstacle}")).into());
+        }
+        cx.sleep(cluster::PAUSE)?;
+        Ok(Next::Again)
+    })
+}
+
+/// Executes a command, and lets this broker enforce it before the caller gets the answer.
+fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>> {
+    let executed = cx.execute::<AccessAnswer>(cx.placement().catalog, || Blob::from(command.body()))?;
+    let token = executed.map_err(|failure| refused(&failure))?.1.map_err(|error| match error {
+        AccessError::UnknownIdentity => Refused::NotFound(error.to_string()),
+        _ => Refused::Invalid(error.to_string()),
+    })?;
+    cx.attempt("read the access rules", refresh)?;
+    Ok(token)
+}
+
+fn added(token: Option<Token>) -> Step<Token> {
+    Ok(token.ok_or_else(|| Refused::Unavailable("the catalog answered without the new token".to_owned()))?)
+}
+
+/// The time that a member gets to report its schema, or to apply the activation.
+const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A page of the largest identities has less than 2 MiB.
+const IDENTITIES_PER_PAGE: usize = 100;

@@ -1,0 +1,50 @@
+//! Reads a JSON Web Key Set (RFC 7517).
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use chronon_core::catalog::access::{JwtAlgorithm, JwtKey};
+use serde_json::Value;
+
+use super::jwt;
+
+/// Returns the signature keys of a set. Keys for encryption are left out, and any other key that
+/// cannot be used is an error.
+pub(crate) fn read_key_set(text: &str) -> Result<Vec<JwtKey>, String> {
+    if text.len() > KEY_SET_BYTES_MAX {
+        return Err(format!("the key set has {} bytes, and may have {KEY_SET_BYTES_MAX}", text.len()));
+    }
+    let set: Value =
+        serde_json::from_str(text).map_err(|error| format!("the key set is not JSON: {error}"))?;
+    let keys = set["keys"].as_array().ok_or("the key set has no array `keys`")?;
+    let signing = (1..).zip(keys).filter(|(_, key)| key["use"] != "enc");
+    signing
+        .map(|(number, key)| read_key(key).map_err(|why| format!("key {number} of the key set {why}")))
+        .collect()
+}
+
+fn read_key(key: &Value) -> Result<JwtKey, String> {
+    if key.get("d").is_some() {
+        return Err("is a private key; give only public keys".to_owned());
+    }
+    let bytes = |name: &str| {
+        let decoded = key[name].as_str().and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
+        decoded.ok_or_else(|| format!("has no `{name}` in base64url"))
+    };
+    // Some issuers write a sign byte, which the verifier does not take.
+    let number = |name| bytes(name).map(|bytes| bytes.into_iter().skip_while(|byte| *byte == 0).collect());
+    let coordinate =
+        |name| bytes(name)?.try_into().map_err(|_| format!("has an `{name}` that is not 32 bytes long"));
+    let algorithm = match (key["kty"].as_str(), key["crv"].as_str()) {
+        (Some("RSA"), _) => JwtAlgorithm::Rs256 { n: number("n")?, e: number("e")? },
+        (Some("EC"), Some("P-256")) => JwtAlgorithm::Es256 { x: coordinate("x")?, y: coordinate("y")? },
+        (Some("OKP"), Some("Ed25519")) => JwtAlgorithm::EdDsa(coordinate("x")?),
+        _ => return Err(UNSUPPORTED.to_owned()),
+    };
+    if key.get("alg").is_some_and(|name| *name != jwt::name(&algorithm)) {
+        return Err(UNSUPPORTED.to_owned());
+    }
+    Ok(JwtKey { id: key["kid"].as_str().unwrap_or_default().to_owned(), algorithm })
+}
+
+const UNSUPPORTED: &str = "is not for RS256, ES256 or EdDSA with Ed25519; remove it";
+const KEY_SET_BYTES_MAX: usize = 64 << 10;
