@@ -150,6 +150,9 @@ fn warn_of_unused_flags(verb: &EffectVerb, given: &clap::ArgMatches) {
         if is_given("server") && !is_given("nodes") {
             warn(format_args!("--server has no effect here: this command needs --nodes, the requests port"));
         }
+        for flag in ["token", "context"].into_iter().filter(|flag| is_given(flag)) {
+            warn(format_args!("--{flag} has no effect here: it applies only to the gRPC port"));
+        }
         return;
     }
     if is_given("nodes") && !is_given("server") {

@@ -98,6 +98,7 @@ const HEADINGS: [(&str, &[Section]); 3] = [
             ("Events", &["publish", "subscribe", "schedule", "event", "replay", "topic", "consumers", "dlq"]),
             ("Webhooks and workers", &["endpoint", "effect"]),
             ("Cluster", &["serve", "format", "health", "status", "cluster", "tls", "group"]),
+            ("Access control", &["auth", "token", "identity", "context"]),
             ("Tools", &["log", "bench", "crash-test", "completions", "man"]),
             ("Demos", &["kv", "bank", "post"]),
         ],

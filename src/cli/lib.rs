@@ -97,6 +97,12 @@ enum Verb {
     #[command(subcommand)]
     Tls(tls::TlsVerb),
     #[command(subcommand)]
+    Auth(events::AuthVerb),
+    Token(events::TokenArgs),
+    Identity(events::IdentityArgs),
+    #[command(subcommand)]
+    Context(events::ContextVerb),
+    #[command(subcommand)]
     Log(log::LogVerb),
     #[command(subcommand)]
     #[cfg(feature = "lab")]
@@ -176,6 +182,10 @@ fn dispatch(verb: Verb, matches: &ArgMatches, output: Format, version: &str) -> 
         Verb::Group(verb) => group::run(&verb)?,
         Verb::Cluster(verb) => cluster::run(&verb, output)?,
         Verb::Tls(verb) => tls::run(&verb)?,
+        Verb::Auth(verb) => events::auth(&verb)?,
+        Verb::Token(args) => events::token(&args)?,
+        Verb::Identity(args) => events::identity(&args)?,
+        Verb::Context(verb) => events::context(&verb)?,
         Verb::Log(verb) => {
             let (answer, is_sound) = log::run(&verb)?;
             print(output, &answer);

@@ -1,7 +1,9 @@
 //! The commands of the event database, and the gRPC connection that they share.
 
+mod access;
 mod backup;
 mod consumers;
+mod contexts;
 mod dlq;
 pub(super) mod effect;
 mod endpoint;
@@ -16,6 +18,7 @@ mod recurring;
 mod redrive;
 mod replay;
 mod schedule;
+mod secret;
 mod subscribe;
 mod topic;
 
@@ -33,11 +36,14 @@ use crate::args::{CONNECTION, Timeout};
 use crate::output::text_or_hex as text;
 use crate::output::{note, rows};
 use crate::ports::GrpcFailure;
-use chronon_client::events::{Events, EventsError};
+use chronon_client::events::{ConnectOptions, Events, EventsError};
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::tls;
+use contexts::{Contexts, Profile};
+use secret::Secret;
 
+pub(super) use access::{AuthVerb, ContextVerb, IdentityArgs, TokenArgs, auth, context, identity, token};
 pub(super) use backup::{BackupArgs, RestoreArgs, backup, restore};
 pub(super) use consumers::{ConsumersArgs, consumers};
 pub(super) use dlq::{DlqArgs, dlq};
@@ -53,15 +59,14 @@ pub(super) use topic::{TopicArgs, topic};
 #[derive(Args, Clone, Debug)]
 pub(super) struct ServerArgs {
     /// The gRPC addresses of nodes, as HOST:PORT or URLs, separated by commas. If one does not
-    /// answer, the next is tried.
+    /// answer, the next is tried [default: those of the current context, or 127.0.0.1:9000].
     #[arg(
         long,
         global = true,
         env = "CHRONON_SERVER",
         value_delimiter = ',',
         value_name = "ADDRESS",
- default_value = "127.0.0.1:9000",
- help_heading = CONNECTION
+        help_heading = CONNECTION
     )]
     server: Vec<String>,
     /// Connect over TLS, and trust this CA certificate (PEM).
@@ -73,19 +78,44 @@ pub(super) struct ServerArgs {
     /// The private key of the client certificate (PEM).
     #[arg(long, global = true, env = "CHRONON_TLS_KEY", value_name = "FILE", help_heading = CONNECTION)]
     tls_key: Option<PathBuf>,
+    /// The API token or JWT, for a cluster with access control. Other users of this machine can see
+    /// a flag, but not the variable.
+    #[arg(long, global = true, env = "CHRONON_TOKEN", hide_env_values = true, value_name = "TOKEN", help_heading = CONNECTION)]
+    token: Option<Secret>,
+    /// Take the options that are not given from this saved context; see `chronon context`.
+    #[arg(long, global = true, env = "CHRONON_CONTEXT", value_name = "NAME", help_heading = CONNECTION)]
+    context: Option<String>,
     #[command(flatten)]
     timeout: Timeout,
 }
 
 impl ServerArgs {
-    /// Returns the addresses as URLs. One without a scheme uses TLS if `--tls-ca` is given.
-    fn urls(&self) -> impl Iterator<Item = String> {
-        let scheme = if self.tls_ca.is_some() { "https" } else { "http" };
-        self.server.iter().map(move |address| match address.parse::<Place>() {
-            Ok(_) => format!("{scheme}://{address}"),
-            Err(_) => address.clone(),
+    /// Completes the options from a context. The current context does not apply to an explicit server,
+    /// so that its token never goes to another cluster by accident.
+    fn profile(&self) -> anyhow::Result<Profile> {
+        let is_wanted = self.context.is_some() || self.server.is_empty();
+        let contexts = if is_wanted { Contexts::load()? } else { Contexts::default() };
+        let saved = match self.context.as_ref().or(contexts.current.as_ref()) {
+            Some(name) => contexts.get(name)?.clone(),
+            None => Profile { server: vec![SERVER_DEFAULT.to_owned()], ..Profile::default() },
+        };
+        Ok(Profile {
+            server: if self.server.is_empty() { saved.server } else { self.server.clone() },
+            tls_ca: self.tls_ca.clone().or(saved.tls_ca),
+            tls_certificate: self.tls_certificate.clone().or(saved.tls_certificate),
+            tls_key: self.tls_key.clone().or(saved.tls_key),
+            token: self.token.as_ref().map(Secret::token).transpose()?.flatten().or(saved.token),
         })
     }
+}
+
+/// Returns the addresses as URLs. One without a scheme uses TLS if `--tls-ca` is given.
+fn urls(profile: &Profile) -> impl Iterator<Item = String> {
+    let scheme = if profile.tls_ca.is_some() { "https" } else { "http" };
+    profile.server.iter().map(move |address| match address.parse::<Place>() {
+        Ok(_) => format!("{scheme}://{address}"),
+        Err(_) => address.clone(),
+    })
 }
 
 /// Runs a command that talks to a server. Escapes its error to one line, because a server's errors
@@ -105,32 +135,33 @@ fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<
 
 /// Connects to a node. Retries until the timeout, because the node may still be starting.
 async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
-    let (start, timeout) = (Instant::now(), args.timeout.for_grpc());
+    let (start, timeout, profile) = (Instant::now(), args.timeout.for_grpc(), args.profile()?);
     let mut is_announced = !std::io::stderr().is_terminal();
     loop {
-        let error = match connect_once(args).await {
+        let error = match connect_once(&profile, timeout).await {
             Err(error) if matches!(error.downcast_ref(), Some(EventsError::Unreachable { .. })) => error,
             other => return other,
         };
         let wait = format_span(timeout);
         anyhow::ensure!(start.elapsed() < timeout, "{error}; gave up after {wait}");
         if !std::mem::replace(&mut is_announced, true) {
-            note(format_args!("waiting up to {wait} for a node at {} ...", args.server.join(", ")));
+            note(format_args!("waiting up to {wait} for a node at {} ...", profile.server.join(", ")));
         }
         tokio::time::sleep(CONNECT_PAUSE).await;
     }
 }
 
-async fn connect_once(args: &ServerArgs) -> anyhow::Result<Events> {
-    let (addresses, timeout) = (args.urls(), args.timeout.for_grpc());
-    let (ca, shown) = match (&args.tls_ca, &args.tls_certificate, &args.tls_key) {
-        (None, None, None) => return Ok(Events::connect(addresses, timeout).await?),
-        (Some(ca), None, None) => (ca, None),
-        (Some(ca), Some(certificate), Some(key)) => (ca, Some((certificate.as_path(), key.as_path()))),
+async fn connect_once(profile: &Profile, timeout: Duration) -> anyhow::Result<Events> {
+    let files = match (&profile.tls_ca, &profile.tls_certificate, &profile.tls_key) {
+        (None, None, None) => None,
+        (Some(ca), None, None) => Some((ca, None)),
+        (Some(ca), Some(certificate), Some(key)) => Some((ca, Some((certificate.as_path(), key.as_path())))),
         _ => anyhow::bail!("--tls-certificate and --tls-key must be given together, and need --tls-ca"),
     };
-    let tls = tls::client(tls::authorities(ca)?, shown)?;
-    Ok(Events::connect_over_tls(addresses, tls, timeout).await?)
+    let mut options = ConnectOptions::default();
+    options.tls = files.map(|(ca, shown)| tls::client(tls::authorities(ca)?, shown)).transpose()?;
+    options.token.clone_from(&profile.token);
+    Ok(Events::connect_with(urls(profile), options, timeout).await?)
 }
 
 /// Collects up to `limit` rows of a paginated call. `ask` receives the number of rows still wanted
@@ -167,6 +198,7 @@ fn put_payload(payload: &[u8], row: &mut Value) {
     }
 }
 
+const SERVER_DEFAULT: &str = "127.0.0.1:9000";
 /// The pause between connection attempts.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// The size limit of a response that lists events.

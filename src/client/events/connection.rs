@@ -11,6 +11,7 @@ use tonic::{Response, Status};
 
 use super::error::{EventsError, is_transient};
 use super::gateway::Gateway;
+use super::token::Token;
 use chronon_wire::tls::HTTP_2;
 
 /// The gateways and the current connection. Clones share both.
@@ -41,13 +42,15 @@ impl Gateways {
     pub(super) fn new(
         addresses: impl IntoIterator<Item = impl Into<String>>,
         tls: Option<ClientConfig>,
+        token: Option<Token>,
         patience: Duration,
     ) -> Result<Self, EventsError> {
         let tls = tls.map(|mut tls| {
             tls.alpn_protocols = vec![HTTP_2.into()];
             Arc::new(tls)
         });
-        let gateways = addresses.into_iter().map(|it| Gateway::new(it.into(), tls.as_ref(), patience));
+        let gateways =
+            addresses.into_iter().map(|it| Gateway::new(it.into(), tls.as_ref(), token.clone(), patience));
         let gateways = gateways.collect::<Result<Vec<_>, _>>()?;
         if gateways.is_empty() {
             return Err(EventsError::NoAddress);

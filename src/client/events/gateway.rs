@@ -29,7 +29,9 @@ use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, ServiceExt as _, service_fn};
 
+use super::bearer::BearerWriter;
 use super::error::EventsError;
+use super::token::Token;
 use chronon_wire::causes::in_words;
 
 /// One gateway.
@@ -37,6 +39,7 @@ use chronon_wire::causes::in_words;
 pub(super) struct Gateway {
     address: Uri,
     tls: Option<Arc<ClientConfig>>,
+    token: Option<Token>,
     endpoint: Endpoint,
     refusal: Refusal,
 }
@@ -50,6 +53,7 @@ impl Gateway {
     pub(super) fn new(
         address: String,
         tls: Option<&Arc<ClientConfig>>,
+        token: Option<Token>,
         patience: Duration,
     ) -> Result<Self, EventsError> {
         let bad = || EventsError::BadAddress { address: address.clone() };
@@ -70,7 +74,7 @@ impl Gateway {
             .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
-        Ok(Self { address: uri, tls: tls.cloned(), endpoint, refusal: Refusal::default() })
+        Ok(Self { address: uri, tls: tls.cloned(), token, endpoint, refusal: Refusal::default() })
     }
 
     pub(super) fn address(&self) -> String {
@@ -79,7 +83,9 @@ impl Gateway {
 
     pub(super) async fn connect(&self) -> Result<Channel, String> {
         let (address, tls, refusal) = (self.address.clone(), self.tls.clone(), self.refusal.clone());
-        let dialling = service_fn(move |_| dial(address.clone(), tls.clone(), refusal.clone()));
+        let token = self.token.clone();
+        let dialling =
+            service_fn(move |_| dial(address.clone(), tls.clone(), token.clone(), refusal.clone()));
         let connected = self.endpoint.connect_with_connector(dialling).await;
         connected.map_err(|error| self.refusal().unwrap_or_else(|| in_words(&error)))
     }
@@ -101,8 +107,9 @@ type Line = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
 async fn dial(
     address: Uri,
     tls: Option<Arc<ClientConfig>>,
+    token: Option<Token>,
     refusal: Refusal,
-) -> Result<TokioIo<Join<Listener, WriteHalf<Line>>>, BoxError> {
+) -> Result<TokioIo<Join<Listener, BearerWriter<WriteHalf<Line>>>>, BoxError> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
@@ -112,6 +119,7 @@ async fn dial(
     };
     let line = dialled.inspect_err(|error| refusal.set(permanent_failure(error.as_ref())))?;
     let (line, writer) = split(TokioIo::new(line));
+    let writer = BearerWriter::new(writer, token.as_ref());
     Ok(TokioIo::new(join(Listener { line, refusal, has_received: false }, writer)))
 }
 

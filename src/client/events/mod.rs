@@ -6,6 +6,7 @@
 //!
 //! The [crate documentation](crate) has an example.
 
+mod bearer;
 mod connection;
 mod delivered;
 mod error;
@@ -16,6 +17,7 @@ mod ids;
 mod publisher;
 mod renewal;
 mod subscription;
+mod token;
 
 use std::time::Duration;
 
@@ -35,10 +37,21 @@ pub use event::{Changed, Due, EventId, NewEvent, Published, draw_name};
 pub use ids::Replaced;
 pub use publisher::{Pending, Publisher};
 pub use subscription::{Subscribe, Subscription};
+pub use token::Token;
 
 /// A client of the event database. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct Events(Gateways);
+
+/// The optional settings of [`Events::connect_with`]. The default has neither TLS nor a token.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ConnectOptions {
+    /// The trusted authorities and any client certificate.
+    pub tls: Option<ClientConfig>,
+    /// The token that every request carries, including those on [`Events::channel`].
+    pub token: Option<Token>,
+}
 
 impl Events {
     /// Connects to the first address that accepts. Each is a URL such as `http://127.0.0.1:9000`.
@@ -51,7 +64,7 @@ impl Events {
         addresses: impl IntoIterator<Item = impl Into<String>>,
         patience: Duration,
     ) -> Result<Self, EventsError> {
-        Self::connect_to(Gateways::new(addresses, None, patience)?).await
+        Self::connect_with(addresses, ConnectOptions::default(), patience).await
     }
 
     /// Like [`Events::connect`], over TLS. Each address is a URL such as `https://10.0.0.1:9000`.
@@ -65,10 +78,20 @@ impl Events {
         tls: ClientConfig,
         patience: Duration,
     ) -> Result<Self, EventsError> {
-        Self::connect_to(Gateways::new(addresses, Some(tls), patience)?).await
+        Self::connect_with(addresses, ConnectOptions { tls: Some(tls), token: None }, patience).await
     }
 
-    async fn connect_to(gateways: Gateways) -> Result<Self, EventsError> {
+    /// Like [`Events::connect`], with a token, over TLS, or both. The cluster checks the token at each
+    /// call, and a call that it does not allow fails with [`EventsError::Refused`].
+    ///
+    /// # Errors
+    /// Those of [`Events::connect_over_tls`].
+    pub async fn connect_with(
+        addresses: impl IntoIterator<Item = impl Into<String>>,
+        ConnectOptions { tls, token }: ConnectOptions,
+        patience: Duration,
+    ) -> Result<Self, EventsError> {
+        let gateways = Gateways::new(addresses, tls, token, patience)?;
         gateways.connect().await?;
         Ok(Self(gateways))
     }

@@ -115,6 +115,25 @@ const WITH_A_NODE: &[Step] = &[
     run("log entry --consensus-group 1 --op 1", "/hash", ""),
     // No build knows schema 3.
     refused("group activate --group 1 --schema 3", 1, "at most"),
+
+    run("auth status", "/enabled", "off"),
+    run("identity set shop --publish orders* --requests 100", "/rights/0/topics", "shop"),
+    run("identity list", "/0/name", "shop"),
+    run("token create shop --expires 1h", "/token", "chronon_"),
+    run("token list", "/0/id", "shop"),
+    set("id", "token list", "/0/id"),
+    run("token revoke {id}", "/id", "shop"),
+    run("identity delete shop", "/name", "shop"),
+    run("auth jwt --off", "/accepts_jwt", ""),
+    run("auth enable", "/token", "chronon_"),
+    refused("topic list", 1, "CHRONON_TOKEN"),
+    run("auth recover", "/token", "chronon_"),
+    set("token", "auth recover", "/token"),
+    run("context set dev --token {token}", "/name", "dev"),
+    run("context use dev", "/current", "dev"),
+    run("context list", "/0/server/0", "dev"),
+    run("auth disable --context dev", "/enabled", "off"),
+    run("context delete dev", "/name", "dev"),
 ];
 
 const CLAIM: Step = set("delivery", "effect claim jobs crew --within 1s --lease 1h", "/0/delivery");
@@ -196,6 +215,7 @@ fn run_with_a_node(folder: &Folder, format: Format) {
             ("CHRONON_SERVER", format!("http://{}", address("grpc"))),
             ("CHRONON_TIMEOUT", "60".to_owned()),
             ("CHRONON_WAIT", "60s".to_owned()),
+            ("CHRONON_CONTEXTS", "contexts.toml".to_owned()),
         ],
     };
     let mut runner = Runner::new(&program, folder.path());

@@ -1,0 +1,185 @@
+//! `chronon auth`: turns access control on and off, shows it, and recovers the administrator.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use chronon_client::events::Token;
+use chronon_client::{Client, ClientError};
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::catalog::access::{ADMIN, AccessAnswer, AccessCommand, AccessQuery, TokenId};
+use chronon_core::codec;
+use chronon_core::node::Freshness;
+use chronon_core::types::{Blob, GroupId, Hash};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use tonic::{Code, Status};
+
+use super::token::shown_once;
+use super::{ask, identity};
+use crate::args::NodesArgs;
+use crate::events::ServerArgs;
+use crate::output::{Answer, rows};
+use crate::status::survey::Survey;
+use chronon_wire::proto::ext;
+
+/// Turn access control on or off, and show its state.
+///
+/// With access control on, every gRPC call but a health check needs a token or another credential.
+/// See also `chronon token` and `chronon identity`.
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+    chronon auth enable | tail -1 > admin.token\n\
+    chronon auth status")]
+pub(crate) enum AuthVerb {
+    /// Turn access control on for the whole cluster, and print an administrator's token.
+    ///
+    /// The token is the last line of the output, and is shown only once. Every node must be up, and
+    /// run a version that supports access control.
+    #[command(after_help = "chronon auth enable")]
+    Enable(ServerArgs),
+    /// Turn access control off; identities and tokens stay.
+    #[command(after_help = "chronon auth disable")]
+    Disable(ServerArgs),
+    /// Show whether access control is on, and your own rights.
+    #[command(after_help = "chronon auth status")]
+    Status(ServerArgs),
+    /// Accept the JWTs of an issuer, for identities that have --jwt.
+    #[command(after_help = "\
+        chronon auth jwt --issuer https://login.example.com --audience chronon --keys jwks.json\n\
+        chronon auth jwt --off")]
+    Jwt(JwtArgs),
+    /// Replace the tokens of the identity `admin` with a new one, through the requests port.
+    ///
+    /// Use it if the administrator's token is lost or has leaked. It needs no token, so restrict the
+    /// requests port to operators.
+    #[command(after_help = "chronon auth recover --nodes 127.0.0.1:9100")]
+    Recover(NodesArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct JwtArgs {
+    /// The `iss` claim that a JWT must have.
+    #[arg(long, value_name = "TEXT", required_unless_present = "off")]
+    issuer: Option<String>,
+    /// A value that a JWT's `aud` claim must contain.
+    #[arg(long, value_name = "TEXT", required_unless_present = "off")]
+    audience: Option<String>,
+    /// The issuer's public keys, as a JSON Web Key Set for RS256, ES256 or EdDSA.
+    #[arg(long, value_name = "FILE", required_unless_present = "off")]
+    keys: Option<PathBuf>,
+    /// Accept no JWTs any more.
+    #[arg(long, conflicts_with_all = ["issuer", "audience", "keys"])]
+    off: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(crate) fn auth(verb: &AuthVerb) -> anyhow::Result<Answer> {
+    match verb {
+        AuthVerb::Enable(server) => enable(server),
+        AuthVerb::Disable(server) => {
+            let request = ext::DisableAccessRequest {};
+            ask(server, request, |mut client, request| async move { client.disable(request).await })?;
+            Ok(Answer::line(OFF, json!({ "enabled": false })))
+        }
+        AuthVerb::Status(server) => status(server),
+        AuthVerb::Jwt(args) => jwt(args),
+        AuthVerb::Recover(nodes) => recover(nodes),
+    }
+}
+
+fn enable(server: &ServerArgs) -> anyhow::Result<Answer> {
+    let token = Token::draw()?;
+    let request = ext::EnableAccessRequest { secret: token.expose().to_owned() };
+    // The new token authenticates a retry whose first attempt has taken effect.
+    let server = ServerArgs { token: Some(token.expose().parse()?), ..server.clone() };
+    let created = ask(&server, request, |mut client, request| async move {
+        client.enable(request).await.map_err(|status| match status.code() {
+            Code::Unauthenticated => Status::failed_precondition(
+                "access control is already on; if the administrator's token is lost, run `chronon auth recover`",
+            ),
+            _ => status,
+        })
+    })?;
+    Ok(shown_once("access control is on; created", &created, &token))
+}
+
+fn status(server: &ServerArgs) -> anyhow::Result<Answer> {
+    let request = ext::DescribeAccessRequest {};
+    let ext::AccessDescription { enabled, caller, jwt_issuer } =
+        ask(server, request, |mut client, request| async move { client.describe(request).await })?;
+    let jwt_issuer = Some(jwt_issuer).filter(|issuer| !issuer.is_empty());
+    let lines = [
+        Some(if enabled { "access control is on" } else { OFF }.to_owned()),
+        caller.as_ref().map(|caller| format!("you are {}", identity::line(caller))),
+        jwt_issuer.as_ref().map(|issuer| format!("JWTs of {issuer} are accepted")),
+    ];
+    let json = json!({ "enabled": enabled, "caller": caller.as_ref().map(identity::json), "jwt_issuer": jwt_issuer });
+    Ok(Answer { text: rows(lines.into_iter().flatten()), json })
+}
+
+fn jwt(args: &JwtArgs) -> anyhow::Result<Answer> {
+    let mut request = ext::SetJwtIssuerRequest {
+        issuer: args.issuer.clone().unwrap_or_default(),
+        audience: args.audience.clone().unwrap_or_default(),
+        key_set: String::new(),
+    };
+    if let Some(path) = &args.keys {
+        let read = File::open(path)
+            .and_then(|file| file.take(KEY_SET_BYTES_MAX + 1).read_to_string(&mut request.key_set));
+        let bytes = read.with_context(|| format!("cannot read {}", path.display()))? as u64;
+        anyhow::ensure!(
+            (1..=KEY_SET_BYTES_MAX).contains(&bytes),
+            "{} must have 1 byte to 64 KiB",
+            path.display()
+        );
+    }
+    ask(&args.server, request, |mut client, request| async move { client.set_jwt_issuer(request).await })?;
+    let text = args
+        .issuer
+        .as_ref()
+        .map_or("no JWTs are accepted".to_owned(), |of| format!("JWTs of {of} are accepted"));
+    Ok(Answer::line(text, json!({ "accepts_jwt": !args.off, "jwt_issuer": args.issuer })))
+}
+
+fn recover(nodes: &NodesArgs) -> anyhow::Result<Answer> {
+    let (catalog, token) = (find_catalog(nodes)?, Token::draw()?);
+    let hash = Hash::of(token.expose().as_bytes());
+    let answer = match Client::new(nodes.client())
+        .ask(catalog, Blob::from(AccessCommand::Recover { hash }.body()))
+    {
+        Err(ClientError::Refused(_)) => {
+            anyhow::bail!("this cluster has never had access control; turn it on with `chronon auth enable`")
+        }
+        other => other?.1,
+    };
+    codec::decode::<AccessAnswer>(answer.as_slice())??;
+    let created = ext::TokenInfo {
+        id: TokenId::of(&hash).to_string(),
+        identity: ADMIN.to_owned(),
+        ..Default::default()
+    };
+    Ok(shown_once("revoked the administrator's tokens; created", &created, &token))
+}
+
+/// Returns the first group of kind `catalog`, which is the one that brokers use.
+fn find_catalog(nodes: &NodesArgs) -> anyhow::Result<GroupId> {
+    let (survey, query) =
+        (Survey::of_connected(nodes).require_an_answer()?, BuiltinQuery::access(&AccessQuery::default()));
+    let mut failure = None;
+    for (_, report) in survey.groups() {
+        let group = GroupId::new(report.group);
+        match chronon_client::query::<BuiltinView>(&nodes.client(), group, &query, Freshness::Stale) {
+            Ok((_, view)) if view.access().is_some() => return Ok(group),
+            Ok(_) => {}
+            Err(error) => failure = Some(error),
+        }
+    }
+    let missing = "no consensus group answers as a catalog with access control; see `chronon status`";
+    Err(failure.map_or_else(|| anyhow::anyhow!(missing), |error| anyhow::Error::new(error).context(missing)))
+}
+
+const OFF: &str = "access control is off: every client may do everything";
+const KEY_SET_BYTES_MAX: u64 = 64 << 10;

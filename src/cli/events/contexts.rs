@@ -1,0 +1,138 @@
+//! The file of saved contexts: a TOML file that only its owner may read, because it holds tokens.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use chronon_client::events::Token;
+use toml::{Table, Value};
+
+/// The content of the file.
+#[derive(Debug, Default)]
+pub(super) struct Contexts {
+    pub current: Option<String>,
+    pub profiles: BTreeMap<String, Profile>,
+}
+
+/// The settings with which a command reaches one cluster.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Profile {
+    pub server: Vec<String>,
+    pub tls_ca: Option<PathBuf>,
+    pub tls_certificate: Option<PathBuf>,
+    pub tls_key: Option<PathBuf>,
+    pub token: Option<Token>,
+}
+
+impl Contexts {
+    /// Reads the file. A missing one has no contexts.
+    pub(super) fn load() -> anyhow::Result<Self> {
+        let (Some(path), mut text) = (path(), String::new()) else { return Ok(Self::default()) };
+        match File::open(&path)
+            .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text))
+        {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            read => read.map_err(Into::into).and_then(|_| Self::parse(&text)),
+        }
+        .with_context(|| format!("cannot read the contexts in {}", path.display()))
+    }
+
+    /// Replaces the file atomically.
+    pub(super) fn save(&self) -> anyhow::Result<()> {
+        let path = path()
+            .context("cannot save contexts without a home directory; set CHRONON_CONTEXTS to a file")?;
+        let text = self.to_table()?.to_string();
+        anyhow::ensure!(text.len() <= FILE_BYTES_MAX, "the contexts would exceed 1 MiB; delete one first");
+        let write = || {
+            path.parent()
+                .map_or(Ok(()), |folder| DirBuilder::new().recursive(true).mode(0o700).create(folder))?;
+            let unfinished = path.with_extension(format!("{}.new", std::process::id()));
+            let mut file = File::options().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&unfinished, &path)
+        };
+        write().with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    pub(super) fn get(&self, name: &str) -> anyhow::Result<&Profile> {
+        self.profiles
+            .get(name)
+            .with_context(|| format!("no such context: {name}; see `chronon context list`"))
+    }
+
+    fn parse(text: &str) -> anyhow::Result<Self> {
+        anyhow::ensure!(text.len() <= FILE_BYTES_MAX, "the file exceeds 1 MiB");
+        // The full error would quote a line, which may hold a token.
+        let table: Table =
+            text.parse().map_err(|error: toml::de::Error| anyhow::anyhow!("{}", error.message()))?;
+        let mut contexts = Self::default();
+        for (key, value) in table {
+            match (key.as_str(), value) {
+                ("current", Value::String(name)) => contexts.current = Some(name),
+                ("contexts", Value::Table(all)) => {
+                    for (name, value) in all {
+                        let profile = Profile::parse(value).with_context(|| format!("context {name}"))?;
+                        contexts.profiles.insert(name, profile);
+                    }
+                }
+                _ => anyhow::bail!("key `{key}` is unknown or has the wrong type"),
+            }
+        }
+        Ok(contexts)
+    }
+
+    fn to_table(&self) -> anyhow::Result<Table> {
+        let profiles =
+            self.profiles.iter().map(|(name, profile)| Ok((name.clone(), profile.to_table()?.into())));
+        let profiles: Table = profiles.collect::<anyhow::Result<_>>()?;
+        let current = self.current.clone().map(|name| ("current".to_owned(), name.into()));
+        Ok(current.into_iter().chain([("contexts".to_owned(), profiles.into())]).collect())
+    }
+}
+
+impl Profile {
+    fn parse(value: Value) -> anyhow::Result<Self> {
+        let (Value::Table(table), mut profile) = (value, Self::default()) else {
+            anyhow::bail!("it is not a table")
+        };
+        for (key, value) in table {
+            match (key.as_str(), value.as_str()) {
+                ("server", Some(list)) => profile.server = list.split(',').map(str::to_owned).collect(),
+                ("tls_ca", Some(file)) => profile.tls_ca = Some(file.into()),
+                ("tls_certificate", Some(file)) => profile.tls_certificate = Some(file.into()),
+                ("tls_key", Some(file)) => profile.tls_key = Some(file.into()),
+                ("token", Some(secret)) => profile.token = Some(Token::new(secret)?),
+                _ => anyhow::bail!("key `{key}` is unknown or not a string"),
+            }
+        }
+        anyhow::ensure!(!profile.server.is_empty(), "key `server` is missing");
+        Ok(profile)
+    }
+
+    fn to_table(&self) -> anyhow::Result<Table> {
+        let mut table = Table::from_iter([("server".to_owned(), self.server.join(",").into())]);
+        for (key, file) in
+            [("tls_ca", &self.tls_ca), ("tls_certificate", &self.tls_certificate), ("tls_key", &self.tls_key)]
+        {
+            if let Some(file) = file {
+                let text =
+                    file.to_str().with_context(|| format!("the path {} is not UTF-8", file.display()))?;
+                table.insert(key.to_owned(), text.into());
+            }
+        }
+        table.extend(self.token.as_ref().map(|token| ("token".to_owned(), token.expose().into())));
+        Ok(table)
+    }
+}
+
+fn path() -> Option<PathBuf> {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let configuration = || variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
+    variable("CHRONON_CONTEXTS").or_else(|| Some(configuration()?.join("chronon/contexts.toml")))
+}
+
+const FILE_BYTES_MAX: usize = 1 << 20;

@@ -1,0 +1,191 @@
+//! Adds the `authorization` header to every request of an HTTP/2 connection.
+//!
+//! [`Events`](super::Events) hands out tonic's `Channel`, which takes no interceptor. The header is
+//! therefore added below it: each header block that the client sends gets one more frame.
+//!
+//! ```text
+//! HEADERS (END_HEADERS)  ->  HEADERS, CONTINUATION (END_HEADERS) with the header
+//! ```
+//!
+//! The field is a literal that is never indexed (RFC 7541, 6.2.3), so the compression state of both
+//! sides is unchanged. Header frames are not flow-controlled, and a gRPC client sends no trailers.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::AsyncWrite;
+
+use super::token::Token;
+
+/// The write half of a connection. Without a token, it passes all bytes on unchanged.
+pub(super) struct BearerWriter<W> {
+    inner: W,
+    rewriter: Option<Rewriter>,
+    /// Rewritten bytes, of which `inner` has taken the first `written`.
+    output: Vec<u8>,
+    written: usize,
+}
+
+struct Rewriter {
+    /// The encoded header field.
+    field: Vec<u8>,
+    /// The part of the next frame header that has arrived.
+    header: Vec<u8>,
+    /// The bytes left of the connection preface or of the current frame's payload.
+    remaining: usize,
+    /// The stream whose header block ends with the current frame.
+    ending: Option<[u8; 4]>,
+}
+
+impl<W: AsyncWrite + Unpin> BearerWriter<W> {
+    pub(super) fn new(inner: W, token: Option<&Token>) -> Self {
+        Self { inner, rewriter: token.map(Rewriter::new), output: Vec::new(), written: 0 }
+    }
+
+    fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.written < self.output.len() {
+            match ready!(Pin::new(&mut self.inner).poll_write(context, &self.output[self.written..]))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => self.written += count,
+            }
+        }
+        self.output.clear();
+        self.written = 0;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<W: AsyncWrite + Unpin> AsyncWrite for BearerWriter<W> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        if this.output.len() >= OUTPUT_BYTES {
+            ready!(this.poll_drain(context))?;
+        }
+        let Some(rewriter) = &mut this.rewriter else {
+            return Pin::new(&mut this.inner).poll_write(context, bytes);
+        };
+        let taken = &bytes[..bytes.len().min(OUTPUT_BYTES)];
+        rewriter.rewrite(taken, &mut this.output);
+        Poll::Ready(Ok(taken.len()))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if self.rewriter.is_none() {
+            return Pin::new(&mut self.inner).poll_write_vectored(context, pieces);
+        }
+        self.poll_write(context, pieces.iter().find(|piece| !piece.is_empty()).map_or(&[], |piece| piece))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.inner.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_drain(context))?;
+        Pin::new(&mut self.inner).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_drain(context))?;
+        Pin::new(&mut self.inner).poll_shutdown(context)
+    }
+}
+
+impl Rewriter {
+    fn new(token: &Token) -> Self {
+        let value = format!("Bearer {}", token.expose());
+        let mut field = AUTHORIZATION.to_vec();
+        // The length is an integer with a prefix of 7 bits (RFC 7541, 5.1).
+        field.push(value.len().min(0x7f) as u8);
+        if let Some(mut rest) = value.len().checked_sub(0x7f) {
+            while rest >= 0x80 {
+                field.push(rest as u8 | 0x80);
+                rest >>= 7;
+            }
+            field.push(rest as u8);
+        }
+        field.extend_from_slice(value.as_bytes());
+        Self { field, header: Vec::new(), remaining: PREFACE_BYTES, ending: None }
+    }
+
+    /// Rewrites the next bytes of the connection, which may end anywhere in a frame.
+    fn rewrite(&mut self, mut input: &[u8], output: &mut Vec<u8>) {
+        while !input.is_empty() {
+            let wanted = if self.remaining > 0 { self.remaining } else { HEADER_BYTES - self.header.len() };
+            let (part, rest) = input.split_at(wanted.min(input.len()));
+            input = rest;
+            if self.remaining > 0 {
+                output.extend_from_slice(part);
+                self.remaining -= part.len();
+            } else {
+                self.header.extend_from_slice(part);
+                self.begin_frame(output);
+            }
+            if let Some(stream) = self.ending.take_if(|_| self.remaining == 0) {
+                output.extend_from_slice(&(self.field.len() as u32).to_be_bytes()[1..]);
+                output.extend_from_slice(&[CONTINUATION, END_HEADERS]);
+                output.extend_from_slice(&stream);
+                output.extend_from_slice(&self.field);
+            }
+        }
+    }
+
+    /// Passes the frame header on, once it is complete.
+    fn begin_frame(&mut self, output: &mut Vec<u8>) {
+        let [high, middle, low, kind, ref mut flags, a, b, c, d] = self.header[..] else { return };
+        if matches!(kind, HEADERS | CONTINUATION) && *flags & END_HEADERS != 0 {
+            *flags &= !END_HEADERS;
+            self.ending = Some([a, b, c, d]);
+        }
+        self.remaining = u32::from_be_bytes([0, high, middle, low]) as usize;
+        output.append(&mut self.header);
+    }
+}
+
+const PREFACE_BYTES: usize = 24;
+const HEADER_BYTES: usize = 9;
+const HEADERS: u8 = 1;
+const CONTINUATION: u8 = 9;
+const END_HEADERS: u8 = 4;
+/// A literal that is never indexed, with the name at index 23 of the static table.
+const AUTHORIZATION: [u8; 2] = [0x1f, 23 - 15];
+/// The amount that is taken in one write, and that is buffered until the next flush.
+const OUTPUT_BYTES: usize = 256 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::{PREFACE_BYTES, Rewriter, Token};
+
+    fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
+        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, 5], payload].concat()
+    }
+
+    #[test]
+    fn only_the_end_of_a_header_block_gains_a_frame_wherever_writes_split() {
+        let (preface, added) = (vec![1; PREFACE_BYTES], frame(9, 4, b"\x1f\x08\x08Bearer x"));
+        // The payload of this DATA frame looks like a HEADERS frame.
+        let data = frame(0, 4, &frame(1, 4, b"no"));
+        let input = [&*preface, &frame(1, 5, b"ab"), &data, &frame(1, 0, b"c"), &frame(9, 4, b"")].concat();
+        let expected =
+            [&*preface, &frame(1, 1, b"ab"), &added, &data, &frame(1, 0, b"c"), &frame(9, 0, b""), &added]
+                .concat();
+        for size in 1..=input.len() {
+            let (mut rewriter, mut output) = (Rewriter::new(&Token::new("x").unwrap()), Vec::new());
+            input.chunks(size).for_each(|part| rewriter.rewrite(part, &mut output));
+            assert_eq!(output, expected, "writes of {size} bytes");
+        }
+    }
+
+    #[test]
+    fn a_long_value_has_a_length_of_several_bytes() {
+        for (length, encoded) in [(126, &[126][..]), (127, &[127, 0]), (1337, &[127, 0xba, 9])] {
+            let field = Rewriter::new(&Token::new(&"x".repeat(length - 7)).unwrap()).field;
+            assert_eq!(&field[2..field.len() - length], encoded);
+        }
+    }
+}
