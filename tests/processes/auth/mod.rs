@@ -1,1 +1,9 @@
 //! Identities, rights, quotas and the audit trail.
+
+mod cluster;
+mod credentials;
+mod every_rpc;
+mod node;
+mod quotas;
+mod rows;
+mod tenants;

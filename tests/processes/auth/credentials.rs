@@ -1,0 +1,134 @@
+//! JWTs and client certificates as credentials.
+
+use std::fs;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use chronon::client::events::NewEvent;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
+use serde_json::{Value, json};
+
+use super::node::{PATIENCE, Secured, assert_refused, block_on};
+
+fn encode(bytes: impl AsRef<[u8]>) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(bytes)
+}
+
+/// Returns a JWT with valid claims, apart from `changes`.
+fn jwt(header: Value, changes: Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let mut claims = json!({ "iss": "login", "aud": ["other", "chronon"], "sub": "ada", "exp": now + 600 });
+    claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    let signed = format!("{}.{}", encode(header.to_string()), encode(claims.to_string()));
+    format!("{signed}.{}", encode(sign(signed.as_bytes())))
+}
+
+#[test]
+fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
+    let (node, random) = (Secured::start("auth-jwt", 1), SystemRandom::new());
+    let [own, foreign] = [1, 2].map(|seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap());
+    let pkcs8 = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
+    let curve = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8.as_ref(), &random).unwrap();
+    let (x, y) = curve.public_key().as_ref()[1..].split_at(32);
+    let keys = [
+        json!({ "kty": "OKP", "crv": "Ed25519", "kid": "ed", "x": encode(own.public_key()) }),
+        json!({ "kty": "EC", "crv": "P-256", "x": encode(x), "y": encode(y) }),
+        json!({ "kty": "RSA", "alg": "RS256", "n": RSA_MODULUS, "e": "AQAB" }),
+    ];
+    let trust = |keys: &[Value]| {
+        fs::write(node.folder.path().join("keys.json"), json!({ "keys": keys }).to_string()).unwrap();
+        node.run(&node.admin, "auth jwt --issuer login --audience chronon --keys keys.json")
+    };
+    let signed_by = |key: &Ed25519KeyPair, changes| {
+        jwt(json!({ "alg": "EdDSA", "kid": "ed" }), changes, |text| key.sign(text).as_ref().to_vec())
+    };
+    let valid = signed_by(&own, json!({}));
+    assert_refused(node.run(&valid, "auth status"), "accepts none");
+    assert_refused(trust(&[json!({ "kty": "oct", "k": "c2VjcmV0" })]), "key 1 of the key set is not for");
+    assert!(trust(&keys).status.success());
+    node.create_topics(&["t"]);
+    node.admin("identity set ada --publish t --jwt");
+
+    let by_curve = jwt(json!({ "alg": "ES256" }), json!({}), |text| {
+        curve.sign(&random, text).unwrap().as_ref().to_vec()
+    });
+    for token in [&*valid, &by_curve, RSA_JWT] {
+        assert_eq!(node.json(token, "auth status")["caller"]["name"], "ada");
+    }
+    assert_refused(node.run(&valid, "publish other x"), "lacks the right");
+    for (token, text) in [
+        (signed_by(&foreign, json!({})), "no key"),
+        (jwt(json!({ "alg": "none" }), json!({}), |_| Vec::new()), "no key"),
+        (signed_by(&own, json!({ "iss": "other" })), "`iss`"),
+        (signed_by(&own, json!({ "aud": "other" })), "`aud`"),
+        (signed_by(&own, json!({ "exp": null })), "must expire"),
+        (signed_by(&own, json!({ "exp": 1 })), "has expired"),
+        (signed_by(&own, json!({ "nbf": 1e10 })), "not valid yet"),
+        (signed_by(&own, json!({ "sub": "admin" })), "accepts JWTs"),
+        ("not.a.jwt".to_owned(), "neither"),
+    ] {
+        assert_refused(node.run(&token, "auth status"), text);
+    }
+
+    // A connection remembers its JWT, but not beyond the removal of the key.
+    block_on(async {
+        let (client, event) = (node.client(&valid).await, || NewEvent::new("t", "x"));
+        client.publish(event()).await.unwrap();
+        assert!(trust(&keys[1..]).status.success());
+        assert!(client.publish(event()).await.unwrap_err().to_string().contains("no longer trusted"));
+    });
+}
+
+#[test]
+fn a_client_certificate_authenticates_the_identity_of_its_common_name() {
+    let mut node = Secured::start("auth-certificate", 1);
+    node.admin("identity set shop --publish t --certificate");
+    let path = |name: &str| node.folder.path().join(name).to_str().unwrap().to_owned();
+    let named = |name: &str| {
+        let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        (params, KeyPair::generate().unwrap())
+    };
+    // The authority's name is an identity too, so that reading the issuer would show.
+    let (mut params, key) = named("shop");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    fs::write(path("ca.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
+    let issuer = Issuer::new(params, key);
+    for name in ["node", "shop", "admin"] {
+        let (params, key) = named(name);
+        fs::write(path(&format!("{name}.pem")), params.signed_by(&key, &issuer).unwrap().pem()).unwrap();
+        fs::write(path(&format!("{name}.key")), key.serialize_pem()).unwrap();
+    }
+    let files =
+        [("--grpc-certificate", "node.pem"), ("--grpc-key", "node.key"), ("--grpc-client-ca", "ca.pem")];
+    let flags: Vec<String> = files.iter().flat_map(|(flag, file)| [(*flag).to_owned(), path(file)]).collect();
+    node.cluster.kill(0);
+    node.cluster.add_serve_flags(0, flags);
+    node.cluster.start(0).unwrap();
+    node.cluster.wait_ready(PATIENCE).unwrap();
+
+    let address = node.cluster.grpc_address(0);
+    let tls = |name| {
+        format!("--server {address} --tls-ca ca.pem --tls-certificate {name}.pem --tls-key {name}.key")
+    };
+    assert_eq!(node.json("", &format!("auth status {}", tls("shop")))["caller"]["name"], "shop");
+    assert_refused(node.run("", &format!("publish other x {}", tls("shop"))), "lacks the right");
+    assert_refused(node.run("", &format!("auth status {}", tls("admin"))), "names no identity that accepts");
+    assert_eq!(node.admin(&format!("auth status {}", tls("shop")))["caller"]["name"], "admin");
+}
+
+/// A key and a token that OpenSSL has made, because `ring` generates no RSA keys.
+const RSA_MODULUS: &str = "\
+    iWYldbuyvdE6H4jGWaHBoiODrANkTsTn96gmp2SUa3Ukf_0gHKSMzUBsaWhqEo7yNuS7Ywwu-TfwCNARTxlE0hnP47T6e15FyhSd\
+    gg8B3IQCLXje0OcQ4V55INbqSq0v-RcwvWMTLChoOXm88hhds_P4dpGIWYbIK0ftiEnhnXgQY0Djqo0og-gHEKvja6uy_4Cl5fsp\
+    6unyi09DcWDzuaJIDc5lyrGYSlpQV1b6D4CH6koIJ392UBGTjIBcDJq6SJsQPq9fni_974ByqovktEkMP44r6F0w82_NkcXF5_9P\
+    9sz4CnvJCqse5IozssT0jfKV_Fk17zstdzDcGb3y0w";
+const RSA_JWT: &str = "\
+    eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJsb2dpbiIsImF1ZCI6ImNocm9ub24iLCJzdWIiOiJhZGEiLCJleHAiOjkwMDAwMDAwMDB\
+    9.TPO86CtRo4Bf9UPPucwsJIEc6aYjzf-aISwlyi7i1Mv4Gz7oEXmlom8S2Qu_6yPC_5H5ltBazPtMXfh4b0ZFvSn-0ygGy5U80F\
+    u1TlKI06lZ0_HMlQOWN8sQqXCUPHKrZZGllZ457xEMgkdr1g0Y02kzVOVmrKqfremY7-P1SyphVT23PcMqFcKgdNs1JbHV4TRQth\
+    s5tIJTC03b-8BSX1qHoWdcIAfSlyebAcVK4HgQZY7ExfQcEgL1EiJZWdhJ-kw31QiAls6WwN-kE5J8w4UNBsCnzXqGrS98zkIczi\
+    XDqY8Qjs2rMVHGLP8M8yOSABgNg_MKIwyHMU87-KQFuA";
