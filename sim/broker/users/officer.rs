@@ -46,7 +46,7 @@ impl Officer {
         }
         if let Some(request) = self.duties.front().cloned() {
             self.calls_at = None;
-            turn.call(Caller::Officer, request);
+            turn.call_for(Caller::Officer, request, PATIENCE_NS);
         }
     }
 
@@ -91,3 +91,5 @@ fn right(draw: &mut Draw) -> Right {
 }
 
 const VALID_TOKENS: u64 = 4;
+/// So short that an abandoned attempt may take effect after later calls.
+const PATIENCE_NS: u64 = 500 * MILLISECOND;

@@ -39,11 +39,11 @@ impl Tenants {
             return call(Credential::Token(names::admin_token()), publish.into(), turn);
         }
         let options = GroupRequest::default();
-        let request = match turn.draw.below(14) {
+        let request = match turn.draw.below(17) {
             0 => Publish { topic, event: self.next_event(turn), when_full: WhenFull::Refuse }.into(),
-            1 => {
-                let events =
-                    [&*topic, TENANT_TOPICS[1]].map(|topic| (topic.to_owned(), self.next_event(turn)));
+            1 | 12 => {
+                let mut events = TENANT_TOPICS.map(|topic| (topic.to_owned(), self.next_event(turn)));
+                events.rotate_left(usize::from(topic != TENANT_TOPICS[0]));
                 PublishBatch { events: events.into() }.into()
             }
             2..=4 => {
@@ -103,7 +103,7 @@ fn credential(tokens: u64, turn: &mut Turn<'_>) -> Credential {
         // It may be the token that does not exist yet.
         1 | 2 => turn.draw.below(tokens + 1),
         3 => tokens.saturating_sub(1),
-        _ => tokens.saturating_sub(turn.draw.between(1, 8)),
+        _ => tokens.saturating_sub(turn.draw.between(1, 6)),
     };
     Credential::Token(names::tenant_token(number))
 }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::{AccessState, Identity, JwtIssuer, Token, TokenId};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, CodecError};
-use crate::types::{Hash, Nanos, Timestamp};
+use crate::types::{Hash, Nanos, Timestamp, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`AccessCommand::body`].
 ///
@@ -79,8 +79,8 @@ pub enum AccessError {
     /// The identity exists with other rights or quotas.
     #[error("identity {0} exists with other rights or quotas; change them with `chronon identity set`")]
     IdentityDiffers(String),
-    /// Another token has the same id.
-    #[error("a token with this id exists; create the token again with a new secret")]
+    /// Another token has the same id, or had it until its revocation.
+    #[error("a token with this id exists or was revoked; create the token again with a new secret")]
     TokenExists,
     /// The cluster has reached its limit of identities.
     #[error("the limit of {IDENTITIES_MAX} identities has been reached; delete one first")]
@@ -146,7 +146,7 @@ impl AccessState {
             AccessCommand::AddToken { hash, name, identity, lifetime } => {
                 return self.add_token(token(hash, name, lifetime), identity);
             }
-            AccessCommand::RevokeToken(id) => return Ok(self.tokens.remove(&id)),
+            AccessCommand::RevokeToken(id) => return Ok(self.revoke(id)),
             AccessCommand::SetJwtIssuer(issuer) => {
                 issuer.iter().try_for_each(JwtIssuer::check)?;
                 self.settings.jwt = issuer;
@@ -174,6 +174,9 @@ impl AccessState {
             (Some(_), _) => {}
         }
         let id = TokenId::of(&token.hash);
+        if self.revoked.contains_key(&id) {
+            return Err(AccessError::TokenExists);
+        }
         if let Some(known) = self.tokens.get(&id) {
             let is_repeated = known.hash == token.hash && known.identity == token.identity;
             return if is_repeated { Ok(Some(known.clone())) } else { Err(AccessError::TokenExists) };
@@ -191,8 +194,22 @@ impl AccessState {
 
     fn revoke_where(&mut self, matches: impl Fn(&Token) -> bool) {
         for (id, _) in self.tokens.clone().iter().filter(|(_, token)| matches(token)) {
-            self.tokens.remove(id);
+            self.revoke(*id);
         }
+    }
+
+    /// Deletes a token, and remembers its id for at least [`TOKENS_MAX`] further revocations.
+    fn revoke(&mut self, id: TokenId) -> Option<Token> {
+        let token = self.tokens.remove(&id)?;
+        self.settings.revocations += 1;
+        self.revoked.insert(id, self.settings.revocations);
+        if self.revoked.len() > 2 * TOKENS_MAX {
+            let oldest = self.settings.revocations - u64_of(TOKENS_MAX);
+            for (id, _) in self.revoked.clone().iter().filter(|(_, number)| **number < oldest) {
+                self.revoked.remove(id);
+            }
+        }
+        Some(token)
     }
 }
 

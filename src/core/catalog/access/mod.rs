@@ -6,6 +6,7 @@
 //! * Until the first [`AccessCommand`], snapshots are byte for byte those of schema 1.
 //! * Every token belongs to an existing identity.
 //! * The state holds only the hash of a token.
+//! * A delayed retry of a token's creation cannot undo its revocation.
 
 mod commands;
 mod identity;
@@ -33,6 +34,8 @@ pub struct AccessState {
     settings: Settings,
     identities: PersistentMap<String, Identity>,
     tokens: PersistentMap<TokenId, Token>,
+    /// The most recently revoked tokens, each with the number of its revocation.
+    revoked: PersistentMap<TokenId, u64>,
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -40,6 +43,8 @@ pub struct AccessState {
 struct Settings {
     /// The number of commands that have succeeded.
     revision: u64,
+    /// The number of tokens that were ever revoked.
+    revocations: u64,
     is_enabled: bool,
     jwt: Option<JwtIssuer>,
 }
@@ -97,6 +102,7 @@ enum Content {
     Settings(Settings),
     Identity(String, Identity),
     Token(Token),
+    Revoked(TokenId, u64),
 }
 
 /// The position of a [`Row`].
@@ -106,6 +112,7 @@ pub(super) enum Key {
     Settings,
     Identity(String),
     Token(TokenId),
+    Revoked(TokenId),
 }
 
 impl AccessState {
@@ -161,12 +168,14 @@ impl AccessState {
         page
     }
 
-    /// Returns the rows in order: the settings, the identities, the tokens.
+    /// Returns the rows in order: the settings, the identities, the tokens, the revocations.
     pub(super) fn rows_after<'a>(&'a self, after: Option<&'a Key>) -> impl Iterator<Item = (Key, Row)> + 'a {
-        let (identities_from, tokens_from) = match after {
-            None | Some(Key::Settings) => (Some(Bound::Unbounded), Bound::Unbounded),
-            Some(Key::Identity(name)) => (Some(Bound::Excluded(name)), Bound::Unbounded),
-            Some(Key::Token(id)) => (None, Bound::Excluded(id)),
+        use Bound::{Excluded, Unbounded};
+        let (identities_from, tokens_from, revoked_from) = match after {
+            None | Some(Key::Settings) => (Some(Unbounded), Some(Unbounded), Unbounded),
+            Some(Key::Identity(name)) => (Some(Excluded(name)), Some(Unbounded), Unbounded),
+            Some(Key::Token(id)) => (None, Some(Excluded(id)), Unbounded),
+            Some(Key::Revoked(id)) => (None, None, Excluded(id)),
         };
         let settings = (after.is_none() && self.revision() > 0)
             .then(|| (Key::Settings, Content::Settings(self.settings.clone())));
@@ -174,11 +183,14 @@ impl AccessState {
         let identities = identities.map(|(name, identity)| {
             (Key::Identity(name.clone()), Content::Identity(name.clone(), identity.clone()))
         });
-        let tokens = self
-            .tokens
-            .range(tokens_from)
-            .map(|(id, token)| (Key::Token(*id), Content::Token(token.clone())));
-        settings.into_iter().chain(identities).chain(tokens).map(|(key, content)| (key, Row(content)))
+        let tokens = tokens_from.into_iter().flat_map(|from| self.tokens.range(from));
+        let tokens = tokens.map(|(id, token)| (Key::Token(*id), Content::Token(token.clone())));
+        let revoked = self
+            .revoked
+            .range(revoked_from)
+            .map(|(id, number)| (Key::Revoked(*id), Content::Revoked(*id, *number)));
+        let all = settings.into_iter().chain(identities).chain(tokens).chain(revoked);
+        all.map(|(key, content)| (key, Row(content)))
     }
 
     pub(super) fn insert(&mut self, Row(content): Row) {
@@ -186,6 +198,7 @@ impl AccessState {
             Content::Settings(settings) => self.settings = settings,
             Content::Identity(name, identity) => drop(self.identities.insert(name, identity)),
             Content::Token(token) => drop(self.tokens.insert(TokenId::of(&token.hash), token)),
+            Content::Revoked(id, number) => _ = self.revoked.insert(id, number),
         }
     }
 }

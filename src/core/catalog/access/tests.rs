@@ -118,6 +118,17 @@ fn a_token_ends_with_its_revocation_or_its_identity() {
 }
 
 #[test]
+fn a_late_retry_does_not_bring_a_revoked_token_back() {
+    let mut state = AccessState::default();
+    for number in 0..=2 * TOKENS_MAX {
+        run(&mut state, add(number, "a", None)).expect("a new token");
+        run(&mut state, AccessCommand::DeleteIdentity { name: "a".into() }).expect("it cannot fail");
+    }
+    assert_eq!(run(&mut state, add(TOKENS_MAX, "a", None)), Err(AccessError::TokenExists));
+    assert_eq!((state.identities().len(), state.revoked.len()), (0, TOKENS_MAX + 1));
+}
+
+#[test]
 fn only_expiry_and_recovery_make_room_at_the_limits() {
     let mut state = full();
     assert_eq!(run(&mut state, add(TOKENS_MAX, "other", None)), Err(AccessError::TooManyIdentities));
@@ -130,7 +141,9 @@ fn only_expiry_and_recovery_make_room_at_the_limits() {
 #[test]
 fn pages_and_snapshot_slices_add_up_to_the_state() {
     let mut state = CatalogState { access: full(), ..CatalogState::default() };
-    for number in 0..2000 {
+    for number in 0..5000 {
+        run(&mut state.access, AccessCommand::RevokeToken(TokenId::of(&hash(number))))
+            .expect("it cannot fail");
         state.create(format!("topic-{number}"), 1, TopicConfig::default()).expect("a new topic");
     }
     let (mut copy, mut query, mut pages) = (AccessState::default(), Some(AccessQuery::default()), 0);
