@@ -26,10 +26,17 @@ impl Tenants {
         Self { is_active: setup.access, events: 0 }
     }
 
-    /// Makes one call. The officer has begun to create `tokens` tokens.
+    /// Makes one call, and probes every node. The officer has begun to create `tokens` tokens.
     pub(super) fn tick(&mut self, tokens: u64, turn: &mut Turn<'_>) {
         if !self.is_active || turn.is_healed {
             return;
+        }
+        // Even a node that is cut off or has just started answers this call.
+        for machine in 0..turn.machines {
+            let probe =
+                Authorize { method: String::new(), connection: ConnectionId(0), shows_cluster: false };
+            let credential = credential(tokens, turn);
+            turn.call_with(machine, (Caller::Tenant, credential), probe.into(), PATIENCE_NS);
         }
         let topic = (*turn.draw.pick(&TENANT_TOPICS)).to_owned();
         let group = (*turn.draw.pick(&TENANT_GROUPS)).to_owned();
@@ -39,7 +46,7 @@ impl Tenants {
             return call(Credential::Token(names::admin_token()), publish.into(), turn);
         }
         let options = GroupRequest::default();
-        let request = match turn.draw.below(17) {
+        let request = match turn.draw.below(13) {
             0 => Publish { topic, event: self.next_event(turn), when_full: WhenFull::Refuse }.into(),
             1 | 12 => {
                 let mut events = TENANT_TOPICS.map(|topic| (topic.to_owned(), self.next_event(turn)));
@@ -69,11 +76,7 @@ impl Tenants {
                 SetEndpoint { topic, name: "forward".to_owned(), target, ..SetEndpoint::default() }.into()
             }
             10 => ListTopics.into(),
-            11 => ListTokens.into(),
-            // Even a node that is cut off answers this call.
-            _ => {
-                Authorize { method: String::new(), connection: ConnectionId(0), shows_cluster: false }.into()
-            }
+            _ => ListTokens.into(),
         };
         call(credential(tokens, turn), request, turn);
     }
