@@ -48,6 +48,7 @@ pub(super) struct Brokers {
 
 /// An event on the agenda that concerns the brokers.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "the agenda boxes every event")]
 pub(super) enum BrokerEvent {
     /// Users act.
     Tick,

@@ -9,6 +9,7 @@
 //! * A delayed retry of a token's creation cannot undo its revocation.
 
 mod commands;
+mod error;
 mod identity;
 mod jwt;
 #[cfg(test)]
@@ -24,7 +25,8 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::kernel::Schema;
 use crate::types::{Hash, Timestamp};
-pub use commands::{ADMIN, AccessAnswer, AccessCommand, AccessError};
+pub use commands::{ADMIN, AccessAnswer, AccessCommand};
+pub use error::AccessError;
 pub use identity::{Action, Identity, Pattern, Quota, Right};
 pub use jwt::{JwtAlgorithm, JwtIssuer, JwtKey};
 

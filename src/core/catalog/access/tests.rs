@@ -4,7 +4,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use alloc::{format, vec};
 
-use super::commands::{IDENTITIES_MAX, TOKENS_MAX};
+use super::error::{IDENTITIES_MAX, TOKENS_MAX};
 use super::{
     ADMIN, AccessAnswer, AccessCommand, AccessError, AccessQuery, AccessState, Action, Identity, Pattern,
     Right, TokenId,
