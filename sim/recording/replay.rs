@@ -41,7 +41,7 @@ pub(crate) fn replay<A: ChrApplication>(
     let mut report = Report { files, failure: None, end_ns: 0 };
     let since_epoch = |wall: Wall| wall.as_nanos().saturating_sub(recording.epoch_ns());
     // The next input of each open file, by time and file. A file is opened when its start is due.
-    let mut open: BTreeMap<(u64, usize), (Box<Player<'_, A>>, Now, Step)> = BTreeMap::new();
+    let mut open: BTreeMap<(u64, usize), Pending<'_, A>> = BTreeMap::new();
     let mut unopened = recording.files.iter().enumerate().peekable();
     while report.failure.is_none() {
         let next_at = open.first_key_value().map_or(u64::MAX, |((at, _), _)| *at);
@@ -127,3 +127,6 @@ impl Failure {
         }
     }
 }
+
+/// An open file, with its next input and the time of that input.
+type Pending<'a, A> = (Box<Player<'a, A>>, Now, Step);

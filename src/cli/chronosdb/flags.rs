@@ -107,7 +107,9 @@ const FLAGS: &[(Treatment, &[(&str, Kind)])] = &[
         &[("dedup-ttl", Integer), ("retention-max-age-hours", Integer), ("retention-max-size-gb", Integer)],
     ),
     (
-        Refused("Chronon checks no tokens, so every client would be let in; use -tls-client-auth instead"),
+        Refused(
+            "this flag would let every client in; start without it and run `chronon auth enable`, or use -tls-client-auth",
+        ),
         &[("auth-enabled", Switch)],
     ),
     (
@@ -115,7 +117,9 @@ const FLAGS: &[(Treatment, &[(&str, Kind)])] = &[
         &[("encryption-enabled", Switch)],
     ),
     (
-        Refused("Chronon does not encrypt traffic between nodes; use a private network instead"),
+        Refused(
+            "nodes need certificates that name them; make those with `chronon tls init`, and use `chronon serve`",
+        ),
         &[("replication-tls-enabled", Switch)],
     ),
     (
@@ -132,7 +136,7 @@ const FLAGS: &[(Treatment, &[(&str, Kind)])] = &[
         ],
     ),
     (
-        NoEffect("Chronon does not support token authentication"),
+        NoEffect("`chronon auth` configures tokens for the whole cluster"),
         &[("auth-jwt-secret", Text), ("auth-jwt-public-key", Text), ("auth-policy-file", Text)],
     ),
     (NoEffect("Chronon does not encrypt its files"), &[("encryption-key-file", Text)]),

@@ -6,8 +6,8 @@
 
 mod raft;
 mod record;
-mod webhooks;
 mod tls;
+mod webhooks;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,8 +26,8 @@ use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
-pub use webhooks::add_system_authorities;
 pub use tls::TlsSettings;
+pub use webhooks::add_system_authorities;
 
 /// The validated configuration of a node.
 #[derive(Clone, Debug, Eq, PartialEq)]

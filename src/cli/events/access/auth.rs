@@ -5,8 +5,8 @@ use std::io::Read as _;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use chronon_client::ClientError;
 use chronon_client::events::Token;
-use chronon_client::{Client, ClientError};
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::catalog::access::{ADMIN, AccessAnswer, AccessCommand, AccessQuery, TokenId};
 use chronon_core::codec;
@@ -147,9 +147,7 @@ fn jwt(args: &JwtArgs) -> anyhow::Result<Answer> {
 fn recover(nodes: &NodesArgs) -> anyhow::Result<Answer> {
     let (catalog, token) = (find_catalog(nodes)?, Token::draw()?);
     let hash = Hash::of(token.expose().as_bytes());
-    let answer = match Client::new(nodes.client())
-        .ask(catalog, Blob::from(AccessCommand::Recover { hash }.body()))
-    {
+    let answer = match nodes.session().ask(catalog, Blob::from(AccessCommand::Recover { hash }.body())) {
         Err(ClientError::Refused(_)) => {
             anyhow::bail!("this cluster has never had access control; turn it on with `chronon auth enable`")
         }
@@ -171,7 +169,7 @@ fn find_catalog(nodes: &NodesArgs) -> anyhow::Result<GroupId> {
     let mut failure = None;
     for (_, report) in survey.groups() {
         let group = GroupId::new(report.group);
-        match chronon_client::query::<BuiltinView>(&nodes.client(), group, &query, Freshness::Stale) {
+        match nodes.connector().query::<BuiltinView>(&nodes.client(), group, &query, Freshness::Stale) {
             Ok((_, view)) if view.access().is_some() => return Ok(group),
             Ok(_) => {}
             Err(error) => failure = Some(error),

@@ -1,7 +1,6 @@
 //! Turns the `authorization` header or the client certificate of a request into a credential, and has
 //! the broker check it before the request's body is read. The broker decides everything.
 
-mod certificate;
 mod jwt;
 mod key_set;
 
@@ -33,7 +32,7 @@ impl Peer {
     /// Creates a peer. The TLS handshake must have verified its DER `certificate`.
     pub(crate) fn new(certificate: Option<&[u8]>) -> Self {
         let certificate_name =
-            certificate.and_then(certificate::common_name).map(|name| Arc::new(name.to_owned()));
+            certificate.and_then(|der| chronon_wire::tls::describe(&der.into())?.common_name).map(Arc::new);
         Self { certificate_name, connection: OnceLock::new(), last_jwt: Mutex::default() }
     }
 

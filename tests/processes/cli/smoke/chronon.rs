@@ -170,6 +170,9 @@ const AFTER_THE_NODE: &[Step] =
 /// Subcommands that need several nodes or a faulty application, or that another test runs anyway.
 const ELSEWHERE: &[Elsewhere] = &[
     ("serve", "cli::usage::a_dev_node_needs_no_setup_and_keeps_its_data"),
+    ("tls init", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
+    ("tls issue", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
+    ("tls renew", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
     ("cluster add", "cluster::membership::nodes_join_are_replaced_and_leave"),
     ("cluster remove", "cluster::membership::nodes_join_are_replaced_and_leave"),
     ("cluster replace", "cluster::membership::nodes_join_are_replaced_and_leave"),
