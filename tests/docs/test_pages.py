@@ -50,8 +50,8 @@ echo "the cargo shim of tests/docs/test_pages.py does not know: cargo $*" >&2
 exit 1
 """
 FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
-# Parts of the output that differ between runs.
-VARYING = (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", r"partition \d+")
+# Parts of the output that differ between runs. Times in occurrence ids have no trailing zeros.
+VARYING = (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,3})?Z", r"partition \d+")
 # Set in the process that runs inside the namespace.
 IN_NAMESPACE = "DOCS_TEST_IN_NAMESPACE"
 
