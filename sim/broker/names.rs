@@ -14,6 +14,11 @@ pub(super) const TICKS: &str = "ticks";
 pub(super) const VAULT: &str = "vault";
 /// The topic that the operator creates and deletes at random.
 pub(super) const SCRATCH: &str = "scratch";
+/// The topic without events whose endpoint the operator changes at random.
+pub(super) const QUIET: &str = "quiet";
+/// The consumer groups of the auditor's topics. The second has no consumer.
+pub(super) const AUDITED: &str = "audited";
+pub(super) const IDLE: &str = "idle";
 /// The topics and consumer groups on which tenants may have rights.
 pub(super) const TENANT_TOPICS: [&str; 2] = ["tenant-a", "tenant-b"];
 pub(super) const TENANT_GROUPS: [&str; 2] = ["first", "second"];
@@ -38,6 +43,17 @@ pub(super) const COPY_GROUP: &str = "endpoint:copy";
 pub(super) const START_MS: i64 = 1_767_225_600_000;
 /// A due time in 2030, which no run reaches.
 pub(super) const NEVER_MS: i64 = 1_900_000_000_000;
+pub(super) const HOUR_MS: i64 = 3_600_000;
+
+/// Returns the name of the auditor's topic with this number.
+pub(super) fn ledger(number: u64) -> String {
+    format!("ledger-{number}")
+}
+
+/// Returns false for the topics that have a user of their own, which the operator leaves alone.
+pub(super) fn is_operated(topic: &str) -> bool {
+    topic != VAULT && !topic.starts_with("ledger-")
+}
 
 /// Returns the topic and name of each consumer group that has a working consumer.
 pub(super) fn served_groups(

@@ -47,6 +47,7 @@ pub struct BrokerSetup {
     /// True to write, read and back up a further topic, and to restore it after the fault phase.
     pub restore: bool,
     /// True to cancel, reschedule, replace and describe events, and to pause and backfill schedules.
+    /// After the fault phase, an auditor also takes a topic through the remaining calls.
     pub edits: bool,
     /// The mean time between two graceful restarts of a broker. Zero disables them.
     pub drain_every_ns: u64,
@@ -55,7 +56,7 @@ pub struct BrokerSetup {
     pub outage_every_ns: u64,
     /// True to remove a node from the brokers' groups after the fault phase, if there are three.
     pub remove_node: bool,
-    /// True to enable access control, and to add tenants whose tokens come and go. No seed draws it.
+    /// True to enable access control, and to add tenants whose tokens come and go.
     pub access: bool,
 }
 
@@ -107,7 +108,7 @@ impl BrokerSetup {
             drain_every_ns: *draw.pick(&[0, 0, 10 * SECOND]),
             outage_every_ns: *draw.pick(&[0, 5 * SECOND, 20 * SECOND]),
             remove_node,
-            access: false,
+            access: draw.below(6) == 0,
         })
     }
 

@@ -320,6 +320,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("PublishOnce", "an event exists once, however often its publisher repeats the call"),
     ("ReadsComplete", "a replay or a paged listing shows each event that was there throughout, once"),
+    ("RepliesFollow", "each reply to a user who makes one call at a time follows from the earlier ones"),
     (
         "RestoreEqualsBackup",
         "a backup holds a topic's events and settings, and a restored topic equals its backup",

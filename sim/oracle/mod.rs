@@ -436,7 +436,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 41] = [
+pub(crate) const OF_THE_WORLD: [&str; 42] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "Addressed",
@@ -466,6 +466,7 @@ pub(crate) const OF_THE_WORLD: [&str; 41] = [
     "PayloadIntact",
     "PublishOnce",
     "ReadsComplete",
+    "RepliesFollow",
     "RestoreEqualsBackup",
     "RestoreKeepsState",
     "RetryAfterRests",

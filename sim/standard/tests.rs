@@ -70,8 +70,6 @@ fn seeds_vary_every_setting() {
     }
     // Besides the faults, these bound or script a run. None of them configures a node.
     let exempt = [
-        // Only scenarios turn this on; see "Not there yet" in ARCHITECTURE.md.
-        "setup.broker.access",
         "setup.broker.publishes",
         "setup.staged",
         "setup.world.changes",

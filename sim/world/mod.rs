@@ -269,7 +269,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             |init| Execution::new(application.clone(), workload.invariant(init), words.clone(), init);
         let executions = config.groups.iter().map(execution).collect();
         let memberships = config.groups.iter().map(Memberships::new).collect();
-        let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, &config.nodes));
+        let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, &config.groups, &config.nodes));
         let mut world = Self {
             nodes: config.nodes.iter().copied().collect(),
             config: Arc::new(config),

@@ -54,8 +54,9 @@ impl Access {
         Self { is_wanted: setup.access, ..Self::default() }
     }
 
-    pub(super) fn owed(&self, findings: &mut Findings) {
-        if self.is_wanted {
+    /// Access control can be enabled only if every node is up and supports it.
+    pub(super) fn owed(&self, can_be_enabled: bool, findings: &mut Findings) {
+        if self.is_wanted && can_be_enabled {
             findings.check("UsersServed", self.enabled_ms.is_some(), || {
                 "expected the officer to enable access control, but the call keeps failing".to_owned()
             });
@@ -93,6 +94,16 @@ impl Access {
             format!(
                 "expected a stream to end with the right of {}, but it goes on: {request:?}",
                 self.name(token)
+            )
+        });
+    }
+
+    /// Reports an admission to the requests port. No tenant has the right, even while checking is off.
+    pub(crate) fn admitted(&self, (call, request): (CallId, &Request), findings: &mut Findings) {
+        findings.check("RightsNeeded", false, || {
+            format!(
+                "expected {} to be refused, but it was admitted: {request:?}",
+                self.name(self.calls[&call].1)
             )
         });
     }

@@ -11,28 +11,30 @@ use crate::time::MILLISECOND;
 #[derive(Clone)]
 pub(super) struct LogTimes {
     ends: BTreeMap<GroupId, (Op, i64)>,
-    /// The groups that have activated schema 2.
-    activated: BTreeSet<GroupId>,
+    /// The groups of events that have not activated schema 2.
+    inactive: BTreeSet<GroupId>,
 }
 
 impl LogTimes {
-    pub(super) fn new(groups: &[GroupId]) -> Self {
+    pub(super) fn new(groups: &[GroupId], catalog: GroupId) -> Self {
         Self {
             ends: groups.iter().map(|group| (*group, (Op::GENESIS, 0))).collect(),
-            activated: BTreeSet::new(),
+            inactive: groups.iter().copied().filter(|group| *group != catalog).collect(),
         }
     }
 
     pub(super) fn note(&mut self, group: GroupId, entry: &Entry) {
         if let Some(end) = self.ends.get_mut(&group) {
             *end = (entry.op(), (entry.header().timestamp().as_nanos() / MILLISECOND) as i64);
-            self.activated.extend((entry.header().kind() == EntryKind::Activation).then_some(group));
+            if entry.header().kind() == EntryKind::Activation {
+                self.inactive.remove(&group);
+            }
         }
     }
 
-    /// Returns true if all groups but the catalog, which activates nothing, have schema 2.
+    /// Returns true if all groups but the catalog have schema 2.
     pub(super) fn are_partitions_activated(&self) -> bool {
-        self.activated.len() + 1 >= self.ends.len()
+        self.inactive.is_empty()
     }
 
     pub(super) fn ms(&self, group: GroupId) -> i64 {

@@ -8,6 +8,7 @@ mod cluster;
 mod deliveries;
 mod findings;
 mod journeys;
+mod ledger;
 mod log_times;
 mod orders;
 mod schedules;
@@ -29,6 +30,7 @@ pub(crate) use cluster::Placement;
 use deliveries::Deliveries;
 pub(crate) use findings::Findings;
 pub(crate) use journeys::Journeys;
+use ledger::Ledger;
 use log_times::LogTimes;
 use orders::Orders;
 use schedules::Schedules;
@@ -42,6 +44,9 @@ pub(crate) struct History {
     pub journeys: Journeys,
     /// The part for the officer's and the tenants' calls, which the other parts do not see.
     pub access: Access,
+    /// The same for the auditor's calls.
+    pub ledger: Ledger,
+    has_auditor: bool,
     logs: LogTimes,
     orders: Orders,
     deliveries: Deliveries,
@@ -52,12 +57,14 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(crate) fn new(setup: &BrokerSetup, machines: usize) -> Self {
+    pub(crate) fn new(setup: &BrokerSetup, catalog: GroupId, machines: usize) -> Self {
         Self {
             findings: Findings::default(),
             journeys: Journeys::default(),
             access: Access::new(setup),
-            logs: LogTimes::new(&setup.groups),
+            ledger: Ledger::default(),
+            has_auditor: setup.edits,
+            logs: LogTimes::new(&setup.groups, catalog),
             orders: Orders::new(setup),
             deliveries: Deliveries::default(),
             schedules: Schedules::new(setup),
@@ -92,9 +99,17 @@ impl History {
         self.schedules.owed(&mut findings);
         self.topics.owed_by_consumers(&mut findings);
         self.vault.owed(&mut findings);
-        self.access.owed(&mut findings);
+        self.access.owed(placement.is_whole && self.has_fates(), &mut findings);
+        if self.has_auditor && self.has_fates() {
+            self.ledger.owed(&mut findings);
+        }
         self.cluster.owed(now, placement, &mut findings);
         findings
+    }
+
+    /// Returns true if all partitions have schema 2, which shows that no node runs an old build.
+    pub(super) fn has_fates(&self) -> bool {
+        self.logs.are_partitions_activated()
     }
 
     /// Returns the events whose fate only a query can tell.

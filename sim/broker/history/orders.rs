@@ -234,6 +234,15 @@ impl Orders {
                 format!("expected a true fate of event {id} in group {group}, but its history rules out {status:?}")
             });
         }
+        let deliveries = &report.statuses.deliveries;
+        let is_done = |status: &EventStatus| matches!(status, EventStatus::Processed | EventStatus::Filtered);
+        if !deliveries.is_empty() && deliveries.iter().all(is_done) {
+            findings.check("FateTrue", status.is_final(), || {
+                format!(
+                    "expected event {id} to be finished, as it is in all its groups, but it is {status:?}"
+                )
+            });
+        }
         match status {
             EventStatus::Cancelled => sent.bar(id, "it was reported as cancelled", findings),
             EventStatus::Scheduled => {}

@@ -6,7 +6,7 @@ use chronon_broker::api::{PauseGroup, PauseTopic, Refused, Request, Response, To
 use chronon_broker::report::GroupSurvey;
 use chronon_core::types::{GroupId, Op};
 
-use super::super::names::{HOOK_GROUP, MIRROR, ORDERS, VAULT};
+use super::super::names::{self, HOOK_GROUP, MIRROR, ORDERS};
 use super::deliveries::Deliveries;
 use super::findings::Findings;
 use super::log_times::LogTimes;
@@ -55,6 +55,11 @@ impl Topics {
         });
         let Some(audit) = &self.audit else { return };
         audit.iter().for_each(|topic| check_configuration(topic, findings));
+        findings.check("UsersServed", self.surveyed.contains(ORDERS), || {
+            format!(
+                "expected the brokers to report the partitions of {ORDERS}, but their last survey lacks them"
+            )
+        });
         for name in &self.surveyed {
             findings.check("PartitionsConverge", audit.iter().any(|of| of.topic.name == *name), || {
                 format!("expected the deleted topic {name} to have no partition, but one remains")
@@ -97,7 +102,7 @@ impl Topics {
                 }
             }
             (_, Ok(Response::DescribeTopics(topics))) => {
-                let served = topics.iter().filter(|state| state.topic.name != VAULT);
+                let served = topics.iter().filter(|state| names::is_operated(&state.topic.name));
                 served.for_each(|topic| check_dead(topic, deliveries, findings));
                 if self.is_healed {
                     self.audit = Some(topics.clone());
@@ -141,6 +146,17 @@ fn check_configuration(state: &TopicState, findings: &mut Findings) {
                 wanted.revision, view.config.revision
             )
         });
+        for endpoint in &state.topic.topic.endpoints {
+            for group in view.groups.iter().filter(|group| group.name == endpoint.group()) {
+                let (wanted, got) = (endpoint.attempts_max, group.options.attempts_max);
+                findings.check("PartitionsConverge", wanted == got, || {
+                    format!(
+                        "expected group {} of {name} to allow {wanted} attempts, but it allows {got}",
+                        group.name
+                    )
+                });
+            }
+        }
     }
 }
 

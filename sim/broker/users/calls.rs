@@ -20,6 +20,7 @@ pub(super) enum Caller {
     /// The two users of the topic that is backed up.
     VaultWriter,
     VaultReader,
+    Auditor,
     Consumer(usize),
     Officer,
     Tenant,
@@ -37,7 +38,8 @@ pub(super) struct OpenCall {
     pub until: WorldTime,
     /// The bytes that the user has been sent and has not read.
     pub unread: usize,
-    /// The items of a backup or a replay.
+    pub has_items: bool,
+    /// The items of a backup, a replay or a redrive.
     pub items: Vec<Item>,
 }
 
@@ -101,13 +103,15 @@ impl Turn<'_> {
             Caller::Officer | Caller::Tenant => {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)
             }
+            Caller::Auditor => {}
             _ => self.history.asked(self.now, call, &request),
         }
         self.calls.outbox.push((machine, Input::Call { call, credential, request: request.clone() }));
         let until = self.now.after(patience_ns);
-        self.calls
-            .open
-            .insert(call, OpenCall { caller, machine, request, until, unread: 0, items: Vec::new() });
+        self.calls.open.insert(
+            call,
+            OpenCall { caller, machine, request, until, unread: 0, has_items: false, items: Vec::new() },
+        );
     }
 
     /// Returns a time that is on average `mean_ns` from now.

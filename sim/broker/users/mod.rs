@@ -3,6 +3,7 @@
 //! The operator first creates the topics. After the fault phase the publishers stop, the consumers
 //! go on, and the operator resumes and redrives whatever is paused or dead.
 
+mod auditor;
 mod calls;
 mod consumer;
 mod editor;
@@ -15,13 +16,14 @@ mod tenants;
 
 use chronon_broker::api::{CallId, Item, Refused, Request, Response};
 use chronon_broker::io::Input;
-use chronon_core::types::NodeId;
+use chronon_core::types::{GroupId, NodeId};
 
 use super::history::History;
 use crate::config::BrokerSetup;
 use crate::env::clock::SimClock;
 use crate::random::Draw;
 use crate::time::{MILLISECOND, WorldTime};
+use auditor::Auditor;
 use calls::{Caller, Calls, Turn};
 use consumer::Consumer;
 use editor::Editor;
@@ -42,6 +44,7 @@ pub(crate) struct Users {
     publisher: Publisher,
     editor: Editor,
     keeper: Keeper,
+    auditor: Auditor,
     consumers: Vec<Consumer>,
     officer: Officer,
     tenants: Tenants,
@@ -72,10 +75,10 @@ pub(crate) fn wall_ms(now: WorldTime) -> i64 {
 }
 
 impl Users {
-    pub(crate) fn new(setup: &BrokerSetup, nodes: &[NodeId]) -> Self {
+    pub(crate) fn new(setup: &BrokerSetup, catalog: GroupId, nodes: &[NodeId]) -> Self {
         let machines = nodes.len();
         Self {
-            history: History::new(setup, machines),
+            history: History::new(setup, catalog, machines),
             calls: Calls::default(),
             machines,
             is_healed: false,
@@ -83,6 +86,7 @@ impl Users {
             publisher: Publisher::new(setup),
             editor: Editor::new(setup),
             keeper: Keeper::new(setup),
+            auditor: Auditor::new(setup),
             consumers: Consumer::all(setup),
             officer: Officer::new(setup),
             tenants: Tenants::new(setup),
@@ -110,6 +114,7 @@ impl Users {
             publisher,
             editor,
             keeper,
+            auditor,
             consumers,
             officer,
             tenants,
@@ -123,7 +128,8 @@ impl Users {
             calls,
             history,
         };
-        let mut scene = Scene { turn, operator, publisher, editor, keeper, consumers, officer, tenants };
+        let mut scene =
+            Scene { turn, operator, publisher, editor, keeper, auditor, consumers, officer, tenants };
         match stimulus {
             Stimulus::Tick => scene.tick(),
             Stimulus::Item { call, item, bytes } => scene.item(call, item, bytes),
@@ -158,6 +164,7 @@ struct Scene<'a> {
     publisher: &'a mut Publisher,
     editor: &'a mut Editor,
     keeper: &'a mut Keeper,
+    auditor: &'a mut Auditor,
     consumers: &'a mut [Consumer],
     officer: &'a mut Officer,
     tenants: &'a mut Tenants,
@@ -166,13 +173,25 @@ struct Scene<'a> {
 impl Scene<'_> {
     fn tick(&mut self) {
         let now = self.turn.now;
-        self.calls_where(|open| open.until <= now).into_iter().for_each(|call| self.cancel(call));
+        for call in self.calls_where(|open| open.until <= now) {
+            if let Some(open) = self.turn.calls.open.get(&call).filter(|open| open.caller == Caller::Auditor)
+            {
+                self.turn.history.findings.check("UsersServed", false, || {
+                    format!(
+                        "expected a broker to answer the auditor's {}, but it never did",
+                        open.request.name()
+                    )
+                });
+            }
+            self.cancel(call);
+        }
         self.read_vault();
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
             self.keeper.tick(&mut self.turn);
+            self.auditor.tick(&mut self.turn);
             self.officer.tick(&mut self.turn);
             self.tenants.tick(self.officer.tokens, &mut self.turn);
             for (index, consumer) in self.consumers.iter_mut().enumerate() {
@@ -197,6 +216,14 @@ impl Scene<'_> {
     fn item(&mut self, call: CallId, item: Item, bytes: usize) {
         let Some(open) = self.turn.calls.open.get_mut(&call) else { return };
         let (caller, machine) = (open.caller, open.machine);
+        if matches!(open.request, Request::Subscribe(_) | Request::WatchEvent(_) | Request::Replay(_)) {
+            let is_first = !std::mem::replace(&mut open.has_items, true);
+            self.turn.history.findings.check(
+                "RepliesFollow",
+                is_first == matches!(item, Item::Opened),
+                || format!("expected a {} to report once and first that it is open", open.request.name()),
+            );
+        }
         if caller == Caller::VaultReader
             || matches!(caller, Caller::Consumer(index) if !self.consumers[index].reads())
         {
@@ -215,10 +242,14 @@ impl Scene<'_> {
                     .for_each(|of| history.access.delivered_from(of.partition.id, &of.partition.topic.name));
                 self.tenants.receive(&all, self.officer.tokens, &mut self.turn);
             }
+            (Caller::Tenant, request @ Request::Administer(_), _) => {
+                let history = &mut *self.turn.history;
+                history.access.admitted((call, request), &mut history.findings);
+            }
             (_, Request::WatchEvent(watch), Item::Fate(Some(fate))) => {
                 self.turn.history.watched(call, &watch.event, &fate);
             }
-            (Caller::VaultReader, _, item) => open.items.push(item),
+            (Caller::VaultReader | Caller::Auditor, _, item) => open.items.push(item),
             _ => {}
         }
     }
@@ -238,6 +269,8 @@ impl Scene<'_> {
         let (turn, request) = (&mut self.turn, open.request);
         if matches!(open.caller, Caller::Officer | Caller::Tenant) {
             turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
+        } else if open.caller == Caller::Auditor {
+            turn.history.ledger.answered(&request, &open.items, &result, &mut turn.history.findings);
         } else {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
@@ -256,6 +289,7 @@ impl Scene<'_> {
             Caller::VaultWriter => self.keeper.wrote(&request, result, turn),
             Caller::VaultReader => self.keeper.read(&request, open.items, result, turn),
             Caller::Consumer(index) => self.consumers[index].ended(result, turn),
+            Caller::Auditor => self.auditor.ended(request, result, turn),
             Caller::Officer => self.officer.ended(&result, turn),
             Caller::Tenant | Caller::Nobody => {}
         }

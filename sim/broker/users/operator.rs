@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use chronon_broker::api::{
     AlterTopic, ChangeNodes, DeleteTopic, DescribeTopics, NodeChange, PauseGroup, PauseTopic,
-    RedriveMatching, Refused, Request, Resolution, ResolveDead, Response, TopicState,
+    RedriveMatching, Refused, Request, Resolution, ResolveDead, Response, SetEndpoint, TopicState,
 };
 use chronon_core::types::NodeId;
 
-use super::super::names::{ORDERS, SCRATCH, VAULT};
+use super::super::names::{self, HOOK, ORDERS, QUIET, SCRATCH};
 use super::super::tuning;
 use super::calls::{Caller, Turn};
 use super::setup::{self, create};
@@ -97,9 +97,15 @@ impl Operator {
         if has_succeeded {
             self.duties.pop_front();
         }
+        if matches!((request, &result), (Request::SetEndpoint(_), Err(Refused::NotFound(_))))
+            && self.has_set_up
+        {
+            self.repairs.push_back(create(QUIET, 0, 0));
+        }
         // A later change would repair an interrupted one, which the brokers must do by themselves.
         let is_change =
-            matches!(request, Request::AlterTopic(_) | Request::PauseTopic(_) | Request::DeleteTopic(_));
+            matches!(request, Request::AlterTopic(_) | Request::PauseTopic(_) | Request::DeleteTopic(_))
+                || matches!(request, Request::SetEndpoint(call) if call.topic == QUIET);
         if is_change
             && matches!(result, Err(Refused::Unavailable(_)))
             && self.interest != Interest::Everything
@@ -108,7 +114,7 @@ impl Operator {
         }
         self.has_set_up |= self.duties.is_empty();
         if let Ok(Response::DescribeTopics(topics)) = result {
-            let served = topics.iter().filter(|state| state.topic.name != VAULT);
+            let served = topics.iter().filter(|state| names::is_operated(&state.topic.name));
             self.repairs = served.flat_map(|state| repairs(state, turn.draw.coin())).collect();
         }
         let is_busy = !self.duties.is_empty() || !self.repairs.is_empty();
@@ -130,6 +136,11 @@ fn at_random(interest: Interest, turn: &mut Turn<'_>) -> Request {
     };
     match choice {
         0 | 1 => PauseTopic { topic: orders, pauses: true }.into(),
+        2 if interest == Interest::Settings && turn.draw.below(3) == 0 => {
+            let (topic, name, target) = (QUIET.to_owned(), HOOK.to_owned(), setup::RECEIVER.to_owned());
+            let attempts_max = Some(turn.draw.between(1, 1000) as u32);
+            SetEndpoint { topic, name, target, attempts_max, ..SetEndpoint::default() }.into()
+        }
         2 => {
             let pending_max = Some(turn.draw.between(10_000, 20_000));
             AlterTopic { topic: orders, pending_max, ..AlterTopic::default() }.into()

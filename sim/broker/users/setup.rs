@@ -131,7 +131,7 @@ fn vault(draw: &mut Draw) -> Vec<Request> {
     ]
 }
 
-const RECEIVER: &str = "http://receiver.invalid/";
+pub(super) const RECEIVER: &str = "http://receiver.invalid/";
 const BACKOFF: Nanos = Nanos::from_millis(100);
 const BACKOFF_MAX: Nanos = Nanos::from_secs(1);
 const YEARS_S: u64 = 3 * 365 * 24 * 3600;

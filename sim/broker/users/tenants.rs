@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use chronon_broker::api::{
-    AlterTopic, Authorize, Claim, ConnectionId, Credential, Delivered, GroupRequest, ListDead, ListScheduled,
-    ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle, Subscribe, WhenFull,
+    Administer, AlterTopic, Authorize, Claim, ConnectionId, Credential, Delivered, GroupRequest, ListDead,
+    ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle, Subscribe,
+    WhenFull,
 };
 use chronon_core::events::{Disposition, NewEvent, Settlement};
 
@@ -76,6 +77,7 @@ impl Tenants {
                 SetEndpoint { topic, name: "forward".to_owned(), target, ..SetEndpoint::default() }.into()
             }
             10 => ListTopics.into(),
+            _ if turn.draw.coin() => Administer { client: String::new(), is_certified: false }.into(),
             _ => ListTokens.into(),
         };
         call(credential(tokens, turn), request, turn);

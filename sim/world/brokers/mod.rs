@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronon_broker::io::{Input, NodeRequest};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Role;
-use chronon_core::types::{Entry, GroupId, NodeId};
+use chronon_core::types::{Entry, GroupId, GroupInit, NodeId};
 
 use self::outages::Outage;
 pub(super) use self::requests::Asker;
@@ -65,8 +65,10 @@ pub(super) enum BrokerEvent {
 }
 
 impl Brokers {
-    pub(super) fn new(setup: &BrokerSetup, nodes: &[NodeId]) -> Self {
-        let (hosts, users) = (vec![None; nodes.len()], Users::new(setup, nodes));
+    pub(super) fn new(setup: &BrokerSetup, groups: &[GroupInit], nodes: &[NodeId]) -> Self {
+        let catalog = groups.iter().find(|init| init.kind == "catalog" && setup.groups.contains(&init.group));
+        let catalog = catalog.expect("brokers have a catalog").group;
+        let (hosts, users) = (vec![None; nodes.len()], Users::new(setup, catalog, nodes));
         Self {
             hosts,
             boots: vec![0; nodes.len()],

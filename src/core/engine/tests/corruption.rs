@@ -246,3 +246,27 @@ fn nothing_after_a_recorded_end_is_read_again() {
     let (_, opened) = Harness::open(bench.disk).expect("it opens");
     assert_eq!(ops(&opened), [1, 2], "the discarded flush reappeared");
 }
+
+#[test]
+fn one_bad_read_of_a_new_manifest_causes_no_further_write() {
+    let manifest_writes = |mut bad_reads: u32| {
+        let (mut bench, mut ops, mut writes) = (Harness::unopened(formatted()), Vec::new(), 0);
+        bench.engine.start(CLUSTER, NODE, 1, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
+        let opened = bench.drain_with_faults(ops, &mut |op, done| match (op, &done.outcome) {
+            (DiskOp::Write { file: FileId::Manifest, .. }, _) => {
+                writes += 1;
+                done
+            }
+            (DiskOp::Read { file: FileId::Manifest, .. }, DiskOutcome::Read(read))
+                if writes > 0 && bad_reads > 0 =>
+            {
+                bad_reads -= 1;
+                DiskDone { id: done.id, outcome: DiskOutcome::Read(vec![0; read.as_slice().len()].into()) }
+            }
+            _ => done,
+        });
+        assert!(opened.expect("it opens").is_some() && bad_reads == 0);
+        writes
+    };
+    assert_eq!(manifest_writes(1), manifest_writes(0));
+}
