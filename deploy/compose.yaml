@@ -4,6 +4,7 @@
 #   docker compose run --rm admin tls init --node 1=node-1,2=node-2,3=node-3 --dir /var/lib/chronon
 #   for n in 1 2 3; do docker compose run --rm node-$n format --voters 1,2,3; done
 #   docker compose up -d
+#   export CHRONON_TOKEN=$(docker compose run --rm -T admin auth enable | tail -1)
 #   docker compose run --rm admin topic create hello
 #   docker compose run --rm admin publish hello "hello in three seconds" --in 3s
 #   docker compose run --rm admin subscribe hello --group me --count 1
@@ -77,6 +78,7 @@ services:
       CHRONON_TLS_CA: /var/lib/chronon/ca.pem
       CHRONON_TLS_CERTIFICATE: /var/lib/chronon/admin.pem
       CHRONON_TLS_KEY: /var/lib/chronon/admin.key
+      CHRONON_TOKEN: ${CHRONON_TOKEN:-}
     # A new volume inherits the owner of this directory of the image.
     volumes: ["tls:/var/lib/chronon"]
 

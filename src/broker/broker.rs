@@ -4,7 +4,7 @@
 use chronon_core::types::{Monotonic, Now};
 
 use crate::access::{Guard, Viewer};
-use crate::api::{CallId, Credential, Refused, Request, Response};
+use crate::api::{CallId, Credential, Item, Refused, Request, Response};
 use crate::calls::Calls;
 use crate::config::Config;
 use crate::consumer::Subscriptions;
@@ -140,6 +140,11 @@ impl Broker {
             (Some(why), _) => Err(Refused::Unavailable(why)),
             (None, Request::SetCredits(request)) => self.subscriptions.set_credits(shared, &request),
             (None, Request::Authorize(_)) => Ok(Response::Authorize(())),
+            // The port's limit of connections bounds these.
+            (None, Request::Administer(_)) => {
+                shared.responses.open(call);
+                return shared.responses.send(&mut shared.scheduler, call, Item::Opened);
+            }
             (None, _) if is_counted && shared.responses.len() >= max => {
                 Err(Refused::at_limit(max, "open calls"))
             }

@@ -125,6 +125,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
                 | Request::SetCredits(_)
                 | Request::Authorize(_)
                 | Request::WatchCredential(_)
+                | Request::Administer(_)
                 | Request::Settle(_) => unreachable!("{} does not run as a task", request.name()),
             }
         };

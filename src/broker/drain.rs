@@ -21,6 +21,8 @@ pub enum ServingState {
 /// The class of a call, which determines the states in which it is accepted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum CallClass {
+    /// An operator's access to this node, which is accepted in every state.
+    Node,
     /// An operator's call about the cluster itself.
     Cluster,
     /// A long-lived stream of a publisher or consumer.
@@ -51,6 +53,7 @@ impl ServingState {
     /// Returns the reason for rejecting a call, or `None` to accept it.
     pub fn rejection(&self, class: CallClass) -> Option<String> {
         let may_try = match self {
+            _ if class == CallClass::Node => true,
             // The node can still report its status.
             Self::CutOff(CutOff::FromMajority(_)) => class == CallClass::Cluster,
             // Most groups still have a reachable primary. Streams would end at once with work half

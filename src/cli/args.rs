@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Once;
 use std::time::Duration;
 
 use chronon_client::{Client, ClientConfig, Connector, LastAnswered};
@@ -13,6 +14,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
+use crate::secret::Secret;
 use crate::times::{fixed_span, up_to_an_hour};
 
 /// The consensus groups of a program, each with its kind.
@@ -56,7 +58,11 @@ impl NodesArgs {
     }
 
     pub(crate) fn connector(&self) -> &Connector {
-        &self.tls.0
+        static WARNING: Once = Once::new();
+        if self.tls.drops_token {
+            WARNING.call_once(|| tracing::warn!("--token is not sent to the requests port without --tls-ca"));
+        }
+        &self.tls.connector
     }
 
     /// Returns a client for commands.
@@ -71,7 +77,11 @@ impl NodesArgs {
 /// only for gRPC. `Args` is implemented by hand for that, and because `effect` has these options
 /// already.
 #[derive(Clone, Debug)]
-pub(crate) struct Tls(Connector);
+pub(crate) struct Tls {
+    connector: Connector,
+    /// True if `--token` was given without TLS.
+    drops_token: bool,
+}
 
 impl Tls {
     const OPTIONS: [(&str, &str); 3] = [
@@ -82,14 +92,21 @@ impl Tls {
 
     pub(crate) fn load(matches: &ArgMatches) -> anyhow::Result<Self> {
         let [ca, certificate, key] = Self::OPTIONS.map(|(id, _)| matches.get_one::<PathBuf>(id));
+        let token = matches.get_one::<Secret>("token").map(Secret::token).transpose()?.flatten();
         let connector = match (ca, certificate, key) {
-            (None, None, None) => return Ok(Self(Connector::default())),
+            (None, None, None) => {
+                return Ok(Self {
+                    connector: Connector::default(),
+                    drops_token: is_flag_given(matches, "token"),
+                });
+            }
             (Some(ca), None, None) => Connector::tls(ca, None)?,
             (Some(ca), Some(certificate), Some(key)) => Connector::tls(ca, Some((certificate, key)))?,
             _ => anyhow::bail!("--tls-certificate and --tls-key must be given together, and need --tls-ca"),
         };
+        let connector = connector.with_token(token.as_ref().map_or("", |token| token.expose()));
         let is_demanded = Self::OPTIONS.iter().any(|(id, _)| is_flag_given(matches, id));
-        Ok(Self(if is_demanded { connector } else { connector.or_plain() }))
+        Ok(Self { connector: if is_demanded { connector } else { connector.or_plain() }, drops_token: false })
     }
 }
 
@@ -98,10 +115,13 @@ impl Args for Tls {
         if command.get_arguments().any(|arg| arg.get_id() == "tls_ca") {
             return command;
         }
-        command.args(Self::OPTIONS.map(|(id, help)| {
-            let arg = Arg::new(id).long(flag(id)).env(variable(id)).global(true).value_name("FILE");
-            arg.value_parser(clap::value_parser!(PathBuf)).help(help).help_heading(CONNECTION)
-        }))
+        let arg = |id| Arg::new(id).long(flag(id)).env(variable(id)).global(true).help_heading(CONNECTION);
+        let token = arg("token").value_name("TOKEN").value_parser(clap::value_parser!(Secret));
+        let files = Self::OPTIONS.map(|(id, help)| {
+            arg(id).value_name("FILE").value_parser(clap::value_parser!(PathBuf)).help(help)
+        });
+        let help = "An administrator's API token, for a cluster with TLS and access control";
+        command.args(files).arg(token.hide_env_values(true).help(help))
     }
 
     fn augment_args_for_update(command: Command) -> Command {

@@ -18,6 +18,7 @@ mod logging;
 mod man;
 mod output;
 mod ports;
+mod secret;
 mod serve;
 mod status;
 mod times;

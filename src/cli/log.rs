@@ -31,7 +31,7 @@ pub(super) enum LogVerb {
     /// List every journal flush, record and archive chunk in a stopped node's data directory.
     #[command(after_help = "chronon log dump /var/lib/chronon | less")]
     Dump(LogArgs),
-    Entry(EntryArgs),
+    Entry(Box<EntryArgs>),
 }
 
 #[derive(Args, Debug)]

@@ -30,6 +30,7 @@ pub struct Connector {
     tls: Option<Arc<Credentials>>,
     /// Set if a node without TLS is accepted. It logs the warning about that.
     fallback: Option<Arc<Once>>,
+    token: Option<Arc<str>>,
 }
 
 struct Credentials {
@@ -41,7 +42,7 @@ struct Credentials {
 
 impl Connector {
     /// Connects over TLS to any node that one of `authorities` has certified. `own` gives the
-    /// client's certificate and key; a node that requires TLS admits only an administrator's.
+    /// client's certificate and key; a node that requires TLS needs an administrator's, or a token.
     ///
     /// All are PEM files. Later connections read them again, so they can be replaced.
     ///
@@ -51,7 +52,7 @@ impl Connector {
         let own = own.map(|(certificate, key)| (certificate.to_owned(), key.to_owned()));
         let current = Mutex::new((load(authorities, own.as_ref())?, Instant::now()));
         let credentials = Credentials { authorities: authorities.to_owned(), own, current };
-        Ok(Self { tls: Some(Arc::new(credentials)), fallback: None })
+        Ok(Self { tls: Some(Arc::new(credentials)), fallback: None, token: None })
     }
 
     /// Also accepts nodes that answer in plain TCP, and logs a warning the first time. Anyone on the
@@ -59,6 +60,17 @@ impl Connector {
     #[must_use]
     pub fn or_plain(self) -> Self {
         Self { fallback: Some(Arc::new(Once::new())), ..self }
+    }
+
+    /// Presents an administrator's API token, for a cluster with access control. It is sent only over
+    /// TLS.
+    #[must_use]
+    pub fn with_token(self, token: &str) -> Self {
+        Self { token: Some(token.into()), ..self }
+    }
+
+    pub(crate) fn token(&self) -> &str {
+        self.token.as_deref().unwrap_or_default()
     }
 
     pub(crate) fn fallback(&self) -> Option<&Once> {

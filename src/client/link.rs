@@ -13,7 +13,7 @@ use rustls::{ClientConnection, Connection};
 
 use super::connector::Connector;
 use super::error::ClientError;
-use chronon_wire::protocol::{CLIENTS, Packer, REFUSAL, REQUESTS, read_refusal, write_one};
+use chronon_wire::protocol::{CLIENTS, CREDENTIAL, Packer, REFUSAL, REQUESTS, read_refusal, write_one};
 use chronon_wire::tls;
 
 /// The reason that a link failed.
@@ -79,22 +79,34 @@ impl Link {
         let mut link = Self::plain(address, timeout)?;
         let Some(config) = connector.config() else { return Ok(link) };
         link.tls = Some(Box::new(ClientConnection::new(config, address.ip().into())?.into()));
-        match (link.shake_hands(timeout), connector.fallback()) {
+        let has_shaken_hands = |link: &Self| link.tls.as_ref().is_none_or(|tls| !tls.is_handshaking());
+        match (link.exchange_until(timeout, has_shaken_hands), connector.fallback()) {
             (Err(LinkError::Tls(error)), Some(warning)) if tls::is_plain_text(&error) => {
                 warning.call_once(|| {
                     tracing::warn!("{address} does not use TLS, so it is reached in plain TCP")
                 });
                 Self::plain(address, timeout)
             }
-            (shaken, _) => shaken.map(|()| link),
+            (Err(error), _) => Err(error),
+            (Ok(()), _) => {
+                write_frame(CLIENTS, CREDENTIAL, connector.token().as_bytes(), &mut link.outgoing);
+                // The node buffers no requests of a client that it has not admitted.
+                link.exchange_until(timeout, |link| !link.incoming.is_empty())?;
+                match read_frame(&mut link.incoming.clone())? {
+                    Some(frame) if frame.kind == REFUSAL => {
+                        Err(LinkError::Refused(read_refusal(&frame.body)))
+                    }
+                    _ => Ok(link),
+                }
+            }
         }
     }
 
-    fn shake_hands(&mut self, timeout: Duration) -> Result<(), LinkError> {
+    fn exchange_until(&mut self, timeout: Duration, is_done: fn(&Self) -> bool) -> Result<(), LinkError> {
         let start = Instant::now();
         loop {
             self.flush()?;
-            if self.tls.as_ref().is_none_or(|tls| !tls.is_handshaking()) {
+            if is_done(self) {
                 return Ok(());
             }
             if start.elapsed() >= timeout {

@@ -202,7 +202,8 @@ impl<A: ChrApplication> Runtime<A> {
         let identity = Greeting { cluster: config.node.cluster, node: config.node.node };
         let (now, broker) = (Instant::now(), status.local_queue());
         broker.attach(wake.clone());
-        let clients = Clients::new(identity, config.clients_max, config.nodes.tls().cloned());
+        let clients =
+            Clients::new(identity, config.clients_max, config.nodes.tls().cloned(), status.rights().clone());
         Ok(Self {
             track: Track::of_node(status.recording(), &config.node, entropy),
             node: Node::with_marks(config.node, application, entropy, metrics.marks.clone()).guarded(GUARD),
@@ -511,6 +512,7 @@ impl<A: ChrApplication> Runtime<A> {
                 .iter()
                 .cloned()
                 .chain(tls.into_iter().flat_map(NodeTls::warnings))
+                .chain(self.status.access_warning())
                 .collect(),
         }
     }

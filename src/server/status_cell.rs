@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use chronon_broker::io::LocalStatus;
 use chronon_core::node::PinnedArchive;
@@ -11,6 +11,7 @@ use chronon_core::types::{GroupId, NodeId};
 use chronon_wire::status::{ConsensusReport, EndpointReport, StatusReport};
 
 use crate::net::local::LocalQueue;
+use crate::net::rights::Rights;
 use crate::recorder::{Queues, Recorder};
 
 /// The latest status report, readable from any thread.
@@ -21,6 +22,8 @@ pub struct StatusCell {
     pinned: Arc<Mutex<BTreeMap<GroupId, PinnedArchive>>>,
     are_archives_held: Arc<AtomicBool>,
     queue: Arc<LocalQueue>,
+    rights: Rights,
+    access_warning: Arc<OnceLock<String>>,
     recording: Option<Arc<Queues>>,
 }
 
@@ -50,6 +53,20 @@ impl StatusCell {
     /// Returns the queue between the node and its broker, which find each other through this cell.
     pub(crate) fn local_queue(&self) -> Arc<LocalQueue> {
         Arc::clone(&self.queue)
+    }
+
+    pub(crate) fn rights(&self) -> &Rights {
+        &self.rights
+    }
+
+    /// Sets the warning that the status shows while access control is off.
+    #[doc(hidden)]
+    pub fn warn_without_access_control(&self, warning: String) {
+        self.access_warning.get_or_init(|| warning);
+    }
+
+    pub(crate) fn access_warning(&self) -> Option<String> {
+        self.access_warning.get().filter(|_| self.rights.is_unrestricted()).cloned()
     }
 
     pub(super) fn set_pinned_archives(&self, pinned: BTreeMap<GroupId, PinnedArchive>) {

@@ -10,6 +10,7 @@
 //!            <== MESSAGES, many / frame ==>
 //!
 //! native requests (port 9100)
+//!   client   -- CREDENTIAL ---------->                (only inside TLS; the client then waits)
 //!   client   <----------- GREETING ---  node          (on connect: the cluster and node ids)
 //!   client   -- REQUESTS, many / frame ->
 //!   client   <- REPLIES, many / frame --              (any order; matched by client and number)
@@ -82,6 +83,9 @@ pub const LISTENING: u16 = 15;
 
 /// Frame kind of the reason why a node closes a connection that it does not admit, in UTF-8.
 pub const REFUSAL: u16 = 17;
+
+/// Frame kind of a client's API token, in ASCII. The body is empty if the client has none.
+pub const CREDENTIAL: u16 = 18;
 
 pub use chronon_status::CLOCKS_DISAGREE;
 

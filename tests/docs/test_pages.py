@@ -1,4 +1,4 @@
-"""Runs the commands of the README and the getting-started pages as printed, and checks all links.
+"""Runs the commands of the README and the guides as printed, and checks all links.
 
 usage: test_pages.py BIN_DIR [unittest arguments]
 
@@ -156,6 +156,9 @@ class Commands(unittest.TestCase):
 
     def test_getting_started_cluster(self) -> None:
         self.run_page("docs/getting-started-cluster.md", CLUSTER_PORTS)
+
+    def test_security(self) -> None:
+        self.run_page("docs/security.md", CLUSTER_PORTS)
 
     def run_page(self, name: str, ports: tuple[int, ...]) -> None:
         steps = steps_of((ROOT / name).read_text())

@@ -144,6 +144,7 @@ fn access_change(request: &Request) -> Option<String> {
 fn subject(request: &Request) -> String {
     match (request, find_need(request, |_| true)) {
         (Request::Authorize(call), _) => call.method.clone(),
+        (Request::Administer(call), _) => format!("the requests port, from {}", call.client),
         (Request::TransferLeader(call), _) => format!("group {} to node {}", call.group, call.to),
         (Request::ChangeNodes(call), _) => format!("{:?}", call.change),
         (_, Some(Need::Right(_, target, Some(group)))) => format!("consumer group {group:.255} of {target}"),

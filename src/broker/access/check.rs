@@ -30,7 +30,17 @@ pub(super) fn check<'a>(
     request: &Request,
 ) -> Result<Option<Principal<'a>>, Refused> {
     let access = &shared.access;
-    let is_usable = access.is_usable(shared.now(), shared.config.timeouts.access_age_max);
+    let mut is_usable = access.is_usable(shared.now(), shared.config.timeouts.access_age_max);
+    if let Request::Administer(call) = request {
+        match (call.is_certified, access.state.is_enabled()) {
+            // Operators must be able to repair a cluster whose catalog has no quorum, so the holder of
+            // a certificate is judged by the last copy, however old it is.
+            (true, true) => is_usable = true,
+            (true, false) => return Ok(None),
+            (false, false) if is_usable => return Err(Refused::Unauthenticated(NO_CERTIFICATE.to_owned())),
+            (false, _) => {}
+        }
+    }
     if is_usable && !access.state.is_enabled() {
         return Ok(None);
     }
@@ -180,3 +190,5 @@ impl Viewer {
 
 const NO_TOKEN: &str =
     "this cluster needs a token: pass --token or CHRONON_TOKEN, or the header `authorization: Bearer TOKEN`";
+const NO_CERTIFICATE: &str = "access control is off, so the requests port needs an administrator's certificate; \
+    give --tls-certificate and --tls-key from `chronon tls issue --admin NAME`";

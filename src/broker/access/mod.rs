@@ -14,6 +14,7 @@ mod check;
 mod needs;
 mod quotas;
 mod refresh;
+mod shares;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,7 @@ pub(crate) use check::Viewer;
 use check::{check, names_unknown_partition, stale};
 use quotas::Quotas;
 pub(crate) use refresh::refresh;
+use shares::Shares;
 
 /// The state of a broker's access control.
 #[derive(Clone)]
@@ -53,6 +55,7 @@ pub(crate) struct Guard {
     reviewed_revision: u64,
     review_due: Duration,
     quotas: Quotas,
+    shares: Shares,
     audit: Audit,
 }
 
@@ -81,6 +84,7 @@ impl Guard {
             reviewed_revision: 0,
             review_due: Duration::ZERO,
             quotas: Quotas::default(),
+            shares: Shares::default(),
             audit: Audit::default(),
         }
     }
@@ -148,10 +152,14 @@ impl Guard {
         self.review_due = shared.now() + shared.config.timeouts.access_refresh;
         self.quotas.prune(&shared.access.state);
         self.open.retain(|call, _| shared.responses.is_open(*call));
+        self.shares.clear();
         for (call, (credential, request)) in &self.open {
-            if let Err(error) = check(shared, credential, request) {
-                self.audit.refused(shared, credential, request, &error);
-                ended.push((*call, error));
+            match check(shared, credential, request) {
+                Ok(caller) => caller.into_iter().for_each(|caller| self.shares.count(caller)),
+                Err(error) => {
+                    self.audit.refused(shared, credential, request, &error);
+                    ended.push((*call, error));
+                }
             }
         }
         ended
@@ -184,7 +192,7 @@ impl Guard {
     pub(crate) fn cancel(&mut self, shared: &mut Shared, call: CallId) {
         shared.publish_bytes -= self.waiting.remove(&call).map_or(0, |waiting| waiting.bytes);
         self.audit.cancel(call);
-        if let Some((_, Request::WatchCredential(_))) = self.open.remove(&call) {
+        if let Some((_, Request::WatchCredential(_) | Request::Administer(_))) = self.open.remove(&call) {
             shared.responses.close(&mut shared.scheduler, call);
         }
     }
@@ -213,13 +221,20 @@ impl Guard {
         request: &Request,
     ) -> Result<Option<Viewer>, Refused> {
         let caller = check(shared, credential, request)?;
-        if let Some(Err(error)) = caller.map(|caller| self.quotas.charge(shared, caller, request)) {
+        let charge = |caller| {
+            if can_stay_open(request) {
+                self.shares.check(shared, caller)?;
+            }
+            self.quotas.charge(shared, caller, request)
+        };
+        if let Some(Err(error)) = caller.map(charge) {
             self.audit.refused(shared, credential, request, &error);
             respond(shared, call, error);
             return Ok(None);
         }
         let record = self.audit.accepted(shared, (call, credential, request), caller);
         let viewer = Viewer::of(caller.filter(|_| has_listing(request)));
+        caller.filter(|_| can_stay_open(request)).into_iter().for_each(|caller| self.shares.count(caller));
         record.into_iter().for_each(|record| shared.scheduler.report(record));
         if can_stay_open(request) {
             self.open.insert(call, (credential.clone(), request.clone()));
@@ -275,6 +290,7 @@ fn can_stay_open(request: &Request) -> bool {
             | Request::ChangeNodes(_)
             | Request::Backup(_)
             | Request::WatchCredential(_)
+            | Request::Administer(_)
     )
 }
 

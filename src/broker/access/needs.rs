@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use chronon_core::catalog::TOPIC_SCHEME;
 use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read};
+use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
+use chronon_core::events::EventStatus;
 
 use crate::api::{DescribePartitions, Request};
 
@@ -41,6 +42,14 @@ pub(super) fn each_need<'a, E>(
     let topic = |action, topic: &'a str| Need::Right(action, Target::Topic(topic), None);
     let group =
         |action, topic: &'a str, group: &'a str| Need::Right(action, Target::Topic(topic), Some(group));
+    // A member of an endpoint's group would take the events that the endpoint should post.
+    let consuming = |target, group: &'a str| {
+        Need::Right(
+            if group.starts_with(ENDPOINT_GROUP_PREFIX) { Manage } else { Consume },
+            target,
+            Some(group),
+        )
+    };
     let listing =
         |topic: Option<&'a str>| topic.map_or(Need::Identity, |name| Need::Sight(Target::Topic(name)));
     let need = match request {
@@ -66,18 +75,21 @@ pub(super) fn each_need<'a, E>(
         Request::RescheduleEvents(call) => topic(Publish, &call.topic),
         Request::GetScheduled(call) => topic(Read, &call.topic),
         Request::ListScheduled(call) => topic(Read, &call.topic),
-        Request::ListEvents(call) if call.group.is_empty() => topic(Read, &call.topic),
+        // A scheduled event belongs to no consumer group yet.
+        Request::ListEvents(call) if call.group.is_empty() || call.status == EventStatus::Scheduled => {
+            topic(Read, &call.topic)
+        }
         Request::ListEvents(call) => group(Read, &call.topic, &call.group),
         Request::DescribeEvents(call) => topic(Read, &call.topic),
         Request::WatchEvent(call) => topic(Read, &call.topic),
         Request::Replay(call) => topic(Read, &call.topic),
         Request::SyncPartition(call) => Need::Right(Read, Target::Partition(call.partition_id), None),
 
-        Request::CreateGroup(call) => group(Consume, &call.topic, &call.group),
-        Request::Subscribe(call) => group(Consume, &call.topic, &call.group),
-        Request::Claim(call) => group(Consume, &call.topic, &call.group),
+        Request::CreateGroup(call) => consuming(Target::Topic(&call.topic), &call.group),
+        Request::Subscribe(call) => consuming(Target::Topic(&call.topic), &call.group),
+        Request::Claim(call) => consuming(Target::Topic(&call.topic), &call.group),
         Request::Settle(call) => {
-            Need::Right(Consume, Target::Partition(call.membership.partition), Some(&call.membership.group))
+            consuming(Target::Partition(call.membership.partition), &call.membership.group)
         }
         // Only the front end that serves a subscription knows its id.
         Request::SetCredits(_) => Need::Identity,
@@ -105,9 +117,11 @@ pub(super) fn each_need<'a, E>(
         Request::ListEndpoints(call) => listing(call.topic.as_deref()),
 
         Request::ClusterStatus(_) => OVERVIEW,
-        Request::TransferLeader(_) | Request::ChangeNodes(_) | Request::Backup(_) | Request::Restore(_) => {
-            Need::Admin
-        }
+        Request::TransferLeader(_)
+        | Request::ChangeNodes(_)
+        | Request::Backup(_)
+        | Request::Restore(_)
+        | Request::Administer(_) => Need::Admin,
 
         Request::GetJwtIssuer(_) => return Ok(()),
         Request::Authorize(call) if call.shows_cluster => OVERVIEW,

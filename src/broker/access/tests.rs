@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::catalog::access::{Action, Identity, Pattern, Right};
-use chronon_core::types::{ClusterId, GroupId, GroupInit, NodeId};
+use chronon_core::catalog::access::{AccessCommand, AccessState, Action, Identity, Pattern, Right};
+use chronon_core::types::{ClusterId, GroupId, GroupInit, Hash, NodeId, Timestamp};
 
 use super::Guard;
 use super::bucket::Bucket;
 use super::check::{Principal, authorize};
 use super::needs::{Need, Target};
-use crate::api::{CallId, Credential, ListTopics, Refused};
+use crate::api::{Administer, CallId, Credential, ListTopics, Refused, WatchCredential};
 use crate::config::{Config, TopicPolicy};
 use crate::io::Effect;
 use crate::shared::Shared;
@@ -96,4 +96,46 @@ fn a_flood_gets_one_burst_and_then_the_rate() {
         }
     }
     assert_eq!(passed, 100 + 10 * 100);
+}
+
+#[test]
+fn without_a_current_copy_only_a_certificate_opens_the_requests_port() {
+    let (mut guard, shared) = (Guard::new(), &mut shared(TopicPolicy::default()));
+    let (admin, mut calls) = (Hash::of(b"admin"), (0..).map(CallId));
+    let mut opens = |shared: &mut Shared, is_certified, hash| {
+        let request = Administer { client: String::new(), is_certified }.into();
+        guard.admit(shared, calls.next().unwrap(), Credential::Token(hash), request).is_some()
+    };
+    assert!(opens(shared, true, Hash::of(b"any")) && !opens(shared, false, admin), "before the first read");
+    shared.access.note_read(Duration::ZERO, &Arc::default(), false);
+    assert!(opens(shared, true, Hash::of(b"any")) && !opens(shared, false, admin), "checking is off");
+
+    shared.access.note_read(Duration::ZERO, &state_after([AccessCommand::Enable { hash: admin }]), true);
+    assert!(opens(shared, false, admin) && !opens(shared, true, Hash::of(b"any")));
+    shared.scheduler.now += shared.config.timeouts.access_age_max;
+    assert!(opens(shared, true, admin), "the old copy knows this token");
+    assert!(!opens(shared, false, admin) && !opens(shared, true, Hash::of(b"any")));
+}
+
+#[test]
+fn an_identity_holds_at_most_a_quarter_of_the_open_calls() {
+    let (mut guard, shared) = (Guard::new(), &mut shared(TopicPolicy::default()));
+    let (admin, hash, identity) = (Hash::of(b"admin"), Hash::of(b"idle"), Some(Identity::default()));
+    let add = AccessCommand::AddToken { hash, name: "idle".to_owned(), identity, lifetime: None };
+    shared.access.note_read(Duration::ZERO, &state_after([AccessCommand::Enable { hash: admin }, add]), true);
+    Arc::make_mut(&mut shared.config).limits.calls = 100;
+    let mut calls = (0..).map(CallId);
+    let mut accepted = |guard: &mut Guard, shared: &mut Shared, hash| {
+        let mut watch = |call| guard.admit(shared, call, Credential::Token(hash), WatchCredential.into());
+        calls.by_ref().take(40).filter_map(&mut watch).count()
+    };
+    assert_eq!((accepted(&mut guard, shared, hash), accepted(&mut guard, shared, admin)), (25, 40));
+    assert!(guard.review(shared).is_empty());
+    assert_eq!(accepted(&mut guard, shared, hash), 25, "the earlier calls have ended");
+}
+
+fn state_after(commands: impl IntoIterator<Item = AccessCommand>) -> Arc<AccessState> {
+    let mut state = AccessState::default();
+    commands.into_iter().for_each(|command| drop(state.execute(command, Timestamp::from_nanos(1)).unwrap()));
+    Arc::new(state)
 }

@@ -61,6 +61,17 @@ pub struct Authorize {
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct WatchCredential;
 
+/// Admits a client to the requests port, whose users can read and change everything. The stream has
+/// one item, and fails as soon as the caller is no longer an administrator.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Administer {
+    /// The client's address, for the audit trail.
+    pub client: String,
+    /// True if the client has shown an administrator's certificate.
+    pub is_certified: bool,
+}
+
 /// Reads the keys with which a front end verifies a JWT. It needs no credential.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]

@@ -175,6 +175,7 @@ calls! {
 
     Authorize -> (),
     WatchCredential -> (),
+    Administer -> (),
     GetJwtIssuer -> Option<JwtIssuer>,
     SetJwtIssuer -> (),
     EnableAccess -> Token,
@@ -192,8 +193,8 @@ calls! {
 #[derive(Clone, Debug, Encode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub enum Item {
-    /// The request is valid. It is the first item of [`Subscribe`], [`WatchEvent`], [`Replay`] and
-    /// [`SyncPartition`].
+    /// The request is valid. It is the first item of [`Subscribe`], [`WatchEvent`], [`Replay`],
+    /// [`SyncPartition`] and [`Administer`].
     Opened,
     /// Deliveries of a [`Subscribe`].
     Deliveries(Vec<Delivered>),
@@ -216,6 +217,7 @@ impl Request {
     pub fn class(&self) -> CallClass {
         match self {
             Self::Subscribe(_) => CallClass::Stream,
+            Self::Administer(_) => CallClass::Node,
             Self::ClusterStatus(_)
             | Self::TransferLeader(_)
             | Self::ChangeNodes(_)

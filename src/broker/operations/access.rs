@@ -91,8 +91,10 @@ pub(crate) fn revoke_token(cx: &mut Context<'_>, RevokeToken { id }: &RevokeToke
     Ok(revoked.ok_or_else(unknown)?)
 }
 
+/// Answers from the broker's copy, because anybody can make this call.
 pub(crate) fn jwt_issuer(cx: &mut Context<'_>) -> Step<Option<JwtIssuer>> {
-    Ok(refresh(cx)?.state.jwt_issuer().cloned())
+    let copy = cx.once(|shared| shared.access.current_at.map(|_| shared.access.clone()))?;
+    Ok(copy.map_or_else(|| refresh(cx), Ok)?.state.jwt_issuer().cloned())
 }
 
 pub(crate) fn set_jwt_issuer(cx: &mut Context<'_>, request: &SetJwtIssuer) -> Step<()> {

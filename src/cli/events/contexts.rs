@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 
@@ -34,7 +34,8 @@ impl Contexts {
         match File::open(&path)
             .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text))
         {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            // A service may have no home directory of its own.
+            Err(_) if !path.exists() => Ok(Self::default()),
             read => read.map_err(Into::into).and_then(|_| Self::parse(&text)),
         }
         .with_context(|| format!("cannot read the contexts in {}", path.display()))

@@ -18,7 +18,6 @@ mod recurring;
 mod redrive;
 mod replay;
 mod schedule;
-mod secret;
 mod subscribe;
 mod topic;
 
@@ -36,12 +35,12 @@ use crate::args::{CONNECTION, Timeout};
 use crate::output::text_or_hex as text;
 use crate::output::{note, rows};
 use crate::ports::GrpcFailure;
+use crate::secret::Secret;
 use chronon_client::events::{ConnectOptions, Events, EventsError};
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::tls;
 use contexts::{Contexts, Profile};
-use secret::Secret;
 
 pub(super) use access::{AuthVerb, ContextVerb, IdentityArgs, TokenArgs, auth, context, identity, token};
 pub(super) use backup::{BackupArgs, RestoreArgs, backup, restore};
@@ -99,12 +98,28 @@ impl ServerArgs {
             Some(name) => contexts.get(name)?.clone(),
             None => Profile { server: vec![SERVER_DEFAULT.to_owned()], ..Profile::default() },
         };
+        let token = self.token.as_ref().map(Secret::token).transpose()?.flatten();
+        if let Some(name) = &self.context {
+            // A forgotten variable must not send the command, or a token, to another cluster.
+            let variable = |name| std::env::var(name).unwrap_or_default();
+            let other_token =
+                token.as_ref().filter(|token| saved.token.as_ref().is_some_and(|own| own != *token));
+            for (variable, differs) in [
+                ("CHRONON_SERVER", !variable("CHRONON_SERVER").is_empty() && self.server != saved.server),
+                (
+                    "CHRONON_TOKEN",
+                    other_token.is_some_and(|token| token.expose() == variable("CHRONON_TOKEN").trim()),
+                ),
+            ] {
+                anyhow::ensure!(!differs, "{variable} contradicts the context {name}; unset the variable");
+            }
+        }
         Ok(Profile {
             server: if self.server.is_empty() { saved.server } else { self.server.clone() },
             tls_ca: self.tls_ca.clone().or(saved.tls_ca),
             tls_certificate: self.tls_certificate.clone().or(saved.tls_certificate),
             tls_key: self.tls_key.clone().or(saved.tls_key),
-            token: self.token.as_ref().map(Secret::token).transpose()?.flatten().or(saved.token),
+            token: token.or(saved.token),
         })
     }
 }

@@ -358,6 +358,10 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         raft: RaftParts { snapshot_threshold: raft.snapshot_threshold, port },
         warnings: protection.warnings.clone(),
     })?;
+    if let Some(warning) = &protection.access_warning {
+        tracing::warn!("{warning}");
+        status.warn_without_access_control(warning.clone());
+    }
     let disk = DiskUsage { data_dir: config.data_dir.clone() };
     let beside = NodeHandle { status: status.clone(), disk, metrics: metrics.gateway.clone(), room };
     let (node_tls, https) = (protection.mode().name(), protection.http.is_some());

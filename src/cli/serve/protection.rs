@@ -25,6 +25,8 @@ pub(super) struct Protection {
     pub http: Option<ServerTls>,
     /// The warnings for the log and the status.
     pub warnings: Vec<String>,
+    /// A warning that applies only while access control is off.
+    pub access_warning: Option<String>,
 }
 
 impl Protection {
@@ -52,6 +54,17 @@ impl Protection {
             has_node_keys: settings.node_in_use().is_some(),
             http: http.context("cannot serve HTTP over TLS")?,
             warnings: Vec::new(),
+            access_warning: config.grpc_tls.as_ref().filter(|files| files.client_ca.is_none()).and_then(
+                |_| {
+                    (serves_grpc && is_exposed(&config.grpc)).then(|| {
+                    format!(
+                        "without access control, anyone who reaches the gRPC port {} may do everything; run \
+                         `chronon auth enable`, or set `grpc_client_ca`",
+                        config.grpc
+                    )
+                })
+                },
+            ),
         };
         own.warnings = own.open_ports(config, raft, serves_grpc);
         if settings.node.is_some() && own.node.is_none() {
@@ -73,7 +86,6 @@ impl Protection {
     }
 
     fn open_ports(&self, config: &ServeConfig, raft: &RaftSettings, serves_grpc: bool) -> Vec<String> {
-        let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
         let is_open = self.mode() != TlsMode::Require;
         let remedy = match self.mode() {
             TlsMode::Prefer => "set node_tls = \"require\" once every node has its certificate",
@@ -115,6 +127,10 @@ impl Protection {
         });
         ports.into_iter().filter_map(warning).chain(bypass).collect()
     }
+}
+
+fn is_exposed(address: &SocketAddr) -> bool {
+    !address.ip().to_canonical().is_loopback()
 }
 
 /// Protects the node's ports with the files of gRPC, if those require client certificates.
@@ -162,7 +178,13 @@ mod tests {
             .collect();
         let raft = RaftSettings::resolve(&settings).unwrap();
         let config = ServeConfig::resolve(settings, Settings::new()).unwrap();
-        let plain = Protection { node: None, has_node_keys: false, http: None, warnings: Vec::new() };
+        let plain = Protection {
+            node: None,
+            has_node_keys: false,
+            http: None,
+            warnings: Vec::new(),
+            access_warning: None,
+        };
         let warnings = plain.open_ports(&config, &raft, true);
         warnings.iter().map(|warning| warning.split(" is unprotected").next().unwrap().to_owned()).collect()
     }

@@ -49,7 +49,7 @@ impl Endpoint {
 
     /// Returns the name of the endpoint's consumer group.
     pub fn group(&self) -> String {
-        format!("{GROUP_PREFIX}{}", self.name)
+        format!("{ENDPOINT_GROUP_PREFIX}{}", self.name)
     }
 
     /// Returns the options of the endpoint's consumer group. With a topic as target, the group has
@@ -118,7 +118,7 @@ impl Endpoint {
 /// The prefix of a target that is a topic.
 pub const TOPIC_SCHEME: &str = "topic:";
 /// The name prefix of an endpoint's consumer group.
-const GROUP_PREFIX: &str = "endpoint:";
+pub const ENDPOINT_GROUP_PREFIX: &str = "endpoint:";
 /// The maximum number of endpoints of a topic.
 pub(super) const ENDPOINTS_MAX: u64 = 16;
 const NAME_BYTES_MAX: u64 = 64;

@@ -27,7 +27,7 @@ use crate::kernel::{
 use crate::types::{GroupInit, Timestamp, u64_of};
 use access::{ACCESS_SCHEMA, AccessCommand, AccessPage, AccessQuery, AccessState};
 use endpoint::ENDPOINTS_MAX;
-pub use endpoint::{Endpoint, TOPIC_SCHEME};
+pub use endpoint::{ENDPOINT_GROUP_PREFIX, Endpoint, TOPIC_SCHEME};
 
 /// A command to the catalog. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]

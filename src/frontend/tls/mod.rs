@@ -87,6 +87,11 @@ impl ServerTls {
             key: files.key.clone(),
             what,
         })?;
+        if files.client_ca.is_some() {
+            // A resumed session would skip the verification of a certificate that has since expired.
+            (config.send_tls13_tickets, config.session_storage) =
+                (0, Arc::new(rustls::server::NoServerSessionStorage {}));
+        }
         config.alpn_protocols.push(if port == Port::Grpc { HTTP_2 } else { b"http/1.1" }.into());
         if contents.certificates.first().is_some_and(is_authority) {
             let certificate = files.certificate.display();

@@ -14,6 +14,7 @@ mod journal;
 mod load;
 mod member;
 mod paced;
+mod protection;
 mod publish;
 mod reads;
 mod snapshot;
@@ -47,6 +48,7 @@ pub enum BenchVerb {
     JournalTurn(journal::recovery::Turn),
     Failover(failover::FailoverArgs),
     Publish(publish::PublishArgs),
+    Protection(protection::ProtectionArgs),
     Effects(effects::EffectsArgs),
     Snapshot(snapshot::SnapshotArgs),
     Timers(timers::TimersArgs),
@@ -92,6 +94,7 @@ pub fn run(verb: &BenchVerb) -> anyhow::Result<Report> {
         BenchVerb::JournalTurn(turn) => journal::recovery::take(turn),
         BenchVerb::Failover(args) => args.consensus.report(|| failover::run(args)),
         BenchVerb::Publish(args) => args.consensus.report(|| publish::run(args)),
+        BenchVerb::Protection(args) => args.consensus.report(|| protection::run(args)),
         BenchVerb::Effects(args) => args.consensus.report(|| effects::run(args)),
         BenchVerb::Snapshot(args) => snapshot::run(args),
         BenchVerb::Timers(args) => args.consensus.report(|| timers::run(args)),

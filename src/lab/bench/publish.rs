@@ -148,7 +148,7 @@ async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measu
     eprintln!("measuring publish latency at a tenth of the rate just reached ...");
     let tenth = at_a_tenth(&channels[0], one_by_one.per_second / 10.0, span).await?;
     eprintln!("measuring events published in batches ...");
-    let in_batches = in_batches(&channels, args, span, &names).await?;
+    let in_batches = in_batches(&channels, (args.batch, args.batches), span, &names).await?;
     eprintln!("measuring delivery to one consumer group ...");
     let delivered = deliveries(&channels, names.load(Ordering::Relaxed), span).await?;
     let rows = vec![
@@ -222,16 +222,16 @@ async fn one_by_one(
     gather(streams.collect(), began).await
 }
 
-/// Publishes batches in a closed loop.
-async fn in_batches(
+/// Publishes batches of `batch` events in a closed loop, with `batches` of them in flight.
+pub(super) async fn in_batches(
     channels: &[Channel],
-    args: &PublishArgs,
+    (batch, batches): (u32, u32),
     span: Duration,
     names: &Arc<AtomicU64>,
 ) -> anyhow::Result<Figure> {
     let began = Instant::now();
-    let size = u64::from(args.batch);
-    let lanes = channels.iter().cycle().take(args.batches as usize).map(|channel| {
+    let size = u64::from(batch);
+    let lanes = channels.iter().cycle().take(batches as usize).map(|channel| {
         let (mut client, names) = (EventServiceClient::new(channel.clone()), Arc::clone(names));
         tokio::spawn(async move {
             let mut latencies = Histogram::<u64>::new(3)?;
@@ -306,7 +306,7 @@ fn check(result: Option<&pb::PublishResponse>) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn event(number: u64) -> pb::Event {
+pub(super) fn event(number: u64) -> pb::Event {
     pb::Event {
         message_id: format!("bench-{number}"),
         topic: TOPIC.to_owned(),
@@ -349,7 +349,7 @@ fn shown(rows: &[Row], to_flush: f64, shared_ms: f64, machine: HostLoad) -> Repo
     Report { text, json }
 }
 
-const TOPIC: &str = "bench";
+pub(super) const TOPIC: &str = "bench";
 const PACED: &str = "bench-paced";
 const PAYLOAD_BYTES: usize = 256;
 /// The interval at which an idle member checks whether all events are done.

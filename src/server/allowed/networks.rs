@@ -87,7 +87,8 @@ fn embedded(address: IpAddr) -> IpAddr {
     let IpAddr::V6(six) = address else { return address };
     match six.segments() {
         [0, 0, 0, 0, 0, 0xffff, high, low]
-        | [0x64, 0xff9b, 0, 0, 0, 0, high, low]
+        | [0, 0, 0, 0, 0xffff, 0, high, low]
+        | [0x64, 0xff9b, 0 | 1, 0, 0, 0, high, low]
         | [0x2002, high, low, ..] => Ipv4Addr::from_bits(u32::from(high) << 16 | u32::from(low)).into(),
         _ => address,
     }
@@ -98,7 +99,16 @@ fn embedded(address: IpAddr) -> IpAddr {
 const SPECIAL: [(Class, &[&str]); 4] = [
     (
         Class::LinkLocal,
-        &["169.254.0.0/16", "fe80::/10", "100.100.100.200/32", "fd00:ec2::/32", "fd20:ce::254/128"],
+        &[
+            "169.254.0.0/16",
+            "fe80::/10",
+            "100.100.100.200/32",
+            "fd00:ec2::/32",
+            "fd20:ce::254/128",
+            "168.63.129.16/32",
+            "192.0.0.192/32",
+            "fd00:c1::a9fe:a9fe/128",
+        ],
     ),
     (Class::Loopback, &["127.0.0.0/8", "0.0.0.0/32", "::/127"]),
     (
@@ -115,7 +125,7 @@ const SPECIAL: [(Class, &[&str]); 4] = [
             "64:ff9b:1::/48",
         ],
     ),
-    (Class::Reserved, &["0.0.0.0/8", "224.0.0.0/3", "::/96", "ff00::/8"]),
+    (Class::Reserved, &["0.0.0.0/8", "224.0.0.0/3", "::/96", "2001::/32", "ff00::/8"]),
 ];
 const ITEMS_MAX: usize = 256;
 
@@ -133,7 +143,8 @@ mod tests {
             ),
             (Class::Loopback, "127.0.0.1 127.9.9.9 0.0.0.0 :: ::1 ::ffff:127.0.0.1"),
             (Class::LinkLocal, "169.254.1.1 fe80::1 64:ff9b::169.254.1.1 fd00:ec2::1"),
-            (Class::Reserved, "0.0.0.1 224.0.0.1 255.255.255.255 ff02::1 ::10.0.0.1"),
+            (Class::LinkLocal, "64:ff9b:1::169.254.1.1 ::ffff:0:169.254.1.1 168.63.129.16"),
+            (Class::Reserved, "0.0.0.1 224.0.0.1 255.255.255.255 ff02::1 ::10.0.0.1 2001::1"),
         ] {
             for address in addresses.split(' ') {
                 assert_eq!(Class::of(address.parse().unwrap()), class, "{address}");

@@ -4,10 +4,15 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use chronon_broker::api::{Call, CallId, ConnectionId, Credential, Item, Refused, Request, Response};
+use chronon_broker::api::{
+    Administer, Call, CallId, ConnectionId, Credential, Item, Refused, Request, Response,
+};
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::Input;
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+
+use crate::net::rights::{Judge, Verdicts};
 
 /// A front end's access to the broker.
 #[derive(Clone, Debug)]
@@ -149,6 +154,27 @@ impl BrokerHandle {
         // If the driver has stopped, the sink is dropped, and the call fails.
         let _ = self.driver.send(Message::Call { call, credential, request, sink, hangup });
         OpenCall { call, caller, driver: Some(self.driver.clone()) }
+    }
+}
+
+impl Judge for BrokerHandle {
+    fn ask(&self, credential: Credential, call: Administer) -> Box<dyn Verdicts> {
+        Box::new(self.stream(credential, None, call))
+    }
+
+    fn is_unrestricted(&self) -> bool {
+        self.is_unrestricted.load(Ordering::Relaxed)
+    }
+}
+
+impl Verdicts for Items {
+    fn poll(&mut self) -> Option<Result<(), String>> {
+        match self.outputs.try_recv() {
+            Ok((Ok(Some(_)), _)) => Some(Ok(())),
+            Ok((Err(refused), _)) => Some(Err(refused.to_string())),
+            Ok((Ok(None), _)) | Err(TryRecvError::Disconnected) => Some(Err(stopped().to_string())),
+            Err(TryRecvError::Empty) => None,
+        }
     }
 }
 

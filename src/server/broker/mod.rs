@@ -105,6 +105,7 @@ impl Driver {
             serving.subscribe(),
             drained.subscribe(),
         );
+        status.rights().attach(handle.clone());
         let driver = Self {
             nodes: Nodes::new(config.node, addresses, status.local_queue(), outbox.clone()),
             track: Track::of_broker(status.recording(), &config, entropy),

@@ -15,6 +15,7 @@ use chronon_core::codec::wire::Decode;
 use chronon_core::codec::{self, CodecError};
 use chronon_core::engine::LookupResult;
 use chronon_core::node::{AdminRequest, Query, QueryAnswer, Reply, Request, Route, Work};
+use chronon_wire::tls::Identity;
 use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Registry, Token};
@@ -24,10 +25,11 @@ use super::handshakes::Handshakes;
 use super::idle::{Usage, longest_idle};
 use super::listening::is_warning_due;
 use super::log_limit::LogLimit;
+use super::rights::{Rights, Verdicts};
 use super::tls::{Layer, NodeTls, Port, TlsMode};
 use chronon_wire::protocol::{
-    ANSWERS, Answered, CLIENTS, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER, Packer, QUERIES, REPLIES,
-    REQUESTS, STATUS_ANSWER, STATUS_QUESTION, WORK, WORKED, Worked, write_one,
+    ANSWERS, Answered, CLIENTS, CREDENTIAL, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER, Packer,
+    QUERIES, REPLIES, REQUESTS, STATUS_ANSWER, STATUS_QUESTION, WORK, WORKED, Worked, write_one,
 };
 
 /// All clients of a node.
@@ -61,6 +63,8 @@ pub(crate) enum ClientRequest {
 #[derive(Debug)]
 struct Client {
     connection: Connection,
+    /// Reports the end of the client's right, if the broker has admitted it.
+    verdicts: Option<Box<dyn Verdicts>>,
     replies: Packer,
     answers: Packer,
     usage: Usage,
@@ -76,7 +80,7 @@ struct Client {
 
 impl Clients {
     /// With TLS, up to a quarter of the `max` connections is set aside for handshakes.
-    pub(crate) fn new(greeting: Greeting, max: usize, tls: Option<NodeTls>) -> Self {
+    pub(crate) fn new(greeting: Greeting, max: usize, tls: Option<NodeTls>, rights: Rights) -> Self {
         let handshakes_max = if tls.is_some() { (max / 4).clamp(1, HANDSHAKES_MAX) } else { 0 };
         let admits_plain = tls.as_ref().is_none_or(|tls| tls.mode() != TlsMode::Require);
         Self {
@@ -84,7 +88,7 @@ impl Clients {
             max: max.saturating_sub(handshakes_max),
             clients: BTreeMap::new(),
             tls,
-            handshakes: Handshakes::new(handshakes_max, admits_plain),
+            handshakes: Handshakes::new(handshakes_max, (!admits_plain).then_some(rights)),
             sweep_due: Instant::now(),
             warned: None,
             failures: LogLimit::default(),
@@ -102,13 +106,13 @@ impl Clients {
         let layer = Layer::Undecided { tls: self.tls.clone(), port: Port::Requests };
         match Connection::accepted(stream, layer, address, token, registry) {
             Ok(connection) if self.tls.is_some() => self.handshakes.add(connection, Instant::now()),
-            Ok(connection) => self.admit(connection),
+            Ok(connection) => self.admit(connection, None),
             Err(error) => tracing::warn!(%address, %error, "cannot set up an accepted client connection"),
         }
     }
 
     /// Starts serving a connection, and sends it the node's greeting.
-    fn admit(&mut self, mut connection: Connection) {
+    fn admit(&mut self, mut connection: Connection, verdicts: Option<Box<dyn Verdicts>>) {
         let address = connection.address();
         if !self.make_room() {
             tracing::warn!(%address, "client refused: the limit of {} connections is reached, and none is idle", self.max);
@@ -118,7 +122,7 @@ impl Clients {
             tracing::debug!(%address, %holder, "client admitted");
         }
         write_one(CLIENTS, GREETING, &self.greeting, &mut connection.outgoing);
-        self.clients.insert(connection.token(), Client::new(connection, Instant::now()));
+        self.clients.insert(connection.token(), Client::new(connection, verdicts, Instant::now()));
     }
 
     /// Evicts a connection if the port is full. Returns false if all are busy.
@@ -141,6 +145,9 @@ impl Clients {
 
     /// Returns the time by which [`Clients::flush`] must be called even if nothing happens.
     pub(crate) fn deadline(&self) -> Option<Instant> {
+        if self.handshakes.awaits_verdict() {
+            return Some(Instant::now() + VERDICT_INTERVAL);
+        }
         (!self.clients.is_empty() || !self.handshakes.is_empty()).then_some(self.sweep_due)
     }
 
@@ -159,8 +166,8 @@ impl Clients {
 
     /// Reads from all clients and appends their requests.
     pub(crate) fn receive(&mut self, scratch: &mut [u8], incoming: &mut Vec<ClientRequest>) {
-        for connection in self.handshakes.advance(scratch) {
-            self.admit(connection);
+        for (connection, verdicts) in self.handshakes.advance(scratch) {
+            self.admit(connection, verdicts);
         }
         self.clients.retain(|token, client| match client.receive(*token, scratch, incoming) {
             Ok(()) => true,
@@ -236,6 +243,10 @@ impl Clients {
                 tracing::debug!(address = %client.connection.address(), "client closed: an authority was removed");
                 return false;
             }
+            if sweeps && let Some(Err(reason)) = client.verdicts.as_mut().and_then(|verdicts| verdicts.poll()) {
+                let error = client.connection.turn_away(reason);
+                return client.closed(&error, &mut self.failures);
+            }
             client.replies.finish(&mut client.connection.outgoing);
             client.answers.finish(&mut client.connection.outgoing);
             if let Err(error) = client.connection.flush() {
@@ -253,10 +264,11 @@ impl Clients {
 }
 
 impl Client {
-    fn new(connection: Connection, now: Instant) -> Self {
+    fn new(connection: Connection, verdicts: Option<Box<dyn Verdicts>>, now: Instant) -> Self {
         Self {
             has_frames: connection.has_input(),
             connection,
+            verdicts,
             replies: Packer::new(CLIENTS, REPLIES),
             answers: Packer::new(CLIENTS, ANSWERS),
             usage: Usage::new(now),
@@ -293,7 +305,16 @@ impl Client {
             && let Some(frame) = self.connection.next_frame()?
         {
             self.is_reader |= frame.kind == QUERIES;
-            take(&frame, route, incoming)?;
+            match (frame.kind, self.connection.layer().identity()) {
+                // Brokers send no credential, so this is an operator.
+                (CREDENTIAL, Some(holder @ Identity::Node(_))) => tracing::info!(
+                    target: "audit",
+                    client = %self.connection.address(),
+                    "a command uses the requests port with the certificate of {holder}"
+                ),
+                (CREDENTIAL, _) => {}
+                _ => take(&frame, route, incoming)?,
+            }
         }
         let count = incoming.len() - before;
         if count > 0 {
@@ -372,6 +393,7 @@ const FRAME_ITEMS_MAX: u64 = 65_536;
 const ROUND_REQUESTS_MAX: usize = 1024;
 /// A request without an answer for this long was dropped. The longest poll takes 60 seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
+const VERDICT_INTERVAL: Duration = Duration::from_millis(1);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Unread output at which the node stops reading from a client.
 const BACKLOG_BYTES_PAUSE: usize = 1 << 20;

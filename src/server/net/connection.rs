@@ -149,6 +149,13 @@ impl Connection {
         failure.into()
     }
 
+    /// Refuses the other side after its TLS handshake, and drops its input.
+    pub(crate) fn turn_away(&mut self, reason: String) -> ConnectionError {
+        self.layer.shut();
+        self.incoming = BytesMut::new();
+        self.refuse(TlsFailure::Refusal(reason))
+    }
+
     /// Returns the next complete frame.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, ConnectionError> {
         Ok(read_frame(&mut self.incoming)?)

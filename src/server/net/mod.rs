@@ -14,4 +14,5 @@ pub mod peer_resolver;
 pub(super) mod peers;
 pub mod preflight;
 pub mod raft_carrier;
+pub(crate) mod rights;
 pub mod tls;

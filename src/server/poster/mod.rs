@@ -24,7 +24,7 @@ use bytes::{Bytes, BytesMut};
 use chronon_core::kernel::SIDE_EFFECT_ANSWER_BYTES_MAX;
 use chronon_core::types::ClusterId;
 use http::header::{self, HeaderMap, HeaderValue};
-use http::{Request, StatusCode};
+use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body as HttpBody;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -127,8 +127,11 @@ impl Poster {
     /// Sends the request, and waits for the response or the timeout.
     pub async fn post(&self, post: Post<'_>) -> Posted {
         if !self.allows(post.target) {
+            // Readers of the topic see this reason, and a URL's path often holds a secret.
+            let host = post.target.parse::<Uri>().ok().and_then(|uri| uri.host().map(str::to_owned));
+            let at = host.map(|host| format!(" at {host}")).unwrap_or_default();
             let why =
-                format!("{} is none of the targets that this node may post to (key `webhooks`)", post.target);
+                format!("the URL{at} is none of the targets that this node may post to (key `webhooks`)");
             return Posted::Failed { why, rest: FORBIDDEN_BACKOFF };
         }
         let within = post.timeout;

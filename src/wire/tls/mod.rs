@@ -120,11 +120,22 @@ fn bytes(path: &Path) -> Result<Vec<u8>, TlsError> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
     let cause = match read {
-        Ok(count) if count as u64 <= FILE_BYTES_MAX => return Ok(bytes),
+        Ok(_) if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) => {
+            io::Error::other("it is encoded in UTF-16; save it as ASCII or UTF-8")
+        }
+        Ok(count) if count as u64 <= FILE_BYTES_MAX => return Ok(tidy(&bytes)),
         Ok(_) => io::Error::other(format!("a PEM file may have at most {} MiB", FILE_BYTES_MAX >> 20)),
         Err(cause) => cause,
     };
     Err(TlsError::Unreadable { path: path.to_owned(), cause })
+}
+
+/// Puts each marker of a PEM file at the start of a line. The parser would silently skip a block that
+/// is indented, or that follows a byte-order mark or a file without a final newline.
+fn tidy(pem: &[u8]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(pem).replace("-----BEGIN", "\n-----BEGIN");
+    let lines = text.lines().map(|line| line.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}'));
+    lines.flat_map(|line| line.bytes().chain(*b"\n")).collect()
 }
 
 fn malformed(path: &Path, wanted: &'static str, error: &dyn std::error::Error) -> TlsError {

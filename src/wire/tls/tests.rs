@@ -3,6 +3,7 @@
 use chronon_core::types::NodeId;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
 use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use super::{Identity, der, describe, identity};
 
@@ -55,5 +56,16 @@ fn hosts_are_read_from_a_whole_certificate_and_none_from_a_cut_one() {
     assert_eq!(describe(&whole).unwrap().hosts, ["a.example", "10.0.0.1", "fd00::1"]);
     for length in 0..whole.len() {
         assert_eq!((identity(&whole[..length]), der::ip_addresses(&whole[..length])), (None, Vec::new()));
+    }
+}
+
+#[test]
+fn a_bundle_keeps_every_certificate_however_its_files_were_joined() {
+    let one = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+    let indented = format!("  {}\n", one.replace('\n', "\r\n  "));
+    for bundle in [one.repeat(2), format!("\u{feff}{one}").repeat(2), indented.repeat(2)] {
+        let tidy = super::tidy(bundle.as_bytes());
+        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&tidy).collect();
+        assert_eq!(found.unwrap().len(), 2, "{bundle:?}");
     }
 }

@@ -10,6 +10,7 @@ fn the_access_state_is_replicated_durable_and_recoverable() {
     let mut nodes = Secured::unsecured("auth-cluster", 3);
     nodes.create_topics(&["t"]);
     nodes.admin("identity set shop --publish t");
+    nodes.admin("identity set admin --admin --certificate");
     nodes.cluster.kill(2);
     assert_refused(nodes.run("", "auth enable"), "node 3 does not answer");
     assert_eq!(nodes.admin("auth status")["enabled"], false);
@@ -52,6 +53,10 @@ fn a_context_supplies_the_server_and_keeps_its_token_from_other_servers() {
     assert!(!last_line(alone("context list --json")).contains(&node.admin));
     assert_refused(node.run("", "auth status"), "needs a token");
     last_line(node.run("", "auth status --context prod"));
+    assert_refused(node.run("chronon_other", "auth status --context prod"), "CHRONON_TOKEN contradicts");
+    let elsewhere =
+        node.command("", "auth status --context prod").env("CHRONON_SERVER", "127.0.0.1:1").output();
+    assert_refused(elsewhere.unwrap(), "CHRONON_SERVER contradicts");
 
     let file = node.folder.path().join("contexts.toml");
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);

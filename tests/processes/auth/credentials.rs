@@ -6,6 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use chronon::client::events::NewEvent;
+use chronon::gateway::proto::cronos_db::AckRequest;
+use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
@@ -79,6 +81,19 @@ fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
         client.publish(event()).await.unwrap();
         assert!(trust(&keys[1..]).status.success());
         assert!(client.publish(event()).await.unwrap_err().to_string().contains("no longer trusted"));
+    });
+}
+
+#[test]
+fn enabling_ends_a_stream_whose_jwt_was_never_verified() {
+    let mut node = Secured::unsecured("auth-jwt-stream", 1);
+    block_on(async {
+        let channel = node.client("not.verified.yet").await.channel().await.unwrap();
+        let mut acks =
+            EventServiceClient::new(channel).ack(tokio_stream::pending::<AckRequest>()).await.unwrap();
+        node.enable();
+        let ended = tokio::time::timeout(PATIENCE, acks.get_mut().message()).await.unwrap();
+        assert_eq!(ended.unwrap_err().code(), tonic::Code::Unavailable);
     });
 }
 

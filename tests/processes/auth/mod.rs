@@ -5,5 +5,6 @@ mod credentials;
 mod every_rpc;
 mod node;
 mod quotas;
+mod requests_port;
 mod rows;
 mod tenants;

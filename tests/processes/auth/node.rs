@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
 use crate::support::{nodes, started};
+use crate::tls::setup::{connector, protect};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -33,6 +34,24 @@ impl Secured {
     pub(super) fn unsecured(name: &str, size: u16) -> Self {
         let folder = Folder::new(name);
         Self { cluster: started(nodes(&folder, size).for_events()), admin: String::new(), node: 0, folder }
+    }
+
+    /// Like [`Self::start`], with TLS on the peer and requests ports.
+    pub(super) fn with_node_tls(name: &str, size: u16) -> Self {
+        let folder = Folder::new(name);
+        let mut cluster = protect(nodes(&folder, size).for_events(), &folder, &["node"]);
+        cluster.set_connector(connector(&folder, "tls/node-1"));
+        let mut secured = Self { cluster: started(cluster), admin: String::new(), node: 0, folder };
+        secured.enable();
+        secured
+    }
+
+    /// Runs a command on the requests port, with the certificate of `holder` if there is one.
+    pub(super) fn on_requests_port(&self, token: &str, holder: Option<&str>, words: &str) -> Output {
+        let own = holder.map(|name| format!(" --tls-certificate tls/{name}.pem --tls-key tls/{name}.key"));
+        let address = self.cluster.addresses()[self.node];
+        let words = format!("{words} --nodes {address} --tls-ca tls/ca.pem{}", own.unwrap_or_default());
+        self.command(token, &words).output().unwrap()
     }
 
     pub(super) fn enable(&mut self) {

@@ -6,6 +6,7 @@ use chronon::client::events::{Events, NewEvent, Subscribe};
 use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon::gateway::proto::cronos_db::partition_service_client::PartitionServiceClient;
 use chronon::gateway::proto::ext::event_stream_client::EventStreamClient;
+use chronon::gateway::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 use chronon::gateway::proto::{cronos_db as pb, ext};
 use serde_json::json;
 use tokio::time::timeout;
@@ -32,6 +33,9 @@ fn listings_show_only_the_callers_topics_groups_and_endpoints() {
     node.admin("endpoint set hr copy topic:shop.copies");
     assert_eq!(node.json(&owner, "endpoint list").as_array().unwrap().len(), 1);
 
+    let (consumer, _) = node.token("consumer --consume shop.orders");
+    assert_refused(node.run(&consumer, "effect claim shop.orders endpoint:copy"), "lacks the right `manage`");
+
     let (billing, _) = node.token("billing --consume shop.orders --groups bill*");
     assert_eq!(node.json(&billing, "topic list"), json!(["shop.orders"]));
     assert_eq!(node.json(&billing, "endpoint list"), json!([]));
@@ -49,6 +53,14 @@ fn listings_show_only_the_callers_topics_groups_and_endpoints() {
             !listed.is_empty() && listed.iter().all(|partition| partition.topic == "shop.orders"),
             "{listed:?}"
         );
+
+        // Scheduled events belong to no group, so naming a permitted one must not show them.
+        let mut request = ext::ListByStateRequest { topic: "shop.orders".into(), ..Default::default() };
+        (request.state, request.consumer_group) = ("SCHEDULED".into(), "billing".into());
+        let reader = node.client(&node.token("reader --read shop.orders --groups bill*").0).await;
+        let refused =
+            LifecycleServiceClient::new(reader.channel().await.unwrap()).list_by_state(request).await;
+        assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
 
         // One forbidden event refuses the whole batch.
         let batch = ["shop.orders", "hr"].map(|topic| NewEvent::new(topic, "x"));

@@ -5,5 +5,5 @@ mod cluster;
 mod peers;
 mod raft_service;
 mod requests;
-mod setup;
+pub(crate) mod setup;
 mod startup;

@@ -35,8 +35,8 @@ fn every_kind_of_request_needs_an_administrator() {
     ];
     for (flags, reason) in [
         (String::new(), "the requests port requires TLS; give --tls-ca"),
-        ("--tls-ca tls/ca.pem".to_owned(), "needs an administrator's certificate, and got none"),
-        (AS_ADMIN.replace("admin", "client-shop"), "got that of client shop"),
+        ("--tls-ca tls/ca.pem".to_owned(), "needs an administrator's certificate"),
+        (AS_ADMIN.replace("admin", "client-shop"), "needs an administrator's certificate"),
         (AS_ADMIN.replace("admin", "admin-late"), "certificate expired or not valid yet; renew it"),
         (AS_ADMIN.replace("tls/admin", "other/admin"), "it does not trust the authority"),
         (AS_ADMIN.replace("tls/ca", "other/ca"), "its certificate is from an unknown authority"),

@@ -56,7 +56,7 @@ pub(super) fn give(cluster: &mut LocalCluster, index: usize, port: &str, folder:
 }
 
 /// Runs `tls init`, and gives each node its own certificate for each of `ports`.
-pub(super) fn protect(mut cluster: LocalCluster, folder: &Folder, ports: &[&str]) -> LocalCluster {
+pub(crate) fn protect(mut cluster: LocalCluster, folder: &Folder, ports: &[&str]) -> LocalCluster {
     run(folder, "tls init");
     for index in 0..cluster.size() {
         for port in ports {
@@ -67,7 +67,7 @@ pub(super) fn protect(mut cluster: LocalCluster, folder: &Folder, ports: &[&str]
     cluster
 }
 
-pub(super) fn connector(folder: &Folder, holder: &str) -> Connector {
+pub(crate) fn connector(folder: &Folder, holder: &str) -> Connector {
     let [certificate, key, authorities] = files_of(folder, holder);
     Connector::tls(&authorities, Some((&certificate, &key))).unwrap()
 }

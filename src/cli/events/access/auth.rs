@@ -52,8 +52,8 @@ pub(crate) enum AuthVerb {
     Jwt(JwtArgs),
     /// Replace the tokens of the identity `admin` with a new one, through the requests port.
     ///
-    /// Use it if the administrator's token is lost or has leaked. It needs no token, so restrict the
-    /// requests port to operators.
+    /// Use it if the administrator's token is lost or has leaked. If the port requires TLS, run it on a
+    /// node's machine, with that node's certificate and key.
     #[command(after_help = "chronon auth recover --nodes 127.0.0.1:9100")]
     Recover(NodesArgs),
 }
@@ -135,6 +135,7 @@ fn jwt(args: &JwtArgs) -> anyhow::Result<Answer> {
             "{} must have 1 byte to 64 KiB",
             path.display()
         );
+        request.key_set = request.key_set.trim_start_matches('\u{feff}').to_owned();
     }
     ask(&args.server, request, |mut client, request| async move { client.set_jwt_issuer(request).await })?;
     let text = args

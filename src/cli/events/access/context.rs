@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::events::contexts::{Contexts, Profile};
-use crate::events::secret::Secret;
 use crate::output::{Answer, table};
+use crate::secret::Secret;
 
 /// Save a cluster's addresses, certificates and token under a name.
 ///

@@ -81,7 +81,11 @@ impl AccessCommand {
 }
 
 impl AccessState {
-    pub(in crate::catalog) fn execute(&mut self, command: AccessCommand, now: Timestamp) -> AccessAnswer {
+    /// Applies a command completely, or not at all.
+    ///
+    /// # Errors
+    /// The command is invalid, or exceeds a limit.
+    pub fn execute(&mut self, command: AccessCommand, now: Timestamp) -> AccessAnswer {
         let mut next = self.clone();
         let token = next.change(command, now)?;
         next.settings.revision += 1;
@@ -101,7 +105,8 @@ impl AccessState {
                     return Err(AccessError::AlreadyEnabled);
                 }
                 self.settings.is_enabled = true;
-                return self.add_token(token(hash, ADMIN.into(), None), Some(Identity::admin()));
+                let exists = self.identities.get(&String::from(ADMIN)).is_some_and(|known| known.is_admin);
+                return self.add_token(token(hash, ADMIN.into(), None), (!exists).then(Identity::admin));
             }
             AccessCommand::Disable => self.settings.is_enabled = false,
             AccessCommand::Recover { hash } => {

@@ -72,9 +72,9 @@ impl Api {
     }
 
     /// Waits until the caller's credential is no longer valid. A stream that began while access
-    /// control was off is refused only at its next message.
+    /// control was off is refused only at its next message, unless its JWT was not verified.
     async fn credential_ends(&self) -> Status {
-        if !self.0.broker.is_unrestricted()
+        if (!self.0.broker.is_unrestricted() || self.credential() == Credential::Unverified)
             && let Err(error) = self.begin(WatchCredential).reply().await
         {
             return status(&error);

@@ -30,18 +30,12 @@ impl Port {
 
     /// Admits the holder of a verified certificate. `None` stands for no certificate or no name.
     ///
-    /// The requests port bypasses the broker and its checks, so it is closed to ordinary clients.
-    /// While it admits plain TCP, refusing them would protect nothing.
-    pub(super) fn admit(self, mode: TlsMode, holder: Option<&Identity>) -> Result<(), String> {
+    /// A client of the requests port then still needs its [rights](crate::net::rights).
+    pub(super) fn admit(self, holder: Option<&Identity>) -> Result<(), String> {
         let found =
             holder.map_or_else(|| "none, or one without a name".to_owned(), |it| format!("that of {it}"));
         match (self, holder) {
-            (_, Some(Identity::Node(_))) | (Self::Requests, Some(Identity::Admin(_))) => Ok(()),
-            (Self::Requests, _) if mode != TlsMode::Require => Ok(()),
-            (Self::Requests, _) => Err(format!(
-                "the requests port needs an administrator's certificate, and got {found}; give --tls-certificate \
-                 and --tls-key from `chronon tls issue --admin NAME`"
-            )),
+            (_, Some(Identity::Node(_))) | (Self::Requests, _) => Ok(()),
             (Self::Peers, _) => Err(format!(
                 "the peer port needs a node's certificate, and got {found}; set `node_certificate` to one from \
                  `chronon tls issue --node ID`"

@@ -37,10 +37,7 @@ pub(crate) struct Session {
 enum Stage {
     /// The verifier has checked the other side's id by the end of this handshake.
     Dialling,
-    Accepting {
-        port: Port,
-        mode: TlsMode,
-    },
+    Accepting(Port),
     Established(Option<Identity>),
     /// Verified but not admitted. The reason may still be written.
     Refused,
@@ -101,6 +98,13 @@ impl Layer {
         matches!((self, tls), (Self::Tls(session), Some(tls)) if session.trust_epoch != tls.trust_epoch())
     }
 
+    /// Drops all further input of a TLS connection.
+    pub(crate) fn shut(&mut self) {
+        if let Self::Tls(session) = self {
+            session.stage = Stage::Refused;
+        }
+    }
+
     fn stage(&self) -> Option<&Stage> {
         match self {
             Self::Tls(session) => Some(&session.stage),
@@ -130,7 +134,7 @@ impl Layer {
         }
         let loaded = tls.ok_or_else(|| TlsFailure::Refusal(TLS_IS_OFF.to_owned()))?.current();
         let connection = ServerConnection::new(loaded.server.clone())?;
-        Ok(Self::tls(connection.into(), loaded.trust_epoch, Stage::Accepting { port, mode }))
+        Ok(Self::tls(connection.into(), loaded.trust_epoch, Stage::Accepting(port)))
     }
 
     /// Returns true if [`Layer::write`] has something to write.
@@ -188,8 +192,8 @@ impl Session {
             return Ok(());
         }
         let holder = self.connection.peer_certificates().and_then(|chain| tls::identity(chain.first()?));
-        if let Stage::Accepting { port, mode } = self.stage {
-            port.admit(mode, holder.as_ref()).map_err(TlsFailure::Refusal)?;
+        if let Stage::Accepting(port) = self.stage {
+            port.admit(holder.as_ref()).map_err(TlsFailure::Refusal)?;
         }
         self.stage = Stage::Established(holder);
         Ok(())

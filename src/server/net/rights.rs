@@ -1,0 +1,76 @@
+//! Has the broker judge the clients of a requests port that requires TLS. Nodes need no check.
+
+use std::fmt::Debug;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+
+use chronon_broker::api::{Administer, Credential};
+use chronon_core::types::Hash;
+use chronon_wire::tls::Identity;
+
+/// The broker, as the node's thread sees it.
+pub(crate) trait Judge: Debug + Send + Sync {
+    fn ask(&self, credential: Credential, call: Administer) -> Box<dyn Verdicts>;
+
+    /// Returns true if access control is known to be off.
+    fn is_unrestricted(&self) -> bool;
+}
+
+/// The verdicts on one client: its admission, and later perhaps the end of its right. Dropping this
+/// cancels the call.
+pub(crate) trait Verdicts: Debug + Send {
+    /// Returns the next verdict if there is one, without waiting.
+    fn poll(&mut self) -> Option<Result<(), String>>;
+}
+
+/// The place where a node finds its broker. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rights(Arc<OnceLock<Box<dyn Judge>>>);
+
+/// The verdict of a node without a broker.
+#[derive(Debug)]
+struct Decided(Option<Result<(), String>>);
+
+impl Rights {
+    /// Registers a broker, unless the node has one.
+    pub(crate) fn attach(&self, judge: impl Judge + 'static) {
+        self.0.get_or_init(|| Box::new(judge));
+    }
+
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.0.get().is_some_and(|judge| judge.is_unrestricted())
+    }
+
+    /// Asks if a client may use the port. A `token` takes precedence over the certificate's `holder`.
+    pub(super) fn ask(
+        &self,
+        client: SocketAddr,
+        holder: Option<&Identity>,
+        token: &[u8],
+    ) -> Box<dyn Verdicts> {
+        let is_certified = matches!(holder, Some(Identity::Admin(_)));
+        let Some(judge) = self.0.get() else {
+            let verdict = if is_certified { Ok(()) } else { Err(NO_CERTIFICATE.to_owned()) };
+            return Box::new(Decided(Some(verdict)));
+        };
+        let credential = match holder {
+            _ if token.contains(&b'.') => Credential::Rejected(Arc::new(NO_JWT.to_owned())),
+            _ if !token.is_empty() => Credential::Token(Hash::of(token)),
+            Some(Identity::Admin(name) | Identity::Client(name)) => {
+                Credential::Certificate(Arc::new(name.clone()))
+            }
+            _ => Credential::None,
+        };
+        judge.ask(credential, Administer { client: client.to_string(), is_certified })
+    }
+}
+
+impl Verdicts for Decided {
+    fn poll(&mut self) -> Option<Result<(), String>> {
+        self.0.take()
+    }
+}
+
+const NO_CERTIFICATE: &str = "the requests port needs an administrator's certificate; give --tls-certificate and \
+    --tls-key from `chronon tls issue --admin NAME`";
+const NO_JWT: &str = "the requests port takes an API token or a certificate, and no JWT";
