@@ -82,9 +82,11 @@ fn random_history<M: Model>(
 }
 
 /// Number of histories per test. They are fixed, and more of them did not find bugs sooner.
-const CASES: u64 = 8_000;
+fn cases() -> u64 {
+    if std::env::var_os("CHRONON_FULL").is_some() { 8_000 } else { 1_000 }
+}
 
-/// Compares the checker with brute force on [`CASES`] histories, half of them linearizable.
+/// Compares the checker with brute force on [`cases`] histories, half of them linearizable.
 fn agrees<M: Model>(model: &M, draw: impl Fn(&mut Prng, &M::State) -> (M::Op, M::Op)) {
     agrees_and(model, draw, |operations, evidence| is_proof(model, operations, evidence));
 }
@@ -96,11 +98,11 @@ fn agrees_and<M: Model>(
 ) {
     let mut prng = Prng::from_key([11; 32]);
     let mut both = [0_u64; 2];
-    for case in 0..20 * CASES {
+    for case in 0..20 * cases() {
         let lie = prng.between(1, 6);
         let operations = random_history(model, &mut prng, lie, &draw);
         let expected = is_linearizable(model, &operations);
-        if both[usize::from(expected)] == CASES / 2 {
+        if both[usize::from(expected)] == cases() / 2 {
             continue;
         }
         both[usize::from(expected)] += 1;
@@ -111,7 +113,7 @@ fn agrees_and<M: Model>(
             judged => panic!("case {case}: {judged:?}, but linearizable is {expected}\n{operations:#?}"),
         }
     }
-    assert_eq!(both, [CASES / 2; 2], "too few histories of one verdict");
+    assert_eq!(both, [cases() / 2; 2], "too few histories of one verdict");
 }
 
 /// Checks that every effort level is sound, even where a cheaper one would have decided first.

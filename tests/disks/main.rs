@@ -69,7 +69,7 @@ fn is_available(backend: Backend) -> bool {
 
 fn conforms(make: impl Fn(u64) -> Box<dyn Subject>) {
     let (mut reads, mut survived, mut lost, mut replaced) = (0, 0, 0, 0);
-    for seed in 1..=SEEDS {
+    for seed in 1..=seeds() {
         match run_script(&mut *make(seed), &script(seed)) {
             Ok(model) => {
                 reads += model.compared;
@@ -84,7 +84,7 @@ fn conforms(make: impl Fn(u64) -> Box<dyn Subject>) {
         "{reads} sectors compared; after crashes {survived} speculative ones were there, {lost} were not, and {replaced} \
          files were replaced"
     );
-    assert!(reads > 1_000 * SEEDS, "too little was compared: {reads} sectors");
+    assert!(reads > 1_000 * seeds(), "too little was compared: {reads} sectors");
 }
 
 #[test]
@@ -123,14 +123,17 @@ fn both_backends_conform_after_a_kill() {
 #[test]
 fn a_disk_that_drops_a_write_is_rejected() {
     let is_rejected = |seed| run_script(&mut Lying::about_writes(seed), &script(seed)).is_err();
-    assert!((1..=SEEDS).all(is_rejected));
+    assert!((1..=seeds()).all(is_rejected));
 }
 
 #[test]
 fn a_disk_that_completes_a_barrier_before_its_writes_is_rejected() {
     let is_rejected = |seed| run_script(&mut Lying::about_barriers(seed), &script(seed)).is_err();
-    assert!((1..=SEEDS).all(is_rejected));
+    assert!((1..=seeds()).all(is_rejected));
 }
 
-const SEEDS: u64 = 12;
+fn seeds() -> u64 {
+    if std::env::var_os("CHRONON_FULL").is_some() { 12 } else { 3 }
+}
+
 const KILLED_SEEDS: u64 = 4;

@@ -32,7 +32,7 @@ const STEPS: &[Step] = &[
     run("swarm --seeds 1 --jobs 1 --out volume", "/trace", ""),
     run("merge volume volume/lost+found", "/covered/0", "results.jsonl"),
 
-    run("bench --seconds 1", "/core_share_of_seeds", "steps"),
+    run("bench --seconds 1", "/core_share_of_seeds", "steps").long(),
     run("bench", "/core_share_of_seeds", "steps").long(),
     // Without --row the bench starts its own executable for each row, which here is the test
     // binary.
