@@ -146,7 +146,8 @@ fn check_configuration(state: &TopicState, findings: &mut Findings) {
                 wanted.revision, view.config.revision
             )
         });
-        for endpoint in &state.topic.topic.endpoints {
+        // The group of a forward has no limit, because the broker counts its attempts.
+        for endpoint in state.topic.topic.endpoints.iter().filter(|endpoint| endpoint.topic().is_none()) {
             for group in view.groups.iter().filter(|group| group.name == endpoint.group()) {
                 let (wanted, got) = (endpoint.attempts_max, group.options.attempts_max);
                 findings.check("PartitionsConverge", wanted == got, || {
