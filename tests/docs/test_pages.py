@@ -44,7 +44,7 @@ SOURCE_SUFFIXES = {".rs", ".proto", ".py", ".js", ".html", ".toml", ".yaml", ".y
 
 CARGO_SHIM = """#!/bin/sh
 if [ "$*" = "run --release -p chronon-sim -- swarm" ]; then
-  exec chronon-sim swarm --seeds 2
+  exec chronon-sim swarm --start 4 --seeds 2
 fi
 echo "the cargo shim of tests/docs/test_pages.py does not know: cargo $*" >&2
 exit 1

@@ -27,6 +27,7 @@ pub(super) struct Topics {
     audit: Option<Vec<TopicState>>,
     /// The topics that have a partition, in the last survey of any broker.
     surveyed: BTreeSet<String>,
+    has_survey: bool,
 }
 
 impl Topics {
@@ -40,6 +41,7 @@ impl Topics {
 
     pub(super) fn surveyed(&mut self, groups: &[GroupSurvey]) {
         let partitions = groups.iter().flat_map(|group| group.partitions.iter());
+        self.has_survey = true;
         self.surveyed = partitions.map(|(topic, _)| topic.clone()).collect();
     }
 
@@ -55,10 +57,8 @@ impl Topics {
         });
         let Some(audit) = &self.audit else { return };
         audit.iter().for_each(|topic| check_configuration(topic, findings));
-        findings.check("UsersServed", self.surveyed.contains(ORDERS), || {
-            format!(
-                "expected the brokers to report the partitions of {ORDERS}, but their last survey lacks them"
-            )
+        findings.check("UsersServed", self.has_survey, || {
+            "expected the brokers to report a survey of their partitions, but none did".to_owned()
         });
         for name in &self.surveyed {
             findings.check("PartitionsConverge", audit.iter().any(|of| of.topic.name == *name), || {

@@ -87,6 +87,8 @@ fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
 #[test]
 fn enabling_ends_a_stream_whose_jwt_was_never_verified() {
     let mut node = Secured::unsecured("auth-jwt-stream", 1);
+    // A node verifies JWTs until its first call has shown that access control is off.
+    node.admin("auth status");
     block_on(async {
         let channel = node.client("not.verified.yet").await.channel().await.unwrap();
         let mut acks =

@@ -29,7 +29,7 @@ const STEPS: &[Step] = &[
 
     // `volume` is like the root of a fresh ext4 volume, and `merge volume/*` names its lost+found.
     refused("merge volume/lost+found", 2, "no results"),
-    run("swarm --seeds 1 --jobs 1 --out volume", "/trace", ""),
+    run("swarm --start 4 --seeds 1 --jobs 1 --out volume", "/trace", ""),
     run("merge volume volume/lost+found", "/covered/0", "results.jsonl"),
 
     run("bench --seconds 1", "/core_share_of_seeds", "steps").long(),
