@@ -10,6 +10,7 @@ use chronon_broker::{Broker, NoEventGroups};
 use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
+use super::names::CUSTOMER_URLS;
 use super::tuning;
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -98,8 +99,7 @@ impl Host {
                 self.unwritten.entry(*call).and_modify(|unwritten| *unwritten -= bytes);
                 self.unwritten.retain(|_, unwritten| *unwritten > 0);
             }
-            Input::Posted { id, outcome } => {
-                self.posts.remove(id);
+            Input::Posted { id, outcome } if self.posts.remove(id).is_some() => {
                 let rest = match outcome {
                     PostOutcome::Failed { retry_after, .. } if !retry_after.is_zero() => {
                         Some((at + retry_after.as_nanos() as u64, "RetryAfterRests"))
@@ -163,6 +163,8 @@ impl Host {
             Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. } => {
                 self.buffer(*call, *bytes, false, findings);
             }
+            // The customer's endpoints have limits and rests of their own.
+            Effect::Post { post, .. } if post.target.starts_with(CUSTOMER_URLS) => {}
             Effect::Post { id, post } => self.see_post(at, *id, post, findings),
             Effect::Serving(_) => (self.changed_at, self.rests_until) = (at, None),
             _ => {}

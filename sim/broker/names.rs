@@ -39,6 +39,21 @@ pub(super) const COPY: &str = "copy";
 pub(super) const HOOK_GROUP: &str = "endpoint:hook";
 pub(super) const COPY_GROUP: &str = "endpoint:copy";
 
+/// The start of the customer's URLs, and its origins: one that answers, one that never does, and
+/// that of an ordinary endpoint.
+pub(super) const CUSTOMER_URLS: &str = "http://customer-";
+pub(super) const LIVE_ORIGIN: &str = "http://customer-live.invalid:8";
+pub(super) const DEAD_ORIGIN: &str = "http://customer-dead.invalid:8";
+pub(super) const FIXED_URL: &str = "http://customer-fixed.invalid:8/in";
+/// The topic of [`LIVE_ORIGIN`].
+pub(super) const LIVE_TOPIC: &str = "webhook.http.customer-live.invalid.8";
+/// The customer's topic with an ordinary endpoint, which its pattern does not match.
+pub(super) const FIXED_TOPIC: &str = "feeder";
+/// The start of the topics that its pattern matches.
+pub(super) const FEEDS: &str = "feed.";
+/// The start of the value of each of its headers.
+pub(super) const SECRET: &str = "secret-";
+
 /// The start of every run, in milliseconds since the Unix epoch.
 pub(super) const START_MS: i64 = 1_767_225_600_000;
 /// A due time in 2030, which no run reaches.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chronon_broker::io::{Post, PostOutcome};
 
+use super::names::DEAD_ORIGIN;
 use crate::random::Draw;
 use crate::time::MILLISECOND;
 
@@ -20,11 +21,19 @@ pub(crate) struct Handling {
 pub(crate) fn handle(post: &Post, fail_ppm: u32, draw: &mut Draw) -> Handling {
     let timeout_ns = post.timeout.as_nanos() as u64;
     let after_ns = draw.tailed(10 * MILLISECOND).min(timeout_ns);
-    if !draw.chance(fail_ppm) {
-        return Handling { is_processed: true, outcome: PostOutcome::Accepted, after_ns };
+    if post.target.starts_with(DEAD_ORIGIN) {
+        let outcome =
+            PostOutcome::Failed { status: None, why: "timed out".to_owned(), retry_after: Duration::ZERO };
+        return Handling { is_processed: false, outcome, after_ns: timeout_ns };
     }
-    let failed =
-        |why: &str, ms| PostOutcome::Failed { why: why.to_owned(), retry_after: Duration::from_millis(ms) };
+    if !draw.chance(fail_ppm) {
+        return Handling { is_processed: true, outcome: PostOutcome::Accepted { status: 200 }, after_ns };
+    }
+    let failed = |why: &str, ms| PostOutcome::Failed {
+        status: why.strip_prefix("status ").and_then(|status| status.parse().ok()),
+        why: why.to_owned(),
+        retry_after: Duration::from_millis(ms),
+    };
     let rejected = |status| PostOutcome::Rejected { status, why: format!("status {status}") };
     let (is_processed, outcome, after_ns) = match draw.below(16) {
         0..=2 => (false, failed("timed out", 0), timeout_ns),

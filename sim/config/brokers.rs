@@ -1,5 +1,6 @@
 //! The description of a run's brokers: their groups, their limits and the users who call them.
 
+use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, GroupId, GroupInit};
 
@@ -58,6 +59,8 @@ pub struct BrokerSetup {
     pub remove_node: bool,
     /// True to enable access control, and to add tenants whose tokens come and go.
     pub access: bool,
+    /// True to add a user of scheduled webhooks, schedule options and a pattern.
+    pub customer: bool,
 }
 
 /// An event that is published at a fixed time, or as soon as its topic exists.
@@ -109,6 +112,8 @@ impl BrokerSetup {
             outage_every_ns: *draw.pick(&[0, 5 * SECOND, 20 * SECOND]),
             remove_node,
             access: draw.below(6) == 0,
+            // Nodes of an older build refuse the customer's features.
+            customer: draw.below(4) == 0 && world.protocol == ProtocolVersion::LATEST,
         })
     }
 

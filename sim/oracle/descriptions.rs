@@ -294,6 +294,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "AckEndsDelivery",
         "a consumer gets no further attempt of an event after its acknowledgement was confirmed",
     ),
+    ("AttemptsTrue", "the attempts that a fate lists are those that the receiver saw, with their statuses"),
     ("BalanceRests", "the balancer spreads the primaries evenly and then stops, once the faults have ended"),
     ("BuffersBounded", "a broker's responses, publishes and posts stay within their limits"),
     ("CompactionKeeps", "an event keeps its payload, keys, meta and due time when compaction has moved it"),
@@ -314,6 +315,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "PartitionsConverge",
         "every partition reaches the catalog's configuration of its topic, or is deleted with it",
     ),
+    ("PatternExact", "a subscription to a pattern gets the events of the matching topics, and of no other"),
     (
         "PayloadIntact",
         "every delivery and post has the payload, key and meta that were published under its id",
@@ -328,9 +330,15 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("RetryAfterRests", "a broker posts nothing to an endpoint for the time that `Retry-After` asks"),
     ("RightsNeeded", "no call succeeds, stream goes on or topic is listed without the caller's right"),
     ("RightsSuffice", "no broker refuses a caller who has held the right since before the call"),
+    ("ScheduleOptionsHold", "a schedule keeps to its start, end, count, jitter and catch-up policy"),
+    ("SecretsHidden", "no listing, delivery or fate shows the value of a custom header"),
     ("TopicPauseHolds", "an event that was published to a paused topic waits until the topic is resumed"),
     ("UsersServed", "the calls of publishers and operators succeed once the faults have ended"),
     ("ValidAccepted", "a broker never rejects a valid event or schedule as invalid"),
+    (
+        "WebhookAsAsked",
+        "a post has the URL and headers that its call or endpoint gave, whatever a publisher writes",
+    ),
     ("WindowHolds", "a claim or a subscription gets no more deliveries than it asked for"),
     (
         "WithdrawnStays",

@@ -436,11 +436,12 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 42] = [
+pub(crate) const OF_THE_WORLD: [&str; 47] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "Addressed",
     "ApplyPure",
+    "AttemptsTrue",
     "BalanceRests",
     "BuffersBounded",
     "Codec",
@@ -463,6 +464,7 @@ pub(crate) const OF_THE_WORLD: [&str; 42] = [
     "OneWebhookKey",
     "PanicHalts",
     "PartitionsConverge",
+    "PatternExact",
     "PayloadIntact",
     "PublishOnce",
     "ReadsComplete",
@@ -472,10 +474,13 @@ pub(crate) const OF_THE_WORLD: [&str; 42] = [
     "RetryAfterRests",
     "RightsNeeded",
     "RightsSuffice",
+    "ScheduleOptionsHold",
+    "SecretsHidden",
     "TopicPauseHolds",
     "UsersServed",
     "ValidAccepted",
     "WakeupMovesOn",
+    "WebhookAsAsked",
     "WindowHolds",
     "WithdrawnStays",
     "Workload",

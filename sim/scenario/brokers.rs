@@ -45,6 +45,8 @@ pub(super) struct BrokerShape {
     remove_node: bool,
     #[serde(default)]
     access: bool,
+    #[serde(default)]
+    customer: bool,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -105,6 +107,7 @@ impl BrokerShape {
             outage_every_ns: span(self.outage_every),
             remove_node: self.remove_node,
             access: self.access,
+            customer: self.customer,
         };
         if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
             return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
@@ -161,6 +164,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         ("edits", setup.edits),
         ("remove_node", setup.remove_node),
         ("access", setup.access),
+        ("customer", setup.customer),
     ];
     for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
         writeln!(f, "{key} = true")?;

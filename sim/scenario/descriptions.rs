@@ -607,6 +607,7 @@ const BROKER: &[Description] = &[
     ),
     ("remove_node", "bool", "false", "removes a node from the brokers' groups after the faults"),
     ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
+    ("customer", "bool", "false", "adds a user of scheduled webhooks, schedule options and a pattern"),
 ];
 
 const PUBLISH: &[Description] = &[

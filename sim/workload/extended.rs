@@ -20,7 +20,14 @@ pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) 
                 let is_filtered = settlement.disposition == Disposition::Ack && draw.below(3) == 0;
                 (settlement, is_filtered)
             });
-            ExtendedCommand::Settle { topic, group, member, settlements: marked.collect(), after }
+            ExtendedCommand::Settle {
+                topic,
+                group,
+                member,
+                settlements: marked.collect(),
+                statuses: Vec::new(),
+                after,
+            }
         }
         EventsCommand::Cancel { topic, event } => ExtendedCommand::Cancel { topic, event },
         EventsCommand::Reschedule { topic, event, due } if !offsets.is_empty() => {
@@ -28,7 +35,7 @@ pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) 
             ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms }
         }
         EventsCommand::Publish { topic, mut events } if !events.is_empty() && draw.below(3) == 0 => {
-            ExtendedCommand::Replace { topic, event: events.swap_remove(0) }
+            ExtendedCommand::Replace { topic, event: events.swap_remove(0), rearms: events.len() % 2 == 1 }
         }
         EventsCommand::Recur { topic, schedule, rule, event } => {
             // No schedule has this revision, so a conditional change must be refused.
@@ -69,7 +76,7 @@ pub(crate) fn as_base(
             cancels(&topic, &event, offsets)
         }
         (
-            ExtendedCommand::Replace { topic, mut event },
+            ExtendedCommand::Replace { topic, mut event, .. },
             ExtendedAnswer::Replaced { published, cancelled },
         ) => {
             let mut base = cancels(&topic, &event.name, cancelled);
@@ -91,7 +98,7 @@ pub(super) fn base_command(command: ExtendedCommand) -> Option<EventsCommand> {
         pairs.into_iter().map(|(first, _)| first).collect()
     }
     Some(match command {
-        ExtendedCommand::Settle { topic, group, member, settlements, after } => {
+        ExtendedCommand::Settle { topic, group, member, settlements, after, .. } => {
             EventsCommand::Settle { topic, group, member, settlements: firsts(settlements), after }
         }
         ExtendedCommand::Reschedule { topic, event, due, .. } => {

@@ -156,6 +156,9 @@ impl Broker {
             (None, Request::Subscribe(request)) => {
                 return self.subscriptions.subscribe(shared, call, request);
             }
+            (None, Request::SubscribeTopics(request)) => {
+                return self.subscriptions.subscribe_topics(shared, call, request);
+            }
             (None, Request::WatchCredential(_)) => return shared.responses.open(call),
             (None, request) => return self.calls.start(shared, call, viewer, request),
         };

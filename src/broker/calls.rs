@@ -6,7 +6,8 @@ use crate::access::Viewer;
 use crate::api::{CallId, Refused, Request, Response, event_bytes};
 use crate::io::Effect;
 use crate::operations::{
-    access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, topics,
+    access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, search, topics,
+    webhooks,
 };
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
@@ -35,6 +36,8 @@ enum Kind {
     Watcher,
     /// Like `Stream`, and it uses log positions long after it has learned them.
     LogReader,
+    /// Like `Stream`, and only one runs at a time.
+    ClockAdvance,
 }
 
 impl Calls {
@@ -45,7 +48,9 @@ impl Calls {
     pub(crate) fn start(&mut self, shared: &mut Shared, call: CallId, viewer: Viewer, request: Request) {
         let kind = match &request {
             Request::ReplaceEvent(replace) => Kind::Publish(event_bytes(&replace.event)),
-            Request::WatchEvent(_) => Kind::Watcher,
+            Request::ScheduleWebhook(webhook) => Kind::Publish(webhook.bytes()),
+            Request::AdvanceClock(_) => Kind::ClockAdvance,
+            Request::WatchEvent(_) | Request::Tail(_) => Kind::Watcher,
             Request::Replay(_) | Request::Backup(_) | Request::SyncPartition(_) => Kind::LogReader,
             Request::RedriveMatching(_) | Request::ChangeNodes(_) => Kind::Stream,
             _ => Kind::Unary,
@@ -93,6 +98,12 @@ impl Calls {
                     shared.scheduler.effects.push(Effect::HoldArchives(true));
                 }
             }
+            Kind::ClockAdvance if shared.dev_clock.is_advancing => {
+                return Err(Refused::Overloaded(
+                    "another call is advancing the clock; wait for it".to_owned(),
+                ));
+            }
+            Kind::ClockAdvance => shared.dev_clock.is_advancing = shared.config.clock_ahead.is_some(),
             Kind::Unary | Kind::Stream => {}
         }
         Ok(())
@@ -108,6 +119,7 @@ impl Calls {
                     shared.scheduler.effects.push(Effect::HoldArchives(false));
                 }
             }
+            Some(Kind::ClockAdvance) => shared.dev_clock.is_advancing = false,
             Some(Kind::Unary | Kind::Stream) | None => {}
         }
     }
@@ -122,6 +134,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
                 Request::Publish(_)
                 | Request::PublishBatch(_)
                 | Request::Subscribe(_)
+                | Request::SubscribeTopics(_)
                 | Request::SetCredits(_)
                 | Request::Authorize(_)
                 | Request::WatchCredential(_)
@@ -151,6 +164,10 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         WatchEvent(request) => fates::watch(cx, call, request),
         Replay(request) => jobs::replay(cx, call, request),
         SyncPartition(request) => jobs::sync(cx, call, request),
+        InspectEvent(request) => search::inspect(cx, call, request),
+        FindEvents(request) => search::find(cx, viewer, request),
+        ListDue(request) => search::due(cx, call, viewer, request),
+        Tail(request) => jobs::tail(cx, call, request),
 
         CreateGroup(request) => groups::create(cx, request),
         AlterGroup(request) => groups::alter(cx, request),
@@ -158,6 +175,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         SeekGroup(request) => groups::seek(cx, request),
         DeleteGroup(request) => groups::delete(cx, request),
         Claim(request) => consumer::claim(cx, call, request),
+        ClaimTopics(request) => consumer::claim_topics(cx, call, request),
         ListDead(request) => dead_letters::list(cx, call, request),
         GetDead(request) => dead_letters::get(cx, call, request),
         ResolveDead(request) => dead_letters::resolve(cx, request),
@@ -173,6 +191,9 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         SetEndpoint(request) => endpoints::set(cx, request),
         RemoveEndpoint(request) => endpoints::remove(cx, request),
         ListEndpoints(request) => endpoints::list(cx, viewer, request),
+        ScheduleWebhook(request) => webhooks::schedule(cx, request),
+        GetClock(_) => jobs::cluster_time(cx),
+        AdvanceClock(request) => jobs::advance_clock(cx, request),
 
         ClusterStatus(_) => cluster::state(cx),
         TransferLeader(request) => cluster::transfer(cx, request.group, request.to),

@@ -21,6 +21,9 @@ pub struct Config {
     /// True if the cluster is known never to enable access control, which spares the broker its first
     /// read of the access state. Only the simulator can know that.
     pub assumes_no_access_control: bool,
+    /// Set on a development node, whose time may be advanced: the sum of the advances before this start.
+    /// The driver passes the machine's time, and the broker adds the advances.
+    pub clock_ahead: Option<Duration>,
 }
 
 /// The rules for creating topics and addressing their partitions.
@@ -129,7 +132,16 @@ impl Config {
     /// Returns the default configuration for a node of a cluster.
     pub fn new(node: NodeId, groups: Vec<GroupInit>, policy: TopicPolicy) -> Self {
         let (buffers, limits, timeouts) = Default::default();
-        Self { node, groups, policy, buffers, limits, timeouts, assumes_no_access_control: false }
+        Self {
+            node,
+            groups,
+            policy,
+            buffers,
+            limits,
+            timeouts,
+            assumes_no_access_control: false,
+            clock_ahead: None,
+        }
     }
 
     /// Returns the groups of one kind in ascending order.

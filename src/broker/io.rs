@@ -69,6 +69,9 @@ pub enum Effect {
     LoadZone { name: String },
     /// While this is true, the local node must keep unreferenced archive chunks.
     HoldArchives(bool),
+    /// From now on, the local node's clocks must be this far ahead of the machine's, also after a
+    /// restart. Only a broker with [`Config::clock_ahead`](crate::config::Config) emits it.
+    SetClockAhead(Duration),
     /// The serving state has changed.
     Serving(ServingState),
     /// All consumers have left their groups after [`Input::Drain`].
@@ -132,10 +135,10 @@ pub struct Post {
 #[bincode(crate = "chronon_core::codec::wire")]
 pub enum PostOutcome {
     /// The status was 2xx.
-    Accepted,
+    Accepted { status: u16 },
     /// There was no response, or its status asks for a retry: 408, 409, 425, 429 or 5xx.
     /// `retry_after` is zero unless the response has that header.
-    Failed { why: String, retry_after: Duration },
+    Failed { status: Option<u16>, why: String, retry_after: Duration },
     /// The response had any other status.
     Rejected { status: u16, why: String },
 }
@@ -152,6 +155,16 @@ pub struct LocalStatus {
     pub pinned: BTreeMap<GroupId, PinnedArchive>,
     /// The nodes that the driver can send requests to, in ascending order.
     pub nodes: Vec<NodeId>,
+}
+
+impl PostOutcome {
+    /// Returns the HTTP status, if the receiver answered.
+    pub fn status(&self) -> Option<u16> {
+        match self {
+            Self::Accepted { status } | Self::Rejected { status, .. } => Some(*status),
+            Self::Failed { status, .. } => *status,
+        }
+    }
 }
 
 impl LocalStatus {

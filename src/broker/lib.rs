@@ -18,7 +18,7 @@
 //! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer` |
 //! | Background work | `controllers` |
 //! | Procedures | `topics`, `cluster`, `recurrence` |
-//! | Foundation | `task`, `shared`, `router`, `scheduler` |
+//! | Foundation | `task`, `shared`, `private_meta`, `router`, `scheduler` |
 //!
 //! This crate is internal and has no stable API. `docs/internals/broker.md` explains the design.
 
@@ -35,6 +35,7 @@ pub mod drain;
 pub mod io;
 mod jobs;
 mod operations;
+mod private_meta;
 mod publisher;
 pub mod recording;
 mod recurrence;
@@ -48,3 +49,4 @@ pub mod trace_context;
 mod units;
 
 pub use broker::{Broker, NoEventGroups};
+pub use private_meta::hide_headers_in;

@@ -19,8 +19,10 @@ use crate::report::Report;
 pub(crate) struct Scheduler {
     /// The monotonic time.
     pub now: Duration,
-    /// The time since the Unix epoch by this machine's clock, which may be wrong.
+    /// The time since the Unix epoch by this machine's clock, which may be wrong, plus `ahead`.
     pub wall: Duration,
+    /// The sum of the advances of a development node's clock.
+    pub ahead: Duration,
     pub effects: Vec<Effect>,
     pub ready: VecDeque<(Waiter, Outcome)>,
     timers: BTreeSet<(Duration, Waiter)>,
@@ -86,12 +88,18 @@ impl Scheduler {
     pub(crate) fn new(entropy: [u8; 32]) -> Self {
         let (now, wall) = (Duration::ZERO, Duration::ZERO);
         let (effects, ready, timers) = Default::default();
-        Self { now, wall, effects, ready, timers, entropy, last_number: 0 }
+        Self { now, wall, ahead: Duration::ZERO, effects, ready, timers, entropy, last_number: 0 }
     }
 
     pub(crate) fn set_time(&mut self, now: Now) {
         self.now = Duration::from_nanos(now.monotonic.as_nanos());
-        self.wall = Duration::from_nanos(now.wall.as_nanos());
+        self.wall = Duration::from_nanos(now.wall.as_nanos()) + self.ahead;
+    }
+
+    /// Moves the wall time of the broker and of its node forward.
+    pub(crate) fn advance(&mut self, by: Duration) {
+        (self.ahead, self.wall) = (self.ahead + by, self.wall + by);
+        self.effects.push(Effect::SetClockAhead(self.ahead));
     }
 
     /// Returns the wall time in milliseconds since the Unix epoch.

@@ -130,10 +130,12 @@ fn show(entry: &Entry) -> Answer {
     Answer { text, json }
 }
 
-/// Shows the body of a command. An endpoint's signing secrets are replaced.
+/// Shows the body of a command. Signing secrets and the values of headers are replaced.
 fn without_secrets(body: &[u8]) -> String {
     let Ok(CatalogCommand::SetEndpoint { topic, mut endpoint }) = codec::decode(body) else {
-        return text_or_hex(body);
+        let mut body = body.to_vec();
+        chronon_server::broker::hide_headers_in(&mut body);
+        return text_or_hex(&body);
     };
     endpoint.secrets.fill("(hidden)".to_owned());
     text_or_hex(&codec::encode(&CatalogCommand::SetEndpoint { topic, endpoint }))

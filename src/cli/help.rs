@@ -70,7 +70,9 @@ pub(crate) fn with_tip(mut error: clap::Error, root: &Command, arguments: &[OsSt
                 "`chronon consumers` manages consumer groups, as in `chronon consumers list`; `chronon \
                  status` lists consensus groups"
             }
-            ("chronon", "webhook" | "webhooks") => "`chronon endpoint` manages webhooks",
+            ("chronon", "webhooks") => {
+                "`chronon webhook` schedules one post, and `chronon endpoint` manages the webhooks of a topic"
+            }
             ("chronon", "cron") => {
                 "`chronon publish --cron` creates a recurring schedule, and `chronon schedule` manages it"
             }
@@ -96,10 +98,11 @@ const HEADINGS: [(&str, &[Section]); 3] = [
         "chronon",
         &[
             ("Events", &["publish", "subscribe", "schedule", "event", "replay", "topic", "consumers", "dlq"]),
-            ("Webhooks and workers", &["endpoint", "effect"]),
+            ("Webhooks and workers", &["webhook", "endpoint", "effect"]),
+            ("Other systems", &["source"]),
             ("Cluster", &["serve", "format", "health", "status", "cluster", "tls", "group"]),
             ("Access control", &["auth", "token", "identity", "context"]),
-            ("Tools", &["log", "bench", "crash-test", "completions", "man"]),
+            ("Tools", &["dev", "log", "bench", "crash-test", "completions", "man"]),
             ("Demos", &["kv", "bank", "post"]),
         ],
     ),

@@ -75,7 +75,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Verb {
     Format(format::FormatArgs),
-    Serve(serve::ServeArgs),
+    Serve(Box<serve::ServeArgs>),
     Publish(events::PublishArgs),
     Subscribe(events::SubscribeArgs),
     Replay(events::ReplayArgs),
@@ -84,7 +84,11 @@ enum Verb {
     Event(events::EventArgs),
     Schedule(events::ScheduleArgs),
     Endpoint(events::EndpointArgs),
+    Webhook(events::WebhookArgs),
+    Dev(events::DevArgs),
     Dlq(events::DlqArgs),
+    #[command(subcommand)]
+    Source(events::SourceVerb),
     Kv(demos::kv::KvArgs),
     Bank(demos::bank::BankArgs),
     Post(demos::post::PostArgs),
@@ -153,7 +157,7 @@ fn dispatch(verb: Verb, matches: &ArgMatches, output: Format, version: &str) -> 
     let answer = match verb {
         Verb::Format(args) => format::run(&args)?,
         Verb::Serve(args) => serve::run(serve::builtin(version), &args, given, output)?,
-        Verb::Publish(args) => events::publish(&args)?,
+        Verb::Publish(args) => events::publish(&args, output)?,
         Verb::Subscribe(args) => events::subscribe(&args, output)?,
         Verb::Replay(args) => events::replay(&args, output)?,
         Verb::Topic(args) => events::topic(&args)?,
@@ -161,7 +165,10 @@ fn dispatch(verb: Verb, matches: &ArgMatches, output: Format, version: &str) -> 
         Verb::Event(args) => events::event(&args, output)?,
         Verb::Schedule(args) => events::schedule(&args)?,
         Verb::Endpoint(args) => events::endpoint(&args)?,
+        Verb::Webhook(args) => events::webhook(&args)?,
+        Verb::Dev(args) => events::dev(&args)?,
         Verb::Dlq(args) => events::dlq(&args)?,
+        Verb::Source(verb) => events::source(&verb, output)?,
         Verb::Kv(args) => demos::kv::run(&args)?,
         Verb::Bank(args) => demos::bank::run(&args)?,
         Verb::Post(args) => demos::post::run(&args)?,

@@ -1,4 +1,4 @@
-//! The value of `--token`.
+//! The value of `--token`, or of a URL with a password.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -11,6 +11,10 @@ use chronon_client::events::{EventsError, Token};
 pub(crate) struct Secret(String);
 
 impl Secret {
+    pub(crate) fn expose(&self) -> &str {
+        &self.0
+    }
+
     /// Validates the token. An empty one, as from a variable that is set to nothing, means none.
     pub(crate) fn token(&self) -> Result<Option<Token>, EventsError> {
         (!self.0.is_empty()).then(|| Token::new(&self.0)).transpose()

@@ -133,7 +133,7 @@ fn a_confused_port_or_group_gets_a_tip() {
         ("chronon -o json status --server 127.0.0.1:9000", "use --nodes"),
         ("chronon status --nodes http://127.0.0.1:9000", "requests port"),
         ("chronon group list", "chronon consumers list"),
-        ("chronon webhook list", "chronon endpoint"),
+        ("chronon webhooks list", "chronon endpoint"),
         ("chronon effect list --group billing", "not the name of a consumer group"),
     ] {
         let error = parse(line).unwrap_err();

@@ -9,3 +9,4 @@ pub mod grpc;
 pub mod http;
 pub mod raft;
 pub mod tls;
+pub mod udp;

@@ -36,6 +36,7 @@ use super::poster::Receivers;
 use super::stop::Stop;
 use super::wake::Wake;
 use super::webhooks::Webhooks;
+use crate::dev_clock::DevClock;
 use crate::disk::backend::Backend;
 use crate::net::address_book::AddressBook;
 use crate::net::clients::{ClientRequest, Clients};
@@ -228,7 +229,7 @@ impl<A: ChrApplication> Runtime<A> {
             broker_replies: Vec::new(),
             webhooks,
             next_token: FIRST_CONNECTION,
-            clock: Clock::start(),
+            clock: Clock::start(Arc::clone(status.dev_clock())),
             identity,
             status,
             status_due: Some(now),
@@ -546,25 +547,27 @@ impl<A: ChrApplication> Runtime<A> {
 struct Clock {
     /// The origin of the monotonic clock.
     origin: Duration,
+    advanced: Arc<DevClock>,
 }
 
 impl Clock {
-    fn start() -> Self {
-        Self { origin: since_boot() }
+    fn start(advanced: Arc<DevClock>) -> Self {
+        Self { origin: since_boot() + advanced.ahead(), advanced }
     }
 
     fn now(&self) -> Now {
         // A wall clock before 1970 reads as 1970: the cluster outvotes it.
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Now { monotonic: self.monotonic(), wall: Wall::from_nanos(nanos(wall)) }
+        let ahead = self.advanced.ahead();
+        Now { monotonic: self.monotonic(ahead), wall: Wall::from_nanos(nanos(wall + ahead)) }
     }
 
     fn until(&self, deadline: Monotonic) -> Duration {
-        Duration::from_nanos(deadline.since(self.monotonic()).as_nanos())
+        Duration::from_nanos(deadline.since(self.monotonic(self.advanced.ahead())).as_nanos())
     }
 
-    fn monotonic(&self) -> Monotonic {
-        Monotonic::from_nanos(nanos(since_boot() - self.origin))
+    fn monotonic(&self, ahead: Duration) -> Monotonic {
+        Monotonic::from_nanos(nanos(since_boot() + ahead - self.origin))
     }
 }
 

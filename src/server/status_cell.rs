@@ -10,9 +10,11 @@ use chronon_core::types::{GroupId, NodeId};
 
 use chronon_wire::status::{ConsensusReport, EndpointReport, StatusReport};
 
+use crate::dev_clock::DevClock;
 use crate::net::local::LocalQueue;
 use crate::net::rights::Rights;
 use crate::recorder::{Queues, Recorder};
+use crate::traces::SpanQueue;
 
 /// The latest status report, readable from any thread.
 #[derive(Clone, Debug, Default)]
@@ -21,10 +23,12 @@ pub struct StatusCell {
     endpoints: Arc<Mutex<Vec<EndpointReport>>>,
     pinned: Arc<Mutex<BTreeMap<GroupId, PinnedArchive>>>,
     are_archives_held: Arc<AtomicBool>,
+    spans: Arc<OnceLock<SpanQueue>>,
     queue: Arc<LocalQueue>,
     rights: Rights,
     access_warning: Arc<OnceLock<String>>,
     recording: Option<Arc<Queues>>,
+    dev_clock: Arc<DevClock>,
 }
 
 impl StatusCell {
@@ -36,6 +40,12 @@ impl StatusCell {
 
     pub(crate) fn recording(&self) -> Option<Arc<Queues>> {
         self.recording.clone()
+    }
+
+    /// Returns the advance of the clock that the node and its broker share.
+    #[doc(hidden)]
+    pub fn dev_clock(&self) -> &Arc<DevClock> {
+        &self.dev_clock
     }
 
     /// Returns true if the node is the primary of `group`.
@@ -80,6 +90,16 @@ impl StatusCell {
 
     pub(super) fn are_archives_held(&self) -> bool {
         self.are_archives_held.load(Ordering::Relaxed)
+    }
+
+    /// Has the broker queue its spans. A node has at most one exporter.
+    #[doc(hidden)]
+    pub fn export_spans_to(&self, queue: SpanQueue) {
+        self.spans.get_or_init(|| queue);
+    }
+
+    pub(crate) fn spans(&self) -> Option<&SpanQueue> {
+        self.spans.get()
     }
 
     /// The latest report.

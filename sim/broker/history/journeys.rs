@@ -47,7 +47,7 @@ impl Journeys {
 
     pub(super) fn posted(&mut self, at: WorldTime, label: &str, grant: (GroupId, Op), outcome: &PostOutcome) {
         let answer = match outcome {
-            PostOutcome::Accepted => "status 200",
+            PostOutcome::Accepted { .. } => "status 200",
             PostOutcome::Failed { why, .. } | PostOutcome::Rejected { why, .. } => why,
         };
         self.note(at, label, format!("posted to the webhook: {answer}"), Some(grant));

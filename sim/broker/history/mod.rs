@@ -5,6 +5,7 @@
 
 mod access;
 mod cluster;
+mod customer;
 mod deliveries;
 mod findings;
 mod journeys;
@@ -21,12 +22,13 @@ use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::events::EventName;
 use chronon_core::types::{Entry, GroupId, Op};
 
-use super::names::{ORDERS, TICKS, VAULT};
+use super::names::{CUSTOMER_URLS, ORDERS, TICKS, VAULT};
 use crate::config::BrokerSetup;
 use crate::time::WorldTime;
 use access::Access;
 use cluster::Cluster;
 pub(crate) use cluster::Placement;
+use customer::Customer;
 use deliveries::Deliveries;
 pub(crate) use findings::Findings;
 pub(crate) use journeys::Journeys;
@@ -47,6 +49,8 @@ pub(crate) struct History {
     /// The same for the auditor's calls.
     pub ledger: Ledger,
     has_auditor: bool,
+    /// The part for the customer's calls and posts, likewise.
+    pub customer: Customer,
     logs: LogTimes,
     orders: Orders,
     deliveries: Deliveries,
@@ -62,6 +66,7 @@ impl History {
             findings: Findings::default(),
             journeys: Journeys::default(),
             access: Access::new(setup),
+            customer: Customer::new(setup),
             ledger: Ledger::default(),
             has_auditor: setup.edits,
             logs: LogTimes::new(&setup.groups, catalog),
@@ -77,10 +82,12 @@ impl History {
     /// Records a committed entry.
     pub(crate) fn logged(&mut self, group: GroupId, entry: &Entry) {
         self.logs.note(group, entry);
+        self.customer.logged(group, entry);
     }
 
     pub(crate) fn healed(&mut self, now: WorldTime, wall_ms: i64) {
         self.schedules.healed(wall_ms);
+        self.customer.healed(wall_ms);
         self.topics.healed();
         self.cluster.healed(now);
     }
@@ -103,6 +110,7 @@ impl History {
         if self.has_auditor && self.has_fates() {
             self.ledger.owed(&mut findings);
         }
+        self.customer.owed(&mut findings);
         self.cluster.owed(now, placement, &mut findings);
         findings
     }
@@ -176,6 +184,9 @@ impl History {
     /// Checks a webhook request.
     pub(crate) fn posted(&mut self, now: WorldTime, post: &Post, is_processed: bool, outcome: &PostOutcome) {
         let Self { findings, logs, .. } = self;
+        if post.target.starts_with(CUSTOMER_URLS) {
+            return self.customer.posted(post, outcome, logs, findings);
+        }
         let grant = post
             .token
             .split_once(':')

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronon_broker::api::{PauseGroup, PauseTopic, Refused, Request, Response, TopicState};
+use chronon_broker::api::{
+    PauseGroup, PauseTopic, Refused, Request, Response, TopicState, WEBHOOK_TOPIC_PREFIX,
+};
 use chronon_broker::report::GroupSurvey;
 use chronon_core::types::{GroupId, Op};
 
@@ -103,6 +105,8 @@ impl Topics {
             }
             (_, Ok(Response::DescribeTopics(topics))) => {
                 let served = topics.iter().filter(|state| names::is_operated(&state.topic.name));
+                // Scheduled webhooks have an attempt limit. The customer's part checks their dead letters.
+                let served = served.filter(|state| !state.topic.name.starts_with(WEBHOOK_TOPIC_PREFIX));
                 served.for_each(|topic| check_dead(topic, deliveries, findings));
                 if self.is_healed {
                     self.audit = Some(topics.clone());

@@ -251,7 +251,11 @@ fn setting(request: &Request) -> Option<BackupRecord> {
         Request::PauseTopic(call) => BackupRecord::PausedTopic(call),
         Request::CreateGroup(call) => BackupRecord::Group(call),
         Request::PauseGroup(call) => BackupRecord::PausedGroup(call),
-        Request::SetEndpoint(call) => BackupRecord::Endpoint(call),
+        // A backup lists the headers even if there are none.
+        Request::SetEndpoint(mut call) => {
+            call.headers.get_or_insert_default();
+            BackupRecord::Endpoint(call)
+        }
         Request::SetSchedule(call) => BackupRecord::Schedule(call),
         Request::PauseSchedule(call) => BackupRecord::PausedSchedule(call),
         _ => return None,

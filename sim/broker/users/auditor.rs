@@ -205,7 +205,16 @@ fn schedule_duties(name: &str, draw: &mut Draw) -> [Request; 8] {
     let (topic, name) = (|| name.to_owned(), || "hourly".to_owned());
     let set = |cron: &str, every_ms| {
         let (cron, event) = (cron.to_owned(), event(name(), 0, "report"));
-        SetSchedule { topic: topic(), name: name(), cron, zone: String::new(), every_ms, event }.into()
+        SetSchedule {
+            topic: topic(),
+            name: name(),
+            cron,
+            zone: String::new(),
+            every_ms,
+            event,
+            options: Default::default(),
+        }
+        .into()
     };
     let mut backfill = || {
         let from_ms = START_MS - (10_000 + draw.below(3) as i64) * HOUR_MS + draw.below(2) as i64;

@@ -24,6 +24,7 @@ pub(super) enum Caller {
     Consumer(usize),
     Officer,
     Tenant,
+    Customer,
     /// A user who does not wait for the result.
     Nobody,
 }
@@ -104,6 +105,7 @@ impl Turn<'_> {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)
             }
             Caller::Auditor => {}
+            Caller::Customer => self.history.customer.asked(&request),
             _ => self.history.asked(self.now, call, &request),
         }
         self.calls.outbox.push((machine, Input::Call { call, credential, request: request.clone() }));

@@ -127,8 +127,12 @@ fn edit(event: &NewEvent, turn: &mut Turn<'_>) -> Option<Request> {
         1 if event.expires.is_none() => RescheduleEvents { topic, event: name, due }.into(),
         _ if is_parked => {
             let replacement = NewEvent { due, allow_duplicate: true, ..event.clone() };
-            ReplaceEvent { topic, event: with_content(replacement, &format!("{}+", name.message_id), turn) }
-                .into()
+            ReplaceEvent {
+                topic,
+                event: with_content(replacement, &format!("{}+", name.message_id), turn),
+                rearms: false,
+            }
+            .into()
         }
         _ => return None,
     })

@@ -6,6 +6,7 @@
 mod auditor;
 mod calls;
 mod consumer;
+mod customer;
 mod editor;
 mod keeper;
 mod officer;
@@ -26,6 +27,7 @@ use crate::time::{MILLISECOND, WorldTime};
 use auditor::Auditor;
 use calls::{Caller, Calls, Turn};
 use consumer::Consumer;
+use customer::Customer;
 use editor::Editor;
 use keeper::Keeper;
 use officer::Officer;
@@ -48,6 +50,7 @@ pub(crate) struct Users {
     consumers: Vec<Consumer>,
     officer: Officer,
     tenants: Tenants,
+    customer: Customer,
 }
 
 /// An occasion for users to act.
@@ -90,6 +93,7 @@ impl Users {
             consumers: Consumer::all(setup),
             officer: Officer::new(setup),
             tenants: Tenants::new(setup),
+            customer: Customer::new(setup),
         }
     }
 
@@ -118,6 +122,7 @@ impl Users {
             consumers,
             officer,
             tenants,
+            customer,
         } = self;
         let turn = Turn {
             now,
@@ -128,8 +133,18 @@ impl Users {
             calls,
             history,
         };
-        let mut scene =
-            Scene { turn, operator, publisher, editor, keeper, auditor, consumers, officer, tenants };
+        let mut scene = Scene {
+            turn,
+            operator,
+            publisher,
+            editor,
+            keeper,
+            auditor,
+            consumers,
+            officer,
+            tenants,
+            customer,
+        };
         match stimulus {
             Stimulus::Tick => scene.tick(),
             Stimulus::Item { call, item, bytes } => scene.item(call, item, bytes),
@@ -168,6 +183,7 @@ struct Scene<'a> {
     consumers: &'a mut [Consumer],
     officer: &'a mut Officer,
     tenants: &'a mut Tenants,
+    customer: &'a mut Customer,
 }
 
 impl Scene<'_> {
@@ -193,6 +209,7 @@ impl Scene<'_> {
             self.keeper.tick(&mut self.turn);
             self.auditor.tick(&mut self.turn);
             self.officer.tick(&mut self.turn);
+            self.customer.tick(&mut self.turn);
             self.tenants.tick(self.officer.tokens, &mut self.turn);
             for (index, consumer) in self.consumers.iter_mut().enumerate() {
                 consumer.tick(Caller::Consumer(index), &mut self.turn);
@@ -235,6 +252,7 @@ impl Scene<'_> {
             (Caller::Consumer(index), _, Item::Deliveries(all)) => {
                 self.consumers[index].receive(all, &mut self.turn)
             }
+            (Caller::Customer, _, Item::Deliveries(all)) => customer::receive(&all, &mut self.turn),
             (Caller::Tenant, request, Item::Deliveries(all)) => {
                 let history = &mut *self.turn.history;
                 history.access.streamed(self.turn.wall_ms, (call, request), &mut history.findings);
@@ -271,6 +289,8 @@ impl Scene<'_> {
             turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
         } else if open.caller == Caller::Auditor {
             turn.history.ledger.answered(&request, &open.items, &result, &mut turn.history.findings);
+        } else if open.caller == Caller::Customer {
+            turn.history.customer.answered(&request, &result, &mut turn.history.findings);
         } else {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
@@ -291,6 +311,7 @@ impl Scene<'_> {
             Caller::Consumer(index) => self.consumers[index].ended(result, turn),
             Caller::Auditor => self.auditor.ended(request, result, turn),
             Caller::Officer => self.officer.ended(&result, turn),
+            Caller::Customer => self.customer.ended(request, &result, turn),
             Caller::Tenant | Caller::Nobody => {}
         }
     }

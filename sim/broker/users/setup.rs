@@ -1,8 +1,8 @@
 //! The calls that create a run's topics, consumer groups, endpoints and schedules.
 
 use chronon_broker::api::{
-    AlterTopic, CreateGroup, CreateTopic, GroupRequest, PauseGroup, PauseSchedule, Request, SetEndpoint,
-    SetSchedule,
+    AlterTopic, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
+    SetEndpoint, SetSchedule,
 };
 use chronon_core::events::{Mode, TopicConfig};
 use chronon_core::types::Nanos;
@@ -35,17 +35,17 @@ pub(super) fn calls(setup: &BrokerSetup) -> Vec<Request> {
     }
     calls.extend(names::served_groups(setup).map(|(topic, name)| group(topic, name, draw)));
     if setup.webhook {
-        calls.push(endpoint(ORDERS, HOOK, RECEIVER.to_owned(), tuning::hook(setup), draw));
+        calls.push(endpoint(ORDERS, HOOK, RECEIVER.to_owned(), tuning::hook(setup), draw).into());
     }
     if setup.forward {
         let limits = (*draw.pick(&[1, 2, 8]), *draw.pick(&[0, 0, 20]));
-        calls.push(endpoint(ORDERS, COPY, format!("topic:{MIRROR}"), limits, draw));
+        calls.push(endpoint(ORDERS, COPY, format!("topic:{MIRROR}"), limits, draw).into());
     }
     for (index, cron) in setup.schedules.iter().enumerate() {
         calls.push(schedule(index, cron, draw));
     }
     if setup.restore {
-        calls.extend(vault(draw));
+        calls.extend(vault(setup, draw));
     }
     calls
 }
@@ -76,8 +76,8 @@ fn endpoint(
     target: String,
     (concurrency, rate): (u32, u32),
     draw: &mut Draw,
-) -> Request {
-    let endpoint = SetEndpoint {
+) -> SetEndpoint {
+    SetEndpoint {
         topic: topic.to_owned(),
         name: name.to_owned(),
         target,
@@ -90,8 +90,8 @@ fn endpoint(
         secrets: if topic == VAULT { vec![format!("whsec_{}", "A".repeat(32))] } else { Vec::new() },
         rate_per_s: Some(rate),
         breaker_failures: Some(*draw.pick(&[0, 2, 5])),
-    };
-    endpoint.into()
+        headers: None,
+    }
 }
 
 /// Declares a rule, in some runs as the interval that has the same instants.
@@ -99,11 +99,20 @@ fn schedule(index: usize, cron: &Cron, draw: &mut Draw) -> Request {
     let (topic, name, zone) = (TICKS.to_owned(), names::schedule(index), cron.zone().name().to_owned());
     let is_interval = cron.text() == "*/5 * * * * *" && draw.coin();
     let (cron, every_ms) = if is_interval { (String::new(), 5000) } else { (cron.text().to_owned(), 0) };
-    SetSchedule { topic, event: event(name.clone(), 0, &name), name, cron, zone, every_ms }.into()
+    SetSchedule {
+        topic,
+        event: event(name.clone(), 0, &name),
+        name,
+        cron,
+        zone,
+        every_ms,
+        options: Default::default(),
+    }
+    .into()
 }
 
 /// Gives [`VAULT`] a setting of every kind that a backup records.
-fn vault(draw: &mut Draw) -> Vec<Request> {
+fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
     let (topic, name) = (|| VAULT.to_owned(), || "yearly".to_owned());
     let config = TopicConfig {
         pending_max: 5000,
@@ -112,11 +121,13 @@ fn vault(draw: &mut Draw) -> Vec<Request> {
         ..TopicConfig::default()
     };
     let (cron, zone) = ("0 0 0 1 7 *".to_owned(), "Sim/Forward".to_owned());
+    // Only a run with the customer is sure to have no node of an older build.
+    let headers = setup.customer.then(|| vec![Header::new("Authorization", "Bearer vault")]);
     vec![
         AlterTopic::to(topic(), &config).into(),
         group(VAULT, WORKERS, draw),
         group(VAULT, FILTERED, draw),
-        endpoint(VAULT, HOOK, RECEIVER.to_owned(), (3, 7), draw),
+        SetEndpoint { headers, ..endpoint(VAULT, HOOK, RECEIVER.to_owned(), (3, 7), draw) }.into(),
         PauseGroup { topic: topic(), group: HOOK_GROUP.to_owned(), pauses: true }.into(),
         SetSchedule {
             topic: topic(),
@@ -125,6 +136,7 @@ fn vault(draw: &mut Draw) -> Vec<Request> {
             zone,
             every_ms: 0,
             event: event(name(), 0, "report"),
+            options: Default::default(),
         }
         .into(),
         PauseSchedule { topic: topic(), name: name(), pauses: true }.into(),

@@ -8,8 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::events::{
-    Disposition, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer,
-    ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published, Settled,
+    ATTEMPTS_KEPT, AttemptOutcome, Disposition, EventName, EventState, EventStatus, EventsAnswer,
+    EventsCommand, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published,
+    Settled,
 };
 
 use super::Compared;
@@ -164,6 +165,15 @@ impl History {
                 ExtendedCommand::Replace { event, .. },
                 ExtendedAnswer::Replaced { published: Published::Accepted { offset, .. }, cancelled },
             ) => (&event.name, Some(*offset), cancelled),
+            (
+                ExtendedCommand::Replace { event, rearms: true, .. },
+                ExtendedAnswer::Replaced { published: Published::Duplicate { .. }, .. },
+            ) => {
+                return Err(untrue(format!(
+                    "expected a replacement that rearms to publish {:?} again, but it was a duplicate",
+                    event.name
+                )));
+            }
             _ => return Ok(()),
         };
         compared.fate_is_true += 1;
@@ -267,6 +277,20 @@ impl History {
                     "is reported with status {} in consumer group {group}, which contradicts that group's \
                      acknowledgements and discards in the log: {delivery:?}",
                     status.word()
+                ));
+            }
+        }
+        for ((group, _), attempts) in report.view.deliveries.iter().zip(&report.attempts) {
+            let is_acknowledged =
+                groups.get(group).is_some_and(|of| of.settled_as == Some(EventStatus::Processed));
+            let has_succeeded = attempts.last().is_some_and(|last| last.outcome == AttemptOutcome::Succeeded);
+            let may_have = groups.get(group).is_some_and(|of| of.acknowledged);
+            if is_acknowledged && !has_succeeded
+                || has_succeeded && !may_have
+                || attempts.len() > ATTEMPTS_KEPT
+            {
+                return Err(format!(
+                    "has the attempts {attempts:?} in consumer group {group}, which contradict the log"
                 ));
             }
         }

@@ -15,12 +15,15 @@ use crate::run::ALL_HELD;
 impl Trial<'_> {
     /// Searches for a mutant with its scenario if it has one, and with a swarm otherwise. Its
     /// `exhaust` arguments are used if the swarm finds nothing, or at once under `--exhaust`.
+    ///
+    /// A scenario runs under its own seed and then as a swarm, because any change to the code
+    /// changes what a seed does.
     pub(super) fn search<'m>(
         &self,
         program: &Program,
         mutant: &'m Mutant,
         until: Instant,
-        swarm: impl FnOnce() -> Result<SearchResult, Ended>,
+        swarm: impl FnOnce(Option<&str>) -> Result<SearchResult, Ended>,
     ) -> Result<(SearchResult, Method<'m>), Ended> {
         let exhaust = |words: &str| {
             let words: Vec<&str> = ["exhaust"].into_iter().chain(words.split_whitespace()).collect();
@@ -28,10 +31,13 @@ impl Trial<'_> {
         };
         match (&mutant.exhaust, &mutant.scenario) {
             (Some(words), _) if self.exhaust => exhaust(words),
-            (_, Some(file)) => {
-                Ok((self.search_with_arguments(program, &["replay", file], until)?, Method::Scenario(file)))
-            }
-            (words, None) => match (swarm()?, words) {
+            (_, Some(file)) => match self.search_with_arguments(program, &["replay", file], until)? {
+                SearchResult { finding: None, unjudged: None, out_of_time: false, .. } => {
+                    Ok((swarm(Some(file))?, Method::Scenario(file)))
+                }
+                result => Ok((result, Method::Scenario(file))),
+            },
+            (words, None) => match (swarm(None)?, words) {
                 (SearchResult { finding: None, unjudged: None, out_of_time: false, .. }, Some(words)) => {
                     exhaust(words)
                 }

@@ -45,7 +45,7 @@ impl Trial<'_> {
             if tried == PROOFS_MAX || finding.seed >= last {
                 return Ok(Exposed::NotShown(tried));
             }
-            match self.hunt(program, (finding.seed + 1, last), until, &|_| {}) {
+            match self.hunt(program, None, (finding.seed + 1, last), until, &|_| {}) {
                 Ok(SearchResult { finding: Some(next), .. }) => finding = next,
                 Ok(_) | Err(Ended::Failed(_) | Ended::OutOfTime) => return Ok(Exposed::NotShown(tried)),
                 Err(Ended::Stopped) => return Err(Ended::Stopped),
@@ -68,7 +68,9 @@ impl Trial<'_> {
         }
         let scenario = Scenario::load(&self.tree.copied().join(file), standard::simulation().kinds())
             .map_err(Ended::Failed)?;
-        match self.passes_without(program, fault, &scenario.setup_under(program.consensus), until) {
+        let mut setup = scenario.setup_under(program.consensus);
+        setup.seed = finding.seed;
+        match self.passes_without(program, fault, &setup, until) {
             Ok(true) => Ok(Exposed::Shown(finding.seed)),
             Ok(false) | Err(Ended::Failed(_) | Ended::OutOfTime) => Ok(Exposed::NotShown(1)),
             Err(Ended::Stopped) => Err(Ended::Stopped),

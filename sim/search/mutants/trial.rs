@@ -99,8 +99,8 @@ impl Trial<'_> {
         };
         let (began, seeds) = (Instant::now(), mutant.seeds.unwrap_or(self.budget.seeds));
         let until = began + self.budget.time;
-        let swarm =
-            || self.hunt(&program, (1, seeds), until, &|runs| tell(format!("{}: {runs} seeds", mutant.name)));
+        let progress = |runs| tell(format!("{}: {runs} seeds", mutant.name));
+        let swarm = |scenario: Option<&str>| self.hunt(&program, scenario, (1, seeds), until, &progress);
         let (hunt, way) = match self.search(&program, mutant, until, swarm) {
             Ok(searched) => searched,
             Err(Ended::Failed(what)) => {
@@ -143,9 +143,11 @@ impl Trial<'_> {
     }
 
     /// Runs a swarm over seeds `first..=last`, until one fails and all lower seeds have finished.
+    /// The expectations of a `scenario` are ignored, since they may need its own seed.
     pub(super) fn hunt(
         &self,
         program: &Program,
+        scenario: Option<&str>,
         (first, last): (u64, u64),
         until: Instant,
         tell: &dyn Fn(u64),
@@ -155,7 +157,9 @@ impl Trial<'_> {
             File::create(&log).map_err(|error| Ended::Failed(format!("{}: {error}", log.display())))?;
         let mut command = program.command();
         command.args(["--json", "swarm", "--start", &first.to_string(), "--seeds", &count.to_string()]);
-        command.args(["--consensus", program.seed_consensus().name()]);
+        let consensus = scenario.map_or(Some(program.seed_consensus()), |_| program.consensus);
+        command.args(consensus.iter().flat_map(|protocol| ["--consensus", protocol.name()]));
+        command.args(scenario).current_dir(self.tree.copied());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);
         let mut running = Running::start(&mut command)?;
         let lines = lines_of(&mut running)?;
@@ -167,7 +171,9 @@ impl Trial<'_> {
                     let Some(record) = record_of(&line)? else { continue };
                     hunt.runs += 1;
                     below.push(record.seed);
-                    hunt.note(&record);
+                    if scenario.is_none() || record.exit != NOTHING_COMPARED {
+                        hunt.note(&record);
+                    }
                     tell(hunt.runs);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -273,6 +279,15 @@ pub(super) mod tests {
 
     /// Searches `seeds` with a shell script standing in for the simulator.
     fn hunt(script: &str, seeds: (u64, u64), time: Duration) -> Result<SearchResult, Ended> {
+        hunt_in(None, script, seeds, time)
+    }
+
+    fn hunt_in(
+        scenario: Option<&str>,
+        script: &str,
+        seeds: (u64, u64),
+        time: Duration,
+    ) -> Result<SearchResult, Ended> {
         let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         let tree = Tree::copy(root.path(), work.path()).unwrap_or_else(|error| panic!("{error}"));
         let program: PathBuf = root.path().join("program");
@@ -281,6 +296,7 @@ pub(super) mod tests {
         let (stop, budget) = (AtomicBool::new(false), Budget { seeds: 1, time });
         Trial { tree: &tree, budget, exhaust: false, shrink: None, stop: &stop }.hunt(
             &Program { path: program, chosen: None, consensus: None },
+            scenario,
             seeds,
             Instant::now() + time,
             &|_| {},
@@ -296,6 +312,14 @@ pub(super) mod tests {
         let hunt = hunt(&script, (11, 20), LONG).unwrap_or_else(|ended| panic!("{ended:?}"));
         assert_eq!((hunt.runs, hunt.finding.map(|finding| finding.seed)), (3, Some(11)));
         assert!(began.elapsed() < LONG, "the search ends without waiting for later seeds");
+    }
+
+    #[test]
+    fn a_scenario_under_other_seeds_is_judged_by_its_invariants_alone() {
+        let unmet = run(1, super::NOTHING_COMPARED).replace("StateSafety", "unexpected");
+        let script = ["[ \"$7\" = a.toml ] || exit 2\n".to_owned(), unmet, run(2, 10)].concat();
+        let hunt = hunt_in(Some("a.toml"), &script, (1, 2), LONG).unwrap_or_else(|ended| panic!("{ended:?}"));
+        assert_eq!((hunt.finding.map(|finding| finding.seed), hunt.unjudged), (Some(2), None));
     }
 
     #[test]

@@ -103,6 +103,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.feed_broker(machine, MILLISECOND, Input::Zone { name, zone });
             }
             Effect::HoldArchives(is_held) => self.hold_archives(machine, is_held),
+            Effect::SetClockAhead(_) => {
+                panic!("a broker that is not on a development node advanced its clock")
+            }
             Effect::Report(report) => brokers.users.history.reported(self.now, &report),
             Effect::Drained => {
                 let boot = brokers.boots[machine];
@@ -141,6 +144,10 @@ fn effect_words(effect: &Effect) -> [u64; 2] {
         Effect::Send { id, to, .. } => [11 | to.get() << 8, id.0],
         Effect::Post { id, post } => [12 | u64::from(crc32c::crc32c(post.key.as_bytes())) << 8, id.0],
         Effect::HoldArchives(is_held) => [13, u64::from(*is_held)],
-        Effect::LoadZone { .. } | Effect::Serving(_) | Effect::Drained | Effect::Report(_) => [14, 0],
+        Effect::LoadZone { .. }
+        | Effect::SetClockAhead(_)
+        | Effect::Serving(_)
+        | Effect::Drained
+        | Effect::Report(_) => [14, 0],
     }
 }

@@ -1,6 +1,7 @@
 //! Judges one call by the broker's copy of the access state: finds the caller's identity, and
 //! compares its rights with the call's needs.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use chronon_core::catalog::PARTITIONS_MAX;
@@ -8,7 +9,7 @@ use chronon_core::catalog::access::{AccessState, Action, Identity};
 use chronon_core::types::Timestamp;
 
 use super::needs::{Need, OVERVIEW, Target, each_need, find_need};
-use crate::api::{Claims, Credential, Refused, Request};
+use crate::api::{Claims, Credential, Refused, Request, WebhookUrl};
 use crate::shared::Shared;
 use crate::units::{nanos, usize_of};
 
@@ -139,9 +140,9 @@ pub(super) fn authorize(
     let is_met = match need {
         _ if identity.is_admin => true,
         Need::Identity => true,
-        Need::Sight(target) => topic_of(shared, target)?.is_none_or(|topic| identity.sees_topic(topic)),
+        Need::Sight(target) => topic_of(shared, target)?.is_none_or(|topic| identity.sees_topic(&topic)),
         Need::Right(action, target, group) => match topic_of(shared, target)? {
-            Some(topic) => identity.may(action, topic, group),
+            Some(topic) => identity.may(action, &topic, group),
             None => identity.may_everywhere(action, group),
         },
         Need::Admin => false,
@@ -151,9 +152,10 @@ pub(super) fn authorize(
 
 /// Returns the only topic of a target, or `None` if it can mean any. A topic's number is never
 /// reused, so the cache cannot give a wrong answer.
-fn topic_of<'a>(shared: &'a Shared, target: Target<'a>) -> Result<Option<&'a str>, Refused> {
+fn topic_of<'a>(shared: &'a Shared, target: Target<'a>) -> Result<Option<Cow<'a, str>>, Refused> {
     let id = match target {
-        Target::Topic(name) => return Ok(Some(name)),
+        Target::Topic(name) => return Ok(Some(name.into())),
+        Target::Webhook(url) => return WebhookUrl::parse(url).map(|url| Some(url.topic.into())),
         Target::All => return Ok(None),
         Target::Partition(id) => id,
     };
@@ -162,7 +164,7 @@ fn topic_of<'a>(shared: &'a Shared, target: Target<'a>) -> Result<Option<&'a str
         return Ok(None);
     }
     let known = u32::try_from(id).ok().and_then(|id| shared.catalog.by_number(id / PARTITIONS_MAX));
-    known.map(|known| Some(known.name.as_str())).ok_or_else(|| Refused::no_partition(id))
+    known.map(|known| Some(known.name.as_str().into())).ok_or_else(|| Refused::no_partition(id))
 }
 
 impl Viewer {
@@ -181,6 +183,10 @@ impl Viewer {
 
     pub(crate) fn sees_group(&self, topic: &str, group: &str) -> bool {
         self.caller().is_none_or(|(_, identity)| identity.sees_group(topic, group))
+    }
+
+    pub(crate) fn reads(&self, topic: &str) -> bool {
+        self.caller().is_none_or(|(_, identity)| identity.may(Action::Read, topic, None))
     }
 
     pub(crate) fn manages(&self, topic: &str) -> bool {

@@ -273,6 +273,7 @@ fn budget_bytes(request: &Request) -> usize {
         Request::Publish(call) if call.when_full == WhenFull::Refuse => event_bytes(&call.event),
         Request::PublishBatch(call) => call.events.iter().map(|(_, event)| event_bytes(event)).sum(),
         Request::ReplaceEvent(call) => event_bytes(&call.event),
+        Request::ScheduleWebhook(call) => call.bytes(),
         _ => 0,
     }
 }
@@ -283,8 +284,12 @@ fn can_stay_open(request: &Request) -> bool {
         request,
         Request::Subscribe(_)
             | Request::Claim(_)
+            | Request::SubscribeTopics(_)
+            | Request::ClaimTopics(_)
+            | Request::AdvanceClock(_)
             | Request::WatchEvent(_)
             | Request::Replay(_)
+            | Request::Tail(_)
             | Request::SyncPartition(_)
             | Request::RedriveMatching(_)
             | Request::ChangeNodes(_)

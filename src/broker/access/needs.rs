@@ -6,7 +6,7 @@ use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_core::events::EventStatus;
 
-use crate::api::{DescribePartitions, Request};
+use crate::api::{ClaimTopics, DescribePartitions, Request, SubscribeTopics, WebhookTiming, WebhookUrl};
 
 /// One condition on the caller.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -26,6 +26,8 @@ pub(super) enum Target<'a> {
     Topic(&'a str),
     /// The topic of a partition id.
     Partition(i32),
+    /// The topic of the origin of a URL.
+    Webhook(&'a str),
     All,
 }
 
@@ -83,11 +85,20 @@ pub(super) fn each_need<'a, E>(
         Request::DescribeEvents(call) => topic(Read, &call.topic),
         Request::WatchEvent(call) => topic(Read, &call.topic),
         Request::Replay(call) => topic(Read, &call.topic),
+        Request::InspectEvent(call) => topic(Read, &call.topic),
+        Request::Tail(call) => topic(Read, &call.topic),
+        Request::FindEvents(_) | Request::ListDue(_) => Need::Identity,
         Request::SyncPartition(call) => Need::Right(Read, Target::Partition(call.partition_id), None),
 
         Request::CreateGroup(call) => consuming(Target::Topic(&call.topic), &call.group),
         Request::Subscribe(call) => consuming(Target::Topic(&call.topic), &call.group),
         Request::Claim(call) => consuming(Target::Topic(&call.topic), &call.group),
+        // A right matches the text of a pattern only if it covers every topic that the pattern does.
+        Request::SubscribeTopics(SubscribeTopics { topics, group: name, .. })
+        | Request::ClaimTopics(ClaimTopics { topics, group: name, .. }) => {
+            topics.iter().try_for_each(|topic| check(consuming(Target::Topic(topic), name)))?;
+            Need::Identity
+        }
         Request::Settle(call) => {
             consuming(Target::Partition(call.membership.partition), &call.membership.group)
         }
@@ -116,6 +127,12 @@ pub(super) fn each_need<'a, E>(
         Request::RemoveEndpoint(call) => topic(Manage, &call.topic),
         Request::ListEndpoints(call) => listing(call.topic.as_deref()),
 
+        Request::ScheduleWebhook(call) => {
+            let action = if matches!(call.timing, WebhookTiming::Once(_)) { Publish } else { Manage };
+            Need::Right(action, Target::Webhook(&call.url), None)
+        }
+        Request::GetClock(_) => Need::Identity,
+        Request::AdvanceClock(_) => Need::Admin,
         Request::ClusterStatus(_) => OVERVIEW,
         Request::TransferLeader(_)
         | Request::ChangeNodes(_)
@@ -164,6 +181,10 @@ impl fmt::Display for Target<'_> {
         match self {
             Self::Topic(name) => write!(f, "topic {name:.255}"),
             Self::Partition(id) => write!(f, "partition {id}"),
+            Self::Webhook(url) => match WebhookUrl::parse(url) {
+                Ok(url) => write!(f, "topic {}", url.topic),
+                Err(_) => f.write_str("the topic of an invalid URL"),
+            },
             Self::All => f.write_str("all topics"),
         }
     }

@@ -61,11 +61,13 @@ impl Quotas {
             Request::Authorize(_)
             | Request::WatchCredential(_)
             | Request::SetCredits(_)
+            | Request::GetClock(_)
             | Request::Settle(_) => {
                 return Ok(());
             }
             Request::Publish(call) => Some(event_bytes(&call.event)),
             Request::ReplaceEvent(call) => Some(event_bytes(&call.event)),
+            Request::ScheduleWebhook(call) => Some(call.bytes()),
             Request::PublishBatch(call) => {
                 Some(call.events.iter().map(|(_, event)| event_bytes(event)).sum())
             }

@@ -112,6 +112,20 @@ pub struct Subscribe {
     pub deliveries_max: u64,
 }
 
+/// Like [`Subscribe`], for all partitions of several topics, with one window. A topic that is
+/// created later and matches a pattern is joined too.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SubscribeTopics {
+    /// Names, or prefixes that end in `*`.
+    pub topics: Vec<String>,
+    pub group: String,
+    pub options: GroupRequest,
+    pub subscription_id: String,
+    pub credits: u32,
+    pub deliveries_max: u64,
+}
+
 /// Changes the credits of a subscription. Open deliveries stay.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
@@ -129,6 +143,19 @@ pub struct Claim {
     pub options: GroupRequest,
     pub worker: String,
     /// 0 means 1.
+    pub count: u32,
+    pub wait: Duration,
+}
+
+/// Like [`Claim`], from several topics. Patterns match the topics that exist when it starts.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ClaimTopics {
+    /// Names, or prefixes that end in `*`.
+    pub topics: Vec<String>,
+    pub group: String,
+    pub options: GroupRequest,
+    pub worker: String,
     pub count: u32,
     pub wait: Duration,
 }

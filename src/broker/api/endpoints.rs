@@ -7,6 +7,8 @@ use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Nanos;
 use chronon_status::EndpointReport;
 
+use super::Header;
+
 /// Creates or changes an endpoint. A setting that is not given keeps its value or gets the default.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
@@ -25,6 +27,8 @@ pub struct SetEndpoint {
     pub secrets: Vec<String>,
     pub rate_per_s: Option<u32>,
     pub breaker_failures: Option<u32>,
+    /// Replaces all custom headers. An empty list removes them.
+    pub headers: Option<Vec<Header>>,
 }
 
 /// Removes an endpoint. Its consumer group stays.
@@ -42,7 +46,8 @@ pub struct ListEndpoints {
     pub topic: Option<String>,
 }
 
-/// An endpoint and its circuit breaker.
+/// An endpoint and its circuit breaker. A front end must not show `endpoint.secrets`, which also
+/// holds the values of headers.
 #[derive(Clone, Debug, Encode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct EndpointState {
@@ -65,7 +70,8 @@ impl SetEndpoint {
             attempts_max: Some(endpoint.attempts_max),
             backoff: Some(endpoint.rest),
             backoff_max: Some(endpoint.rest_max),
-            secrets: endpoint.secrets.clone(),
+            secrets: endpoint.signing_secrets().cloned().collect(),
+            headers: Some(endpoint.headers().map(|(name, value)| Header::new(name, value)).collect()),
             rate_per_s: Some(endpoint.rate),
             breaker_failures: Some(endpoint.failures_max),
         }
@@ -74,6 +80,10 @@ impl SetEndpoint {
     /// Fills in the settings that are not given.
     pub(crate) fn resolve(&self, before: Option<&Endpoint>) -> Endpoint {
         let before = before.unwrap_or(&DEFAULT_ENDPOINT);
+        let kept = Self::to(String::new(), before);
+        let signing = if self.secrets.is_empty() { &kept.secrets } else { &self.secrets };
+        let headers = self.headers.as_ref().or(kept.headers.as_ref()).into_iter().flatten();
+        let headers = headers.map(|header| Endpoint::header_secret(&header.name, &header.value));
         Endpoint {
             name: self.name.clone(),
             target: self.target.clone(),
@@ -83,7 +93,7 @@ impl SetEndpoint {
             attempts_max: self.attempts_max.unwrap_or(before.attempts_max),
             rest: self.backoff.unwrap_or(before.rest),
             rest_max: self.backoff_max.unwrap_or(before.rest_max),
-            secrets: if self.secrets.is_empty() { &before.secrets } else { &self.secrets }.clone(),
+            secrets: signing.iter().cloned().chain(headers).collect(),
             rate: self.rate_per_s.unwrap_or(before.rate),
             failures_max: self.breaker_failures.unwrap_or(before.failures_max),
         }

@@ -53,6 +53,9 @@ pub struct Receipt {
 pub struct ReplaceEvent {
     pub topic: String,
     pub event: NewEvent,
+    /// True to publish the event even if the last one of its id has become due, as a debounce needs.
+    /// The answer is otherwise a duplicate, so that a retry never causes a second delivery.
+    pub rearms: bool,
 }
 
 /// The result of a [`ReplaceEvent`].

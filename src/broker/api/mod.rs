@@ -5,14 +5,18 @@
 
 mod access;
 mod backup;
+mod clock;
 mod cluster;
 mod consumers;
 mod endpoints;
 mod error;
 pub mod error_text;
 mod events;
+mod headers;
 mod schedules;
+mod search;
 mod topics;
+mod webhooks;
 
 use std::sync::Arc;
 
@@ -22,13 +26,17 @@ use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as En
 
 pub use access::*;
 pub use backup::*;
+pub use clock::*;
 pub use cluster::*;
 pub use consumers::*;
 pub use endpoints::*;
 pub use error::Refused;
 pub use events::*;
+pub use headers::Header;
 pub use schedules::*;
+pub use search::*;
 pub use topics::*;
+pub use webhooks::*;
 
 use crate::drain::CallClass;
 
@@ -141,6 +149,10 @@ calls! {
     WatchEvent -> (),
     Replay -> (),
     SyncPartition -> (),
+    InspectEvent -> Inspected,
+    FindEvents -> Page<Fate>,
+    ListDue -> Page<StoredEvent>,
+    Tail -> (),
 
     CreateGroup -> (),
     AlterGroup -> (),
@@ -148,8 +160,10 @@ calls! {
     SeekGroup -> Vec<Sought>,
     DeleteGroup -> DeletedGroup,
     Subscribe -> (),
+    SubscribeTopics -> (),
     SetCredits -> (),
     Claim -> Vec<Delivered>,
+    ClaimTopics -> Vec<Delivered>,
     Settle -> Settlements,
     ListDead -> Page<Letter>,
     GetDead -> Letter,
@@ -166,6 +180,9 @@ calls! {
     SetEndpoint -> Endpoint,
     RemoveEndpoint -> (),
     ListEndpoints -> Vec<EndpointState>,
+    ScheduleWebhook -> ScheduledWebhook,
+    GetClock -> ClusterTime,
+    AdvanceClock -> ClusterTime,
 
     ClusterStatus -> ClusterState,
     TransferLeader -> (),
@@ -194,13 +211,13 @@ calls! {
 #[bincode(crate = "chronon_core::codec::wire")]
 pub enum Item {
     /// The request is valid. It is the first item of [`Subscribe`], [`WatchEvent`], [`Replay`],
-    /// [`SyncPartition`] and [`Administer`].
+    /// [`Tail`], [`SyncPartition`] and [`Administer`].
     Opened,
-    /// Deliveries of a [`Subscribe`].
+    /// Deliveries of a [`Subscribe`] or a [`SubscribeTopics`].
     Deliveries(Vec<Delivered>),
     /// The fate of a watched event, or `None` once the event is forgotten.
     Fate(Option<Box<Fate>>),
-    /// An event of a [`Replay`], with its position in the ready sequence.
+    /// An event of a [`Replay`] or a [`Tail`], with its position in the ready sequence.
     Replayed { seq: u64, event: Box<StoredEvent> },
     /// A page of a [`SyncPartition`], and the position at which the next one starts.
     Synced { events: Vec<StoredEvent>, next_seq: u64 },
@@ -216,7 +233,7 @@ impl Request {
     /// Returns the class that determines whether a draining node accepts the call.
     pub fn class(&self) -> CallClass {
         match self {
-            Self::Subscribe(_) => CallClass::Stream,
+            Self::Subscribe(_) | Self::SubscribeTopics(_) => CallClass::Stream,
             Self::Administer(_) => CallClass::Node,
             Self::ClusterStatus(_)
             | Self::TransferLeader(_)

@@ -7,6 +7,8 @@ use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{PartitionView, TopicConfig};
 use chronon_core::types::{GroupId, Nanos};
 
+use super::Refused;
+
 /// A topic's name and its catalog record.
 #[derive(Debug, Eq, PartialEq, Encode)]
 #[bincode(crate = "chronon_core::codec::wire")]
@@ -182,6 +184,33 @@ impl Partition {
 }
 
 impl AlterTopic {
+    /// Returns a configuration with these changes.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`] for a limit outside its range.
+    pub fn apply(&self, config: &TopicConfig) -> Result<TopicConfig, Refused> {
+        let most = TopicConfig::default().payload_bytes_max;
+        if let Some(max) = self.payload_bytes_max.filter(|max| !(1..=most).contains(max)) {
+            return Err(Refused::Invalid(format!("payload_bytes_max is {max}: it must be 1 to {most}")));
+        }
+        if self.dedup_ids_max == Some(0) {
+            return Err(Refused::Invalid("dedup_ids_max is 0: it must be 1 or more".to_owned()));
+        }
+        Ok(TopicConfig {
+            payload_bytes_max: self.payload_bytes_max.unwrap_or(config.payload_bytes_max),
+            dedup_window: self.dedup_window.unwrap_or(config.dedup_window),
+            dedup_ids_max: self.dedup_ids_max.unwrap_or(config.dedup_ids_max),
+            strict: self.strict.unwrap_or(config.strict),
+            pending_max: self.pending_max.unwrap_or(config.pending_max),
+            kept_max: self.kept_max.unwrap_or(config.kept_max),
+            dead_max: self.dead_max.unwrap_or(config.dead_max),
+            retain_age: self.retain_age.unwrap_or(config.retain_age),
+            retain_bytes: self.retain_bytes.unwrap_or(config.retain_bytes),
+            expires_unsettled: self.expires_unsettled.unwrap_or(config.expires_unsettled),
+            ..config.clone()
+        })
+    }
+
     /// Returns the call that reproduces a configuration.
     pub fn to(topic: String, config: &TopicConfig) -> Self {
         Self {

@@ -15,7 +15,8 @@ use chronon_core::types::Nanos;
 
 use super::joining::{Join, member_id, resolve_options};
 use super::settler::{settle, settlement};
-use crate::api::{CallId, Claim, Delivered, Membership, Refused, delivery_bytes};
+use super::topic_set;
+use crate::api::{CallId, Claim, ClaimTopics, Delivered, Membership, Refused, delivery_bytes};
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
@@ -45,7 +46,41 @@ pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step
     let options = resolve_options(cx, &topic, &request.group, &request.options)?;
     let member = member_id(cx, &request.worker)?;
     let join = |partition| Join::new(partition, request.group.clone(), member, options.clone());
-    let mut joins: Vec<Join> = cx.placement().partitions(&topic).into_iter().map(join).collect();
+    let joins = cx.placement().partitions(&topic).into_iter().map(join).collect();
+    claim_until(cx, call, (request, joins), deadline)
+}
+
+pub(crate) fn claim_topics(
+    cx: &mut Context<'_>,
+    call: CallId,
+    request: &ClaimTopics,
+) -> Step<Vec<Delivered>> {
+    let ClaimTopics { topics, group, options, worker, count, wait } = request.clone();
+    let request = Claim { topic: String::new(), group, options, worker, count, wait };
+    check(&request)?;
+    let deadline = cx.now()? + wait;
+    let joins = cx.scope(|cx| {
+        let (found, member) = (topic_set::resolve(cx, &topics)?, member_id(cx, &request.worker)?);
+        topic_set::joins(cx, &found, (&request.group, &request.options), member)
+    })?;
+    claim_until(cx, call, (&request, joins), deadline)
+}
+
+/// Claims from the partitions of `joins`, whatever topic the request names.
+fn claim_until(
+    cx: &mut Context<'_>,
+    call: CallId,
+    (request, mut joins): (&Claim, Vec<Join>),
+    deadline: Duration,
+) -> Step<Vec<Delivered>> {
+    if cx.config().clock_ahead.is_some() && !request.wait.is_zero() {
+        cx.once(|shared| {
+            shared.note_claim(
+                call,
+                joins.iter().map(|join| (join.partition.topic_name(), request.group.clone())),
+            )
+        })?;
+    }
     // Each claim starts at the next partition, so that none is starved.
     let turn = cx.once(|shared| {
         shared.claims = shared.claims.wrapping_add(1);
@@ -225,7 +260,7 @@ fn take(
 /// next claim finds the released ones.
 fn give_back(cx: &mut Context<'_>, of: &Membership, marked: &[(Settlement, bool)]) -> Step<()> {
     if !marked.is_empty()
-        && let Err(error) = settle(cx, of, marked).catch()?
+        && let Err(error) = settle(cx, of, marked, &[]).catch()?
     {
         cx.report(Report::ClaimLeftOpen { partition: of.partition, error })?;
     }

@@ -12,9 +12,10 @@ mod joining;
 mod pace;
 mod settler;
 mod subscriptions;
+mod topic_set;
 mod window;
 
-pub(crate) use claims::claim;
+pub(crate) use claims::{claim, claim_topics};
 pub(crate) use feeds::{FeedEvent, FeedId, Feeds, Grant};
 pub(crate) use joining::{Join, resolve_options};
 pub(crate) use settler::{Ended, Settler, settlement};

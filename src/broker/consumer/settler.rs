@@ -39,6 +39,8 @@ struct Request<K> {
     settlements: Vec<Settlement>,
     /// True if these acknowledge events that the group's filter left out.
     are_filtered: bool,
+    /// The HTTP status with which a receiver answered.
+    status: Option<u16>,
 }
 
 /// The result of one request.
@@ -76,20 +78,39 @@ impl<K> Settler<K> {
         ticket: K,
         settlements: Vec<Settlement>,
     ) {
-        self.push(shared, of, Request { ticket: Some(ticket), settlements, are_filtered: false });
+        self.push(
+            shared,
+            of,
+            Request { ticket: Some(ticket), settlements, are_filtered: false, status: None },
+        );
+    }
+
+    /// Like [`Self::settle`], for the outcome of a post and its HTTP status.
+    pub(crate) fn settle_post(
+        &mut self,
+        shared: &mut Shared,
+        of: &Arc<Membership>,
+        ticket: K,
+        (outcome, status): (Settlement, Option<u16>),
+    ) {
+        self.push(
+            shared,
+            of,
+            Request { ticket: Some(ticket), settlements: vec![outcome], are_filtered: false, status },
+        );
     }
 
     /// Releases a delivery that no consumer has seen. If the release is lost, the delivery times out.
     pub(crate) fn release(&mut self, shared: &mut Shared, of: &Arc<Membership>, delivery: &Delivery) {
         let settlements = vec![settlement(delivery, Disposition::Release)];
-        self.push(shared, of, Request { ticket: None, settlements, are_filtered: false });
+        self.push(shared, of, Request { ticket: None, settlements, are_filtered: false, status: None });
     }
 
     /// Acknowledges an event that the group's filter excludes. If the ack is lost, the event is
     /// delivered and filtered again.
     pub(crate) fn filter_out(&mut self, shared: &mut Shared, of: &Arc<Membership>, delivery: &Delivery) {
         let settlements = vec![settlement(delivery, Disposition::Ack)];
-        self.push(shared, of, Request { ticket: None, settlements, are_filtered: true });
+        self.push(shared, of, Request { ticket: None, settlements, are_filtered: true, status: None });
     }
 
     pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) -> Vec<Ended<K>> {
@@ -104,10 +125,14 @@ impl<K> Settler<K> {
             for Request { settlements, are_filtered, .. } in &queue.in_flight {
                 all.extend(settlements.iter().map(|one| (one.clone(), *are_filtered)));
             }
+            let statuses =
+                queue.in_flight.iter().flat_map(|of| std::iter::repeat_n(of.status, of.settlements.len()));
+            let has_status = queue.in_flight.iter().any(|of| of.status.is_some());
+            let statuses: Vec<_> = if has_status { statuses.collect() } else { Vec::new() };
             let (of, key) = (Arc::clone(&membership), Arc::clone(&membership));
             self.tasks.spawn(
                 shared,
-                move |cx| settle(cx, &of, &all),
+                move |cx| settle(cx, &of, &all, &statuses),
                 move |answer| (Arc::clone(&key), Some(answer)),
             );
             self.queues.insert(Arc::clone(&membership), queue);
@@ -131,11 +156,13 @@ pub(crate) fn settlement(delivery: &Delivery, disposition: Disposition) -> Settl
     Settlement { seq, attempt, granted: op, disposition }
 }
 
-/// Executes settlements, each marked with true if a filter left its event out.
+/// Executes settlements, each marked with true if a filter left its event out. `statuses` is empty,
+/// or has the HTTP status of each.
 pub(super) fn settle(
     cx: &mut Context<'_>,
     of: &Membership,
     marked: &[(Settlement, bool)],
+    statuses: &[Option<u16>],
 ) -> Step<EventsAnswer> {
     let partition = topics::partition(cx, of.partition)?;
     let (topic, group, member) = (&partition.topic.name, &of.group, of.member);
@@ -143,14 +170,21 @@ pub(super) fn settle(
         let settlements = marked.iter().map(|(one, _)| one.clone()).collect();
         EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }
     };
-    if !marked.iter().any(|(_, is_filtered)| *is_filtered) {
+    if statuses.is_empty() && !marked.iter().any(|(_, is_filtered)| *is_filtered) {
         return Ok(topics::execute(cx, &partition, || encoded(&plain()))?.1);
     }
     let (topic, group, settlements) = (topic.clone(), group.clone(), marked.to_vec());
     topics::extended_or(
         cx,
         &partition,
-        &ExtendedCommand::Settle { topic, group, member, settlements, after: None },
+        &ExtendedCommand::Settle {
+            topic,
+            group,
+            member,
+            settlements,
+            statuses: statuses.to_vec(),
+            after: None,
+        },
         plain,
     )
 }

@@ -4,7 +4,7 @@
 //! grant is sent when the window has a slot and the stream has room. One that has waited for half its
 //! lease is released unseen, so that another member can take it and no attempt is used.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,19 +12,20 @@ use chronon_core::events::{CREDITS_MAX, Disposition, EventsView, GrantId, Member
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
-use super::feeds::{FeedEvent, FeedId, Feeds};
+use super::feeds::{Feed, FeedEvent, FeedId, Feeds};
 use super::joining::{Join, member_id, resolve_options};
 use super::settler::{Ended, Settler};
+use super::topic_set;
 use super::window::Window;
 use crate::api::{
     CallId, Delivered, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe,
-    delivery_bytes,
+    SubscribeTopics, delivery_bytes,
 };
 use crate::io::Effect;
 use crate::report::Report;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
-use crate::task::{Context, Step, TaskId, Tasks};
+use crate::task::{Catch, Context, Next, Step, TaskId, Tasks};
 use crate::topics;
 use crate::units::{duration, u32_of, usize_of};
 
@@ -39,6 +40,8 @@ pub(crate) struct Subscriptions {
     open: BTreeMap<CallId, Subscription>,
     /// The subscription that each member belongs to.
     members: BTreeMap<Arc<Membership>, CallId>,
+    /// The subscriptions that have a pattern.
+    following: BTreeMap<CallId, Following>,
     /// The number of clients' settlements that are not answered yet.
     settling: usize,
 }
@@ -59,9 +62,24 @@ struct Subscription {
     is_reported_slow: bool,
 }
 
+/// A subscription that joins new topics, and outlasts the topics that it has joined.
+#[derive(Clone)]
+struct Following {
+    request: Arc<SubscribeTopics>,
+    /// The numbers of the topics that it has joined, and that still exist.
+    joined: BTreeSet<u32>,
+    member: MemberId,
+    /// The task that waits for further topics.
+    search: TaskId,
+}
+
 #[derive(Clone)]
 enum Event {
     Resolved(Result<Vec<Join>, Refused>),
+    /// Like `Resolved`, for several topics.
+    ResolvedTopics(Arc<SubscribeTopics>, Result<(MemberId, Vec<Join>), Refused>),
+    /// New topics match a pattern.
+    Matched(Result<Vec<Join>, Refused>),
     Timer,
     Room,
     /// The open deliveries in each partition.
@@ -85,6 +103,7 @@ impl Subscriptions {
             opening: BTreeMap::new(),
             open: BTreeMap::new(),
             members: BTreeMap::new(),
+            following: BTreeMap::new(),
             settling: 0,
         }
     }
@@ -103,6 +122,32 @@ impl Subscriptions {
             move |cx| resolve(cx, &request),
             move |joins| (call, Event::Resolved(joins)),
         );
+    }
+
+    pub(crate) fn subscribe_topics(&mut self, shared: &mut Shared, call: CallId, request: SubscribeTopics) {
+        shared.responses.open(call);
+        let SubscribeTopics { group, options, subscription_id, credits, deliveries_max, .. } =
+            request.clone();
+        let terms = Subscribe {
+            topic: String::new(),
+            group,
+            partition_id: -1,
+            options,
+            subscription_id,
+            credits,
+            deliveries_max,
+        };
+        let (terms, request) = (Arc::new(terms), Arc::new(request));
+        self.opening.insert(call, Arc::clone(&terms));
+        let wanted = Arc::clone(&request);
+        let resolve = move |cx: &mut Context<'_>| {
+            check(&terms)?;
+            let (found, member) =
+                (topic_set::resolve(cx, &wanted.topics)?, member_id(cx, &terms.subscription_id)?);
+            Ok((member, topic_set::joins(cx, &found, (&terms.group, &terms.options), member)?))
+        };
+        self.tasks
+            .spawn(shared, resolve, move |joins| (call, Event::ResolvedTopics(Arc::clone(&request), joins)));
     }
 
     pub(crate) fn set_credits(
@@ -153,6 +198,11 @@ impl Subscriptions {
         match waiter.owner {
             Owner::SubscriptionFeeds => match self.feeds.resume(shared, waiter, outcome) {
                 Some((call, _, FeedEvent::Changed)) => self.pump(shared, call),
+                Some((call, feed, FeedEvent::Failed(Refused::NotFound(_))))
+                    if self.is_matched(call, feed) =>
+                {
+                    self.drop_feed(shared, call, feed);
+                }
                 Some((call, _, FeedEvent::Failed(error))) => self.end(shared, call, Some(error), true),
                 None => {}
             },
@@ -179,6 +229,22 @@ impl Subscriptions {
                     self.end(shared, call, Some(error), true);
                 }
             }
+            (Event::ResolvedTopics(request, resolved), _) => {
+                let started = resolved.and_then(|(member, joins)| {
+                    let joined = joins.iter().map(topic_number).collect();
+                    self.start(shared, call, joins)?;
+                    if self.open.contains_key(&call) && topic_set::has_pattern(&request.topics) {
+                        self.follow(shared, call, (request, member), joined);
+                    }
+                    Ok(())
+                });
+                started.unwrap_or_else(|error| self.end(shared, call, Some(error), true));
+            }
+            (Event::Matched(joins), _) => {
+                if let Err(error) = joins.and_then(|joins| self.add_topics(shared, call, joins)) {
+                    self.end(shared, call, Some(error), true);
+                }
+            }
             (Event::Timer, Some(subscription)) => subscription.timer = None,
             (Event::Room, Some(subscription)) => subscription.blocked = None,
             (Event::Recounted(views), Some(subscription)) => {
@@ -202,18 +268,14 @@ impl Subscriptions {
 
     fn start(&mut self, shared: &mut Shared, call: CallId, joins: Vec<Join>) -> Result<(), Refused> {
         let Some(request) = self.opening.get(&call).cloned() else { return Ok(()) };
-        let max = shared.config.limits.members;
-        if self.members.len() + joins.len() > max {
-            return Err(Refused::at_limit(max, "members of consumer groups"));
-        }
+        self.check_room(shared, joins.len())?;
         self.opening.remove(&call);
-        let lease = joins.first().map_or(Duration::ZERO, |join| duration(join.options.ack_timeout));
+        let lease = duration(
+            joins.first().map_or(request.options.resolve(None).ack_timeout, |join| join.options.ack_timeout),
+        );
         let window = Window::new(usize_of(request.credits), lease, request.deliveries_max);
         let share = u32_of(window.size().div_ceil(joins.len().max(1)));
-        // Take over all members before an earlier subscription ends, so that it detaches none of them.
-        let take_over = |join: &Join| self.members.insert(Arc::clone(&join.membership), call);
-        let replaced: Vec<CallId> = joins.iter().filter_map(take_over).collect();
-        replaced.into_iter().for_each(|earlier| self.end(shared, earlier, Some(Refused::Replaced), true));
+        self.take_over(shared, call, &joins);
         let terms = (share, request.options.constrains());
         let subscription = Subscription {
             feeds: joins.into_iter().map(|join| self.feeds.open(shared, call, join, terms)).collect(),
@@ -231,7 +293,75 @@ impl Subscriptions {
         Ok(())
     }
 
+    fn check_room(&self, shared: &Shared, members: usize) -> Result<(), Refused> {
+        let max = shared.config.limits.members;
+        if self.members.len() + members > max {
+            return Err(Refused::at_limit(max, "members of consumer groups"));
+        }
+        Ok(())
+    }
+
+    fn take_over(&mut self, shared: &mut Shared, call: CallId, joins: &[Join]) {
+        // Take over all members before an earlier subscription ends, so that it detaches none of them.
+        let take_over = |join: &Join| self.members.insert(Arc::clone(&join.membership), call);
+        let replaced: Vec<CallId> = joins.iter().filter_map(take_over).collect();
+        replaced.into_iter().for_each(|earlier| self.end(shared, earlier, Some(Refused::Replaced), true));
+    }
+
+    /// Starts to wait for further topics that match a subscription's patterns.
+    fn follow(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        (request, member): (Arc<SubscribeTopics>, MemberId),
+        joined: BTreeSet<u32>,
+    ) {
+        let (wanted, known) = (Arc::clone(&request), joined.clone());
+        let search = self.tasks.spawn(
+            shared,
+            move |cx| await_matches(cx, &wanted, member, &known),
+            move |joins| (call, Event::Matched(joins)),
+        );
+        self.following.insert(call, Following { request, joined, member, search });
+    }
+
+    fn add_topics(&mut self, shared: &mut Shared, call: CallId, joins: Vec<Join>) -> Result<(), Refused> {
+        let Some(Following { request, mut joined, member, .. }) = self.following.remove(&call) else {
+            return Ok(());
+        };
+        joined.retain(|number| shared.catalog.by_number(*number).is_some());
+        joined.extend(joins.iter().map(topic_number));
+        topic_set::check_count(joined.len())?;
+        self.check_room(shared, joins.len())?;
+        self.take_over(shared, call, &joins);
+        let Some(subscription) = self.open.get_mut(&call) else { return Ok(()) };
+        // The next pump gives every feed its share of the credits.
+        let terms = (0, request.options.constrains());
+        subscription.feeds.extend(joins.into_iter().map(|join| self.feeds.open(shared, call, join, terms)));
+        subscription.granted_size = 0;
+        self.follow(shared, call, (request, member), joined);
+        Ok(())
+    }
+
+    /// Returns true if a subscription has a feed only because of a pattern.
+    fn is_matched(&mut self, call: CallId, feed: FeedId) -> bool {
+        let topic = &self.feeds.get(feed).join.partition.topic.name;
+        self.following.get(&call).is_some_and(|following| !following.request.topics.contains(topic))
+    }
+
+    /// Drops a partition whose topic or consumer group was deleted.
+    fn drop_feed(&mut self, shared: &mut Shared, call: CallId, feed: FeedId) {
+        self.members.remove(&self.feeds.get(feed).join.membership);
+        self.feeds.close(shared, feed, false);
+        self.open.get_mut(&call).into_iter().for_each(|open| open.feeds.retain(|other| *other != feed));
+        self.pump(shared, call);
+    }
+
     fn end(&mut self, shared: &mut Shared, call: CallId, error: Option<Refused>, leave: bool) {
+        self.following
+            .remove(&call)
+            .into_iter()
+            .for_each(|following| self.tasks.cancel(shared, following.search));
         let subscription = self.open.remove(&call);
         if subscription.is_none() && self.opening.remove(&call).is_none() {
             return;
@@ -313,14 +443,16 @@ impl Subscriptions {
         }
         self.adjust_credits(shared, &mut subscription, size);
 
-        let oldest =
-            subscription.feeds.iter().filter_map(|feed| Some(self.feeds.get(*feed).grants.front()?.received));
+        let oldest = subscription.feeds.iter().filter_map(|feed| {
+            let feed = self.feeds.get(*feed);
+            Some(feed.grants.front()?.received + half_lease(feed, lease))
+        });
         let oldest = oldest.min();
         if oldest.is_some() && !subscription.window.has_slot() && subscription.recount.is_none() {
             self.start_recount(shared, call, &mut subscription);
         }
         let stalls = subscription.blocked.filter(|_| !is_stalled).map(|(since, _)| since + patience);
-        let deadlines = [oldest.map(|received| received + lease / 2), subscription.window.deadline(), stalls];
+        let deadlines = [oldest, subscription.window.deadline(), stalls];
         if let Some(at) = deadlines.into_iter().flatten().min()
             && subscription.timer.is_none_or(|(set_at, _)| at < set_at)
         {
@@ -332,9 +464,10 @@ impl Subscriptions {
 
     /// Releases the grants that have waited for half their lease, or all of them.
     fn release_late(&mut self, shared: &mut Shared, subscription: &Subscription, all: bool) {
-        let (now, patience) = (shared.now(), subscription.window.lease / 2);
+        let now = shared.now();
         for feed in &subscription.feeds {
             let feed = self.feeds.get(*feed);
+            let patience = half_lease(feed, subscription.window.lease);
             while let Some(late) = feed.grants.pop_front_if(|grant| all || now >= grant.received + patience) {
                 self.settler.release(shared, &feed.join.membership, &late.delivery);
             }
@@ -452,10 +585,7 @@ impl Subscriptions {
 /// Validates a request, and returns its member in each partition.
 fn resolve(cx: &mut Context<'_>, request: &Subscribe) -> Step<Vec<Join>> {
     let Subscribe { topic, group, .. } = request;
-    if group.is_empty() {
-        return Err(Refused::Invalid("consumer_group is required".to_owned()).into());
-    }
-    check_credits(request.credits)?;
+    check(request)?;
     let topic = topics::get(cx, topic)?;
     let partitions = topics::some_partitions(cx, &topic, request.partition_id)?;
     let options = resolve_options(cx, &topic, group, &request.options)?;
@@ -464,6 +594,55 @@ fn resolve(cx: &mut Context<'_>, request: &Subscribe) -> Step<Vec<Join>> {
         .into_iter()
         .map(|partition| Join::new(partition, group.clone(), member, options.clone()))
         .collect())
+}
+
+/// Waits until the broker knows topics that match a pattern and are not `joined`. Returns the member
+/// in each of their partitions.
+fn await_matches(
+    cx: &mut Context<'_>,
+    request: &SubscribeTopics,
+    member: MemberId,
+    joined: &BTreeSet<u32>,
+) -> Step<Vec<Join>> {
+    let (_, joins) = cx.collect(None, |cx, searched, joins| {
+        cx.sleep(cx.config().timeouts.reconcile / 2)?;
+        let (version, found) = cx.once(|shared| {
+            let version = Some(shared.catalog.version());
+            let all = (version != *searched).then(|| shared.catalog.topics()).into_iter().flatten();
+            let new = all.filter(|known| {
+                !joined.contains(&known.topic.number)
+                    && topic_set::matches_pattern(&request.topics, &known.name)
+            });
+            (version, new.cloned().collect::<Vec<_>>())
+        })?;
+        match topic_set::joins(cx, &found, (&request.group, &request.options), member).catch()? {
+            Ok(found) => {
+                joins.extend(found);
+                *searched = version;
+            }
+            Err(error) => {
+                cx.report(Report::Retrying { action: "join a topic that matches a subscription", error })?
+            }
+        }
+        Ok(Next::again_if(joins.is_empty()))
+    })?;
+    Ok(joins.to_vec())
+}
+
+/// Returns half of a feed's ack timeout, which may be shorter than those of other topics.
+fn half_lease(feed: &Feed<CallId>, longest: Duration) -> Duration {
+    feed.options.as_ref().map_or(longest, |options| duration(options.ack_timeout)) / 2
+}
+
+fn topic_number(join: &Join) -> u32 {
+    join.partition.topic.topic.number
+}
+
+fn check(request: &Subscribe) -> Result<(), Refused> {
+    if request.group.is_empty() {
+        return Err(Refused::Invalid("consumer_group is required".to_owned()));
+    }
+    check_credits(request.credits).map(drop)
 }
 
 fn check_credits(credits: u32) -> Result<usize, Refused> {

@@ -16,7 +16,7 @@ use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::Tasks;
 pub(crate) use endpoint::Endpoints;
-pub(crate) use recurring::occurrence;
+pub(crate) use recurring::{extend as extend_plan, occurrence};
 
 /// The controllers that are single tasks. [`Endpoints`] is a state machine of its own.
 #[derive(Clone)]

@@ -24,7 +24,7 @@ use chronon_core::types::{Blob, Entry, Op};
 
 use crate::api::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KnownTopic,
-    Partition, PauseGroup, PauseSchedule, PauseTopic, SetEndpoint, SetSchedule, event_bytes,
+    Partition, PauseGroup, PauseSchedule, PauseTopic, ScheduleOptions, SetEndpoint, SetSchedule, event_bytes,
 };
 use crate::operations::ids::is_scheduled;
 use crate::task::{Context, Next, Step};
@@ -126,8 +126,18 @@ fn write_schedules(
                 Rule::Every { ms } => (String::new(), String::new(), ms),
             };
             let (topic, name, bytes) = (topic.clone(), name.clone(), event_bytes(&event) + RECORD_BYTES);
+            // The template holds the options.
+            let options = ScheduleOptions::default();
             Ok((
-                item(BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event })),
+                item(BackupRecord::Schedule(SetSchedule {
+                    topic,
+                    name,
+                    cron,
+                    zone,
+                    every_ms,
+                    event,
+                    options,
+                })),
                 bytes,
             ))
         })?;
@@ -321,7 +331,7 @@ fn changed_events<'a>(entry: &'a Entry, topic: &'a str) -> impl Iterator<Item = 
                 None,
                 Ok(EventsCommand::Reschedule { topic, event, .. } | EventsCommand::Cancel { topic, event }),
             ) => (topic, event),
-            (Some(Ok(ExtendedCommand::Replace { topic, event })), _) => (topic, event.name),
+            (Some(Ok(ExtendedCommand::Replace { topic, event, .. })), _) => (topic, event.name),
             _ => return None,
         };
         (of == topic).then_some(event)

@@ -1,13 +1,15 @@
 //! Jobs: calls that run for long and report their progress. Each can be repeated after a failure.
 
 mod backup;
+mod clock;
 mod membership;
 mod redrive;
 mod replay;
 mod restore;
 
 pub(crate) use backup::back_up;
+pub(crate) use clock::{advance_clock, cluster_time};
 pub(crate) use membership::change_nodes;
 pub(crate) use redrive::redrive;
-pub(crate) use replay::{replay, sync};
+pub(crate) use replay::{replay, sync, tail};
 pub(crate) use restore::restore;

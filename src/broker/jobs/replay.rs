@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronon_core::events::{EventsQuery, EventsView, KeptFrom, KeptView};
 use chronon_core::types::Timestamp;
 
-use crate::api::{CallId, Item, Partition, Refused, Replay, SyncPartition};
+use crate::api::{CallId, Item, Partition, Refused, Replay, SyncPartition, Tail};
 use crate::operations::page::{Found, PageSize};
 use crate::task::{Context, Next, Step};
 use crate::topics;
@@ -49,6 +49,54 @@ pub(crate) fn replay(cx: &mut Context<'_>, call: CallId, request: &Replay) -> St
         })?;
         cursor.advance(1);
         *sent += 1;
+        Ok(Next::Again)
+    })?;
+    Ok(())
+}
+
+/// Like [`replay`], and looks for further events at an interval once it has caught up.
+pub(crate) fn tail(cx: &mut Context<'_>, call: CallId, request: &Tail) -> Step<()> {
+    let topic = topics::existing(cx, &request.topic)?;
+    let partitions = cx.placement().partitions(&topic);
+    let gone = || {
+        Refused::NotFound(format!(
+            "topic {} no longer has the partitions of this tail; start anew",
+            topic.name
+        ))
+    };
+    if request.next_seqs.iter().any(|(id, _)| partitions.iter().all(|partition| partition.id != *id)) {
+        return Err(gone().into());
+    }
+    cx.send(call, Item::Opened)?;
+    let start = |partition: Partition| {
+        let next = request.next_seqs.iter().find(|(id, _)| *id == partition.id);
+        Cursor::new(partition, next.map_or(KeptFrom::Time(request.since), |(_, seq)| KeptFrom::Seq(*seq)))
+    };
+    let (cursors, now): (Vec<_>, _) = (partitions.into_iter().map(start).collect(), cx.now()?);
+    cx.repeat((cursors, now), |cx, (cursors, polled)| {
+        // Idle partitions are polled even while another one has a backlog.
+        let now = cx.now()?;
+        if now >= *polled + TAIL_INTERVAL {
+            *polled = now;
+            cursors
+                .iter_mut()
+                .filter(|cursor| cursor.rows().is_empty())
+                .for_each(|cursor| cursor.page = None);
+        }
+        cursors.iter_mut().try_for_each(|cursor| cursor.refill(cx))?;
+        let heads = cursors.iter_mut().filter_map(|cursor| Some((cursor.rows().first()?.clone(), cursor)));
+        let Some((row, cursor)) = heads.min_by_key(|(row, _)| row.at) else {
+            cx.sleep(TAIL_INTERVAL)?;
+            if topics::existing(cx, &request.topic)?.topic.number != topic.topic.number {
+                return Err(gone().into());
+            }
+            return Ok(Next::Again);
+        };
+        cx.emit(call, |cx| {
+            let (event, bytes) = found(&cursor.partition, &row).read(cx)?;
+            Ok((Item::Replayed { seq: row.seq, event: Box::new(event) }, bytes))
+        })?;
+        cursor.advance(1);
         Ok(Next::Again)
     })?;
     Ok(())
@@ -131,5 +179,7 @@ fn found<'a>(partition: &'a Partition, row: &KeptView) -> Found<'a> {
     Found { partition, offset: row.offset, due_ms: row.due_ms, stored: row.stored }
 }
 
+/// No long poll reports new ready events without a consumer group.
+const TAIL_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum of payload bytes in a page of a sync. A single event may be larger.
 const PAGE_BYTES: usize = 1 << 20;

@@ -21,7 +21,7 @@ use crate::{cluster, topics};
 /// refuses calls unless it can read the access state, so none can miss the change.
 pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token> {
     activate(cx)?;
-    retry(cx, |cx| {
+    retry(cx, SETTING_UP, |cx| {
         let (statuses, catalog) = (cx.statuses()?, cx.placement().catalog);
         let has_applied = |node| {
             let mut groups = statuses.get(&NodeId::new(node)).into_iter().flatten().flat_map(|of| &of.groups);
@@ -104,7 +104,12 @@ pub(crate) fn set_jwt_issuer(cx: &mut Context<'_>, request: &SetJwtIssuer) -> St
 
 /// Activates the catalog's schema 2, which its primary declines until every member supports it.
 fn activate(cx: &mut Context<'_>) -> Step<()> {
-    retry(cx, |cx| {
+    activate_for(cx, SETTING_UP)
+}
+
+/// Like [`activate`], for any feature of that schema.
+pub(super) fn activate_for(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
+    retry(cx, purpose, |cx| {
         if refresh(cx)?.is_active {
             return Ok(None);
         }
@@ -120,12 +125,16 @@ fn activate(cx: &mut Context<'_>) -> Step<()> {
 }
 
 /// Repeats `attempt` while it returns an obstacle, and fails with one that lasts.
-fn retry(cx: &mut Context<'_>, attempt: impl Fn(&mut Context<'_>) -> Step<Option<String>>) -> Step<()> {
+fn retry(
+    cx: &mut Context<'_>,
+    purpose: &str,
+    attempt: impl Fn(&mut Context<'_>) -> Step<Option<String>>,
+) -> Step<()> {
     let deadline = cx.now()? + OBSTACLE_TIMEOUT;
     cx.repeat((), |cx, ()| {
         let Some(obstacle) = attempt(cx)? else { return Ok(Next::Done) };
         if cx.now()? >= deadline {
-            return Err(Refused::Invalid(format!("cannot set up access control: {obstacle}")).into());
+            return Err(Refused::Invalid(format!("cannot {purpose}: {obstacle}")).into());
         }
         cx.sleep(cluster::PAUSE)?;
         Ok(Next::Again)
@@ -147,6 +156,7 @@ fn added(token: Option<Token>) -> Step<Token> {
     Ok(token.ok_or_else(|| Refused::Unavailable("the catalog answered without the new token".to_owned()))?)
 }
 
+const SETTING_UP: &str = "set up access control";
 /// The time that a member gets to report its schema, or to apply the activation.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A page of the largest identities has less than 2 MiB.

@@ -2,11 +2,13 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_core::catalog::{CatalogCommand, Endpoint};
+use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
 
-use super::groups;
+use super::{access, groups};
 use crate::access::Viewer;
-use crate::api::{EndpointState, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, signing_key};
+use crate::api::{
+    EndpointState, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WebhookUrl, signing_key,
+};
 use crate::task::{Context, Step};
 use crate::topics;
 
@@ -16,10 +18,20 @@ pub(crate) fn set(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint>
         let why = "invalid secret: it must be `whsec_` followed by the base64 of 24 to 64 bytes";
         return Err(Refused::Invalid(why.to_owned()).into());
     }
+    Header::check_all(request.headers.as_deref().unwrap_or_default())?;
+    check_origin(request)?;
     topics::get(cx, &request.topic)?;
     // The cached topic may have older endpoints.
     let before = topics::existing(cx, &request.topic)?;
-    let endpoint = request.resolve(before.topic.endpoints.iter().find(|known| known.name == request.name));
+    let before = before.topic.endpoints.iter().find(|known| known.name == request.name);
+    let endpoint = request.resolve(before);
+    if endpoint.headers().next().is_some() {
+        check_headers_fit(request, before)?;
+    }
+    if endpoint.headers().next().is_some() || endpoint.origin().is_some() {
+        // An earlier release would post without the headers, or reveal those of an event.
+        access::activate_for(cx, "use custom headers or scheduled webhooks")?;
+    }
     let command = CatalogCommand::SetEndpoint { topic: request.topic.clone(), endpoint: endpoint.clone() };
     let known = topics::change(cx, &request.topic, &command)?;
     // Create the group now, so that events that become ready before posting starts are not missed.
@@ -61,6 +73,31 @@ pub(crate) fn list(
         }
     }
     Ok(states)
+}
+
+/// Refuses an endpoint that lets events choose their URL, except in the topic of its origin.
+fn check_origin(SetEndpoint { topic, target, .. }: &SetEndpoint) -> Result<(), Refused> {
+    let Some(origin) = target.strip_prefix(ORIGIN_SCHEME) else { return Ok(()) };
+    if WebhookUrl::parse(origin).is_ok_and(|url| url.origin == origin && url.topic == *topic) {
+        return Ok(());
+    }
+    Err(Refused::Invalid(format!(
+        "only the topic of a scheduled webhook has a target that begins with {ORIGIN_SCHEME}; give a URL"
+    )))
+}
+
+/// Refuses headers for a target that cannot have them, and stored ones for another receiver.
+fn check_headers_fit(request: &SetEndpoint, before: Option<&Endpoint>) -> Result<(), Refused> {
+    let origin = |target: &str| target.split('/').take(3).collect::<Vec<_>>().join("/").to_ascii_lowercase();
+    let is_moved = before.is_some_and(|before| origin(&before.target) != origin(&request.target));
+    let why = if request.target.starts_with(TOPIC_SCHEME) {
+        "an endpoint that forwards to a topic has no headers; leave them out"
+    } else if is_moved && request.headers.is_none() {
+        "the endpoint's headers would go to another host; give them again, or remove them"
+    } else {
+        return Ok(());
+    };
+    Err(Refused::Invalid(why.to_owned()))
 }
 
 fn is_secret(secret: &str) -> bool {

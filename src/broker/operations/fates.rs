@@ -33,6 +33,7 @@ pub(crate) fn watch(
         let current = fate(cx, partition, report)?;
         let (is_final, bytes) =
             (current.report.statuses.event.is_final(), FATE_BYTES * (current.obstacles.len() + 1));
+        let bytes = bytes + FATE_BYTES * current.report.attempts.iter().map(Vec::len).sum::<usize>();
         cx.emit(call, |_| Ok((Item::Fate(Some(Box::new(current.clone()))), bytes)))?;
         if is_final {
             finished.push((partition.id, report.view.offset));
@@ -62,7 +63,7 @@ pub(crate) fn watch(
 
 /// Adds to a partition's report what its groups' settings explain: pauses, absent consumers and
 /// filters.
-fn fate(cx: &mut Context<'_>, partition: &Partition, original: &FateReport) -> Step<Fate> {
+pub(super) fn fate(cx: &mut Context<'_>, partition: &Partition, original: &FateReport) -> Step<Fate> {
     let (mut report, view) = (original.clone(), &original.view);
     let state = if view.deliveries.is_empty() { None } else { topics::partition_view(cx, partition)? };
     let groups = state.as_ref().map_or(&[][..], |state| &state.groups);
@@ -94,5 +95,5 @@ fn fate(cx: &mut Context<'_>, partition: &Partition, original: &FateReport) -> S
     Ok(Fate { partition: partition.clone(), obstacles: obstacles.collect(), report })
 }
 
-/// The assumed size of a fate, and of each of its deliveries.
+/// The assumed size of a fate, and of each of its deliveries and attempts.
 const FATE_BYTES: usize = 256;

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView};
 
 use crate::api::{
     AlterGroup, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
-    SeekGroup, Sought, error_text,
+    SeekGroup, Sought, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, error_text,
 };
 use crate::task::{Catch, Context, Step};
 use crate::{consumer, topics};
@@ -59,6 +60,14 @@ pub(crate) fn delete(
 ) -> Step<DeletedGroup> {
     let known = topics::existing(cx, topic)?;
     check_no_endpoint(&known, group)?;
+    if topic.starts_with(WEBHOOK_TOPIC_PREFIX)
+        && group.strip_prefix(ENDPOINT_GROUP_PREFIX) == Some(WEBHOOK_ENDPOINT)
+    {
+        let why = format!(
+            "without consumer group {group}, the next webhook would post all retained ones again; delete the topic instead"
+        );
+        return Err(Refused::Invalid(why).into());
+    }
     let views = views(cx, &known, group)?;
     let members = views.iter().filter_map(|(_, view)| Some(view.as_ref()?.members)).max();
     let members = members.ok_or_else(|| unknown(topic, group))?;

@@ -66,7 +66,10 @@ pub(crate) fn reschedule(cx: &mut Context<'_>, request: &RescheduleEvents) -> St
     Ok(moved.first().copied().ok_or_else(|| named.not_scheduled())?)
 }
 
-pub(crate) fn replace(cx: &mut Context<'_>, ReplaceEvent { topic, event }: &ReplaceEvent) -> Step<Replaced> {
+pub(crate) fn replace(
+    cx: &mut Context<'_>,
+    ReplaceEvent { topic, event, rearms }: &ReplaceEvent,
+) -> Step<Replaced> {
     let known = topics::get(cx, topic)?;
     let (partition, name) = (cx.placement().partition_of(&known, routing_key(event)), &event.name);
     let named = find(cx, topic, name)?;
@@ -84,12 +87,15 @@ pub(crate) fn replace(cx: &mut Context<'_>, ReplaceEvent { topic, event }: &Repl
     // A backup restores the event as it was logged, perhaps beside another event of its id.
     let mut event = event.clone();
     event.allow_duplicate = true;
-    let (published, mut count) =
-        match topics::extended(cx, &partition, &ExtendedCommand::Replace { topic: topic.clone(), event })? {
-            Some(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled.len()),
-            Some(other) => return Err(Refused::unexpected(&other).into()),
-            None => return Err(Refused::Invalid(NEEDS_SCHEMA_2.to_owned()).into()),
-        };
+    let (published, mut count) = match topics::extended(
+        cx,
+        &partition,
+        &ExtendedCommand::Replace { topic: topic.clone(), event, rearms: *rearms },
+    )? {
+        Some(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled.len()),
+        Some(other) => return Err(Refused::unexpected(&other).into()),
+        None => return Err(Refused::needs_upgrade("replacing an event").into()),
+    };
     let is_accepted = matches!(published, Published::Accepted { .. });
     for other in with_scheduled.iter().filter(|other| is_accepted && other.id != partition.id) {
         let cancelled = cancel_in(cx, other, name).catch()?.map_err(|error| {
@@ -238,4 +244,3 @@ impl Named {
 
 /// The events of one description. With 256 deliveries each, it stays below 4 MiB.
 pub(super) const DESCRIBED_MAX: usize = 16;
-const NEEDS_SCHEMA_2: &str = "replacing an event needs schema 2, which the cluster activates once every node has been upgraded and started; `chronon status` shows the nodes";

@@ -9,7 +9,9 @@ use chronon_core::events::{
 };
 
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
-use crate::api::{CallId, ListEvents, ListScheduled, ListedEvent, Page, Partition, Refused, StoredEvent};
+use crate::api::{
+    CallId, KnownTopic, ListEvents, ListScheduled, ListedEvent, Page, Partition, Refused, StoredEvent,
+};
 use crate::task::{Context, Next, Step};
 use crate::topics;
 
@@ -45,22 +47,35 @@ pub(crate) fn scheduled(
     call: CallId,
     request: &ListScheduled,
 ) -> Step<Page<StoredEvent>> {
-    let (limit, last) = (row_limit(request.limit, ROWS_MAX), read_last(&request.page)?);
-    let rows = cx.scope(|cx| {
-        let known = topics::existing(cx, &request.topic)?;
-        let partitions = cx.placement().partitions(&known);
+    let known = topics::existing(cx, &request.topic)?;
+    scheduled_in(cx, call, &[known], request.limit, &request.page)
+}
+
+/// Merges the scheduled events of some topics by due time.
+pub(super) fn scheduled_in(
+    cx: &mut Context<'_>,
+    call: CallId,
+    all: &[Arc<KnownTopic>],
+    limit: u32,
+    page: &str,
+) -> Step<Page<StoredEvent>> {
+    let (limit, last) = (row_limit(limit, ROWS_MAX), read_last(page)?);
+    let (_, rows) = cx.repeat((0, Arc::new(Vec::new())), |cx, (index, earliest)| {
+        let Some(known) = all.get(*index) else { return Ok(Next::Done) };
+        let partitions = cx.placement().partitions(known);
         let views = cx.each(&partitions, |cx, partition| {
             let after = last.map(|last| behind(last, partition.id));
-            topics::view(cx, partition, EventsQuery::Scheduled { topic: request.topic.clone(), after })
+            topics::view(cx, partition, EventsQuery::Scheduled { topic: known.name.clone(), after })
         })?;
-        let mut rows = Vec::new();
+        let rows = Arc::make_mut(earliest);
         for (partition, view) in partitions.iter().zip(views.iter()) {
             let EventsView::Scheduled(scheduled) = &**view else { continue };
             rows.extend(scheduled.iter().map(|row| (partition.clone(), row.clone())));
         }
         rows.sort_by_key(|(partition, row)| (row.due_ms, partition.id, row.offset));
         rows.truncate(limit);
-        Ok(Arc::new(rows))
+        *index += 1;
+        Ok(Next::Again)
     })?;
     let (_, events) = cx.collect(PageSize::default(), |cx, size, events| {
         let Some((partition, row)) = rows.get(events.len()) else { return Ok(Next::Done) };

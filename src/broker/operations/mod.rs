@@ -10,4 +10,6 @@ pub(crate) mod listing;
 pub(crate) mod page;
 pub(crate) mod partitions;
 pub(crate) mod schedules;
+pub(crate) mod search;
 pub(crate) mod topics;
+pub(crate) mod webhooks;

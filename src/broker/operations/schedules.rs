@@ -7,9 +7,11 @@ use chronon_core::events::{
 
 use crate::api::{
     Backfill, Backfilled, DeleteSchedule, ListSchedules, Partition, PauseSchedule, Receipt, Refused,
-    Schedule, SetSchedule, TriggerSchedule, error_text,
+    Schedule, ScheduleOptions, SetSchedule, TriggerSchedule, error_text,
 };
 use crate::controllers::occurrence;
+use crate::private_meta::OPTIONS_KEY;
+use crate::recurrence::{Series, Terms};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
 use crate::units::usize_of;
@@ -17,6 +19,9 @@ use crate::{recurrence, topics};
 
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
     let SetSchedule { topic, name, .. } = request;
+    if request.event.meta.iter().any(|(key, _)| key == OPTIONS_KEY) {
+        return Err(Refused::Invalid(format!("the meta key {OPTIONS_KEY:?} is reserved; use another")).into());
+    }
     let rule = rule_of(request)?;
     let zone = cx.zone(recurrence::declared_zone_name(&rule, &request.zone))?;
     if let Err(why) = cx.once(|shared| recurrence::check(&rule, &zone, shared.scheduler.wall_ms()))? {
@@ -34,10 +39,14 @@ pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule>
     declare(cx, request, rule)
 }
 
-/// Creates a schedule from a backup, whose rule may be one that is refused for new schedules.
+/// Creates a schedule from a backup, whose rule may be one that is refused for new schedules. Its
+/// template has its terms, with the period that a count came to.
 pub(crate) fn restore(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
     let rule = rule_of(request)?;
-    next_instants(cx, &rule, 1)?.map_err(Refused::Invalid)?;
+    Terms::of(&request.event).map_err(Refused::Invalid)?;
+    let zone = cx.zone(recurrence::zone_name(&rule))?;
+    cx.once(|shared| recurrence::instants(&rule, &zone, shared.scheduler.wall_ms(), 1))?
+        .map_err(Refused::Invalid)?;
     declare(cx, request, rule)
 }
 
@@ -46,7 +55,7 @@ pub(crate) fn list(cx: &mut Context<'_>, ListSchedules { topic }: &ListSchedules
     let by_partition =
         cx.each(&cx.placement().partitions(&known), |cx, partition| {
             match &*topics::view(cx, partition, EventsQuery::Recurring { topic: topic.clone() })? {
-                EventsView::Recurring(rows) => cx.each(rows, describe),
+                EventsView::Recurring(rows) => cx.each(rows, |cx, row| describe(cx, partition, row)),
                 _ => Ok(Default::default()),
             }
         })?;
@@ -66,7 +75,7 @@ pub(crate) fn pause(
         &EventsCommand::Pause { topic: topic.clone(), schedule: name.clone(), pauses: *pauses },
     )?;
     let (_, view) = existing(cx, topic, name)?;
-    describe(cx, &view)
+    describe(cx, &partition, &view)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, DeleteSchedule { topic, name }: &DeleteSchedule) -> Step<()> {
@@ -123,7 +132,7 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
 
 fn declare(
     cx: &mut Context<'_>,
-    SetSchedule { topic, name, event, .. }: &SetSchedule,
+    SetSchedule { topic, name, event, options, .. }: &SetSchedule,
     rule: Rule,
 ) -> Step<Schedule> {
     let known = topics::get(cx, topic)?;
@@ -134,9 +143,14 @@ fn declare(
     let before = find(cx, &partition, name)?;
     if let Some(before) = &before
         && recurrence::is_same(&before.rule, &rule)
-        && cx.event(partition.group, before.made)? == event
+        && is_declared(cx.event(partition.group, before.made)?, &event, options)
     {
-        return describe(cx, before);
+        return describe(cx, &partition, before);
+    }
+    if *options != ScheduleOptions::default() {
+        let zone = cx.zone(recurrence::zone_name(&rule))?;
+        let terms = cx.once(|shared| Terms::resolve(*options, &rule, &zone, shared.scheduler.wall_ms()))?;
+        event = terms.map_err(Refused::Invalid)?.stored_in(event);
     }
     let (of, schedule) = (topic.clone(), name.clone());
     let recur = ExtendedCommand::Recur {
@@ -147,6 +161,13 @@ fn declare(
         revision: None,
     };
     if topics::extended(cx, &partition, &recur)?.is_none() {
+        // A leader of an earlier release would ignore the options.
+        if Terms::of(&event) != Ok(Terms::default()) {
+            return Err(Refused::needs_upgrade(
+                "a schedule with a start, end, count, jitter or catch-up policy",
+            )
+            .into());
+        }
         // The command of schema 1 ends a pause.
         topics::command(
             cx,
@@ -164,7 +185,13 @@ fn declare(
         }
     }
     let (_, view) = existing(cx, topic, name)?;
-    describe(cx, &view)
+    describe(cx, &partition, &view)
+}
+
+/// Returns true if a stored template is the one that a declaration asks for.
+fn is_declared(stored: NewEvent, event: &NewEvent, options: &ScheduleOptions) -> bool {
+    Terms::of(&stored).is_ok_and(|terms| terms.options == *options)
+        && recurrence::without_terms(stored) == *event
 }
 
 /// Refuses an event whose occurrences the topic would refuse.
@@ -199,16 +226,19 @@ fn find(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<Option<
     }
 }
 
-fn describe(cx: &mut Context<'_>, view: &RecurringView) -> Step<Schedule> {
+fn describe(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Schedule> {
     let RecurringView { topic, name, rule, is_paused, .. } = view.clone();
-    // A rule that this node cannot evaluate is still listed, and the planner reports it.
-    let next_ms = if is_paused { Vec::new() } else { next_instants(cx, &rule, NEXT)?.unwrap_or_default() };
-    Ok(Schedule { topic, name, rule, is_paused, next_ms })
-}
-
-fn next_instants(cx: &mut Context<'_>, rule: &Rule, count: usize) -> Step<Result<Vec<i64>, String>> {
-    let zone = cx.zone(recurrence::zone_name(rule))?;
-    cx.once(|shared| recurrence::instants(rule, &zone, shared.scheduler.wall_ms(), count))
+    let terms =
+        cx.scope(|cx| Ok(Terms::of(&cx.event(partition.group, view.made)?).map_err(Refused::Invalid)?))?;
+    let mut next_ms = Vec::new();
+    if !is_paused {
+        let zone = cx.zone(recurrence::zone_name(&rule))?;
+        let series = Series { topic: &topic, name: &name, rule: &rule, zone: &zone, terms };
+        // A rule that this node cannot evaluate is still listed, and the planner reports it.
+        let next = cx.once(|shared| series.due_after(shared.scheduler.wall_ms(), NEXT))?.unwrap_or_default();
+        next_ms.extend(next.into_iter().map(|(_, due_ms)| due_ms));
+    }
+    Ok(Schedule { topic, name, rule, options: terms.options, is_paused, next_ms })
 }
 
 fn rule_of(SetSchedule { name, cron, zone, every_ms, .. }: &SetSchedule) -> Result<Rule, Refused> {

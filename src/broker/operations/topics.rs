@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::CatalogCommand;
-use chronon_core::events::TopicConfig;
 
 use crate::access::Viewer;
 use crate::api::{
     AlterTopic, CreateTopic, DeleteTopic, DeletedCounts, DescribeTopics, KnownTopic, PartitionState,
-    PauseTopic, Refused, TopicState,
+    PauseTopic, TopicState,
 };
 use crate::task::{Context, Step};
 use crate::topics;
@@ -42,7 +41,7 @@ pub(crate) fn describe(
 }
 
 pub(crate) fn alter(cx: &mut Context<'_>, request: &AlterTopic) -> Step<Arc<KnownTopic>> {
-    let config = altered(&topics::existing(cx, &request.topic)?.topic.config, request)?;
+    let config = request.apply(&topics::existing(cx, &request.topic)?.topic.config)?;
     change_everywhere(cx, &request.topic, &CatalogCommand::Alter { name: request.topic.clone(), config })
 }
 
@@ -69,27 +68,4 @@ fn change_everywhere(cx: &mut Context<'_>, name: &str, command: &CatalogCommand)
 
 fn visible(viewer: &Viewer, all: &[Arc<KnownTopic>]) -> Vec<Arc<KnownTopic>> {
     all.iter().filter(|known| viewer.sees_topic(&known.name)).cloned().collect()
-}
-
-fn altered(config: &TopicConfig, wanted: &AlterTopic) -> Result<TopicConfig, Refused> {
-    let most = TopicConfig::default().payload_bytes_max;
-    if let Some(max) = wanted.payload_bytes_max.filter(|max| !(1..=most).contains(max)) {
-        return Err(Refused::Invalid(format!("payload_bytes_max is {max}: it must be 1 to {most}")));
-    }
-    if wanted.dedup_ids_max == Some(0) {
-        return Err(Refused::Invalid("dedup_ids_max is 0: it must be 1 or more".to_owned()));
-    }
-    Ok(TopicConfig {
-        payload_bytes_max: wanted.payload_bytes_max.unwrap_or(config.payload_bytes_max),
-        dedup_window: wanted.dedup_window.unwrap_or(config.dedup_window),
-        dedup_ids_max: wanted.dedup_ids_max.unwrap_or(config.dedup_ids_max),
-        strict: wanted.strict.unwrap_or(config.strict),
-        pending_max: wanted.pending_max.unwrap_or(config.pending_max),
-        kept_max: wanted.kept_max.unwrap_or(config.kept_max),
-        dead_max: wanted.dead_max.unwrap_or(config.dead_max),
-        retain_age: wanted.retain_age.unwrap_or(config.retain_age),
-        retain_bytes: wanted.retain_bytes.unwrap_or(config.retain_bytes),
-        expires_unsettled: wanted.expires_unsettled.unwrap_or(config.expires_unsettled),
-        ..config.clone()
-    })
 }

@@ -78,7 +78,11 @@ fn broker_input(prng: &mut Prng) -> Input {
         3 => Input::Consumed { call, bytes: text.len() },
         4 => Input::Reply { id: RequestId(call.0), reply: Err(text) },
         5 => {
-            let outcome = PostOutcome::Failed { why: text, retry_after: Duration::from_nanos(call.0) };
+            let outcome = PostOutcome::Failed {
+                status: Some(503),
+                why: text,
+                retry_after: Duration::from_nanos(call.0),
+            };
             Input::Posted { id: PostId(call.0), outcome }
         }
         6 => Input::Status(Box::default()),

@@ -10,6 +10,7 @@
 mod calendar;
 mod dialect;
 mod fields;
+mod terms;
 #[cfg(test)]
 mod tests;
 mod timetable;
@@ -18,6 +19,7 @@ use chronon_core::events::{NAME_BYTES_MAX, Rule};
 use jiff::Timestamp;
 
 use self::calendar::Calendar;
+pub(crate) use self::terms::{Series, Terms, without_terms};
 pub use self::timetable::Timetable;
 use crate::io::Zone;
 use crate::units::usize_of;

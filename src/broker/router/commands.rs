@@ -2,6 +2,10 @@
 //!
 //! A session has one command in flight, and every retry repeats its request number, so the group
 //! executes the command at most once. A session whose command has an unknown outcome is dropped.
+//!
+//! If the brokers want more sessions than a group keeps, each registration evicts a session that
+//! has yet to send its command, and no command succeeds. A pool therefore halves its size after
+//! such an eviction, and grows again while its sessions survive.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,6 +23,8 @@ use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
 pub(super) struct SessionPool {
     idle: Vec<Session>,
     busy: usize,
+    /// The number of sessions by which the pool stays below the configured limit.
+    given_up: usize,
     queue: VecDeque<Queued>,
     /// The last known primary.
     primary: NodeId,
@@ -29,6 +35,8 @@ struct Queued {
     waiter: Waiter,
     body: Blob,
     until: Duration,
+    /// The time of its first attempt, if it has returned to the queue.
+    began: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
@@ -57,7 +65,7 @@ pub(super) struct CommandJob {
 
 impl SessionPool {
     pub(super) fn new(primary: NodeId) -> Self {
-        Self { idle: Vec::new(), busy: 0, queue: VecDeque::new(), primary }
+        Self { idle: Vec::new(), busy: 0, given_up: 0, queue: VecDeque::new(), primary }
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
@@ -68,6 +76,10 @@ impl SessionPool {
 impl Session {
     fn new(scheduler: &mut Scheduler) -> Self {
         Self { client: ClientId::new(scheduler.random_id()), id: None, number: RequestNumber::default() }
+    }
+
+    fn is_unused(&self) -> bool {
+        self.number == RequestNumber::default()
     }
 }
 
@@ -80,20 +92,22 @@ impl Router {
             );
             return scheduler.wake(waiter, Outcome::Answered(Err(Failure::Unavailable(why))));
         };
-        pool.queue.push_back(Queued { waiter, body, until: scheduler.now + self.config.timeouts.request });
+        let until = scheduler.now + self.config.timeouts.request;
+        pool.queue.push_back(Queued { waiter, body, until, began: None });
         self.start_command(scheduler, group);
     }
 
     fn start_command(&mut self, scheduler: &mut Scheduler, group: GroupId) {
         let sessions_max = self.config.limits.sessions;
         let pool = self.pool(group);
-        if pool.busy >= sessions_max {
+        if pool.busy + pool.given_up >= sessions_max {
             return;
         }
-        let Some(Queued { waiter, body, .. }) = pool.queue.pop_front() else { return };
+        let Some(Queued { waiter, body, began, .. }) = pool.queue.pop_front() else { return };
         pool.busy += 1;
         let session = pool.idle.pop().unwrap_or_else(|| Session::new(scheduler));
-        let (began, why) = (scheduler.now, String::new());
+        let why = began.map(|_| format!("group {group} keeps too few client sessions")).unwrap_or_default();
+        let began = began.unwrap_or(scheduler.now);
         let job = CommandJob { waiter, group, body, session, began, why, is_in_doubt: false };
         self.attempt_command(scheduler, job);
     }
@@ -198,13 +212,30 @@ impl Router {
                 "group {} has evicted the client session, so the outcome of the command is unknown",
                 job.group
             ))),
-            (Some(_), Executed::Evicted) => {
-                job.session = Session::new(scheduler);
-                return self.attempt_command(scheduler, job);
-            }
+            (Some(_), Executed::Evicted) => return self.on_evicted(scheduler, job),
             (_, other) => Err(Failure::Unavailable(format!("group {} answered {other:?}", job.group))),
         };
         self.end_command(scheduler, job, result);
+    }
+
+    /// Repeats a command that was certainly not executed: with a new session, or later if the pool
+    /// has too many.
+    fn on_evicted(&mut self, scheduler: &mut Scheduler, mut job: CommandJob) {
+        let (sessions_max, deadline) =
+            (self.config.limits.sessions, job.began + self.config.timeouts.request);
+        let pool = self.pool(job.group);
+        if job.session.is_unused() {
+            pool.given_up = pool.given_up.max(sessions_max - pool.busy.div_ceil(2));
+        }
+        if pool.busy + pool.given_up <= sessions_max {
+            job.session = Session::new(scheduler);
+            return self.attempt_command(scheduler, job);
+        }
+        pool.busy -= 1;
+        let CommandJob { waiter, body, began, .. } = job;
+        // The queue is sorted by deadline.
+        let until = pool.deadline().map_or(deadline, |next| next.min(deadline));
+        pool.queue.push_front(Queued { waiter, body, until, began: Some(began) });
     }
 
     fn end_command(
@@ -216,11 +247,18 @@ impl Router {
         let CommandJob { waiter, group, session, .. } = job;
         let pool = self.pool(group);
         pool.busy -= 1;
-        if matches!(result, Ok(_) | Err(Failure::Refused(_))) {
+        let is_executed = matches!(result, Ok(_) | Err(Failure::Refused(_)));
+        let grows = is_executed && !session.is_unused() && pool.given_up > 0;
+        if is_executed {
             pool.idle.push(Session { number: session.number.next(), ..session });
         }
         scheduler.wake(waiter, Outcome::Answered(result));
         self.start_command(scheduler, group);
+        if grows {
+            let pool = self.pool(group);
+            pool.given_up = pool.given_up.saturating_sub(1);
+            self.start_command(scheduler, group);
+        }
     }
 
     pub(super) fn expire_queued_commands(&mut self, scheduler: &mut Scheduler) {

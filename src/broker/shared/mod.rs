@@ -12,7 +12,7 @@ use std::time::Duration;
 use chronon_core::events::{Delivery, NewEvent, Published};
 use chronon_core::types::{GroupId, Nanos, Timestamp};
 
-use crate::api::{Partition, Refused};
+use crate::api::{CallId, Partition, Refused};
 use crate::config::Config;
 use crate::io::{Effect, LocalStatus, Zone};
 use crate::report::{GroupSurvey, Report};
@@ -47,6 +47,15 @@ pub(crate) struct Shared {
     pub claims: usize,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: BTreeMap<(i32, String), Nanos>,
+    pub dev_clock: DevClock,
+}
+
+/// The state that only a development node has, for advancing its clock.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DevClock {
+    pub is_advancing: bool,
+    /// The topics and consumer groups of the claims that wait for events. Some may have ended.
+    pub claims: BTreeMap<CallId, Vec<(String, String)>>,
 }
 
 /// A cache of the driver's time zone table.
@@ -62,9 +71,11 @@ impl Shared {
     /// Returns `None` if the cluster has no catalog or no event groups.
     pub(crate) fn new(config: Config, entropy: [u8; 32]) -> Option<Self> {
         let config = Arc::new(config);
+        let mut scheduler = Scheduler::new(entropy);
+        scheduler.ahead = config.clock_ahead.unwrap_or_default();
         Some(Self {
             placement: Placement::new(&config)?,
-            scheduler: Scheduler::new(entropy),
+            scheduler,
             router: Router::new(Arc::clone(&config)),
             status: LocalStatus::default(),
             catalog: Catalog::default(),
@@ -80,6 +91,7 @@ impl Shared {
             tracking_fates: BTreeSet::new(),
             claims: 0,
             ack_timeouts: BTreeMap::new(),
+            dev_clock: DevClock::default(),
             config,
         })
     }
@@ -99,6 +111,12 @@ impl Shared {
         }
         self.publish_bytes += bytes;
         Ok(())
+    }
+
+    /// Records a claim that waits for events, so that an advance of the clock waits for its worker.
+    pub(crate) fn note_claim(&mut self, call: CallId, groups: impl Iterator<Item = (String, String)>) {
+        self.dev_clock.claims.retain(|call, _| self.responses.is_open(*call));
+        self.dev_clock.claims.insert(call, groups.collect());
     }
 
     /// Reports a failure that a retry or a timeout makes up for.

@@ -14,6 +14,7 @@ use std::time::Duration;
 use crate::api::{CallId, Item, Refused, Response};
 use crate::config::Config;
 use crate::io::Effect;
+use crate::private_meta;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 
 /// The calls that are open or have unwritten bytes.
@@ -96,7 +97,8 @@ impl Responses {
     }
 
     /// Sends an item with the bytes that were reserved for it.
-    pub(crate) fn send(&mut self, scheduler: &mut Scheduler, call: CallId, item: Item) {
+    pub(crate) fn send(&mut self, scheduler: &mut Scheduler, call: CallId, mut item: Item) {
+        private_meta::hide_in_item(&mut item);
         if let Some(bytes) = self.take_reserved(scheduler.now, call) {
             scheduler.effects.push(Effect::Item { call, item, bytes });
         }
@@ -107,8 +109,9 @@ impl Responses {
         &mut self,
         scheduler: &mut Scheduler,
         call: CallId,
-        result: Result<Response, Refused>,
+        mut result: Result<Response, Refused>,
     ) {
+        result.iter_mut().for_each(private_meta::hide_in_response);
         if let Some(bytes) = self.take_reserved(scheduler.now, call) {
             scheduler.effects.push(Effect::Respond { call, result, bytes });
         }

@@ -226,7 +226,7 @@ const FLAGS: &[(Treatment, &[(&str, Kind)])] = &[
         ],
     ),
     (
-        NoEffect("Chronon exports no spans; it logs the steps of events that carry a sampled `traceparent`"),
+        NoEffect("set OTEL_EXPORTER_OTLP_ENDPOINT to export spans of events with a sampled `traceparent`"),
         &[
             ("tracing-enabled", Switch),
             ("tracing-exporter", Text),

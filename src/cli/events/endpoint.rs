@@ -9,7 +9,8 @@ use chronon_text::format_span;
 use clap::{Arg, Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
+use super::webhook::{HeaderArg, read_headers};
+use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, if_implemented};
 use crate::args::Timeout;
 use crate::output::Answer;
 use crate::output::{counted, table, warn};
@@ -19,6 +20,7 @@ use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 use chronon_wire::proto::ext::endpoint_breaker::State;
 use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
+use chronon_wire::proto::ext::webhook_service_client::WebhookServiceClient;
 
 /// Post a topic's events to a webhook URL, or forward them to another topic.
 #[derive(Args, Debug)]
@@ -89,6 +91,13 @@ enum EndpointVerb {
             value_delimiter = ','
         )]
         secrets: Vec<String>,
+        /// Send this header, as in 'Authorization: Bearer TOKEN'; may be repeated, and replaces all
+        /// earlier headers. @FILE reads one from each line. No command shows the values again.
+        #[arg(long = "header", value_name = "HEADER")]
+        headers: Vec<HeaderArg>,
+        /// Remove all custom headers.
+        #[arg(long, conflicts_with = "headers")]
+        no_headers: bool,
     },
     /// Remove an endpoint; unposted events stay in its consumer group, `endpoint:NAME`.
     #[command(after_help = "chronon endpoint remove orders shop")]
@@ -149,7 +158,11 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 rate,
                 breaker,
                 secrets,
+                headers,
+                no_headers,
             } => {
+                let headers =
+                    (*no_headers || !headers.is_empty()).then(|| read_headers(headers)).transpose()?;
                 let endpoint = ext::Endpoint {
                     topic: topic.clone(),
                     name: name.clone(),
@@ -167,12 +180,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 };
                 let request = ext::SetEndpointRequest { endpoint: Some(endpoint), secrets: secrets.clone() };
                 let events = events.await?;
-                let set = events
-                    .call(request, |channel, request| async move {
-                        EffectServiceClient::new(channel).set_endpoint(request).await
-                    })
-                    .await
-                    .map_err(with_secret_hint)?;
+                let set = set(&events, request, headers).await.map_err(with_secret_hint)?;
                 warn_if_forbidden(&set);
                 if paused_groups(&events, topic).await.is_some_and(|paused| is_paused(&set, &paused)) {
                     warn_of_pause(&set);
@@ -198,11 +206,29 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
     })
 }
 
+/// Sets an endpoint. Without headers it uses the method that every release has.
+async fn set(
+    events: &Events,
+    request: ext::SetEndpointRequest,
+    headers: Option<Vec<ext::HttpHeader>>,
+) -> Result<ext::Endpoint, EventsError> {
+    let Some(headers) = headers else {
+        let ask =
+            |channel, request| async move { EffectServiceClient::new(channel).set_endpoint(request).await };
+        return events.call(request, ask).await;
+    };
+    let request =
+        ext::EndpointDefinition { endpoint: Some(request), headers: Some(ext::HttpHeaders { headers }) };
+    let ask =
+        |channel, request| async move { WebhookServiceClient::new(channel).set_endpoint(request).await };
+    Ok(events.call(request, ask).await?.endpoint.unwrap_or_default())
+}
+
 async fn set_paused(events: &Events, of: &EndpointName, pauses: bool) -> anyhow::Result<Answer> {
     let EndpointName { topic, name } = of;
     // A removed endpoint leaves its consumer group behind, so the group alone proves nothing.
     anyhow::ensure!(
-        endpoints(events, topic).await?.iter().any(|known| (&known.topic, &known.name) == (topic, name)),
+        endpoints(events, topic).await?.iter().any(|(known, _)| (&known.topic, &known.name) == (topic, name)),
         EventsError::NotFound {
             why: format!("topic {topic} has no endpoint {name}; `chronon endpoint list` shows the endpoints")
         }
@@ -222,9 +248,10 @@ async fn set_paused(events: &Events, of: &EndpointName, pauses: bool) -> anyhow:
 async fn list(events: &Events, topic: &str) -> anyhow::Result<Answer> {
     let endpoints = endpoints(events, topic).await?;
     let paused = if endpoints.is_empty() { None } else { paused_groups(events, topic).await };
-    let header = ["topic", "endpoint", "target", "concurrency", "rate/s", "attempts", "breaker", "paused"];
+    let header =
+        ["topic", "endpoint", "target", "concurrency", "rate/s", "attempts", "breaker", "headers", "paused"];
     let (mut lines, mut rows) = (Vec::new(), Vec::new());
-    for endpoint in &endpoints {
+    for (endpoint, header_names) in &endpoints {
         warn_if_forbidden(endpoint);
         let is_paused = paused.as_ref().map(|paused| is_paused(endpoint, paused));
         if is_paused == Some(true) {
@@ -242,24 +269,49 @@ async fn list(events: &Events, topic: &str) -> anyhow::Result<Answer> {
             rate,
             endpoint.attempts_max.to_string(),
             breaker(endpoint),
+            if header_names.is_empty() { "-".to_owned() } else { header_names.join(",") },
             is_paused.map_or("unknown", |is_paused| if is_paused { "yes" } else { "no" }).to_owned(),
         ]);
         let mut row = row(endpoint);
         row["paused"] = json!(is_paused);
+        row["headers"] = json!(header_names);
         row["remedy"] = json!((is_paused == Some(true)).then(|| resume_command(endpoint)));
         rows.push(row);
     }
     Ok(Answer { text: table(header, lines), json: rows.into() })
 }
 
-async fn endpoints(events: &Events, topic: &str) -> Result<Vec<ext::Endpoint>, EventsError> {
+/// Returns each endpoint with the names of its headers.
+async fn endpoints(events: &Events, topic: &str) -> Result<Vec<(ext::Endpoint, Vec<String>)>, EventsError> {
+    let request = ext::ListEndpointsRequest { topic: topic.to_owned() };
+    let ask = |channel, request| async move {
+        if_implemented(
+            WebhookServiceClient::new(channel)
+                .max_decoding_message_size(ANSWER_BYTES_MAX)
+                .list_endpoints(request)
+                .await,
+        )
+    };
+    if let Some(listed) = events.call(request.clone(), ask).await? {
+        return Ok(listed
+            .endpoints
+            .into_iter()
+            .map(|of| (of.endpoint.unwrap_or_default(), of.header_names))
+            .collect());
+    }
     let ask = |channel, request| async move {
         EffectServiceClient::new(channel)
             .max_decoding_message_size(ANSWER_BYTES_MAX)
             .list_endpoints(request)
             .await
     };
-    Ok(events.call(ext::ListEndpointsRequest { topic: topic.to_owned() }, ask).await?.endpoints)
+    Ok(events
+        .call(request, ask)
+        .await?
+        .endpoints
+        .into_iter()
+        .map(|endpoint| (endpoint, Vec::new()))
+        .collect())
 }
 
 /// Returns the topics and names of the paused consumer groups. Only the partitions know them, and

@@ -33,6 +33,11 @@ pub(super) fn of_id(description: &ext::IdDescription) -> Answer {
 }
 
 pub(super) fn of_event(fate: &ext::EventFate) -> Answer {
+    with_attempts(fate, &[])
+}
+
+/// Shows a fate. `histories` is empty, or has one for each delivery.
+fn with_attempts(fate: &ext::EventFate, histories: &[ext::AttemptHistory]) -> Answer {
     let word = if fate.deliveries.iter().any(|delivery| word_of(delivery) == Some("dead"))
         && fate.state == "FAILED_TERMINAL"
     {
@@ -44,7 +49,7 @@ pub(super) fn of_event(fate: &ext::EventFate) -> Answer {
     if fate.schedule_ts > 0 {
         text.push_str(&format!("\ndue {}", time(fate.schedule_ts)));
     }
-    for delivery in &fate.deliveries {
+    for (place, delivery) in fate.deliveries.iter().enumerate() {
         text.push_str(&format!("\n{}: {}", escape_line(&delivery.consumer_group), delivery.state));
         if delivery.attempts > 0 {
             text.push_str(&format!(", attempt {}", delivery.attempts));
@@ -53,6 +58,7 @@ pub(super) fn of_event(fate: &ext::EventFate) -> Answer {
             text.push_str(&format!(", {}", escape_line(&delivery.why)));
         }
         text.push_str(&word_suffix(delivery));
+        text.extend(histories.get(place).into_iter().flat_map(|history| &history.attempts).map(attempt_line));
     }
     let json = json!({
         "state": fate.state, "why": fate.why, "reason": fate.why,
@@ -82,14 +88,43 @@ pub(super) fn key_flags(keys: &[String]) -> String {
 }
 
 fn described(event: &ext::DescribedEvent) -> Answer {
-    let mut answer = of_event(&event.fate.clone().unwrap_or_default());
+    let mut answer = with_attempts(&event.fate.clone().unwrap_or_default(), &event.histories);
     answer.json["status"] = event.status.as_str().into();
     for (place, status) in event.delivery_statuses.iter().enumerate() {
         if let Some(delivery) = answer.json["deliveries"].get_mut(place) {
             delivery["status"] = status.as_str().into();
+            delivery["history"] = event
+                .histories
+                .get(place)
+                .into_iter()
+                .flat_map(|history| &history.attempts)
+                .map(attempt_row)
+                .collect();
         }
     }
     answer
+}
+
+fn attempt_line(
+    ext::DeliveryAttempt { number, ended_ts, outcome, http_status, reason }: &ext::DeliveryAttempt,
+) -> String {
+    // A receiver's empty body leaves a separator.
+    let reason = reason.trim_end_matches(": ");
+    // The reason of a failed post usually begins with its status.
+    let status =
+        Some(http_status.to_string()).filter(|status| *http_status > 0 && !reason.starts_with(status));
+    let details: Vec<&str> =
+        status.as_deref().into_iter().chain(Some(reason).filter(|reason| !reason.is_empty())).collect();
+    let colon = if details.is_empty() { "" } else { ": " };
+    let line = format!("#{number} {} {outcome}{colon}{}", time(*ended_ts), details.join(", "));
+    format!("\n  {}", escape_line(&line))
+}
+
+fn attempt_row(attempt: &ext::DeliveryAttempt) -> Value {
+    json!({
+        "attempt": attempt.number, "ended": attempt.ended_ts, "outcome": attempt.outcome,
+        "http_status": (attempt.http_status > 0).then_some(attempt.http_status), "reason": attempt.reason,
+    })
 }
 
 /// Returns the status word of a delivery. A discarded or dropped dead letter gets none: it has no

@@ -4,12 +4,14 @@ mod access;
 mod backup;
 mod consumers;
 mod contexts;
+mod dev;
 mod dlq;
 pub(super) mod effect;
 mod endpoint;
 mod event;
 mod fate;
 mod hint;
+mod import;
 mod letters;
 mod pairs;
 
@@ -20,6 +22,7 @@ mod replay;
 mod schedule;
 mod subscribe;
 mod topic;
+mod webhook;
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -30,6 +33,7 @@ use base64::prelude::BASE64_STANDARD;
 use chronon_text::{escape_line, format_span, format_time_ms as time};
 use clap::Args;
 use serde_json::Value;
+use tonic::{Code, Response, Status};
 
 use crate::args::{CONNECTION, Timeout};
 use crate::output::text_or_hex as text;
@@ -45,14 +49,17 @@ use contexts::{Contexts, Profile};
 pub(super) use access::{AuthVerb, ContextVerb, IdentityArgs, TokenArgs, auth, context, identity, token};
 pub(super) use backup::{BackupArgs, RestoreArgs, backup, restore};
 pub(super) use consumers::{ConsumersArgs, consumers};
+pub(super) use dev::{DevArgs, dev};
 pub(super) use dlq::{DlqArgs, dlq};
 pub(super) use endpoint::{EndpointArgs, endpoint};
 pub(super) use event::{EventArgs, event};
+pub(super) use import::{SourceVerb, source};
 pub(super) use publish::{PublishArgs, publish};
 pub(super) use replay::{ReplayArgs, replay};
 pub(super) use schedule::{ScheduleArgs, schedule};
 pub(super) use subscribe::{SubscribeArgs, subscribe};
 pub(super) use topic::{TopicArgs, topic};
+pub(super) use webhook::{WebhookArgs, webhook};
 
 /// The options that select and secure the gRPC connection.
 #[derive(Args, Clone, Debug)]
@@ -196,6 +203,14 @@ async fn pages<T>(
         }
     }
     Ok(rows)
+}
+
+/// Turns the answer of a release that lacks a method into `None`.
+fn if_implemented<T>(answer: Result<Response<T>, Status>) -> Result<Response<Option<T>>, Status> {
+    match answer {
+        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+        answer => answer.map(|response| response.map(Some)),
+    }
 }
 
 /// Formats an event for display: one line per metadata pair, then the payload.

@@ -9,16 +9,18 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
+use super::import::{ImportArgs, Target, import};
 use super::pairs::{pair, warn_of_overridden_meta};
-use super::{ServerArgs, block_on, connect, recurring, time};
-use crate::output::Answer;
+use super::recurring::{self, OptionsArgs};
+use super::{ServerArgs, block_on, connect, dev, time};
+use crate::output::{Answer, Format};
 use crate::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
 use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
 
-/// Publish an event now, after a delay, at a time, or on a cron schedule.
+/// Publish an event now, after a delay, at a time, or on a cron schedule; or import a file.
 #[derive(Args, Debug)]
 #[command(
-    group = clap::ArgGroup::new("when").args(["after", "at", "cron", "every"]).multiple(true),
+    group = clap::ArgGroup::new("when").args(["after", "at", "cron", "every", "file"]).multiple(true),
     mut_arg("zone", |zone| zone.requires("when").help(
         "The time zone of --at, --cron, and days or longer units in --in, as in Europe/Berlin [default: UTC]"
     ))
@@ -28,12 +30,14 @@ use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
     chronon publish reminders \"call Ada\" --in 2h\n\
     chronon publish reminders dinner --at \"2026-12-24 18:00\" --zone Europe/Berlin\n\
     chronon publish reports run --id nightly --cron \"30 2 * * *\"\n\
+    chronon publish reminders --file reminders.csv --dry-run\n\
     chronon publish uploads - < payload.bin")]
 pub(crate) struct PublishArgs {
     /// The topic.
     topic: String,
-    /// The payload; `-` reads it from standard input.
-    payload: String,
+    /// The payload, which may be empty; `-` reads it from standard input.
+    #[arg(required_unless_present = "file")]
+    payload: Option<String>,
     /// Deliver the event after this delay, as in 10s, "2h 30m" or 1mo.
     #[arg(long = "in", value_name = "SPAN", conflicts_with = "at")]
     after: Option<Span>,
@@ -58,6 +62,10 @@ pub(crate) struct PublishArgs {
     /// Replace the scheduled event with this --id, or use the id of a cancelled event again.
     #[arg(long, requires = "id", conflicts_with_all = ["cron", "every"])]
     replace: bool,
+    /// With --replace: publish even if the last event of this --id has already become due. Repeated
+    /// calls then debounce.
+    #[arg(long, requires = "replace")]
+    rearm: bool,
     /// The ordering key. Ordered consumer groups get events with the same key one at a time.
     #[arg(long, default_value = "", hide_default_value = true)]
     key: String,
@@ -65,37 +73,61 @@ pub(crate) struct PublishArgs {
     #[arg(long = "meta", value_name = "KEY=VALUE", value_parser = pair)]
     meta: Vec<(String, String)>,
     #[command(flatten)]
+    options: OptionsArgs,
+    #[command(flatten)]
     server: ServerArgs,
+    #[command(flatten)]
+    import: ImportArgs,
 }
 
-pub(crate) fn publish(args: &PublishArgs) -> anyhow::Result<Answer> {
-    let payload = if args.payload == "-" { read_payload()? } else { args.payload.clone().into_bytes() };
+pub(crate) fn publish(args: &PublishArgs, output: Format) -> anyhow::Result<Answer> {
+    let Some(payload) = &args.payload else {
+        let target = Target { topic: &args.topic, zone: &args.zone, meta: &args.meta, server: &args.server };
+        return import(&args.import, &target, output);
+    };
+    let payload = if payload == "-" { read_payload()? } else { payload.clone().into_bytes() };
     let message_id = args.id.clone().map_or_else(draw_name, Ok)?;
+    let options = args.options.resolve(args.cron.is_some() || args.every.is_some(), &args.zone)?;
+    let is_empty = payload.is_empty();
     let event = NewEvent::new(&args.topic, payload).named(&message_id).key(&args.key);
     warn_of_overridden_meta(&args.meta);
     let event = args.meta.iter().fold(event, |event, (key, value)| event.meta(key, value));
     let now = SystemTime::now();
     if args.cron.is_some() || args.every.is_some() {
-        let every_ms = args.every.map(|every| every_ms(every, &args.zone)).transpose()?.unwrap_or_default();
+        let every_ms = args
+            .every
+            .map(|every| every_ms(every, &args.zone, &args.options))
+            .transpose()?
+            .unwrap_or_default();
         // The node checks this zone against its own table. Without one, CRON_TZ= or UTC applies.
         let cron = args.cron.clone().map(|cron| (cron, args.zone.zone.clone().unwrap_or_default()));
         let event = with_ttl(event.due(Due::At(now)), args.ttl.map(fixed_length))?;
-        let wanted = recurring::Wanted { name: message_id, cron, every_ms };
+        let wanted = recurring::Wanted { name: message_id, cron, every_ms, options };
         return block_on(async { recurring::set(&connect(&args.server).await?, event, wanted).await });
     }
     let due = args.zone.due(args.after, args.at.as_ref(), now)?;
     let event = with_ttl(event.due(due), args.ttl.map(|ttl| ttl_from(due, ttl, now)).transpose()?)?;
-    block_on(async { publish_one(&connect(&args.server).await?, event, &message_id, args).await })
+    block_on(async {
+        let events = connect(&args.server).await?;
+        let due = dev::due_by_cluster(&events, due, (args.after, args.at.is_some()), &args.zone).await?;
+        publish_one(&events, (event.due(due), is_empty), &message_id, args).await
+    })
 }
 
 async fn publish_one(
     events: &Events,
-    event: NewEvent,
+    (event, is_empty): (NewEvent, bool),
     id: &str,
     args: &PublishArgs,
 ) -> anyhow::Result<Answer> {
-    let (published, replaced) = if args.replace {
+    let (published, replaced) = if args.rearm {
+        events.debounce(event).await.map(|done| (done.published, done.cancelled))?
+    } else if args.replace {
         events.replace(event).await.map(|done| (done.published, done.cancelled))?
+    } else if is_empty {
+        // ChronosDB's call refuses an empty payload.
+        let publisher = events.publisher();
+        (publisher.publish(event).await?.published().await?, 0)
     } else {
         (events.publish(event).await?, 0)
     };
@@ -124,14 +156,14 @@ async fn publish_one(
             "; it was cancelled, so nothing will be delivered: add --replace to schedule it again"
         }
         Some("scheduled") if !args.replace => "; it stays as it was scheduled: add --replace to change it",
-        _ if args.replace => "; it is already due, so it was not replaced",
+        _ if args.replace => "; it is already due, so it was not replaced: add --rearm to publish it again",
         _ => "",
     };
     json["existing"] = json!(status);
     Ok(Answer::line(format!("{id} was accepted before: partition {partition}, offset {offset}{note}"), json))
 }
 
-fn read_payload() -> anyhow::Result<Vec<u8>> {
+pub(super) fn read_payload() -> anyhow::Result<Vec<u8>> {
     let mut payload = Vec::new();
     let mut input = std::io::stdin().lock().take(PAYLOAD_BYTES_MAX as u64 + 1);
     input.read_to_end(&mut payload).context("cannot read standard input")?;
@@ -144,11 +176,14 @@ fn read_payload() -> anyhow::Result<Vec<u8>> {
 
 /// Returns the period of `--every` in milliseconds. It has a fixed length, so it cannot follow a
 /// calendar.
-fn every_ms(every: Span, zone: &ZoneArgs) -> anyhow::Result<u64> {
+pub(super) fn every_ms(every: Span, zone: &ZoneArgs, options: &OptionsArgs) -> anyhow::Result<u64> {
     let period = every.fixed().with_context(|| {
         format!("--every {every} has no fixed length; use --cron, as in --cron '0 0 1 * *' for every month")
     })?;
-    if zone.find(every.has_calendar_units())?.is_some_and(|zone| zone != TimeZone::UTC) {
+    if zone
+        .find(every.has_calendar_units() || options.needs_zone())?
+        .is_some_and(|zone| zone != TimeZone::UTC)
+    {
         anyhow::ensure!(
             !every.has_calendar_units(),
             "--every {every} is a fixed length and cannot follow the clock changes of --zone; use --cron, as in --cron '0 9 * * *'"

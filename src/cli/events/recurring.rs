@@ -1,13 +1,18 @@
 //! Commands for recurring schedules: `publish --cron`, `publish --every`, and part of `schedule`.
 
-use clap::Subcommand;
+use std::time::Duration;
+
+use chronon_text::{Time, format_span_ms};
+use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::{connect, time};
+use super::{connect, if_implemented, time};
 use crate::output::Answer;
 use crate::output::counted;
+use crate::times::{ZoneArgs, fixed_span, span_ms};
 use chronon_client::events::{Events, NewEvent};
 use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::recurring_service_client::RecurringServiceClient;
 use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 
 /// The `schedule` subcommands that act on recurring schedules.
@@ -69,6 +74,66 @@ pub(super) enum RecurringVerb {
     },
 }
 
+/// The flags that limit a recurring schedule.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Options of --cron and --every")]
+pub(super) struct OptionsArgs {
+    /// Do not fire before this time.
+    #[arg(long, value_name = "TIME")]
+    start: Option<Time>,
+    /// Do not fire after this time.
+    #[arg(long, value_name = "TIME")]
+    end: Option<Time>,
+    /// End after this many of the rule's times, up to 10,000.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    count: Option<u32>,
+    /// Delay each occurrence by up to this span; the delay depends only on its topic and id.
+    #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
+    jitter: Option<Duration>,
+    /// The occurrences that fire after the cluster has missed some [default: all].
+    #[arg(long, value_name = "POLICY", value_parser = ["all", "latest", "skip"])]
+    catch_up: Option<String>,
+    /// With --catch-up latest or skip: an occurrence is missed after this time [default: 1m].
+    #[arg(long, value_name = "SPAN", value_parser = fixed_span, requires = "catch_up")]
+    grace: Option<Duration>,
+}
+
+impl OptionsArgs {
+    /// Returns the options, or `None` if no flag is given.
+    pub(super) fn resolve(
+        &self,
+        is_recurring: bool,
+        zone: &ZoneArgs,
+    ) -> anyhow::Result<Option<ext::ScheduleOptions>> {
+        let [start_ts, end_ts] = if self.needs_zone() { zone } else { &ZoneArgs { zone: None } }
+            .millis([self.start.as_ref(), self.end.as_ref()])?;
+        let millis = |flag, span: Option<Duration>| {
+            span.map(|span| span_ms(flag, span).map(i64::unsigned_abs)).transpose()
+        };
+        let (jitter_ms, grace_ms) = (millis("--jitter", self.jitter)?, millis("--grace", self.grace)?);
+        let (count, catch_up) = (self.count, self.catch_up.clone().unwrap_or_default());
+        let options = ext::ScheduleOptions {
+            start_ts,
+            end_ts,
+            count,
+            jitter_ms: jitter_ms.unwrap_or_default(),
+            catch_up,
+            grace_ms,
+        };
+        let is_given = jitter_ms.is_some() || options != ext::ScheduleOptions::default();
+        anyhow::ensure!(
+            is_recurring || !is_given,
+            "--start, --end, --count, --jitter and --catch-up need --cron or --every"
+        );
+        Ok(is_given.then_some(options))
+    }
+
+    /// Returns true if `--zone` applies to one of the times.
+    pub(super) fn needs_zone(&self) -> bool {
+        self.start.iter().chain(&self.end).any(Time::is_civil)
+    }
+}
+
 /// The requested definition of a recurring schedule.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
@@ -76,6 +141,7 @@ pub(super) struct Wanted {
     /// The cron expression and its time zone; `None` for a fixed interval.
     pub cron: Option<(String, String)>,
     pub every_ms: u64,
+    pub options: Option<ext::ScheduleOptions>,
 }
 
 /// Creates or updates a recurring schedule.
@@ -84,9 +150,14 @@ pub(super) async fn set(events: &Events, event: NewEvent, wanted: Wanted) -> any
     let event = Some(event.named(&wanted.name).into_message()?);
     let request =
         ext::SetRecurringRequest { event, name: wanted.name, cron, zone, every_ms: wanted.every_ms };
+    if wanted.options.is_some() {
+        let request = ext::ScheduleDefinition { schedule: Some(request), options: wanted.options };
+        let set = |channel, request| async move { RecurringServiceClient::new(channel).set(request).await };
+        return Ok(answer(&events.call(request, set).await?));
+    }
     let set =
         |channel, request| async move { ScheduleServiceClient::new(channel).set_recurring(request).await };
-    Ok(answer(&events.call(request, set).await?))
+    Ok(answer(&without_options(events.call(request, set).await?)))
 }
 
 pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> anyhow::Result<Answer> {
@@ -95,14 +166,7 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
         |topic: &String, name: &String| ext::RecurringRequest { topic: topic.clone(), name: name.clone() };
     match verb {
         RecurringVerb::Recurring { topic } => {
-            let request = ext::ListRecurringRequest { topic: topic.clone() };
-            let list = |channel, request| async move {
-                ScheduleServiceClient::new(channel)
-                    .max_decoding_message_size(super::ANSWER_BYTES_MAX)
-                    .list_recurring(request)
-                    .await
-            };
-            let schedules = events.call(request, list).await?.schedules;
+            let schedules = list(&events, topic).await?;
             let text = schedules.iter().map(line).collect::<Vec<String>>().join("\n");
             Ok(Answer { text, json: schedules.iter().map(row).collect() })
         }
@@ -110,13 +174,13 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             let pause = |channel, request| async move {
                 ScheduleServiceClient::new(channel).pause_recurring(request).await
             };
-            Ok(answer(&events.call(request(topic, name), pause).await?))
+            Ok(answer(&without_options(events.call(request(topic, name), pause).await?)))
         }
         RecurringVerb::Resume { topic, name } => {
             let resume = |channel, request| async move {
                 ScheduleServiceClient::new(channel).resume_recurring(request).await
             };
-            Ok(answer(&events.call(request(topic, name), resume).await?))
+            Ok(answer(&without_options(events.call(request(topic, name), resume).await?)))
         }
         RecurringVerb::Run { topic, name } => {
             let trigger = |channel, request| async move {
@@ -153,14 +217,53 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
     }
 }
 
-fn answer(schedule: &ext::Recurring) -> Answer {
+async fn list(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::ScheduleDetail>> {
+    let request = ext::ListRecurringRequest { topic: topic.to_owned() };
+    let list = |channel, request| async move {
+        if_implemented(
+            RecurringServiceClient::new(channel)
+                .max_decoding_message_size(super::ANSWER_BYTES_MAX)
+                .list(request)
+                .await,
+        )
+    };
+    if let Some(listed) = events.call(request.clone(), list).await? {
+        return Ok(listed.schedules);
+    }
+    let list = |channel, request| async move {
+        ScheduleServiceClient::new(channel)
+            .max_decoding_message_size(super::ANSWER_BYTES_MAX)
+            .list_recurring(request)
+            .await
+    };
+    Ok(events.call(request, list).await?.schedules.into_iter().map(without_options).collect())
+}
+
+/// Wraps the answer of a method that does not tell the options.
+fn without_options(schedule: ext::Recurring) -> ext::ScheduleDetail {
+    ext::ScheduleDetail { schedule: Some(schedule), options: None }
+}
+
+pub(super) fn answer(schedule: &ext::ScheduleDetail) -> Answer {
     Answer { text: line(schedule), json: row(schedule) }
 }
 
-fn line(schedule: &ext::Recurring) -> String {
-    let ext::Recurring { name, cron, zone, every_ms, paused, next_ts, .. } = schedule;
+fn line(detail: &ext::ScheduleDetail) -> String {
+    let ext::Recurring { name, cron, zone, every_ms, paused, next_ts, .. } =
+        &detail.schedule.clone().unwrap_or_default();
+    let ext::ScheduleOptions { start_ts, end_ts, count, jitter_ms, catch_up, grace_ms } =
+        detail.options.clone().unwrap_or_default();
+    let options = [
+        start_ts.map(|at| format!(", from {}", time(at))),
+        end_ts.map(|at| format!(", until {}", time(at))),
+        count.map(|count| format!(", {}", counted(count, "time"))),
+        (jitter_ms > 0).then(|| format!(", jitter {}", format_span_ms(jitter_ms))),
+        (!["", "all"].contains(&catch_up.as_str())).then(|| format!(", catch-up {catch_up}")),
+        grace_ms.map(|ms| format!(" after {}", format_span_ms(ms))),
+    ];
+    let options: String = options.into_iter().flatten().collect();
     let rule = if cron.is_empty() {
-        format!("every {}", chronon_text::format_span_ms(*every_ms))
+        format!("every {}", format_span_ms(*every_ms))
     } else {
         format!("{} {zone}", cron.split_whitespace().collect::<Vec<_>>().join(" "))
     };
@@ -169,12 +272,20 @@ fn line(schedule: &ext::Recurring) -> String {
         [] => "no further occurrences".to_owned(),
         next => format!("next at {}", next.iter().map(|at| time(*at)).collect::<Vec<_>>().join(", ")),
     };
-    chronon_text::escape_line(&format!("{name}: {rule}, {state}")).into_owned()
+    chronon_text::escape_line(&format!("{name}: {rule}{options}, {state}")).into_owned()
 }
 
-fn row(schedule: &ext::Recurring) -> Value {
-    json!({
+fn row(detail: &ext::ScheduleDetail) -> Value {
+    let schedule = detail.schedule.clone().unwrap_or_default();
+    let mut row = json!({
         "topic": schedule.topic, "name": schedule.name, "cron": schedule.cron, "zone": schedule.zone,
         "every_ms": schedule.every_ms, "paused": schedule.paused, "next": schedule.next_ts,
-    })
+    });
+    if let Some(options) = &detail.options {
+        row["options"] = json!({
+            "start": options.start_ts, "end": options.end_ts, "count": options.count,
+            "jitter_ms": options.jitter_ms, "catch_up": options.catch_up, "grace_ms": options.grace_ms,
+        });
+    }
+    row
 }

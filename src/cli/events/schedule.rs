@@ -96,6 +96,7 @@ pub(crate) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
             }
             ScheduleVerb::Reschedule { name, after, at, zone } => {
                 let due = zone.due(*after, at.as_ref(), SystemTime::now())?;
+                let due = super::dev::due_by_cluster(&events, due, (*after, at.is_some()), zone).await?;
                 let before = name.unambiguous(&events).await?;
                 let changed = events.reschedule(&name.topic, name.event(), due).await?;
                 Ok(answer(format!("{} is due {}", name.id, time(changed.due_ms)), changed, &before))

@@ -20,10 +20,16 @@ use chronon_wire::proto::cronos_db as pb;
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon subscribe orders --group billing\n\
-    chronon subscribe orders --group audit --count 10 --json")]
+    chronon subscribe orders --group audit --count 10 --json\n\
+    chronon subscribe orders refunds --prefix shop. --group audit")]
 pub(crate) struct SubscribeArgs {
-    /// The topic.
-    topic: String,
+    /// One or more topics.
+    #[arg(value_name = "TOPIC", required_unless_present = "prefixes")]
+    topics: Vec<String>,
+    /// Subscribe to every topic whose name begins with this, also to those that are created later;
+    /// may be repeated.
+    #[arg(long = "prefix", value_name = "PREFIX")]
+    prefixes: Vec<String>,
     /// The name of the consumer group, which is created if it does not exist.
     #[arg(long)]
     group: String,
@@ -62,8 +68,21 @@ enum Acks {
 }
 
 pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<Answer> {
+    let patterns = args.prefixes.iter().map(|prefix| format!("{prefix}*"));
+    let topics: Vec<String> = args.topics.iter().cloned().chain(patterns).collect();
+    let is_one = args.prefixes.is_empty() && topics.len() == 1;
+    if let Some(topic) = args.topics.iter().find(|topic| !is_one && topic.contains('*')) {
+        anyhow::bail!(
+            "topic {topic:?} has a `*`; give a pattern as --prefix, or subscribe to that topic alone"
+        );
+    }
     block_on(async {
-        let wanted = Subscribe::new(&args.topic, &args.group).credits(args.credits);
+        let wanted = if is_one {
+            Subscribe::new(&topics[0], &args.group)
+        } else {
+            Subscribe::to_topics(&topics, &args.group)
+        };
+        let wanted = wanted.credits(args.credits);
         let wanted = if args.ordered { wanted.ordered(true) } else { wanted };
         let wanted = if args.latest { wanted.latest() } else { wanted };
         let wanted = if args.max_deliver > 0 { wanted.max_deliver(args.max_deliver) } else { wanted };
@@ -74,13 +93,14 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
         if std::io::stderr().is_terminal() && output == Format::Text {
             note(format_args!(
                 "waiting for events of {} as a member of {}; press Ctrl-C to stop",
-                args.topic, args.group
+                topics.join(", "),
+                args.group
             ));
         }
         let mut count = 0;
         while args.count.is_none_or(|most| count < most) {
             let delivered = deliveries.next().await.context("the subscription has ended")??;
-            let line = shown(delivered.message());
+            let line = shown(delivered.message(), is_one);
             // A slow reader blocks the write, which must not keep the runtime from renewing.
             tokio::task::spawn_blocking(move || print(output, &line)).await?;
             count += 1;
@@ -96,16 +116,18 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
     })
 }
 
-fn shown(delivery: &pb::Delivery) -> Answer {
+/// Formats a delivery. Its line names the topic unless the subscription has only one.
+fn shown(delivery: &pb::Delivery, is_one_topic: bool) -> Answer {
     let event = delivery.event.clone().unwrap_or_default();
     let again = if delivery.attempt > 1 { format!(" (attempt {})", delivery.attempt) } else { String::new() };
     let mut json = json!({
-        "id": event.message_id, "due": event.schedule_ts, "partition": event.partition_id,
+        "topic": event.topic, "id": event.message_id, "due": event.schedule_ts, "partition": event.partition_id,
         "offset": event.offset, "attempt": delivery.attempt, "delivery_id": delivery.delivery_id, "meta": event.meta,
     });
     put_payload(&event.payload, &mut json);
     let (id, payload) = (escape_line(&event.message_id), hanging(&text(&event.payload)));
-    Answer { text: format!("{} {id} {payload}{again}", time(event.schedule_ts)), json }
+    let topic = if is_one_topic { String::new() } else { format!("{} ", escape_line(&event.topic)) };
+    Answer { text: format!("{} {topic}{id} {payload}{again}", time(event.schedule_ts)), json }
 }
 
 /// The time for which a delivery is renewed while the reader of the output does not take it.

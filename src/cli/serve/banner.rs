@@ -22,6 +22,7 @@ pub(super) struct Banner<'a> {
     /// True if the requests port admits only administrators' certificates.
     pub requires_admin: bool,
     pub https: bool,
+    pub has_http_api: bool,
     pub data_dir: &'a Path,
     pub is_temporary: bool,
 }
@@ -48,8 +49,10 @@ impl Banner<'_> {
             ""
         };
         let curl = if self.https { "curl --cacert AUTHORITY.pem https" } else { "curl http" };
-        let commands = format!("{commands}{HEALTH}")
+        let api = if self.has_http_api { HTTP_API } else { "" };
+        let commands = format!("{commands}{api}{HEALTH}")
             .replace("curl http", curl)
+            .replace("{scheme}", if self.https { "https" } else { "http" })
             .replace("{grpc}", &self.server_flags())
             .replace("{nodes}", &(nodes + admin))
             .replace("{http}", &reachable(http).to_string());
@@ -95,6 +98,12 @@ pub(super) const COMMANDS: &str = r#"  # Schedule an event, and wait for it
   chronon endpoint set orders shop http://{http}/health{grpc}
   chronon publish orders '{"order": 1}' --id order-1{grpc}
   chronon event watch orders order-1{grpc}
+
+"#;
+
+const HTTP_API: &str = r#"  # Use the HTTP API, which /openapi.json describes; the web console is at {scheme}://{http}/
+  curl http://{http}/v1/topics/hello/events -d '{"id": "from-curl", "payload": "hello", "in": "3s"}'
+  curl http://{http}/v1/topics/hello/events/from-curl
 
 "#;
 

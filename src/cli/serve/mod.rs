@@ -6,6 +6,7 @@ pub(super) mod chronosdb_layout;
 mod protection;
 mod raft;
 pub(super) mod shutdown;
+mod telemetry;
 mod temporary;
 
 use std::collections::BTreeSet;
@@ -27,14 +28,14 @@ use crate::output::{Answer, Format};
 use crate::serve::shutdown::Shutdown;
 use banner::Banner;
 use chronon_frontend::grpc::{self, NodeHandle};
-use chronon_frontend::http;
+use chronon_frontend::http::{self, ApiOptions};
 use chronon_frontend::tls::ServerTls;
 use chronon_server::any_runtime::{RaftParts, RuntimeParts, Started, start_builtin};
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node_with, require_protocol};
 use chronon_server::broker::{self, ClusterMap};
 use chronon_server::config::{
-    Given, RaftSettings, RecordSettings, ServeConfig, Settings, Source, TlsFiles, TlsSettings, flag, keys,
-    read_file, switch, variable,
+    Given, HttpApiSettings, RaftSettings, RecordSettings, ServeConfig, Settings, Source, TlsFiles,
+    TlsSettings, flag, keys, read_file, switch, variable,
 };
 use chronon_server::disk::DataDirectory;
 use chronon_server::disk::usage::DiskUsage;
@@ -106,7 +107,7 @@ pub(super) struct ServeArgs {
     /// The address for replication traffic from other nodes [default: 127.0.0.1:9200].
     #[arg(long, env = "CHRONON_PEERS_LISTEN", value_name = "ADDRESS")]
     peers_listen: Option<String>,
-    /// The address for HTTP health checks and metrics [default: 127.0.0.1:8080].
+    /// The address for health checks, metrics and the HTTP API [default: 127.0.0.1:8080].
     #[arg(long, env = "CHRONON_HTTP", value_name = "ADDRESS")]
     http: Option<String>,
     /// The address for gRPC clients and the commands that take --server; used only if the cluster
@@ -146,6 +147,14 @@ pub(super) struct ServeArgs {
     /// Require HTTP clients, including probes, to present a certificate signed by this CA (PEM).
     #[arg(long, env = "CHRONON_HTTP_CLIENT_CA", value_name = "FILE")]
     http_client_ca: Option<String>,
+    /// Serve the HTTP API to everybody who reaches --http, even while access control is off
+    /// [default: only with access control; true with --dev].
+    #[arg(long, env = "CHRONON_HTTP_API", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    http_api: Option<String>,
+    /// The host names under which the HTTP API answers while access control is off, beside localhost
+    /// and IP addresses.
+    #[arg(long, env = "CHRONON_HTTP_HOSTS", value_name = "NAME,...")]
+    http_hosts: Option<String>,
     /// The requests addresses of other nodes, as in 1=10.0.0.1:9100,2=10.0.0.2:9100. Needed only if
     /// they differ from the addresses that those nodes announce.
     #[arg(long, env = "CHRONON_PEERS_REQUESTS", value_name = "ID=ADDRESS,...")]
@@ -197,6 +206,9 @@ pub(super) struct ServeArgs {
     /// the journal's size only].
     #[arg(long, env = "CHRONON_RAFT_SNAPSHOT_THRESHOLD", value_name = "N")]
     raft_snapshot_threshold: Option<String>,
+    /// Publish the UDP datagrams that arrive at this address. They are not encrypted [default: off].
+    #[arg(long, env = "CHRONON_UDP", value_name = "ADDRESS")]
+    udp: Option<String>,
     /// Record every input of the node in this directory, for `chronon-sim replay --recording`. The
     /// files contain payloads and webhook secrets [default: off].
     #[arg(long, env = "CHRONON_RECORD", value_name = "DIR")]
@@ -262,9 +274,11 @@ pub(super) fn run(
 pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> anyhow::Result<Answer> {
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     let buffers = chronon_server::config::buffers(&launch.settings)?;
+    let udp = chronon_server::config::udp_address(&launch.settings)?;
     let raft = RaftSettings::resolve(&launch.settings)?;
     let tls_settings = TlsSettings::resolve(&launch.settings)?;
     let record = RecordSettings::resolve(&launch.settings)?;
+    let http_api = HttpApiSettings::resolve(&launch.settings)?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
     let (mut temporary, mut shutdown) = (None, None);
     if launch.dev && !launch.settings.contains_key("data_dir") {
@@ -328,6 +342,10 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     nodes.insert(config.node, reachable(requests));
     let nodes = AddressBook::new(nodes).with_tls(protection.node.clone());
     let gateway = ClusterMap { local: config.node, nodes: nodes.clone(), groups };
+    anyhow::ensure!(
+        http_api.is_always_on != Some(true) || grpc::is_wanted(&gateway),
+        "key `http_api`: the HTTP API needs groups of the kinds `catalog` and `events`, and this cluster lacks them"
+    );
     let grpc = grpc::is_wanted(&gateway).then(|| bind("grpc", config.grpc)).transpose()?;
     let grpc_address = grpc.as_ref().map(TcpListener::local_addr).transpose().context("cannot serve gRPC")?;
     let http_address = http_listener.local_addr().context("cannot serve HTTP")?;
@@ -343,11 +361,19 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         None => None,
     };
     let status = recorder.as_ref().map_or_else(StatusCell::default, StatusCell::recorded_by);
+    let ahead = status.dev_clock().resume(&config.data_dir)?;
+    anyhow::ensure!(
+        launch.dev || ahead.is_zero(),
+        "`chronon dev advance` has moved the time of {} ahead, so only `serve --dev` can run it",
+        config.data_dir.display()
+    );
+    let clock_ahead = launch.dev.then_some(ahead);
     let (peers, room) = (config.peers, ConnectionLimits::claim());
     let poster = Poster::new(config.cluster, webhooks.clone());
     let clients_max = room.requests;
     let runtime_config = RuntimeConfig { node, disk: config.disk, peers, nodes, webhooks, clients_max };
     let metrics = Metrics::default();
+    let _exporter = telemetry::export_traces((config.node, &served.program.build), &status, &metrics)?;
     let port = raft::start(&raft, protection.for_raft_service(), &runtime_config.node, &protocols, &metrics)?;
     let runtime = (served.start)(RuntimeParts {
         config: runtime_config,
@@ -365,15 +391,18 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let disk = DiskUsage { data_dir: config.data_dir.clone() };
     let beside = NodeHandle { status: status.clone(), disk, metrics: metrics.gateway.clone(), room };
     let (node_tls, https) = (protection.mode().name(), protection.http.is_some());
-    http::start_with(http_listener, protection.http, status, metrics, room.http)
-        .context("cannot serve HTTP")?;
     let mut broker = broker::config(&gateway, launch.dev || for_chronosdb);
     (broker.policy.numbers_from_zero, broker.policy.config) = (for_chronosdb, launch.topics);
-    broker.buffers = buffers;
+    (broker.buffers, broker.clock_ahead) = (buffers, clock_ahead);
     let serving = grpc.map(|listener| {
         grpc::start_with(listener, tls, gateway.nodes, broker, poster, beside).context("cannot serve gRPC")
     });
     let serving = serving.transpose()?;
+    udp.map(|address| telemetry::listen_on_udp(address, serving.as_ref(), &metrics)).transpose()?;
+    let is_api_on = serving.is_some() && http_api.is_always_on.unwrap_or(launch.dev);
+    let api = serving.as_ref().map(|serving| ApiOptions::new(serving, is_api_on, http_api.hosts));
+    http::start_with_api(http_listener, protection.http, status, metrics, room.http, api)
+        .context("cannot serve HTTP")?;
     let shutdown = shutdown.map_or_else(Shutdown::new, Ok);
     let told = shutdown.and_then(|shutdown| shutdown.drain_on_signal(runtime.stop(), serving));
     told.context("cannot listen for signals")?;
@@ -390,6 +419,12 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         "serving"
     );
     protection.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    if is_api_on && !http_address.ip().to_canonical().is_loopback() {
+        tracing::warn!(
+            "while access control is off, anyone who reaches {http_address} has full use of the HTTP API; run \
+             `chronon auth enable`"
+        );
+    }
     if launch.dev {
         let banner = Banner {
             commands: served.banner,
@@ -399,6 +434,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
             tls: config.grpc_tls.as_ref(),
             requires_admin: node_tls == TlsMode::Require.name(),
             https,
+            has_http_api: is_api_on,
             data_dir: &config.data_dir,
             is_temporary: temporary.is_some(),
         };

@@ -22,7 +22,20 @@ impl Events {
     /// # Errors
     /// [`EventsError::Refused`] if the event cannot be accepted. Nothing is cancelled then.
     pub async fn replace(&self, event: NewEvent) -> Result<Replaced, EventsError> {
-        let request = ext::ReplaceRequest { event: Some(event.into_message()?) };
+        self.replace_or_rearm(event, false).await
+    }
+
+    /// Like [`Events::replace`], but the event is published even if the last one of its id has become
+    /// due. A retry after a lost answer may then cause a second delivery.
+    ///
+    /// # Errors
+    /// As for [`Events::replace`].
+    pub async fn debounce(&self, event: NewEvent) -> Result<Replaced, EventsError> {
+        self.replace_or_rearm(event, true).await
+    }
+
+    async fn replace_or_rearm(&self, event: NewEvent, rearm: bool) -> Result<Replaced, EventsError> {
+        let request = ext::ReplaceRequest { event: Some(event.into_message()?), rearm };
         let ask = |channel, request| async move { EventIdServiceClient::new(channel).replace(request).await };
         let answer = self.call(request, ask).await?;
         Ok(Replaced {

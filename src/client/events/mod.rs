@@ -7,6 +7,7 @@
 //! The [crate documentation](crate) has an example.
 
 mod bearer;
+mod clock;
 mod connection;
 mod delivered;
 mod error;
@@ -121,7 +122,8 @@ impl Events {
         Ok(self.call(request, ask).await?.results.into_iter().map(Published::of).collect())
     }
 
-    /// Opens a stream that keeps many events in flight.
+    /// Opens a stream that keeps many events in flight. Unlike [`Events::publish`], which is
+    /// ChronosDB's call, it accepts an empty payload.
     pub fn publisher(&self) -> Publisher {
         Publisher::new(&self.0)
     }

@@ -21,11 +21,15 @@ use super::exchange::Requester;
 use super::renewal::{Buffered, Renewal};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::proto::ext::SubscribeTopicsRequest;
+use chronon_wire::proto::ext::multi_topic_service_client::MultiTopicServiceClient;
 
 /// A builder for a subscription. The consumer group is created if it does not exist.
 #[derive(Clone, Debug)]
 pub struct Subscribe {
     request: pb::SubscribeRequest,
+    /// Set for a subscription to several topics.
+    topics: Option<Vec<String>>,
     renew_for: Duration,
 }
 
@@ -42,7 +46,13 @@ impl Subscribe {
             partition_id: -1,
             ..pb::SubscribeRequest::default()
         };
-        Self { request, renew_for: Duration::ZERO }
+        Self { request, topics: None, renew_for: Duration::ZERO }
+    }
+
+    /// Subscribes to several topics. Each entry is a name, or a prefix that ends in `*`, which also
+    /// matches the topics that are created later.
+    pub fn to_topics(topics: impl IntoIterator<Item = impl Into<String>>, group: impl Into<String>) -> Self {
+        Self { topics: Some(topics.into_iter().map(Into::into).collect()), ..Self::new("", group) }
     }
 
     /// Sets the maximum number of unsettled deliveries, 1 to 10,000. The default is 100.
@@ -119,7 +129,7 @@ impl Subscribe {
 
 impl Subscription {
     pub(super) fn start(gateways: &Gateways, wanted: Subscribe) -> Result<Self, EventsError> {
-        let Subscribe { request: mut wanted, renew_for } = wanted;
+        let Subscribe { request: mut wanted, topics, renew_for } = wanted;
         if wanted.subscription_id.is_empty() {
             wanted.subscription_id = draw_name()?;
         }
@@ -127,7 +137,7 @@ impl Subscription {
         // The member's credits bound the deliveries that are buffered here and at the gateway.
         let (sender, receiver) =
             mpsc::channel(if renewal.is_on() { RENEWED_AHEAD } else { DELIVERIES_AHEAD });
-        tokio::spawn(run(gateways.clone(), wanted, (acks, renewal), sender));
+        tokio::spawn(run(gateways.clone(), (wanted, topics), (acks, renewal), sender));
         Ok(Self(receiver))
     }
 
@@ -186,7 +196,7 @@ impl Outage {
 /// permanently.
 async fn run(
     gateways: Gateways,
-    mut wanted: pb::SubscribeRequest,
+    (mut wanted, topics): (pb::SubscribeRequest, Option<Vec<String>>),
     (acks, renewal): (Requester<Acks>, Renewal),
     out: mpsc::Sender<Result<Buffered, EventsError>>,
 ) {
@@ -199,7 +209,7 @@ async fn run(
         let taking = async {
             let channel = connected.as_ref().map(|connected| connected.channel.clone());
             let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-            take(channel, &mut wanted, &mut outage, (&acks, &renewal), &out).await
+            take(channel, (&mut wanted, topics.clone()), &mut outage, (&acks, &renewal), &out).await
         };
         let taken = tokio::select! {
             taken = taking => taken,
@@ -228,7 +238,7 @@ async fn run(
 /// Receives deliveries from one stream until it ends.
 async fn take(
     channel: Channel,
-    wanted: &mut pb::SubscribeRequest,
+    (wanted, topics): (&mut pb::SubscribeRequest, Option<Vec<String>>),
     outage: &mut Outage,
     (acks, renewal): (&Requester<Acks>, &Renewal),
     out: &mpsc::Sender<Result<Buffered, EventsError>>,
@@ -236,8 +246,16 @@ async fn take(
     let (sender, requests) = mpsc::channel(1);
     let sent = sender.send(wanted.clone()).await;
     sent.map_err(|error| Status::unavailable(error.to_string()))?;
-    let mut client = EventServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
-    let mut deliveries = client.subscribe(ReceiverStream::new(requests)).await?.into_inner();
+    let mut deliveries = if let Some(topics) = topics {
+        let mut client = MultiTopicServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
+        client
+            .subscribe(SubscribeTopicsRequest { topics, subscription: Some(wanted.clone()) })
+            .await?
+            .into_inner()
+    } else {
+        let mut client = EventServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
+        client.subscribe(ReceiverStream::new(requests)).await?.into_inner()
+    };
     outage.ends();
     while let Some(delivery) = deliveries.message().await? {
         let buffered = renewal.buffer(Delivered::new(delivery, acks.clone()));

@@ -32,7 +32,9 @@ pub struct Endpoint {
     pub rest: Nanos,
     /// The maximum backoff.
     pub rest_max: Nanos,
-    /// Signing secrets: the newest first, then older ones that receivers may still use.
+    /// Signing secrets: the newest first, then older ones that receivers may still use. From schema
+    /// 2 on, the custom headers follow. Read them with [`Self::signing_secrets`] and
+    /// [`Self::headers`].
     pub secrets: Vec<String>,
     /// The maximum number of events per second over all partitions; 0 means no limit. Each node
     /// enforces it for its own requests.
@@ -47,6 +49,32 @@ impl Endpoint {
         self.target.strip_prefix(TOPIC_SCHEME)
     }
 
+    /// Returns the origin, such as `https://example.com:443`, if each event names its own URL there.
+    pub fn origin(&self) -> Option<&str> {
+        self.target.strip_prefix(ORIGIN_SCHEME)
+    }
+
+    /// Returns the secrets with which requests are signed.
+    pub fn signing_secrets(&self) -> impl Iterator<Item = &String> {
+        self.secrets.iter().filter(|secret| Self::header_in(secret).is_none())
+    }
+
+    /// Returns the names and values of the custom headers.
+    pub fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.secrets.iter().filter_map(|secret| Self::header_in(secret))
+    }
+
+    /// Returns the entry of [`Self::secrets`] that holds a custom header. Headers are stored there
+    /// because this struct and backups have no other place for a secret.
+    pub fn header_secret(name: &str, value: &str) -> String {
+        format!("{HEADER_PREFIX}{name}:{value}")
+    }
+
+    /// Reverses [`Self::header_secret`]. Returns `None` for a signing secret.
+    pub fn header_in(secret: &str) -> Option<(&str, &str)> {
+        secret.strip_prefix(HEADER_PREFIX)?.split_once(':')
+    }
+
     /// Returns the name of the endpoint's consumer group.
     pub fn group(&self) -> String {
         format!("{ENDPOINT_GROUP_PREFIX}{}", self.name)
@@ -58,7 +86,8 @@ impl Endpoint {
     pub fn group_options(&self) -> GroupOptions {
         GroupOptions {
             mode: if self.is_ordered { Mode::Ordered } else { Mode::Shared },
-            start: Start::Latest,
+            // Calls that create such an endpoint race with those that publish for it.
+            start: if self.origin().is_some() { Start::Earliest } else { Start::Latest },
             ack_timeout: Nanos::from_nanos(self.timeout.as_nanos().saturating_add(SETTLE_MARGIN.as_nanos())),
             attempts_max: if self.topic().is_some() { 0 } else { self.attempts_max },
             rest: self.rest,
@@ -102,6 +131,20 @@ impl Endpoint {
         Ok(())
     }
 
+    /// Validates the endpoint under schema 2, where custom headers have limits of their own.
+    ///
+    /// # Errors
+    /// [`CatalogError::BadEndpoint`].
+    pub(super) fn check_with_headers(&self) -> Result<(), CatalogError> {
+        let bytes: usize = self.headers().map(|(name, value)| name.len() + value.len()).sum();
+        if self.headers().count() > HEADERS_MAX || bytes > HEADERS_BYTES_MAX {
+            return Err(CatalogError::BadEndpoint(format!(
+                "it has at most {HEADERS_MAX} headers of {HEADERS_BYTES_MAX} bytes in all"
+            )));
+        }
+        Self { secrets: self.signing_secrets().cloned().collect(), ..self.clone() }.check()
+    }
+
     /// Checks that a change to `other` keeps the ordering mode and the kind of target, URL or
     /// topic.
     ///
@@ -117,6 +160,14 @@ impl Endpoint {
 
 /// The prefix of a target that is a topic.
 pub const TOPIC_SCHEME: &str = "topic:";
+/// The prefix of a target that is an origin, within which each event names its own URL.
+pub const ORIGIN_SCHEME: &str = "origin:";
+/// The maximum number of custom headers of a request.
+pub const HEADERS_MAX: usize = 16;
+/// The maximum size of their names and values together, in bytes.
+pub const HEADERS_BYTES_MAX: usize = 8 << 10;
+/// The prefix of an entry of [`Endpoint::secrets`] that is a header. No signing secret has a colon.
+const HEADER_PREFIX: &str = "header:";
 /// The name prefix of an endpoint's consumer group.
 pub const ENDPOINT_GROUP_PREFIX: &str = "endpoint:";
 /// The maximum number of endpoints of a topic.

@@ -27,7 +27,9 @@ use crate::kernel::{
 use crate::types::{GroupInit, Timestamp, u64_of};
 use access::{ACCESS_SCHEMA, AccessCommand, AccessPage, AccessQuery, AccessState};
 use endpoint::ENDPOINTS_MAX;
-pub use endpoint::{ENDPOINT_GROUP_PREFIX, Endpoint, TOPIC_SCHEME};
+pub use endpoint::{
+    ENDPOINT_GROUP_PREFIX, Endpoint, HEADERS_BYTES_MAX, HEADERS_MAX, ORIGIN_SCHEME, TOPIC_SCHEME,
+};
 
 /// A command to the catalog. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -230,7 +232,13 @@ impl ChrApplication for Catalog {
                 topics.get(&name).map(|topic| (name, topic.clone())).into_iter().collect()
             }
             CatalogQuery::TopicsAfter(name) => {
-                let rows = topics.range(Bound::Excluded(&name)).take(ROWS_MAX);
+                let mut bytes = 0;
+                let rows = topics.range(Bound::Excluded(&name)).take(ROWS_MAX).take_while(|(_, topic)| {
+                    let had_room = bytes < PAGE_SECRET_BYTES;
+                    bytes +=
+                        topic.endpoints.iter().flat_map(|of| &of.secrets).map(String::len).sum::<usize>();
+                    had_room
+                });
                 rows.map(|(name, topic)| (name.clone(), topic.clone())).collect()
             }
         }
@@ -339,8 +347,9 @@ impl CatalogState {
                 self.topics.remove(&name).ok_or(CatalogError::UnknownTopic(name))
             }
             CatalogCommand::SetEndpoint { topic, endpoint } => {
+                let allows_headers = self.has_access;
                 let topic = self.topic(topic)?;
-                set_endpoint(&mut topic.endpoints, endpoint)?;
+                set_endpoint(&mut topic.endpoints, endpoint, allows_headers)?;
                 Ok(topic.clone())
             }
             CatalogCommand::RemoveEndpoint { topic, endpoint } => {
@@ -388,8 +397,16 @@ impl CatalogState {
     }
 }
 
-fn set_endpoint(endpoints: &mut Vec<Endpoint>, endpoint: Endpoint) -> Result<(), CatalogError> {
-    endpoint.check()?;
+fn set_endpoint(
+    endpoints: &mut Vec<Endpoint>,
+    endpoint: Endpoint,
+    allows_headers: bool,
+) -> Result<(), CatalogError> {
+    if allows_headers {
+        endpoint.check_with_headers()?
+    } else {
+        endpoint.check()?
+    }
     match endpoints.binary_search_by(|known| known.name.cmp(&endpoint.name)) {
         Ok(place) => {
             let known = endpoints.get_mut(place).ok_or(CatalogError::Malformed)?;
@@ -413,6 +430,8 @@ const TOPICS_MAX: u32 = 10_000;
 const NUMBERS_MAX: u32 = 2_000_000;
 /// The maximum number of topics in a query result.
 const ROWS_MAX: usize = 1000;
+/// The size of secrets and headers at which a query result ends early.
+const PAGE_SECRET_BYTES: usize = 4 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -420,7 +439,7 @@ mod tests {
     use alloc::string::{String, ToString};
     use alloc::vec::Vec;
 
-    use super::{Catalog, CatalogCommand, CatalogError, CatalogState, Endpoint, Topic, set_endpoint};
+    use super::{Catalog, CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
     use crate::events::TopicConfig;
     use crate::kernel::{ChrApplication, Cursor, Schema};
     use crate::types::Nanos;
@@ -437,6 +456,21 @@ mod tests {
         let none = state.create("b".to_string(), 0, TopicConfig::default());
         assert_eq!(none, Err(CatalogError::BadPartitions));
         assert_eq!(state.create(String::new(), 1, TopicConfig::default()), Err(CatalogError::BadName));
+    }
+
+    fn set_endpoint(endpoints: &mut Vec<Endpoint>, endpoint: Endpoint) -> Result<(), CatalogError> {
+        super::set_endpoint(endpoints, endpoint, false)
+    }
+
+    #[test]
+    fn headers_have_their_own_limits_only_under_schema_2() {
+        let with = |count, bytes| {
+            let secrets = alloc::vec![Endpoint::header_secret("A", &"v".repeat(bytes)); count];
+            Endpoint { secrets, ..endpoint("a") }
+        };
+        let is_accepted = |endpoint, is_2| super::set_endpoint(&mut Vec::new(), endpoint, is_2).is_ok();
+        assert!(is_accepted(with(16, 511), true) && !is_accepted(with(16, 511), false));
+        assert!(!is_accepted(with(16, 512), true) && !is_accepted(with(17, 1), true));
     }
 
     fn endpoint(name: &str) -> Endpoint {

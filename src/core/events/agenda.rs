@@ -107,6 +107,11 @@ impl Agenda {
         self.alarms.first().map(|((at, _), _)| *at)
     }
 
+    /// Returns the time of the next alarm of a kind that `counts` accepts.
+    pub(in crate::events) fn next_where(&self, counts: impl Fn(Alarm) -> bool) -> Option<Timestamp> {
+        self.alarms.iter().find(|((_, alarm), _)| counts(*alarm)).map(|((at, _), _)| *at)
+    }
+
     pub(in crate::events) fn want_plan(&mut self, topic: u32, schedule: u32) {
         self.unplanned.insert((topic, schedule));
     }

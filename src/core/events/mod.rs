@@ -72,9 +72,11 @@ pub use api::view::{
 };
 use bounds::Bounds;
 pub use fates::{
-    ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateReport, FateView, NamedEvents, Statuses,
+    Activity, ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateReport, FateView, GroupActivity,
+    NamedEvents, Statuses,
 };
 use group::Moment;
+pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
 use ids::PREFETCH_MAX;
 pub use in_place::PublishedEvents;
 use in_place::{EventInPlace, PublishInPlace};
@@ -332,7 +334,7 @@ impl EventsState {
             }
             EventsCommand::Settle { topic, group, member, settlements, after } => {
                 let settlements = settlements.into_iter().map(|settlement| (settlement, false)).collect();
-                self.settle((&topic, &group), member, settlements, after, moment)
+                self.settle((&topic, &group), member, (settlements, &[]), after, moment)
             }
             EventsCommand::Detach { topic, group, member, begun } => {
                 let (partition, agenda) = self.partition(&topic)?;
@@ -489,13 +491,13 @@ impl EventsState {
         &mut self,
         (topic, group): (&str, &str),
         member: MemberId,
-        settlements: Vec<(Settlement, bool)>,
+        (settlements, statuses): (Vec<(Settlement, bool)>, &[Option<u16>]),
         after: Option<GrantId>,
         moment: Moment,
     ) -> Result<EventsAnswer, EventsError> {
         check_range("settlements", u64_of(settlements.len()), 0, BATCH_MAX)?;
         let (partition, agenda) = self.partition(topic)?;
-        partition.settle((group, member), settlements, after, moment, agenda)
+        partition.settle((group, member), (settlements, statuses), after, moment, agenda)
     }
 
     /// Handles the alarms that are due, up to [`ALARMS_MAX`]. The next log entry handles the rest.

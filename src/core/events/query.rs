@@ -149,7 +149,7 @@ impl Partition {
     }
 
     /// Returns true if a claim on this consumer group might get a delivery now.
-    fn has_buffered(&self, number: u32) -> bool {
+    pub(super) fn has_buffered(&self, number: u32) -> bool {
         let may_grant = |group: &Group| !group.head.is_paused && group.has_buffered(self.backlog.next_seq());
         !self.config.is_paused && self.groups.get(&number).is_some_and(may_grant)
     }

@@ -292,7 +292,9 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
             if let Some(at) = head.deferred_at {
                 agenda.set(at, Alarm::Grant { topic: last, group: number });
             }
-            partition.groups.insert(number, Group::restored(*head));
+            let mut group = Group::restored(*head);
+            group.records_attempts = partition.tracks_fates;
+            partition.groups.insert(number, group);
         }
         Row::Of(row) => {
             let number = *partition.groups.last_key_value()?.0;

@@ -1,6 +1,6 @@
 //! The gRPC API of the event database: its server thread, HTTP/2 transport and services.
 
-mod access;
+pub(crate) mod access;
 mod admission;
 pub(crate) mod health;
 mod server;
@@ -10,4 +10,5 @@ pub(crate) mod timestamps;
 pub(crate) mod transport;
 
 pub use server::{Serving, is_wanted, start, start_with};
+pub(crate) use state::Gateway;
 pub use state::NodeHandle;

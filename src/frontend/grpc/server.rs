@@ -17,7 +17,7 @@ use tonic::service::Routes;
 use super::access::Peer;
 use super::health::Health;
 use super::state::{Gateway, NodeHandle};
-use super::transport::{Schema, Transport};
+use super::transport::{Budget, Schema, Transport};
 use super::{admission, service};
 use crate::tls;
 use crate::tls::ServerTls;
@@ -69,8 +69,19 @@ pub fn start_with(
     let (driver, broker) =
         Driver::new(config.clone(), nodes, Arc::clone(&poster), status.clone(), metrics.clone())?;
     let streamed_kib = Arc::new(Semaphore::new(config.buffers.publishes >> 10));
-    let gateway =
-        Arc::new(Gateway { broker: broker.clone(), config, metrics, status, disk, poster, streamed_kib });
+    let (requests, http_calls) = (Budget::new(config.buffers.requests), watch::Sender::new(()));
+    let gateway = Arc::new(Gateway {
+        broker: broker.clone(),
+        config,
+        metrics,
+        status,
+        disk,
+        poster,
+        streamed_kib,
+        requests,
+        http_calls,
+    });
+    let (shared, http_calls) = (Arc::clone(&gateway), gateway.http_calls.clone());
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let described = || {
@@ -90,7 +101,7 @@ pub fn start_with(
         let let_in = from_fn_with_state(gateway.broker.clone(), admission::admit);
         let checked = service::routes(&gateway).add_service(reflection).add_service(reflection_before);
         let routes = Routes::from(checked.into_axum_router().layer(let_in)).add_service(health);
-        let transport = Transport::new(routes, schema, gateway.config.buffers.requests, closing);
+        let transport = Transport::new(routes, schema, gateway.requests.clone(), closing);
         match tls {
             Some(server_tls) => {
                 let incoming = tls::incoming(listening, server_tls, gateway.metrics.clone());
@@ -122,19 +133,25 @@ pub fn start_with(
             }
             close.send_replace(true);
             // Calls still open after this are dropped with the runtime.
-            timeout(CLOSE_TIMEOUT, serve).await.unwrap_or(Ok(()))
+            timeout(CLOSE_TIMEOUT, async { tokio::join!(serve, http_calls.closed()).0 }).await.unwrap_or(Ok(()))
         };
         if let Err(error) = runtime.block_on(until_ended) {
             tracing::error!(%error, "the gRPC server has stopped, so this node accepts no gRPC clients until it is restarted");
         }
     })?;
-    Ok(Serving(Some((end, thread))))
+    Ok(Serving(Some((end, thread)), shared))
 }
 
 /// A handle to the gRPC thread. Dropping it shuts the server down gracefully: open calls finish,
 /// and consumers leave their groups so that their unseen deliveries go to others.
 #[derive(Debug)]
-pub struct Serving(Option<(oneshot::Sender<Infallible>, JoinHandle<()>)>);
+pub struct Serving(Option<(oneshot::Sender<Infallible>, JoinHandle<()>)>, Arc<Gateway>);
+
+impl Serving {
+    pub(crate) fn gateway(&self) -> Arc<Gateway> {
+        Arc::clone(&self.1)
+    }
+}
 
 impl Drop for Serving {
     fn drop(&mut self) {

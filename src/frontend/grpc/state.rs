@@ -1,9 +1,10 @@
-//! The state that the gRPC services share: the broker and the node that it runs on.
+//! The state that the gRPC services and the HTTP API share: the broker and the node that it runs on.
 
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
+use super::transport::Budget;
 use chronon_broker::config::Config;
 use chronon_server::broker::BrokerHandle;
 use chronon_server::disk::usage::DiskUsage;
@@ -25,15 +26,19 @@ pub struct NodeHandle {
     pub room: ConnectionLimits,
 }
 
-/// The state shared by all gRPC services.
+/// The state shared by all gRPC services and the HTTP API.
 #[derive(Debug)]
 pub(crate) struct Gateway {
-    pub(super) broker: BrokerHandle,
-    pub(super) config: Config,
-    pub(super) metrics: GatewayMetrics,
-    pub(super) status: StatusCell,
+    pub(crate) broker: BrokerHandle,
+    pub(crate) config: Config,
+    pub(crate) metrics: GatewayMetrics,
+    pub(crate) status: StatusCell,
     pub(super) disk: DiskUsage,
-    pub(super) poster: Arc<Poster>,
+    pub(crate) poster: Arc<Poster>,
     /// The memory for events that publish streams have read and the broker has not answered, in KiB.
     pub(super) streamed_kib: Arc<Semaphore>,
+    /// The memory for requests that are being read or handled.
+    pub(crate) requests: Budget,
+    /// Each open request of the HTTP API holds a receiver.
+    pub(crate) http_calls: watch::Sender<()>,
 }

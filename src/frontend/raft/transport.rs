@@ -30,7 +30,7 @@ use super::peer::Peer;
 use super::roster::Roster;
 use super::service::Service;
 use super::state::{Security, State, lock};
-use crate::grpc::transport::{Schema, Transport};
+use crate::grpc::transport::{Budget, Schema, Transport};
 use crate::tls::{self, ServerTls};
 
 /// The settings of a [`RaftTransport`].
@@ -262,7 +262,7 @@ fn serve(
         let schema = Schema::new(&[DESCRIPTORS]).map_err(io::Error::other)?;
         let service = RaftServiceServer::new(Service::new(Arc::clone(&state), caller));
         let routes = Routes::new(service.max_decoding_message_size(REQUEST_BYTES_MAX));
-        io::Result::Ok(Transport::new(routes, schema, REQUESTS_BYTES_MAX, closes.clone()))
+        io::Result::Ok(Transport::new(routes, schema, Budget::new(REQUESTS_BYTES_MAX), closes.clone()))
     };
     listener.set_nonblocking(true)?;
     let serving = async move {

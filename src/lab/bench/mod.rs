@@ -10,6 +10,7 @@ mod effects;
 mod failover;
 mod flush_rate;
 mod host_load;
+mod http_batches;
 mod journal;
 mod load;
 mod member;

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +24,7 @@ use tonic::transport::Channel;
 use super::closed_loop::Figure;
 use super::flush_rate::shared_wait_p99_ms;
 use super::host_load::{HostLoad, Watch};
+use super::http_batches::HttpBatches;
 use super::member::Member;
 use super::paced::Publisher;
 use super::{Folder, READY_WAIT, baseline};
@@ -64,6 +66,9 @@ pub struct PublishArgs {
     /// afterwards.
     #[arg(long)]
     record: bool,
+    /// Also measure batches through the HTTP API, after the other rows.
+    #[arg(long)]
+    http: bool,
 }
 
 /// One row of the table.
@@ -89,6 +94,9 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
         let flags = [format!("--record={}", recording.display()), "--record-limit=1024GiB".to_owned()];
         cluster.add_serve_flags(index, flags);
     }
+    (0..cluster.size())
+        .filter(|_| args.http)
+        .for_each(|index| cluster.add_serve_flags(index, ["--http-api"]));
     cluster.format_all()?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;
@@ -102,9 +110,15 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     let servers: Vec<String> =
         (0..cluster.size()).map(|index| format!("http://{}", cluster.grpc_address(index))).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let Measured { rows, tenth } = runtime.block_on(measure(args, &servers)).with_context(|| {
+    let Measured { mut rows, tenth } = runtime.block_on(measure(args, &servers)).with_context(|| {
         format!("the benchmark failed; its temporary cluster was in {}", folder.0.display())
     })?;
+    if args.http {
+        eprintln!("measuring events published in batches over HTTP ...");
+        let addresses: Vec<_> = (0..cluster.size()).map(|index| cluster.http_address(index)).collect();
+        let figure = runtime.block_on(over_http(&addresses, args))?;
+        rows.push(Row { what: "the same batches over HTTP".to_owned(), figure });
+    }
     let recorded_bytes = args.record.then(|| recorded_bytes(&cluster, &recording)).transpose()?;
     drop(cluster);
     let machine = watch.end(&folder.0)?;
@@ -246,6 +260,24 @@ pub(super) async fn in_batches(
                 for _ in 0..size {
                     latencies.record(u64::try_from((now - asked_at).as_nanos())?)?;
                 }
+            }
+            anyhow::Ok(latencies)
+        })
+    });
+    gather(lanes.collect(), began).await
+}
+
+/// Like [`in_batches`], through the HTTP API.
+async fn over_http(addresses: &[SocketAddr], args: &PublishArgs) -> anyhow::Result<Figure> {
+    let (began, span, size) = (Instant::now(), Duration::from_secs(args.seconds), args.batch);
+    let lanes = addresses.iter().cycle().zip(0..args.batches).map(|(address, lane)| {
+        let mut batches = HttpBatches::new(*address, TOPIC, lane, PAYLOAD_BYTES);
+        tokio::spawn(async move {
+            let mut latencies = Histogram::<u64>::new(3)?;
+            while began.elapsed() < span {
+                let asked_at = Instant::now();
+                batches.publish(size).await?;
+                latencies.record_n(u64::try_from(asked_at.elapsed().as_nanos())?, size.into())?;
             }
             anyhow::Ok(latencies)
         })

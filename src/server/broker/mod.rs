@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chronon_broker::Broker;
-use chronon_broker::api::CallId;
+use chronon_broker::api::{CallId, Request, WebhookUrl};
 use chronon_broker::config::{Config, KeyHash, TopicPolicy};
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
@@ -32,6 +32,7 @@ use crate::net::address_book::AddressBook;
 use crate::poster::{self, Posted, Poster};
 use crate::recorder::Track;
 use crate::status_cell::StatusCell;
+pub use chronon_broker::hide_headers_in;
 pub use handle::{BrokerHandle, Caller, Connection, Held, Items, Pending};
 use handle::{Message, Sink};
 use nodes::Nodes;
@@ -151,7 +152,6 @@ impl Driver {
                 self.step(now, Input::Timeout);
             }
             self.nodes.flush();
-            self.is_unrestricted.store(self.broker.is_unrestricted(), Ordering::Relaxed);
 
             let deadline = self.deadline().map_or(status_due, |deadline| deadline.min(status_due));
             if deadline <= instant {
@@ -173,7 +173,11 @@ impl Driver {
 
     fn take(&mut self, now: Now, message: Message) {
         let input = match message {
-            Message::Call { call, credential, request, sink, hangup } => {
+            Message::Call { call, credential, mut request, sink, hangup } => {
+                if let Request::ScheduleWebhook(webhook) = &mut request {
+                    webhook.is_allowed =
+                        WebhookUrl::parse(&webhook.url).is_ok_and(|url| self.poster.allows(&url.text));
+                }
                 self.calls.insert(call, (sink, hangup));
                 Input::Call { call, credential, request }
             }
@@ -195,6 +199,8 @@ impl Driver {
     fn step(&mut self, now: Now, input: Input) {
         let mut effects = std::mem::take(&mut self.effects);
         self.track.step_broker(&mut self.broker, now, input, &mut effects);
+        // Before the effects, so that a front end with an answer sees the state that gave it.
+        self.is_unrestricted.store(self.broker.is_unrestricted(), Ordering::Relaxed);
         effects.drain(..).for_each(|effect| self.perform(effect));
         self.effects = effects;
     }
@@ -229,6 +235,11 @@ impl Driver {
                 handle::feed(&self.outbox, Input::Zone { name, zone });
             }
             Effect::HoldArchives(is_held) => self.status.hold_archives(is_held),
+            Effect::SetClockAhead(ahead) => {
+                if let Err(error) = self.status.dev_clock().set(ahead) {
+                    tracing::error!(%error, "cannot record the advance of the clock, so timers will stall after a restart");
+                }
+            }
             Effect::Serving(state) => drop(self.serving.send_replace(state)),
             Effect::Drained => self.drained.send_modify(|is_drained| *is_drained = true),
             Effect::Report(report) => self.reports.take(report),
@@ -261,9 +272,12 @@ impl Driver {
                 wants_answer: false,
                 timeout,
             };
-            let outcome = match poster.post(request).await {
-                Posted::Done(_) => PostOutcome::Accepted,
-                Posted::Failed { why, rest } => PostOutcome::Failed { why, retry_after: rest },
+            let mut status = None;
+            let outcome = match poster.post_noting(request, &mut status).await {
+                Posted::Done(_) => {
+                    PostOutcome::Accepted { status: status.expect("a post is done only by a response") }
+                }
+                Posted::Failed { why, rest } => PostOutcome::Failed { status, why, retry_after: rest },
                 Posted::Refused { status, why } => PostOutcome::Rejected { status: status.as_u16(), why },
             };
             handle::feed(&outbox, Input::Posted { id, outcome });

@@ -1,4 +1,4 @@
-//! Turns the broker's reports into log lines and metrics.
+//! Turns the broker's reports into log lines, metrics and spans.
 
 use chronon_broker::api::Partition;
 use chronon_broker::report::{
@@ -26,6 +26,9 @@ impl Reports {
     }
 
     pub(super) fn take(&mut self, report: Report) {
+        if let Some(spans) = self.status.spans() {
+            spans.offer(&report);
+        }
         match report {
             Report::Retrying { action, error } => tracing::debug!(%error, "cannot {action} yet"),
             Report::Members(change) => _ = self.metrics.members.inc_by(change),

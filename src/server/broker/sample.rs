@@ -168,7 +168,7 @@ mod tests {
             before = now;
             let line =
                 format!("chronon_dead_letters_dropped_total{{topic=\"t\",consumer_group=\"g\"}} {total}");
-            assert_eq!(series(&metrics, "dropped_total{"), [line]);
+            assert_eq!(series(&metrics, "letters_dropped_total{"), [line]);
         }
         assert_eq!(
             [growth(10, 10), growth(10, 12), growth(12, 3), growth(3, 0)],

@@ -4,9 +4,11 @@
 //! default. Values from all sources are parsed by the same rules. An error names the source, the
 //! key, the value and what is allowed.
 
+mod http_api;
 mod raft;
 mod record;
 mod tls;
+mod udp;
 mod webhooks;
 
 use std::collections::BTreeMap;
@@ -24,9 +26,11 @@ use toml::Spanned;
 use super::allowed::Allowed;
 use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
+pub use http_api::HttpApiSettings;
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
 pub use tls::TlsSettings;
+pub use udp::udp_address;
 pub use webhooks::add_system_authorities;
 
 /// The validated configuration of a node.
@@ -106,7 +110,7 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 19] = [
+const OTHER_KEYS: [(&str, &str); 22] = [
     (
         "webhook_networks",
         "a list of up to 256 of public, private, loopback, link-local and ranges such as 10.2.0.0/16",
@@ -123,10 +127,13 @@ const OTHER_KEYS: [(&str, &str); 19] = [
     ("http_certificate", "the path of a certificate in PEM"),
     ("http_key", "the path of a private key in PEM"),
     ("http_client_ca", AUTHORITY),
+    ("http_api", "true or false"),
+    ("http_hosts", "a list of host names without ports, such as chronon,chronon.example.com"),
     ("raft_listen", "an IP address and a port, such as 10.0.0.1:9300"),
     ("raft_advertise", "a host and a port that other nodes can reach, such as node-1.example.com:9300"),
     ("raft_ca", "the path of the CA certificate (PEM) that signs the nodes' `grpc_certificate`"),
     ("raft_snapshot_threshold", "a number of entries from 1 to 1000000000"),
+    ("udp", "an IP address and a port, such as 127.0.0.1:9400"),
     ("record", "the path of a directory for recordings"),
     ("record_limit", "a size from 1MiB to 1024GiB, such as 512MiB or 2GiB"),
 ];

@@ -10,6 +10,8 @@ mod gateway;
 mod labels;
 mod node;
 mod raft_service;
+mod traces;
+mod udp;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
@@ -24,6 +26,9 @@ pub use driver::{Counted, DriverMetrics};
 pub use gateway::{ConsumerTotals, GatewayMetrics, HandshakeFailure, TopicTotals};
 use node::NodeMetrics;
 pub use raft_service::{Direction, RaftServiceMetrics};
+pub(crate) use traces::SpanDrop;
+pub use traces::TraceMetrics;
+pub use udp::{DatagramDrop, UdpMetrics};
 
 type Labels = Vec<(&'static str, String)>;
 type Seconds = Gauge<f64, AtomicU64>;
@@ -39,6 +44,10 @@ pub struct Metrics {
     pub gateway: GatewayMetrics,
     /// The metrics of the `RaftService`.
     pub raft_service: RaftServiceMetrics,
+    /// The metrics of the UDP listener.
+    pub udp: UdpMetrics,
+    /// The metrics of the OpenTelemetry exporter.
+    pub traces: TraceMetrics,
 }
 
 impl Default for Metrics {
@@ -51,7 +60,10 @@ impl Default for Metrics {
         gateway.register(&mut registry);
         let raft_service = RaftServiceMetrics::default();
         raft_service.register(&mut registry);
-        Self { registry: Arc::new(Mutex::new(registry)), node, driver, gateway, raft_service }
+        let (udp, traces) = (UdpMetrics::default(), TraceMetrics::default());
+        udp.register(&mut registry);
+        traces.register(&mut registry);
+        Self { registry: Arc::new(Mutex::new(registry)), node, driver, gateway, raft_service, udp, traces }
     }
 }
 

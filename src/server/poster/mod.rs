@@ -126,6 +126,11 @@ impl Poster {
 
     /// Sends the request, and waits for the response or the timeout.
     pub async fn post(&self, post: Post<'_>) -> Posted {
+        self.post_noting(post, &mut None).await
+    }
+
+    /// Like [`Self::post`], and sets `answered` to the status of the response, if there is one.
+    pub(crate) async fn post_noting(&self, post: Post<'_>, answered: &mut Option<u16>) -> Posted {
         if !self.allows(post.target) {
             // Readers of the topic see this reason, and a URL's path often holds a secret.
             let host = post.target.parse::<Uri>().ok().and_then(|uri| uri.host().map(str::to_owned));
@@ -136,18 +141,19 @@ impl Poster {
         }
         let within = post.timeout;
         let failed = |why| Posted::Failed { why, rest: Duration::ZERO };
-        match timeout(within, self.exchange(post)).await {
+        match timeout(within, self.exchange(post, answered)).await {
             Ok(Ok(posted)) => posted,
             Ok(Err(why)) => failed(why),
             Err(_) => failed(format!("no answer within {within:?}")),
         }
     }
 
-    async fn exchange(&self, post: Post<'_>) -> Result<Posted, String> {
+    async fn exchange(&self, post: Post<'_>, answered: &mut Option<u16>) -> Result<Posted, String> {
         let wants_answer = post.wants_answer;
         let request = self.request(post).map_err(|error| error.to_string())?;
         let response = self.client.request(request).await.map_err(|error| with_remedy(&error))?;
         let (status, rest) = (response.status(), retry_after(response.headers(), SystemTime::now()));
+        *answered = Some(status.as_u16());
         let body = read_body(response.into_body());
         if status.is_success() && !wants_answer {
             // Drain the body, so that the connection can be reused.
@@ -204,7 +210,11 @@ fn classify(status: StatusCode, answer: Vec<u8>, rest: Duration) -> Posted {
     if status.is_success() {
         return Posted::Done(answer);
     }
-    let why = format!("{status}: {}", String::from_utf8_lossy(&answer));
+    let why = if answer.is_empty() {
+        status.to_string()
+    } else {
+        format!("{status}: {}", String::from_utf8_lossy(&answer))
+    };
     match status {
         StatusCode::REQUEST_TIMEOUT
         | StatusCode::CONFLICT

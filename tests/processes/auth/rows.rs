@@ -8,7 +8,8 @@ use chronon::gateway::proto::{cronos_db as pb, ext};
 use prost::Message as _;
 
 use Need::{
-    Admin, Consume, Identity, Manage, ManageGroup, Nothing, Overview, Publish, Read, ReadGroup, Sight,
+    Admin, Consume, ConsumePattern, Identity, Manage, ManageGroup, Nothing, Overview, Publish, Read,
+    ReadGroup, Sight, Webhook,
 };
 
 /// The least that the caller of an RPC must have.
@@ -24,6 +25,10 @@ pub(super) enum Need {
     ReadGroup,
     Manage,
     ManageGroup,
+    /// The right to consume from every topic that a pattern can match.
+    ConsumePattern,
+    /// The right to publish to the topic of an origin.
+    Webhook,
     /// The right to read all topics.
     Overview,
     Admin,
@@ -48,6 +53,13 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
     let event = |id: &str| pb::Event { topic: "t".into(), message_id: id.into(), payload: "x".into(), schedule_ts: 1, ..Default::default() };
     let letter = || ext::LetterName { partition_id: 1000, ..Default::default() };
     let endpoint = ext::Endpoint { topic: "t".into(), name: "copy".into(), target: "topic:t3".into(), ..Default::default() };
+    let forwarding = ext::SetEndpointRequest { endpoint: Some(endpoint.clone()), ..Default::default() };
+    let hourly = ext::SetRecurringRequest { event: Some(event("")), name: "hourly".into(), cron: "0 * * * *".into(), ..Default::default() };
+    let claim = ext::ClaimRequest { consumer_group: "g".into(), worker: "w".into(), ..Default::default() };
+    // Nothing is posted while the test runs.
+    let tomorrow = ext::schedule_webhook_request::Timing::DelayMs(86_400_000);
+    // The group has other options, so the stream ends instead of waiting for an event.
+    let member = pb::SubscribeRequest { consumer_group: "g".into(), max_deliver: 77, ..Default::default() };
     let identity = ext::Identity { name: "new".into(), ..Default::default() };
     let secret = format!("chronon_{}", "0".repeat(64));
     vec![
@@ -134,6 +146,23 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
             ("TriggerRecurring", Manage, message!(ext::RecurringRequest { topic: "t", name: "hourly" })),
             ("BackfillRecurring", Manage, message!(ext::BackfillRequest { topic: "t", name: "hourly", from_ts: 1, to_ts: 2 })),
             ("DeleteRecurring", Manage, message!(ext::RecurringRequest { topic: "t", name: "hourly" })),
+        ]),
+        ("cronos_db.ext.v1.RecurringService", vec![
+            ("Set", Manage, message!(ext::ScheduleDefinition { schedule: hourly })),
+            ("List", Read, message!(ext::ListRecurringRequest { topic: "t" })),
+        ]),
+        ("cronos_db.ext.v1.WebhookService", vec![
+            ("Schedule", Webhook, message!(ext::ScheduleWebhookRequest { url: "http://127.0.0.1:1/", timing: tomorrow })),
+            ("SetEndpoint", Manage, message!(ext::EndpointDefinition { endpoint: forwarding })),
+            ("ListEndpoints", Sight, message!(ext::ListEndpointsRequest { topic: "t" })),
+        ]),
+        ("cronos_db.ext.v1.MultiTopicService", vec![
+            ("Subscribe", Consume, message!(ext::SubscribeTopicsRequest { topics: [String::from("t")], subscription: member })),
+            ("Claim", ConsumePattern, message!(ext::ClaimTopicsRequest { topics: ["t".to_owned(), "t*".to_owned()], claim: claim })),
+        ]),
+        ("cronos_db.ext.v1.ClockService", vec![
+            ("Get", Identity, Vec::new()),
+            ("Advance", Admin, Vec::new()),
         ]),
         ("cronos_db.ext.v1.DeadLetterService", vec![
             ("List", ReadGroup, message!(ext::ListDeadRequest { topic: "t", consumer_group: "g" })),

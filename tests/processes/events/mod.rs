@@ -4,6 +4,7 @@ mod client;
 mod commands;
 mod compaction;
 mod cron;
+mod dev;
 mod fates;
 mod flow_control;
 mod limits;

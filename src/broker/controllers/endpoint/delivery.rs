@@ -12,7 +12,7 @@ use chronon_core::types::Timestamp;
 
 use super::forwarder::{self, Arrival, Forward};
 use super::throttle::{Circuit, Entry};
-use super::webhook::{self, Verdict};
+use super::webhook::{self, Sent, Verdict};
 use super::{Endpoints, Event, Key, Load, Served};
 use crate::api::{Refused, event_bytes};
 use crate::consumer::{Ended, Grant, Join, settlement};
@@ -20,8 +20,8 @@ use crate::io::{Effect, PostId, PostOutcome};
 use crate::report::{EndpointChange, Report};
 use crate::shared::Shared;
 use crate::task::Context;
-use crate::topics;
 use crate::units::{duration, usize_of};
+use crate::{private_meta, topics};
 
 /// A post or a forward in flight.
 #[derive(Clone)]
@@ -33,8 +33,9 @@ pub(super) struct Attempt {
     delivery: Delivery,
     bytes: usize,
     is_probe: bool,
-    /// A prefix for the reason of a failure.
-    hint: String,
+    sent: Sent,
+    /// The HTTP status, once a receiver has answered.
+    status: Option<u16>,
 }
 
 /// The purpose of settlements.
@@ -58,8 +59,9 @@ enum Start {
 
 impl Endpoints {
     pub(crate) fn on_posted(&mut self, shared: &mut Shared, id: PostId, outcome: PostOutcome) {
-        if let Some(attempt) = self.attempts.remove(&id) {
-            let verdict = webhook::verdict(outcome, &attempt.hint);
+        if let Some(mut attempt) = self.attempts.remove(&id) {
+            attempt.status = outcome.status();
+            let verdict = webhook::verdict(outcome, &attempt.sent);
             self.end_attempt(shared, attempt, verdict);
         }
     }
@@ -75,6 +77,10 @@ impl Endpoints {
     pub(super) fn pump(&mut self, shared: &mut Shared, key: &Key) {
         let Some(mut served) = self.served.remove(key) else { return };
         let (now, mut deadlines) = (shared.now(), Vec::new());
+        // The throttle counts real time, which would hold an advance of the clock up for minutes.
+        if shared.dev_clock.is_advancing {
+            served.throttle.resume();
+        }
         // Always serve the grant that has waited longest, so that the lanes share the rate.
         let mut lanes: Vec<i32> = served.lanes.keys().copied().filter(|_| !served.is_pausing).collect();
         while let Some((_, index)) = (lanes.iter().enumerate())
@@ -191,8 +197,18 @@ impl Endpoints {
         let granted =
             Duration::from_nanos(delivery.until.as_nanos()).saturating_sub(duration(options.ack_timeout));
         let (present, watermark) = (granted + (now - received), lane.watermark);
-        let attempt =
-            Attempt { key: key.clone(), endpoint, join, delivery, bytes, is_probe, hint: String::new() };
+        // A receiver compares the time of a signature with a clock that was not advanced.
+        let present = present.saturating_sub(shared.scheduler.ahead);
+        let attempt = Attempt {
+            key: key.clone(),
+            endpoint,
+            join,
+            delivery,
+            bytes,
+            is_probe,
+            sent: Sent::default(),
+            status: None,
+        };
         self.send(shared, attempt, (accepted, event), (present, watermark));
         Start::Started
     }
@@ -201,10 +217,11 @@ impl Endpoints {
         &mut self,
         shared: &mut Shared,
         mut attempt: Attempt,
-        (accepted, event): (Timestamp, NewEvent),
+        (accepted, mut event): (Timestamp, NewEvent),
         (present, watermark): (Duration, GrantId),
     ) {
         let id = PostId(shared.scheduler.number());
+        let own_headers = private_meta::take_headers(&mut event);
         let (Join { partition, membership, .. }, delivery) = (&*attempt.join, &attempt.delivery);
         let sent = match attempt.endpoint.topic() {
             Some(topic) => {
@@ -214,11 +231,16 @@ impl Endpoints {
                     self.forwarder.forward(shared, topic, Forward { id, source, watermark, forwarded });
                 })
             }
-            None => webhook::request(&attempt.endpoint, (partition, delivery), (accepted, &event), present)
-                .map(|(post, hint)| {
-                    attempt.hint = hint;
-                    shared.scheduler.effects.push(Effect::Post { id, post: Box::new(post) });
-                }),
+            None => webhook::request(
+                &attempt.endpoint,
+                (partition, delivery),
+                (accepted, event, own_headers),
+                present,
+            )
+            .map(|(post, sent)| {
+                attempt.sent = sent;
+                shared.scheduler.effects.push(Effect::Post { id, post: Box::new(post) });
+            }),
         };
         self.attempts.insert(id, attempt);
         if let Err(why) = sent {
@@ -242,6 +264,8 @@ impl Endpoints {
             Verdict::Settle(_) | Verdict::Rest(..) => (false, "failed"),
         };
         shared.scheduler.report(Report::Posted { result });
+        // One failing URL must not open the circuit for the others of its origin.
+        let has_answered = has_answered || (attempt.endpoint.origin().is_some() && attempt.status.is_some());
         let mut served = self.served.get_mut(key);
         if let Some(served) = &mut served {
             served.load.remove(*bytes);
@@ -283,8 +307,8 @@ impl Endpoints {
             }
             (Verdict::Gone { .. }, _) => Disposition::Release,
         };
-        let settlements = vec![settlement(delivery, disposition)];
-        self.settler.settle(shared, &join.membership, Ticket::Outcome(key.clone()), settlements);
+        let outcome = (settlement(delivery, disposition), attempt.status);
+        self.settler.settle_post(shared, &join.membership, Ticket::Outcome(key.clone()), outcome);
         for key in std::mem::take(&mut self.starved).iter().chain([key]) {
             self.pump(shared, key);
         }

@@ -107,6 +107,12 @@ impl Throttle {
         (self.failures, self.backoff, self.circuit) = (0, BACKOFF_MIN, Circuit::Closed);
     }
 
+    /// Closes the circuit and ends a rest.
+    pub(super) fn resume(&mut self) {
+        self.answered();
+        self.rests_until = Duration::ZERO;
+    }
+
     /// Records a failed post. Posts that started before the circuit opened do not change its state.
     pub(super) fn failed(&mut self, now: Duration, is_probe: bool) {
         self.failures = self.failures.saturating_add(1);

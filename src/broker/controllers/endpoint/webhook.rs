@@ -7,7 +7,7 @@ use chronon_core::events::{Delivery, Disposition, NewEvent};
 use chronon_core::types::Timestamp;
 
 use super::headers::{self, EventHeaders};
-use crate::api::Partition;
+use crate::api::{Header, Partition, WEBHOOK_URL_KEY, WebhookUrl};
 use crate::io::{Post, PostOutcome};
 use crate::units::{duration, nanos};
 
@@ -22,47 +22,92 @@ pub(super) enum Verdict {
     Gone { why: String },
 }
 
+/// The facts about a request that are needed to judge its outcome.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sent {
+    /// A prefix for the reason of a failure.
+    hint: String,
+    /// The custom headers and the URL's path, whose values a receiver may quote in its answer.
+    headers: Vec<Header>,
+    /// True if the event chose the URL, so that an answer says nothing about other events.
+    has_own_url: bool,
+}
+
 /// Returns a text that identifies an event in all its attempts. It includes the time of acceptance,
 /// because a cluster restored from a backup reuses offsets, and may post to the same receiver.
 pub(super) fn position(partition: &Partition, delivery: &Delivery, accepted: Timestamp) -> String {
     format!("{}:{}:{:x}", partition.id, delivery.offset, accepted.as_nanos())
 }
 
-/// Returns the request and a prefix for the reason of its failure, or the reason why no request can
-/// carry the event. `present` is the cluster's time since the Unix epoch.
+/// Returns the request, or the reason why no request can carry the event. `own_headers` are those
+/// that were stored with the event, and `present` is the cluster's time since the Unix epoch.
 pub(super) fn request(
     endpoint: &Endpoint,
     (partition, delivery): (&Partition, &Delivery),
-    (accepted, event): (Timestamp, &NewEvent),
+    (accepted, mut event, own_headers): (Timestamp, NewEvent, Vec<Header>),
     present: Duration,
-) -> Result<(Post, String), String> {
+) -> Result<(Post, Sent), String> {
+    let mut custom: Vec<Header> = endpoint.headers().map(|(name, value)| Header::new(name, value)).collect();
+    let target = match endpoint.origin() {
+        Some(origin) => {
+            Header::check_all(&own_headers).map_err(|error| error.to_string())?;
+            custom
+                .retain(|header| own_headers.iter().all(|own| !own.name.eq_ignore_ascii_case(&header.name)));
+            custom.extend(own_headers);
+            take_url(&mut event, origin)?
+        }
+        None => endpoint.target.clone(),
+    };
+    let content_type =
+        custom.extract_if(.., |header| header.name.eq_ignore_ascii_case("content-type")).last();
+    let event = &event;
     let described = EventHeaders::of(&partition.topic.name, event)?;
     let (due, attempt) = (delivery.due_ms.to_string(), delivery.attempt.to_string());
     let own = [("Chronon-Due", due.as_str()), ("Chronon-Attempt", attempt.as_str())];
     let all = own.into_iter().chain(described.iter());
+    let all = all.chain(custom.iter().map(|header| (header.name.as_str(), header.value.as_str())));
+    // An endpoint's URL may hold a secret, and an error page often quotes its path.
+    let path =
+        target.match_indices('/').nth(2).filter(|_| endpoint.origin().is_none()).map(|(at, _)| &target[at..]);
+    let paths = path.into_iter().flat_map(|path| [path, path.split('?').next().unwrap_or_default()]);
+    let paths: Vec<Header> = paths.map(|path| Header::new("", path)).collect();
     let post = Post {
-        target: endpoint.target.clone(),
+        target,
         key: headers::webhook_id(&position(partition, delivery, accepted), &endpoint.name),
         token: format!("{}:{}", partition.group, delivery.grant.op),
-        secrets: endpoint.secrets.clone(),
+        secrets: endpoint.signing_secrets().cloned().collect(),
         signed_at: present.as_secs(),
         headers: all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-        content_type: headers::content_type(event).to_owned(),
+        content_type: content_type
+            .map_or_else(|| headers::content_type(event).to_owned(), |header| header.value),
         body: event.payload.0.clone(),
         timeout: duration(endpoint.timeout),
     };
-    Ok((post, described.size_hint()))
+    custom.extend(paths);
+    Ok((
+        post,
+        Sent { hint: described.size_hint(), headers: custom, has_own_url: endpoint.origin().is_some() },
+    ))
 }
 
-/// Judges an outcome. `hint` precedes the reason, because the log keeps only its beginning.
-pub(super) fn verdict(outcome: PostOutcome, hint: &str) -> Verdict {
-    let retry = |rest, why| Disposition::Nack { rest, why: format!("{hint}{why}") };
+/// Judges an outcome. The hint precedes the reason, because the log keeps only its beginning.
+pub(super) fn verdict(outcome: PostOutcome, sent: &Sent) -> Verdict {
+    let reason = |why| format!("{}{}", sent.hint, without_values(why, &sent.headers));
+    let retry = |rest, why| Disposition::Nack { rest, why: reason(why) };
     match outcome {
-        PostOutcome::Accepted => Verdict::Settle(Disposition::Ack),
-        PostOutcome::Failed { why, retry_after } if !retry_after.is_zero() => {
+        PostOutcome::Accepted { .. } => Verdict::Settle(Disposition::Ack),
+        PostOutcome::Failed { why, retry_after, .. } if sent.has_own_url => {
+            Verdict::Settle(retry(Some(nanos(retry_after)).filter(|_| !retry_after.is_zero()), why))
+        }
+        PostOutcome::Rejected { status: GONE, why } if sent.has_own_url => {
+            Verdict::Settle(Disposition::Term { why: reason(why) })
+        }
+        PostOutcome::Failed { why, retry_after, .. } if !retry_after.is_zero() => {
             Verdict::Rest(retry_after, retry(Some(nanos(retry_after)), why))
         }
-        PostOutcome::Rejected { status: GONE, why } => Verdict::Gone { why },
+        PostOutcome::Rejected { status: GONE, why } => {
+            Verdict::Gone { why: without_values(why, &sent.headers) }
+        }
         // Errors such as a wrong password or a misconfigured proxy are not caused by the event.
         PostOutcome::Failed { why, .. } | PostOutcome::Rejected { why, .. } => {
             Verdict::Settle(retry(None, why))
@@ -70,4 +115,26 @@ pub(super) fn verdict(outcome: PostOutcome, hint: &str) -> Verdict {
     }
 }
 
+/// Removes an event's URL from its meta. It must lie within the endpoint's origin, because a
+/// publisher can write any meta.
+fn take_url(event: &mut NewEvent, origin: &str) -> Result<String, String> {
+    let url = event.meta.extract_if(.., |(key, _)| key == WEBHOOK_URL_KEY).last();
+    let url = url.and_then(|(_, url)| WebhookUrl::parse(&url).ok()).filter(|url| url.origin == origin);
+    url.map(|url| url.text)
+        .ok_or_else(|| format!("the event's meta {WEBHOOK_URL_KEY} is not a URL of {origin}"))
+}
+
+/// Hides the values of headers in a receiver's answer, and their last words, such as the token after
+/// `Bearer`.
+fn without_values(why: String, headers: &[Header]) -> String {
+    let secrets = headers
+        .iter()
+        .flat_map(|header| [header.value.as_str(), header.value.rsplit(' ').next().unwrap_or_default()]);
+    secrets
+        .filter(|secret| secret.len() >= HIDDEN_BYTES_MIN)
+        .fold(why, |why, secret| why.replace(secret, "(hidden)"))
+}
+
+/// A shorter value would match ordinary words and statuses.
+const HIDDEN_BYTES_MIN: usize = 6;
 const GONE: u16 = 410;

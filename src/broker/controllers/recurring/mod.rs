@@ -4,6 +4,7 @@
 //! Concurrent brokers are safe: the partition rejects a plan that does not follow the schedule's
 //! previous one. Reviews run in the same task, so no plan is extended while it is being replaced.
 
+mod catch_up;
 mod drift;
 mod plan;
 mod review;
@@ -17,7 +18,7 @@ use chronon_core::types::GroupId;
 use crate::task::{Context, Next, Step};
 use crate::topics;
 use crate::units::nanos;
-pub(crate) use plan::occurrence;
+pub(crate) use plan::{extend, occurrence};
 use review::Review;
 
 /// Plans and reviews the schedules of one group, for as long as the broker runs.

@@ -4,48 +4,87 @@ use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, NewEvent
 use chronon_core::types::GroupId;
 use jiff::Timestamp;
 
+use super::catch_up;
 use super::drift::AT_ONCE;
-use crate::api::{Partition, Refused};
+use crate::api::{CatchUp, Partition, Refused};
+use crate::recurrence::{Series, Terms};
 use crate::report::{Report, ScheduleNotice};
-use crate::task::{Context, Step};
+use crate::task::{Context, Step, Value};
 use crate::units::usize_of;
 use crate::{recurrence, topics};
 
 /// Continues a schedule's plan where it ends.
-pub(super) fn extend(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Step<()> {
+pub(crate) fn extend(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Step<()> {
     let topic = topics::existing(cx, &schedule.topic)?;
     let partition = cx.placement().partition_of(&topic, &schedule.name);
     let template = cx.event(group, schedule.made)?;
-    let mut instants = instants(cx, schedule, schedule.until_ms, AT_ONCE)?;
+    let terms = Terms::of(&template).map_err(Refused::Invalid)?;
+    if terms.options.catch_up != CatchUp::All {
+        let now_ms = topics::log_time_ms(cx, &partition)?;
+        let plan = evaluate(cx, schedule, terms, |series| catch_up::plan(series, schedule.until_ms, now_ms))?;
+        // A full topic would refuse an occurrence that is a millisecond early.
+        if plan.dues.iter().any(|(_, due_ms)| *due_ms > now_ms) && room(cx, &partition)? == Some(0) {
+            return Ok(());
+        }
+        return submit(cx, (&partition, schedule), &template, plan.dues, plan.until_ms);
+    }
+    let due_ms = |at: &i64| terms.due_ms((&schedule.topic, &schedule.name), *at);
+    let after_ms = start_of_plan(cx, schedule, terms)?;
+    let mut instants = instants(cx, (schedule, terms), after_ms, AT_ONCE)?;
     // A refused occurrence is never planned again. One that is due needs no room.
-    if let Some(view) = topics::partition_view(cx, &partition)? {
-        let room = view.config.pending_max.saturating_sub(view.scheduled);
+    if let Some(room) = room(cx, &partition)? {
         let mut now_ms = cx.wall_ms()?;
         // The partition decides by the log's time, which may be behind this node's clock.
         if usize_of(room) < instants.len() && instants[0] <= now_ms {
             now_ms = topics::log_time_ms(cx, &partition)?;
         }
-        let fitting = instants.partition_point(|at| *at <= now_ms).saturating_add(usize_of(room));
-        if fitting == 0 {
+        let fitting = instants.partition_point(|at| due_ms(at) <= now_ms).saturating_add(usize_of(room));
+        if fitting == 0 && !instants.is_empty() {
             return Ok(());
         }
         instants.truncate(fitting);
     }
-    let dues = instants.iter().map(|at| (*at, *at));
-    submit(cx, (&partition, schedule), &template, dues, instants.last().copied())
+    let dues = instants.iter().map(|at| (*at, due_ms(at)));
+    let until_ms = instants.last().map(|last| (schedule.until_ms + 1).max(*last));
+    submit(cx, (&partition, schedule), &template, dues, until_ms)
+}
+
+/// Returns the time after which the instants of the next plan lie. A schedule that was just declared,
+/// resumed or restored may have an instant in the past whose jitter makes it due in the future.
+fn start_of_plan(cx: &mut Context<'_>, schedule: &RecurringView, terms: Terms) -> Step<i64> {
+    let until_ms = schedule.until_ms;
+    if terms.options.jitter_ms == 0 || !schedule.planned.is_empty() {
+        return Ok(until_ms);
+    }
+    let next = evaluate(cx, schedule, terms, |series| series.due_after(until_ms, 1))?;
+    Ok(next.first().map_or(until_ms, |(at, _)| until_ms.min(at - 1)))
+}
+
+/// Returns the number of further events that a partition can schedule, if it exists.
+fn room(cx: &mut Context<'_>, partition: &Partition) -> Step<Option<u64>> {
+    let view = topics::partition_view(cx, partition)?;
+    Ok(view.map(|view| view.config.pending_max.saturating_sub(view.scheduled)))
 }
 
 /// Returns the next `count` instants of a schedule's rule.
 pub(super) fn instants(
     cx: &mut Context<'_>,
-    schedule: &RecurringView,
+    (schedule, terms): (&RecurringView, Terms),
     after_ms: i64,
     count: usize,
 ) -> Step<Vec<i64>> {
+    evaluate(cx, schedule, terms, |series| series.instants(after_ms, count))
+}
+
+fn evaluate<T: Value>(
+    cx: &mut Context<'_>,
+    schedule: &RecurringView,
+    terms: Terms,
+    compute: impl FnOnce(&Series<'_>) -> Result<T, String>,
+) -> Step<T> {
     let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
-    Ok(cx
-        .once(|_| recurrence::instants(&schedule.rule, &zone, after_ms, count))?
-        .map_err(Refused::Invalid)?)
+    let RecurringView { topic, name, rule, .. } = schedule;
+    Ok(cx.once(|_| compute(&Series { topic, name, rule, zone: &zone, terms }))?.map_err(Refused::Invalid)?)
 }
 
 /// Sends occurrences, each as the instant that names it and its due time. The plan reaches to
@@ -90,7 +129,8 @@ pub(crate) fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i
     };
     let ordering_key =
         if template.ordering_key.is_empty() { schedule.name.clone() } else { template.ordering_key.clone() };
-    NewEvent { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template.clone() }
+    let template = recurrence::without_terms(template.clone());
+    NewEvent { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
 }
 
 /// Returns the instant that names an occurrence.

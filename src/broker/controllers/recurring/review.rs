@@ -15,7 +15,7 @@ use chronon_core::types::{GroupId, Op};
 use super::drift::{self, AT_ONCE, Exception, Verdict};
 use super::plan::{self, instant_of, notify};
 use crate::api::{Partition, Refused};
-use crate::recurrence::{self, Timetable};
+use crate::recurrence::{self, Terms, Timetable};
 use crate::report::ScheduleNotice;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
@@ -109,7 +109,8 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     let known = topics::existing(cx, topic)?;
     let partition = cx.placement().partition_of(&known, name);
     let event = cx.event(group, seen.made)?;
-    let (has_scheduled, exceptions) = inspect(cx, &partition, seen)?;
+    let terms = Terms::of(&event).map_err(Refused::Invalid)?;
+    let (has_scheduled, exceptions) = inspect(cx, &partition, (seen, terms))?;
     let view = topics::view(cx, &partition, EventsQuery::Recurring { topic: topic.clone() })?;
     let is_unchanged = matches!(&*view, EventsView::Recurring(rows) if rows.contains(seen));
     if !is_unchanged || !has_scheduled || !cx.leads(group)? || verdict(cx, seen)? != Ok(Verdict::Replace) {
@@ -127,8 +128,10 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         None => return Ok(None),
     };
     let count = if exceptions.is_empty() { AT_ONCE } else { 2 * AT_ONCE };
-    let instants = plan::instants(cx, seen, until_ms, count)?;
+    let instants = plan::instants(cx, (seen, terms), until_ms, count)?;
     let dues = drift::carry_over(&planned(seen), &exceptions, &instants, until_ms);
+    let jittered = |(at, due_ms)| (at, if due_ms == at { terms.due_ms((topic, name), at) } else { due_ms });
+    let dues = dues.into_iter().map(jittered);
     let schedule = RecurringView { revision, until_ms, ..seen.clone() };
     plan::submit(cx, (&partition, &schedule), &event, dues, instants.last().copied())?;
     notify(cx, seen, ScheduleNotice::PlanReplaced)?;
@@ -139,7 +142,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
 fn inspect(
     cx: &mut Context<'_>,
     partition: &Partition,
-    schedule: &RecurringView,
+    (schedule, terms): (&RecurringView, Terms),
 ) -> Step<(bool, Exceptions)> {
     let ((_, has_scheduled), exceptions) =
         cx.collect((0, false), |cx, (index, has_scheduled), exceptions| {
@@ -159,7 +162,7 @@ fn inspect(
                     ..
                 })) => {
                     *has_scheduled = true;
-                    if *due_ms != at || at <= now_ms {
+                    if *due_ms != terms.due_ms((&schedule.topic, &schedule.name), at) || at <= now_ms {
                         exceptions.push((at, Exception::Due(*due_ms)));
                     }
                 }

@@ -21,7 +21,7 @@ use crate::types::Op;
 #[bincode(crate = "crate::codec::wire")]
 #[non_exhaustive]
 pub enum ExtendedCommand {
-    /// Settles deliveries, some of which the group's filter left out.
+    /// Settles deliveries that the group's filter left out, or that were posted to a webhook.
     Settle {
         /// The topic.
         topic: String,
@@ -31,6 +31,8 @@ pub enum ExtendedCommand {
         member: MemberId,
         /// At most 4,096. `true` marks an `Ack` for an event that no consumer saw.
         settlements: Vec<(Settlement, bool)>,
+        /// Empty, or for each settlement the HTTP status with which a receiver answered.
+        statuses: Vec<Option<u16>>,
         /// The answer lists the member's grants after this one.
         after: Option<GrantId>,
     },
@@ -58,12 +60,14 @@ pub enum ExtendedCommand {
     /// Publishes an event and cancels the scheduled events of its name.
     ///
     /// The answer is a duplicate if the name's last event has already become due. A retry after a
-    /// lost answer therefore never causes a second delivery.
+    /// lost answer therefore never causes a second delivery, unless it `rearms`.
     Replace {
         /// The topic.
         topic: String,
         /// The new event. Its `allow_duplicate` is not consulted.
         event: NewEvent,
+        /// True to publish it even if the last event of its name has become due.
+        rearms: bool,
     },
     /// Creates or changes a recurring schedule. A paused schedule stays paused.
     Recur {

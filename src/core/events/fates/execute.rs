@@ -25,6 +25,7 @@ impl EventsState {
         for number in numbers {
             if let Some(partition) = self.partitions.get_mut(&number) {
                 partition.tracks_fates = true;
+                partition.groups.values_mut().for_each(|group| group.records_attempts = true);
                 partition.adopt_duplicates();
             }
         }
@@ -40,9 +41,9 @@ impl EventsState {
             return Err(EventsError::Malformed);
         }
         match command {
-            ExtendedCommand::Settle { topic, group, member, settlements, after } => {
-                self.settle((&topic, &group), member, settlements, after, moment).map(ExtendedAnswer::Base)
-            }
+            ExtendedCommand::Settle { topic, group, member, settlements, statuses, after } => self
+                .settle((&topic, &group), member, (settlements, &statuses), after, moment)
+                .map(ExtendedAnswer::Base),
             ExtendedCommand::Cancel { topic, event } => {
                 let (partition, agenda) = self.partition(&topic)?;
                 Ok(ExtendedAnswer::Cancelled(partition.cancel_named(NameHash::of(&event), None, agenda)))
@@ -53,10 +54,10 @@ impl EventsState {
                 partition.grant(None, moment, agenda);
                 Ok(ExtendedAnswer::Base(EventsAnswer::Rescheduled { offset, due_ms }))
             }
-            ExtendedCommand::Replace { topic, event } => {
+            ExtendedCommand::Replace { topic, event, rearms } => {
                 let (partition, agenda) = self.partition(&topic)?;
                 let stored = Stored { op: moment.op, index, item: 0 };
-                let (published, cancelled) = partition.replace(&event, stored, moment, agenda);
+                let (published, cancelled) = partition.replace((&event, rearms), stored, moment, agenda);
                 partition.grant(None, moment, agenda);
                 Ok(ExtendedAnswer::Replaced { published, cancelled })
             }
@@ -140,7 +141,7 @@ impl Partition {
 
     fn replace(
         &mut self,
-        event: &NewEvent,
+        (event, rearms): (&NewEvent, bool),
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
@@ -150,7 +151,8 @@ impl Partition {
         let has_fired = |newest: &&Named| {
             newest.fate != Fate::Cancelled && !newest.is_over(moment.now, self.config.dedup_window)
         };
-        if self.ids.scheduled(name).next().is_none()
+        if !rearms
+            && self.ids.scheduled(name).next().is_none()
             && let Some(fired) = self.ids.newest(name).filter(has_fired)
         {
             return (Published::Duplicate { offset: fired.offset }, Vec::new());

@@ -12,6 +12,7 @@
 //! * An event or delivery is [`EventStatus::Processed`] only if a consumer acknowledged it.
 //! * Every scheduled event can be found, moved and cancelled by its name.
 
+mod activity;
 mod commands;
 mod execute;
 mod queries;
@@ -20,6 +21,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
+pub use activity::{Activity, GroupActivity};
 pub use commands::{ExtendedAnswer, ExtendedCommand};
 pub use queries::{FateQuery, FateReport, FateView, NamedEvents, Statuses};
 

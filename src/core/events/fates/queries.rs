@@ -4,9 +4,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::EventStatus;
+use super::activity::Activity;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::Stored;
 use crate::events::api::view::{EventView, EventsQuery, EventsView};
+use crate::events::group::DeliveryAttempt;
 use crate::events::name::EventName;
 
 /// A query about fates. It works under both schemas; schema 1 has recorded less.
@@ -43,6 +45,11 @@ pub enum FateQuery {
     },
     /// Answers a `Kept`, `Endings` or `Past` query, and adds the statuses of each row.
     Rows(EventsQuery),
+    /// Reads the timers and unfinished deliveries of all topics.
+    Activity {
+        /// Topics and consumer groups whose ack timeouts and backoffs do not count as timers.
+        ignored: Vec<(String, String)>,
+    },
 }
 
 /// The answer to a [`FateQuery`].
@@ -62,6 +69,8 @@ pub enum FateView {
     Cancelled(Vec<u64>),
     /// The answer to the inner query, and one entry for each of its rows.
     Rows(EventsView, Vec<Statuses>),
+    /// The timers and unfinished deliveries.
+    Activity(Activity),
 }
 
 /// The events that one partition knows under a name.
@@ -87,6 +96,8 @@ pub struct FateReport {
     pub view: EventView,
     /// The status of the event, and of each entry of `view.deliveries`.
     pub statuses: Statuses,
+    /// For each entry of `view.deliveries`, its last attempts, oldest first.
+    pub attempts: Vec<Vec<DeliveryAttempt>>,
 }
 
 /// The status of an event and of its deliveries.

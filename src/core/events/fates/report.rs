@@ -27,6 +27,7 @@ impl EventsState {
                 FateView::Cancelled(cancelled.copied().collect())
             }),
             FateQuery::Rows(query) => self.rows(query),
+            FateQuery::Activity { ignored } => Some(FateView::Activity(self.activity(ignored))),
         };
         view.unwrap_or(FateView::Unknown)
     }
@@ -89,7 +90,11 @@ impl Partition {
             self.present().map(move |(_, group)| delivery_status(group, seq, ready))
         });
         let statuses = Statuses { event: self.status(named.fate), deliveries: deliveries.collect() };
-        FateReport { view: self.event_view(named), statuses }
+        let count = ATTEMPTS_MAX / statuses.deliveries.len().max(1);
+        let attempts = retained
+            .into_iter()
+            .flat_map(|(seq, _)| self.present().map(move |(_, group)| group.attempts(seq, count)));
+        FateReport { view: self.event_view(named), statuses, attempts: attempts.collect() }
     }
 
     fn statuses_of_row<'a>(&self, seq: u64, groups: impl Iterator<Item = &'a str>) -> Statuses {
@@ -123,3 +128,5 @@ impl Partition {
 const EVENTS_MAX: usize = 16;
 /// Events under other partition keys in one answer. The caller reads each one from the log.
 const OTHER_KEYS_MAX: usize = 8;
+/// The attempts in the report of one event, which its consumer groups share equally.
+const ATTEMPTS_MAX: usize = 512;

@@ -60,7 +60,14 @@ impl Fixture {
         let grant = self.deliveries(group, 1)[0].grant;
         let settlement = Settlement { granted: grant.op, ..settlement(grant.seq, 1, Disposition::Ack) };
         let (topic, group, settlements) = ("t".to_string(), group.to_string(), vec![(settlement, true)]);
-        let settle = ExtendedCommand::Settle { topic, group, member: MemberId(1), settlements, after: None };
+        let settle = ExtendedCommand::Settle {
+            topic,
+            group,
+            member: MemberId(1),
+            settlements,
+            statuses: Vec::new(),
+            after: None,
+        };
         self.extended(settle).expect("a member");
     }
 
@@ -79,7 +86,7 @@ impl Fixture {
     }
 
     fn replace(&mut self, event: NewEvent) -> (Published, Vec<u64>) {
-        match self.extended(ExtendedCommand::Replace { topic: "t".to_string(), event }) {
+        match self.extended(ExtendedCommand::Replace { topic: "t".to_string(), event, rearms: false }) {
             Ok(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled),
             other => panic!("{other:?}"),
         }

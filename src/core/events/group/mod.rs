@@ -12,6 +12,7 @@
 //! dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek, and
 //! `late.rs` the acknowledgement of an attempt that has timed out.
 
+mod attempts;
 mod grant;
 mod late;
 mod lifecycle;
@@ -22,8 +23,11 @@ mod settle;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::ops::Bound;
 
+use attempts::Success;
+pub use attempts::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
 pub(in crate::events) use grant::Candidate;
 use late::Overdue;
 pub(in crate::events) use lifecycle::Retirement;
@@ -136,6 +140,10 @@ pub(in crate::events) struct Group {
     outcomes: PersistentMap<u64, EventStatus>,
     /// See `late.rs`. Empty under schema 1.
     overdue: PersistentMap<u64, Overdue>,
+    /// True once schema 2 is active. See `attempts.rs` for this and the next two fields.
+    pub(in crate::events) records_attempts: bool,
+    successes: PersistentMap<u64, Success>,
+    histories: PersistentMap<u64, Vec<DeliveryAttempt>>,
     members: BTreeMap<MemberId, Member>,
 }
 
@@ -174,6 +182,9 @@ impl Group {
             unsettled: PersistentMap::default(),
             outcomes: PersistentMap::default(),
             overdue: PersistentMap::default(),
+            records_attempts: false,
+            successes: PersistentMap::default(),
+            histories: PersistentMap::default(),
             members: BTreeMap::new(),
         }
     }

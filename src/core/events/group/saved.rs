@@ -1,8 +1,11 @@
 //! The snapshot rows of a consumer group: one for each member and each delivery.
 
+use alloc::vec::Vec;
 use core::ops::Bound;
 
-use super::{Backoff, DeadLetter, Group, GroupKey, Member, Open, Overdue, Unsettled};
+use super::{
+    Backoff, DeadLetter, DeliveryAttempt, Group, GroupKey, Member, Open, Overdue, Success, Unsettled,
+};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
@@ -26,6 +29,8 @@ pub(in crate::events) enum GroupRow {
     Revived(u64),
     Outcome(u64, EventStatus),
     Overdue(u64, Overdue),
+    Success(u64, Success),
+    History(u64, Vec<DeliveryAttempt>),
 }
 
 /// The key of a row within its group. Rows are written in this order.
@@ -46,6 +51,8 @@ pub(in crate::events) enum GroupRowKey {
     Revived(u64),
     Outcome(u64),
     Overdue(u64),
+    Success(u64),
+    History(u64),
 }
 
 impl GroupRow {
@@ -64,6 +71,8 @@ impl GroupRow {
             Self::Revived(seq) => GroupRowKey::Revived(*seq),
             Self::Outcome(seq, _) => GroupRowKey::Outcome(*seq),
             Self::Overdue(seq, _) => GroupRowKey::Overdue(*seq),
+            Self::Success(seq, _) => GroupRowKey::Success(*seq),
+            Self::History(seq, _) => GroupRowKey::History(*seq),
         }
     }
 }
@@ -83,11 +92,12 @@ impl Group {
 
     fn saved_deliveries(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
         use GroupRowKey::{
-            Again, Backoff, Busy, Dead, Earlier, Held, Open, Outcome, Overdue, Revived, Settled, Unsettled,
+            Again, Backoff, Busy, Dead, Earlier, Held, History, Open, Outcome, Overdue, Revived, Settled,
+            Success, Unsettled,
         };
         let last = |place: GroupRowKey| match place {
             Open(key) | Backoff(key) | Again(key) | Busy(key) | Settled(key) | Dead(key) | Unsettled(key)
-            | Earlier(key) | Revived(key) | Outcome(key) | Overdue(key) => key,
+            | Earlier(key) | Revived(key) | Outcome(key) | Overdue(key) | Success(key) | History(key) => key,
             Held(_) | GroupRowKey::Head | GroupRowKey::Member(_) => 0,
         };
         let last = last(after);
@@ -117,6 +127,11 @@ impl Group {
         let overdue = section(&self.overdue, after, (Overdue(0), Overdue(u64::MAX)), &last)
             .map(|(seq, overdue)| GroupRow::Overdue(*seq, *overdue));
         let dead = dead.chain(unsettled).chain(earlier).chain(revived).chain(outcomes).chain(overdue);
+        let successes = section(&self.successes, after, (Success(0), Success(u64::MAX)), &last)
+            .map(|(seq, success)| GroupRow::Success(*seq, *success));
+        let histories = section(&self.histories, after, (History(0), History(u64::MAX)), &last)
+            .map(|(seq, history)| GroupRow::History(*seq, history.clone()));
+        let dead = dead.chain(successes).chain(histories);
         open.chain(resting).chain(again).chain(held).chain(busy).chain(settled).chain(dead)
     }
 
@@ -160,6 +175,12 @@ impl Group {
             GroupRow::Outcome(seq, status) => self.note_outcome(seq, status),
             GroupRow::Overdue(seq, overdue) => {
                 self.overdue.insert(seq, overdue);
+            }
+            GroupRow::Success(seq, success) => {
+                self.successes.insert(seq, success);
+            }
+            GroupRow::History(seq, history) => {
+                self.histories.insert(seq, history);
             }
         }
     }

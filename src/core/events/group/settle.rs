@@ -5,7 +5,7 @@
 use alloc::format;
 use alloc::string::{String, ToString};
 
-use super::{Backoff, DeadLetter, Group, GroupKey, Moment, Open, Unsettled};
+use super::{AttemptOutcome, Backoff, DeadLetter, Group, GroupKey, Moment, Open, Unsettled};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{Disposition, MemberId, Mode, Settlement};
 use crate::events::topic::WHY_BYTES_MAX;
@@ -70,6 +70,7 @@ impl Group {
             }
             Disposition::Nack { rest, why } => self.fail(place, seq, (&why, rest), moment, agenda),
             Disposition::Term { why } => {
+                self.note_attempt(seq, (attempt, AttemptOutcome::Failed), &why, moment.now);
                 self.close(place, seq, agenda);
                 self.make_dead_letter(seq, open, &why, moment);
             }
@@ -116,6 +117,7 @@ impl Group {
         agenda: &mut Agenda,
     ) {
         let Some(open) = self.close(place, seq, agenda) else { return };
+        self.note_attempt(seq, (open.attempt, AttemptOutcome::Failed), why, moment.now);
         // This attempt is used now, so an earlier one can no longer be acknowledged.
         self.overdue.remove(&seq);
         let (attempt, most) = (open.attempt, self.head.options.attempts_max);
@@ -254,6 +256,8 @@ impl Group {
         self.unsettled.remove(&seq);
         self.outcomes.remove(&seq);
         self.earlier.remove(seq);
+        self.successes.remove(&seq);
+        self.histories.remove(&seq);
     }
 
     /// Drops a dead letter because retention is removing its event.

@@ -320,7 +320,9 @@ impl Partition {
         }
         let number = self.next_group();
         let start = self.place_of(options.start);
-        self.groups.insert(number, Group::new(name.to_string(), options.clone(), start, moment.op));
+        let mut group = Group::new(name.to_string(), options.clone(), start, moment.op);
+        group.records_attempts = self.tracks_fates;
+        self.groups.insert(number, group);
         Ok(number)
     }
 

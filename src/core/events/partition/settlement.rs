@@ -4,15 +4,15 @@ use alloc::vec::Vec;
 
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{EventsAnswer, Settled};
-use crate::events::api::command::{GrantId, MemberId, Settlement};
+use crate::events::api::command::{Disposition, GrantId, MemberId, Settlement};
 use crate::events::api::error::EventsError;
-use crate::events::group::Moment;
+use crate::events::group::{AttemptOutcome, Moment};
 use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
 
 impl Partition {
     /// Applies settlements and renews the member's lease. Each settlement has a flag that is true
-    /// if the group's filter left the event out.
+    /// if the group's filter left the event out. `statuses` is empty, or has the HTTP status of each.
     ///
     /// # Errors
     /// [`EventsError::UnknownGroup`]; [`EventsError::NotAMember`], unless a former member settles
@@ -20,7 +20,7 @@ impl Partition {
     pub(in crate::events) fn settle(
         &mut self,
         (group, member): (&str, MemberId),
-        settlements: Vec<(Settlement, bool)>,
+        (settlements, statuses): (Vec<(Settlement, bool)>, &[Option<u16>]),
         after: Option<GrantId>,
         moment: Moment,
         agenda: &mut Agenda,
@@ -36,8 +36,23 @@ impl Partition {
         let mut results = Vec::with_capacity(settlements.len());
         for (settlement, is_filtered) in settlements {
             let Some(group) = self.groups.get_mut(&number) else { break };
+            let (seq, attempt, status) =
+                (settlement.seq, settlement.attempt, statuses.get(results.len()).copied().flatten());
+            // The group records failures itself, because timeouts cause them too.
+            let (is_recorded, outcome) = match settlement.disposition {
+                Disposition::Ack if !is_filtered => (true, Some(AttemptOutcome::Succeeded)),
+                Disposition::Release if status.is_some() => (true, Some(AttemptOutcome::Released)),
+                Disposition::Nack { .. } | Disposition::Term { .. } => (true, None),
+                Disposition::Ack | Disposition::Release | Disposition::InProgress => (false, None),
+            };
             results.push(match group.settle(place, member, settlement, moment, agenda) {
                 Ok(ended) => {
+                    if let Some(outcome) = outcome {
+                        group.note_attempt(seq, (attempt, outcome), "", moment.now);
+                    }
+                    if let Some(status) = status.filter(|_| is_recorded) {
+                        group.note_status(seq, status);
+                    }
                     if let Some(ended) = ended {
                         if is_filtered {
                             self.note_outcome(number, ended.seq(), EventStatus::Filtered);

@@ -40,8 +40,14 @@ fn a_member_attaches_with_a_lease_of_100_ms_to_an_hour() {
 #[test]
 fn a_full_disk_allows_the_settlements_of_a_filtered_group() {
     let (topic, group) = ("t".to_string(), "g".to_string());
-    let settle =
-        ExtendedCommand::Settle { topic, group, member: MemberId(1), settlements: Vec::new(), after: None };
+    let settle = ExtendedCommand::Settle {
+        topic,
+        group,
+        member: MemberId(1),
+        settlements: Vec::new(),
+        statuses: Vec::new(),
+        after: None,
+    };
     let body = settle.body();
     assert!(Events.allowed_when_disk_full(&EventsState::default(), &body));
     assert!(!Events.allowed_when_disk_full(&EventsState::default(), &body[..body.len() - 1]));

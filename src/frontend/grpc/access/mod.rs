@@ -38,7 +38,7 @@ impl Peer {
 
     /// Returns the credential of a request to `path`, unless the broker refuses it. A header takes
     /// precedence over the certificate.
-    pub(super) async fn admit(
+    pub(crate) async fn admit(
         &self,
         broker: &BrokerHandle,
         path: &str,

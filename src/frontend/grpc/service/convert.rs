@@ -55,9 +55,7 @@ pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
     if event.payload.len() > PAYLOAD_BYTES_MAX {
         return invalid("payload exceeds 4MB limit");
     }
-    if event.payload.is_empty() {
-        return invalid("payload is required");
-    }
+
     let due = match (event.delay_ms, event.schedule_ts) {
         (None, 0) => return invalid("schedule_ts is required"),
         // A client that sets a time may also send an explicit delay of 0.
@@ -192,7 +190,7 @@ pub(super) fn delivery(delivered: Delivered) -> Delivery {
 
 /// Formats a delivery id: partition, position in the ready sequence, op of the grant, attempt,
 /// member and consumer group.
-fn delivery_id(of: &Membership, grant: GrantId, attempt: u32) -> String {
+pub(crate) fn delivery_id(of: &Membership, grant: GrantId, attempt: u32) -> String {
     let Membership { partition, group, member } = of;
     let mut id = String::with_capacity(DELIVERY_ID_BYTES + group.len());
     let written = write!(id, "{partition}.{}.{}.{attempt}.{:x}.{group}", grant.seq, grant.op.get(), member.0);
@@ -201,7 +199,7 @@ fn delivery_id(of: &Membership, grant: GrantId, attempt: u32) -> String {
 }
 
 /// Parses a delivery id into its member, grant and attempt.
-pub(super) fn read_delivery_id(id: &str) -> Option<(Membership, GrantId, u32)> {
+pub(crate) fn read_delivery_id(id: &str) -> Option<(Membership, GrantId, u32)> {
     let mut parts = id.splitn(6, '.');
     let partition = parts.next()?.parse().ok()?;
     let seq = parts.next()?.parse().ok()?;

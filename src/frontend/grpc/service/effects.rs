@@ -1,10 +1,10 @@
 //! `EffectService`: manages webhook endpoints, and serves pull workers (see `pull.rs`).
 
-use chronon_core::catalog::{Endpoint, TOPIC_SCHEME};
+use chronon_core::catalog::{Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, given_span, span_ms};
-use super::{Api, given, respond, status};
+use super::{Api, given, pull, respond, status};
 use chronon_broker::api::{EndpointState, ListEndpoints, Refused, RemoveEndpoint, Resolution, SetEndpoint};
 use chronon_server::allowed::Allowed;
 use chronon_wire::proto::cronos_db as pb;
@@ -21,9 +21,20 @@ use chronon_wire::status::{BreakerReport, EndpointReport};
 impl Api {
     /// Describes an endpoint. One that this node's allow-list excludes is still accepted, because
     /// nodes are configured one at a time and a backup must restore completely.
-    fn endpoint_message(&self, topic: String, endpoint: &Endpoint) -> ext::Endpoint {
-        let forbidden = !endpoint.target.starts_with(TOPIC_SCHEME) && !self.0.poster.allows(&endpoint.target);
+    pub(super) fn endpoint_message(&self, topic: String, endpoint: &Endpoint) -> ext::Endpoint {
+        let forbidden =
+            endpoint.topic().or(endpoint.origin()).is_none() && !self.0.poster.allows(&endpoint.target);
         ext::Endpoint { forbidden, ..to_message(SetEndpoint::to(topic, endpoint)) }
+    }
+
+    pub(super) fn state_message(
+        &self,
+        EndpointState { topic, endpoint, breaker: worst }: &EndpointState,
+    ) -> ext::Endpoint {
+        ext::Endpoint {
+            breaker: Some(worst.as_ref().map(|(node, report)| breaker(*node, report)).unwrap_or_default()),
+            ..self.endpoint_message(topic.clone(), endpoint)
+        }
     }
 }
 
@@ -51,16 +62,12 @@ impl EffectService for Api {
         request: Request<ListEndpointsRequest>,
     ) -> Result<Response<ListEndpointsResponse>, Status> {
         let states = self.ask(ListEndpoints { topic: given(request.into_inner().topic) }).await?;
-        let endpoints =
-            states.into_iter().map(|EndpointState { topic, endpoint, breaker: worst }| ext::Endpoint {
-                breaker: Some(worst.map(|(node, report)| breaker(node, &report)).unwrap_or_default()),
-                ..self.endpoint_message(topic, &endpoint)
-            });
+        let endpoints = states.iter().map(|state| self.state_message(state));
         Ok(Response::new(ListEndpointsResponse { endpoints: endpoints.collect() }))
     }
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<ClaimResponse>, Status> {
-        let claimed = self.claim_for(request.into_inner()).await.map_err(|error| status(&error))?;
+        let claimed = self.ask(pull::claim_call(request.into_inner())).await?;
         let deliveries = claimed.into_iter().map(convert::delivery).collect();
         Ok(Response::new(ClaimResponse { deliveries }))
     }
@@ -111,7 +118,8 @@ pub(super) fn read(
     SetEndpointRequest { endpoint, secrets }: SetEndpointRequest,
 ) -> Result<SetEndpoint, Refused> {
     let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
-    if !Allowed::is_target(&wanted.target) && !wanted.target.starts_with(TOPIC_SCHEME) {
+    let has_scheme = [TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|scheme| wanted.target.starts_with(scheme));
+    if !Allowed::is_target(&wanted.target) && !has_scheme {
         return Err(Refused::Invalid(format!(
             "target {:?} is neither topic:NAME nor an http or https URL with a path, as in https://hooks.example.com/in",
             wanted.target
@@ -130,6 +138,7 @@ pub(super) fn read(
         secrets,
         rate_per_s: wanted.rate_per_s,
         breaker_failures: wanted.breaker_failures,
+        headers: None,
     })
 }
 

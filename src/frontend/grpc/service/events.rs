@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::CREDITS_MAX;
+use chronon_core::events::{CREDITS_MAX, NewEvent};
 use futures_util::stream::{self, StreamExt as _};
 use prost::Message as _;
 use tokio::time::timeout;
@@ -12,6 +12,7 @@ use super::convert::{self, Wanted};
 use super::{Answers, Api, results, status, wrong_item};
 use crate::grpc::timestamps::now_ms;
 use chronon_broker::api::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
+use chronon_server::broker::Items;
 use chronon_server::net::idle::IDLE_TIMEOUT;
 use chronon_wire::limits::{ANSWER_BYTES_MAX, shorten};
 use chronon_wire::proto::cronos_db as pb;
@@ -22,12 +23,11 @@ impl Api {
     /// gRPC status.
     pub(super) async fn publish_one(
         &self,
-        event: Option<pb::Event>,
-        allow_duplicate: bool,
+        event: Result<(String, NewEvent), Refused>,
         when_full: WhenFull,
     ) -> Result<pb::PublishResponse, Status> {
         let asked_at = Instant::now();
-        let receipt = match convert::published(event, allow_duplicate, now_ms()) {
+        let receipt = match event {
             Ok((topic, event)) => self.begin(Publish { topic, event, when_full }).reply().await,
             Err(invalid) => Err(invalid),
         };
@@ -49,7 +49,7 @@ impl Api {
         let (now_ms, count) = (now_ms(), events.len());
         let (mut valid, mut invalid) = (Vec::with_capacity(count), Vec::new());
         for (index, event) in events.into_iter().enumerate() {
-            match convert::published(Some(event), allow_duplicate, now_ms) {
+            match convert::published(Some(event), allow_duplicate, now_ms).and_then(with_payload) {
                 Ok(event) => valid.push(event),
                 Err(why) => invalid.push((index, why.to_string())),
             }
@@ -77,7 +77,8 @@ impl EventService for Api {
         request: Request<pb::PublishRequest>,
     ) -> Result<Response<pb::PublishResponse>, Status> {
         let pb::PublishRequest { event, allow_duplicate } = request.into_inner();
-        self.publish_one(event, allow_duplicate, WhenFull::Refuse).await.map(Response::new)
+        let event = convert::published(event, allow_duplicate, now_ms()).and_then(with_payload);
+        self.publish_one(event, WhenFull::Refuse).await.map(Response::new)
     }
 
     async fn publish_batch(
@@ -129,35 +130,10 @@ impl EventService for Api {
                 "the stream ended without a subscribe request; send one as the stream's first message",
             )
         })?;
-        let options = Wanted {
-            mode: wanted.mode(),
-            start_offset: wanted.start_offset,
-            attempts_max: wanted.max_deliver,
-            ack_timeout_ms: wanted.ack_timeout_ms,
-            rest_ms: wanted.backoff_ms,
-            rest_max_ms: wanted.backoff_max_ms,
-            filter: wanted.filter,
-        };
-        let (topic, group) = (wanted.topic, wanted.consumer_group);
-        let subscribe = Subscribe {
-            topic: topic.clone(),
-            group: group.clone(),
-            partition_id: wanted.partition_id,
-            options: options.into(),
-            subscription_id: wanted.subscription_id,
-            credits: credits(wanted.max_buffer_size)?.unwrap_or(CREDITS),
-            deliveries_max: if wanted.max_events == 0 { u64::MAX } else { wanted.max_events },
-        };
+        let subscribe = subscribe_call(wanted)?;
+        let (topic, group) = (subscribe.topic.clone(), subscribe.group.clone());
         let items = self.open(subscribe).await?;
         let (api, subscription) = (self.for_stream(), items.call());
-        let deliveries = results(items).flat_map(|item| {
-            let (deliveries, error) = match item {
-                Ok(Item::Deliveries(deliveries)) => (deliveries, None),
-                Ok(_) => (Vec::new(), Some(wrong_item())),
-                Err(error) => (Vec::new(), Some(status(&error))),
-            };
-            stream::iter(deliveries.into_iter().map(convert::delivery).map(Ok).chain(error.map(Err)))
-        });
         // Later requests add nothing to the stream but an error, which ends it.
         let errors = requests.filter_map(move |request| {
             let (api, credits) =
@@ -169,7 +145,7 @@ impl EventService for Api {
                 }
             }
         });
-        Ok(Response::new(stream::select(deliveries, errors).boxed()))
+        Ok(Response::new(stream::select(deliveries(items), errors).boxed()))
     }
 
     async fn ack(
@@ -185,6 +161,48 @@ impl EventService for Api {
     ) -> Result<Response<Self::ReplayStream>, Status> {
         self.begin_replay(request.into_inner()).await.map(Response::new)
     }
+}
+
+/// Refuses an empty payload, as ChronosDB does. Chronon's own calls accept one.
+fn with_payload((topic, event): (String, NewEvent)) -> Result<(String, NewEvent), Refused> {
+    if event.payload.as_slice().is_empty() {
+        return Err(Refused::Invalid("payload is required".to_owned()));
+    }
+    Ok((topic, event))
+}
+
+pub(super) fn subscribe_call(wanted: pb::SubscribeRequest) -> Result<Subscribe, Status> {
+    let options = Wanted {
+        mode: wanted.mode(),
+        start_offset: wanted.start_offset,
+        attempts_max: wanted.max_deliver,
+        ack_timeout_ms: wanted.ack_timeout_ms,
+        rest_ms: wanted.backoff_ms,
+        rest_max_ms: wanted.backoff_max_ms,
+        filter: wanted.filter,
+    };
+    Ok(Subscribe {
+        topic: wanted.topic,
+        group: wanted.consumer_group,
+        partition_id: wanted.partition_id,
+        options: options.into(),
+        subscription_id: wanted.subscription_id,
+        credits: credits(wanted.max_buffer_size)?.unwrap_or(CREDITS),
+        deliveries_max: if wanted.max_events == 0 { u64::MAX } else { wanted.max_events },
+    })
+}
+
+/// Encodes the items of a subscription.
+pub(super) fn deliveries(items: Items) -> Answers<pb::Delivery> {
+    let deliveries = results(items).flat_map(|item| {
+        let (deliveries, error) = match item {
+            Ok(Item::Deliveries(deliveries)) => (deliveries, None),
+            Ok(_) => (Vec::new(), Some(wrong_item())),
+            Err(error) => (Vec::new(), Some(status(&error))),
+        };
+        stream::iter(deliveries.into_iter().map(convert::delivery).map(Ok).chain(error.map(Err)))
+    });
+    deliveries.boxed()
 }
 
 /// Reads `max_buffer_size`; `None` if it is not set.

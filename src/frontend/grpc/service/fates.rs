@@ -4,11 +4,11 @@
 //! therefore `FAILED_TERMINAL` and a filtered delivery `SKIPPED`; `why` and `status` tell them
 //! apart.
 
-use chronon_core::events::{DeliveryState, EventStatus, FateReport};
+use chronon_core::events::{DeliveryAttempt, DeliveryState, EventStatus, FateReport};
 
 use super::convert::{millis, signed};
 use chronon_broker::api::{Fate, Obstacle};
-use chronon_wire::proto::ext::{DeliveryFate, DescribedEvent, EventFate};
+use chronon_wire::proto::ext::{self, AttemptHistory, DeliveryFate, DescribedEvent, EventFate};
 
 pub(super) fn described(fate: &Fate) -> DescribedEvent {
     let statuses = &fate.report.statuses;
@@ -16,10 +16,26 @@ pub(super) fn described(fate: &Fate) -> DescribedEvent {
         fate: Some(event_fate(fate)),
         status: statuses.event.word().to_owned(),
         delivery_statuses: statuses.deliveries.iter().map(|status| status.word().to_owned()).collect(),
+        histories: fate
+            .report
+            .attempts
+            .iter()
+            .map(|all| AttemptHistory { attempts: all.iter().map(attempt).collect() })
+            .collect(),
     }
 }
 
-pub(super) fn event_fate(Fate { partition, report, obstacles }: &Fate) -> EventFate {
+fn attempt(attempt: &DeliveryAttempt) -> ext::DeliveryAttempt {
+    ext::DeliveryAttempt {
+        number: attempt.number,
+        ended_ts: millis(attempt.at),
+        outcome: attempt.outcome.word().to_owned(),
+        http_status: attempt.status.map_or(0, u32::from),
+        reason: attempt.reason.clone(),
+    }
+}
+
+pub(crate) fn event_fate(Fate { partition, report, obstacles }: &Fate) -> EventFate {
     let FateReport { view, statuses, .. } = report;
     let deliveries = view.deliveries.iter().zip(&statuses.deliveries).zip(obstacles);
     let deliveries = deliveries.map(|(((name, state), status), obstacle)| {
@@ -44,7 +60,7 @@ pub(super) fn event_fate(Fate { partition, report, obstacles }: &Fate) -> EventF
     }
 }
 
-pub(super) fn delivery_fate(group: &str, state: &DeliveryState, status: EventStatus) -> DeliveryFate {
+pub(crate) fn delivery_fate(group: &str, state: &DeliveryState, status: EventStatus) -> DeliveryFate {
     let (attempts, until_ts, why) = match (status, state) {
         (EventStatus::Filtered, _) => (0, 0, "the group's filter excludes it"),
         (EventStatus::Skipped, _) => (0, 0, "the group starts after this event"),

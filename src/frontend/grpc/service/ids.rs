@@ -27,8 +27,9 @@ impl EventIdService for Api {
     async fn replace(&self, request: Request<ReplaceRequest>) -> Result<Response<ReplaceResponse>, Status> {
         let asked_at = Instant::now();
         let replaced = async {
-            let (topic, event) = convert::published(request.into_inner().event, true, now_ms())?;
-            self.call(ReplaceEvent { topic, event }).await
+            let ReplaceRequest { event, rearm } = request.into_inner();
+            let (topic, event) = convert::published(event, true, now_ms())?;
+            self.call(ReplaceEvent { topic, event, rearms: rearm }).await
         };
         let (result, replaced) = match replaced.await {
             Ok(replaced) => (convert::response(replaced.receipt), replaced.count),

@@ -3,6 +3,7 @@
 mod acks;
 mod admin;
 mod chronosdb;
+mod clock;
 mod convert;
 mod dead_letters;
 mod effects;
@@ -12,12 +13,14 @@ mod groups;
 mod ids;
 mod lifecycle;
 mod listing;
+mod multi_topic;
 mod pull;
 mod recurring;
 mod replay;
 mod schedule;
 mod streams;
 mod topics;
+mod webhooks;
 
 use std::sync::Arc;
 
@@ -38,6 +41,7 @@ use chronon_wire::proto::cronos_db::raft_service_server::RaftServiceServer;
 use chronon_wire::proto::cronos_db::replication_service_server::ReplicationServiceServer;
 use chronon_wire::proto::cronos_db::transaction_service_server::TransactionServiceServer;
 use chronon_wire::proto::ext::access_service_server::AccessServiceServer;
+use chronon_wire::proto::ext::clock_service_server::ClockServiceServer;
 use chronon_wire::proto::ext::cluster_service_server::ClusterServiceServer;
 use chronon_wire::proto::ext::consensus_service_server::ConsensusServiceServer;
 use chronon_wire::proto::ext::dead_letter_service_server::DeadLetterServiceServer;
@@ -46,8 +50,13 @@ use chronon_wire::proto::ext::event_id_service_server::EventIdServiceServer;
 use chronon_wire::proto::ext::event_stream_server::EventStreamServer;
 use chronon_wire::proto::ext::group_service_server::GroupServiceServer;
 use chronon_wire::proto::ext::lifecycle_service_server::LifecycleServiceServer;
+use chronon_wire::proto::ext::multi_topic_service_server::MultiTopicServiceServer;
+use chronon_wire::proto::ext::recurring_service_server::RecurringServiceServer;
 use chronon_wire::proto::ext::schedule_service_server::ScheduleServiceServer;
 use chronon_wire::proto::ext::topic_service_server::TopicServiceServer;
+use chronon_wire::proto::ext::webhook_service_server::WebhookServiceServer;
+pub(crate) use convert::{delivery_id, read_delivery_id};
+pub(crate) use fates::{delivery_fate, event_fate};
 
 /// The type that implements every service. It holds a credential only after [`Api::for_stream`].
 #[derive(Clone, Debug)]
@@ -150,6 +159,10 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(ScheduleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(DeadLetterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(ClusterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(ClockServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(MultiTopicServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(RecurringServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(WebhookServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(AccessServiceServer::new(api()).max_decoding_message_size(ACCESS_REQUEST_BYTES_MAX))
 }
 

@@ -7,28 +7,13 @@ use tonic::{Response, Status};
 use super::Api;
 use super::convert::Wanted;
 use super::fates::read_status;
-use chronon_broker::api::{Claim, Delivered, Refused};
+use chronon_broker::api::{Claim, Refused};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext::{
     ClaimRequest, ListByStateRequest, ListByStateResponse, ListEffectsRequest, SettleResponse,
 };
 
 impl Api {
-    pub(super) async fn claim_for(&self, claim: ClaimRequest) -> Result<Vec<Delivered>, Refused> {
-        let options = Wanted {
-            mode: claim.mode(),
-            start_offset: claim.start_offset,
-            attempts_max: claim.max_deliver,
-            ack_timeout_ms: claim.lease_ms,
-            rest_ms: claim.backoff_ms,
-            rest_max_ms: claim.backoff_max_ms,
-            filter: claim.filter,
-        };
-        let ClaimRequest { topic, consumer_group: group, worker, count, wait_ms, .. } = claim;
-        let wait = Duration::from_millis(u64::from(wait_ms));
-        self.call(Claim { topic, group, options: options.into(), worker, count, wait }).await
-    }
-
     /// Settles a worker's delivery as an ordinary acknowledgement.
     pub(super) async fn settle_for_worker(
         &self,
@@ -68,6 +53,21 @@ impl Api {
         };
         Ok(listed)
     }
+}
+
+pub(super) fn claim_call(claim: ClaimRequest) -> Claim {
+    let options = Wanted {
+        mode: claim.mode(),
+        start_offset: claim.start_offset,
+        attempts_max: claim.max_deliver,
+        ack_timeout_ms: claim.lease_ms,
+        rest_ms: claim.backoff_ms,
+        rest_max_ms: claim.backoff_max_ms,
+        filter: claim.filter,
+    };
+    let ClaimRequest { topic, consumer_group: group, worker, count, wait_ms, .. } = claim;
+    let wait = Duration::from_millis(u64::from(wait_ms));
+    Claim { topic, group, options: options.into(), worker, count, wait }
 }
 
 /// Returns the states to list, in order.

@@ -1,11 +1,49 @@
-//! Converts recurring schedules between protobuf messages and the broker's types.
+//! `RecurringService`, and the conversion of recurring schedules to and from protobuf messages.
 
 use chronon_core::events::Rule;
+use tonic::{Request, Response, Status};
 
-use super::convert;
-use chronon_broker::api::{Refused, Schedule, SetSchedule};
+use super::{Api, convert, respond, status};
+use crate::grpc::timestamps::{check_event, check_millis, now_ms};
+use chronon_broker::api::{CatchUp, ListSchedules, Refused, Schedule, ScheduleOptions, SetSchedule};
 use chronon_wire::proto::cronos_db::Event;
-use chronon_wire::proto::ext::{Recurring, SetRecurringRequest};
+use chronon_wire::proto::ext::recurring_service_server::RecurringService;
+use chronon_wire::proto::ext::{
+    self, ListRecurringRequest, Recurring, ScheduleDefinition, ScheduleDetail, ScheduleDetails,
+    SetRecurringRequest,
+};
+
+impl Api {
+    pub(super) async fn set_schedule(
+        &self,
+        wanted: SetRecurringRequest,
+        options: ScheduleOptions,
+    ) -> Result<Schedule, Refused> {
+        wanted
+            .event
+            .as_ref()
+            .map_or(Ok(()), |event| check_event(event, now_ms()))
+            .map_err(Refused::Invalid)?;
+        self.call(SetSchedule { options, ..read(wanted)? }).await
+    }
+}
+
+#[tonic::async_trait]
+impl RecurringService for Api {
+    async fn set(&self, request: Request<ScheduleDefinition>) -> Result<Response<ScheduleDetail>, Status> {
+        let ScheduleDefinition { schedule, options } = request.into_inner();
+        let options = read_options(options).map_err(|error| status(&error))?;
+        respond(self.set_schedule(schedule.unwrap_or_default(), options).await.map(to_detail))
+    }
+
+    async fn list(
+        &self,
+        request: Request<ListRecurringRequest>,
+    ) -> Result<Response<ScheduleDetails>, Status> {
+        let schedules = self.ask(ListSchedules { topic: request.into_inner().topic }).await?;
+        Ok(Response::new(ScheduleDetails { schedules: schedules.into_iter().map(to_detail).collect() }))
+    }
+}
 
 pub(super) fn read(wanted: SetRecurringRequest) -> Result<SetSchedule, Refused> {
     let SetRecurringRequest { event, name, cron, zone, every_ms } = wanted;
@@ -19,13 +57,39 @@ pub(super) fn read(wanted: SetRecurringRequest) -> Result<SetSchedule, Refused> 
         Event { message_id: name.clone(), schedule_ts: 1, delay_ms: None, ..event },
         false,
     )?;
-    Ok(SetSchedule { topic, name, cron, zone, every_ms, event })
+    Ok(SetSchedule { topic, name, cron, zone, every_ms, event, options: ScheduleOptions::default() })
 }
 
-pub(super) fn to_message(Schedule { topic, name, rule, is_paused, next_ms }: Schedule) -> Recurring {
+pub(super) fn to_message(Schedule { topic, name, rule, is_paused, next_ms, .. }: Schedule) -> Recurring {
     let (cron, zone, every_ms) = match rule {
         Rule::Cron { expression, zone } => (expression, zone, 0),
         Rule::Every { ms } => (String::new(), String::new(), ms),
     };
     Recurring { topic, name, cron, zone, every_ms, paused: is_paused, next_ts: next_ms }
+}
+
+pub(super) fn read_options(options: Option<ext::ScheduleOptions>) -> Result<ScheduleOptions, Refused> {
+    let ext::ScheduleOptions { start_ts, end_ts, count, jitter_ms, catch_up, grace_ms } =
+        options.unwrap_or_default();
+    for (field, at) in [("start_ts", start_ts), ("end_ts", end_ts)] {
+        at.map_or(Ok(()), |at| check_millis(field, at, now_ms())).map_err(Refused::Invalid)?;
+    }
+    let policy = if catch_up.is_empty() { Some(CatchUp::All) } else { CatchUp::of_word(&catch_up) };
+    let unknown = || Refused::Invalid(format!("catch_up is {catch_up:?}: it must be all, latest or skip"));
+    Ok(ScheduleOptions {
+        start_ms: start_ts,
+        end_ms: end_ts,
+        count,
+        jitter_ms,
+        catch_up: policy.ok_or_else(unknown)?,
+        grace_ms,
+    })
+}
+
+pub(super) fn to_detail(schedule: Schedule) -> ScheduleDetail {
+    let ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms } = schedule.options;
+    let catch_up = catch_up.word().to_owned();
+    let options =
+        ext::ScheduleOptions { start_ts: start_ms, end_ts: end_ms, count, jitter_ms, catch_up, grace_ms };
+    ScheduleDetail { schedule: Some(to_message(schedule)), options: Some(options) }
 }

@@ -6,12 +6,12 @@ use tonic::{Request, Response, Status};
 
 use super::convert::{self, signed};
 use super::ids::named;
-use super::recurring::{self, to_message};
+use super::recurring::to_message;
 use super::{Api, respond, status};
-use crate::grpc::timestamps::{check_event, check_millis, now_ms};
+use crate::grpc::timestamps::{check_millis, now_ms};
 use chronon_broker::api::{
     Backfill, CancelEvents, DeleteSchedule, GetScheduled, ListScheduled, ListSchedules, PauseSchedule,
-    Refused, RescheduleEvents, Rescheduled, TriggerSchedule,
+    Refused, RescheduleEvents, Rescheduled, ScheduleOptions, TriggerSchedule,
 };
 use chronon_wire::proto::cronos_db::{Event, PublishResponse};
 use chronon_wire::proto::ext::schedule_service_server::ScheduleService;
@@ -44,10 +44,7 @@ impl ScheduleService for Api {
         &self,
         request: Request<SetRecurringRequest>,
     ) -> Result<Response<Recurring>, Status> {
-        let check = |event| check_event(event, now_ms()).map_err(Status::invalid_argument);
-        request.get_ref().event.as_ref().map_or(Ok(()), check)?;
-        let call = recurring::read(request.into_inner()).map_err(|error| status(&error))?;
-        respond(self.call(call).await.map(to_message))
+        respond(self.set_schedule(request.into_inner(), ScheduleOptions::default()).await.map(to_message))
     }
 
     async fn list_recurring(

@@ -10,6 +10,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{Api, RETRY_AFTER, convert};
+use crate::grpc::timestamps::now_ms;
 use chronon_broker::api::WhenFull;
 use chronon_broker::drain::ServingState;
 use chronon_wire::proto::ext::event_stream_server::EventStream;
@@ -53,7 +54,8 @@ impl EventStream for Api {
                 };
                 let (api, sender, refuse) = (api.clone(), sender.clone(), refuse.clone());
                 tokio::spawn(async move {
-                    let published = api.publish_one(event, allow_duplicate, WhenFull::Wait).await;
+                    let event = convert::published(event, allow_duplicate, now_ms());
+                    let published = api.publish_one(event, WhenFull::Wait).await;
                     drop(memory);
                     // One invalid event must not end the stream.
                     let published = published.or_else(|status| match status.code() {

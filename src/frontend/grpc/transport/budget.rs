@@ -1,4 +1,4 @@
-//! A memory budget shared by the large requests of all gRPC calls.
+//! A memory budget shared by the large requests of gRPC and HTTP.
 //!
 //! A per-message limit is not enough: one connection has thousands of calls, and a gzip message of
 //! 16 KiB inflates to 16 MiB.
@@ -10,32 +10,32 @@ use tonic::Status;
 
 /// The shared memory. A clone is the same budget.
 #[derive(Clone, Debug)]
-pub(super) struct Budget {
+pub(crate) struct Budget {
     used: Arc<AtomicUsize>,
     max: usize,
 }
 
 /// One call's part of the budget, returned on drop.
 #[derive(Debug)]
-pub(super) struct Charge {
+pub(crate) struct Charge {
     budget: Budget,
     bytes: AtomicUsize,
 }
 
 impl Budget {
-    pub(super) fn new(max: usize) -> Self {
+    pub(crate) fn new(max: usize) -> Self {
         Self { used: Arc::default(), max }
     }
 
     /// Opens an empty charge.
-    pub(super) fn open(&self) -> Charge {
+    pub(crate) fn open(&self) -> Charge {
         Charge { budget: self.clone(), bytes: AtomicUsize::new(0) }
     }
 }
 
 impl Charge {
     /// Replaces the charge with `bytes`. Short requests are free, so they work under any load.
-    pub(super) fn set(&self, bytes: usize) -> Result<(), Status> {
+    pub(crate) fn set(&self, bytes: usize) -> Result<(), Status> {
         let Budget { used, max } = &self.budget;
         let (before, bytes) = (self.bytes.load(Relaxed), if bytes > FREE_BYTES_MAX { bytes } else { 0 });
         if bytes == before {

@@ -34,7 +34,7 @@ use tonic::service::Routes;
 use tower::ServiceExt as _;
 
 use super::access::Peer;
-use budget::Budget;
+pub(crate) use budget::{Budget, Charge};
 use chronon_server::broker::Caller;
 use chronon_server::net::listening::Activity;
 pub(crate) use counts::Schema;
@@ -55,11 +55,11 @@ impl Transport {
     pub(crate) fn new(
         routes: Routes,
         schema: Schema,
-        requests_bytes_max: usize,
+        budget: Budget,
         closing: watch::Receiver<bool>,
     ) -> Arc<Self> {
         let (routes, schema) = (routes.prepare(), Arc::new(schema));
-        Arc::new(Self { routes, schema, budget: Budget::new(requests_bytes_max), closing })
+        Arc::new(Self { routes, schema, budget, closing })
     }
 
     /// Serves connections until the server closes, and then waits for their open calls.

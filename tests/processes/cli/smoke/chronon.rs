@@ -63,6 +63,10 @@ const WITH_A_NODE: &[Step] = &[
     run("effect endpoint resume orders relay", "/paused", "relay").hidden(),
     run("effect endpoint remove orders relay", "/name", "relay").hidden(),
 
+    run("webhook http://{http}/health hello --id call --in 1h", "/topic", "call"),
+    run("dev advance 1s", "/ahead_ms", "ahead"),
+    run("dev clock", "/can_advance", "it is"),
+
     run("topic create jobs", "/topic", "jobs"),
     run("publish jobs work --id job-1", "/offset", "job-1"),
     run("effect claim jobs crew --within 1m --lease 1h", "/0/delivery", "job-1"),
@@ -156,7 +160,7 @@ const WITHOUT_A_NODE: &[Step] = &[
     run("crash-test test --rounds 1 --disk sync", "/disks/0/acknowledged", "sync"),
     run("bench snapshot --accounts 2 --transfers 1000", "/alone/p50_us", ""),
     run("bench cluster --seconds 1 --windows 1", "/rows/0/chronon", "writes/s"),
-    run("bench publish --seconds 1 --window 1 --batch 1 --batches 1", "/rows/0/figure", ""),
+    run("bench publish --seconds 1 --window 1 --batch 1 --batches 1 --http", "/rows/4/figure", ""),
     run("bench protection --seconds 1 --rounds 1 --quota 1", "/flooded_ratio", "median").long(),
     // This bench waits for a quarter of a minute, and gives up on a busy machine.
     run("bench timers --timers 8 --seconds 1 --rate 10 --burst 1 --publishes 1", "/nodes", "").long(),
@@ -171,6 +175,7 @@ const AFTER_THE_NODE: &[Step] =
 /// Subcommands that need several nodes or a faulty application, or that another test runs anyway.
 const ELSEWHERE: &[Elsewhere] = &[
     ("serve", "cli::usage::a_dev_node_needs_no_setup_and_keeps_its_data"),
+    ("source redis", "ingest/test_redis.py::test_entries_become_events_and_only_a_bad_one_stays_pending"),
     ("tls init", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
     ("tls issue", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
     ("tls renew", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),

@@ -8,7 +8,7 @@ use super::script::{DEADLINE, Format, Program, Runner, Step};
 use crate::folder::Folder;
 
 /// A subcommand that another test runs, and that test as `folder::module::function` in this test
-/// binary.
+/// binary, or as `folder/file.py::function` under `tests/`.
 pub type Elsewhere = (&'static str, &'static str);
 
 /// Panics unless every subcommand has a step or a named test, and all of those name a subcommand.
@@ -58,10 +58,13 @@ fn command_of<'a>(line: &str, commands: &'a BTreeSet<String>) -> Option<&'a str>
 
 fn assert_exists(test: &str) {
     let (module, function) = test.rsplit_once("::").unwrap();
-    let module = module.replace("::", "/");
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/processes/{module}.rs"));
-    let source = fs::read_to_string(path).unwrap();
-    assert!(source.contains(&format!("#[test]\nfn {function}(")), "there is no test {test}");
+    let (file, definition) = if module.ends_with(".py") {
+        (module.to_owned(), format!("def {function}("))
+    } else {
+        (format!("processes/{}.rs", module.replace("::", "/")), format!("#[test]\nfn {function}("))
+    };
+    let source = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(file)).unwrap();
+    assert!(source.contains(&definition), "there is no test {test}");
 }
 
 #[test]

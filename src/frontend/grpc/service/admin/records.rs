@@ -1,12 +1,14 @@
 //! Converts the records of a backup between the broker's types and backup format 1.
 
+use chronon_core::catalog::Endpoint;
 use chronon_core::events::Expires;
 
 use super::backup_statuses::{read_ending, read_name, write_ending, write_name};
 use crate::grpc::service::convert::{self, signed, span_ms};
 use crate::grpc::service::{effects, groups, recurring, topics};
 use chronon_broker::api::{
-    BackedUpEvent, BackupRecord, CreateGroup, PauseGroup, PauseSchedule, PauseTopic, Refused, SetSchedule,
+    BackedUpEvent, BackupRecord, CreateGroup, Header, PauseGroup, PauseSchedule, PauseTopic, Refused,
+    SetSchedule,
 };
 use chronon_broker::config::KeyHash;
 use chronon_wire::proto::cronos_db::{CreateConsumerGroupRequest, Event};
@@ -46,10 +48,14 @@ pub(super) fn write(record: BackupRecord) -> What {
             What::PausedGroup(GroupRequest { topic, consumer_group: group })
         }
         BackupRecord::Endpoint(endpoint) => {
-            let secrets = endpoint.secrets.clone();
+            // The format has no field for headers. An earlier release refuses these as invalid secrets.
+            let headers =
+                endpoint.headers.iter().flatten().map(|of| Endpoint::header_secret(&of.name, &of.value));
+            let secrets = endpoint.secrets.iter().cloned().chain(headers).collect();
             What::Endpoint(SetEndpointRequest { endpoint: Some(effects::to_message(endpoint)), secrets })
         }
-        BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event }) => {
+        // The options are in the event's meta.
+        BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event, .. }) => {
             // The time to live applies to each occurrence, from its own due time.
             let ttl_ms = if let Some(Expires::After(ttl_ms)) = event.expires { signed(ttl_ms) } else { 0 };
             let event = convert::unplaced_event(0, 0, event);
@@ -83,7 +89,13 @@ pub(super) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
         What::PausedGroup(GroupRequest { topic, consumer_group: group }) => {
             BackupRecord::PausedGroup(PauseGroup { topic, group, pauses: true })
         }
-        What::Endpoint(endpoint) => BackupRecord::Endpoint(effects::read(endpoint)?),
+        What::Endpoint(endpoint) => {
+            let mut endpoint = effects::read(endpoint)?;
+            let headers = endpoint.secrets.iter().filter_map(|secret| Endpoint::header_in(secret));
+            endpoint.headers = Some(headers.map(|(name, value)| Header::new(name, value)).collect());
+            endpoint.secrets.retain(|secret| Endpoint::header_in(secret).is_none());
+            BackupRecord::Endpoint(endpoint)
+        }
         What::Recurring(schedule) => BackupRecord::Schedule(recurring::read(schedule)?),
         What::PausedRecurring(RecurringRequest { topic, name }) => {
             BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true })

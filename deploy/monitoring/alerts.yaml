@@ -1,0 +1,102 @@
+# Prometheus alert rules for a Chronon cluster. Add this file to `rule_files`, and scrape each node's /metrics in a job
+# whose name starts with `chronon`, one job for each cluster. docs/operations/monitoring.md explains the alerts.
+#
+#   promtool check rules alerts.yaml
+#   promtool test rules alerts.test.yaml
+groups:
+  - name: chronon-nodes
+    rules:
+      - alert: ChrononNodeDown
+        expr: up{job=~"chronon.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes."
+      - alert: ChrononNodeNotReady
+        expr: chronon_ready == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot serve; `chronon status` shows the reason."
+      - alert: ChrononUnavailable
+        # A node that is down has no chronon_ready, so its `up` stands in.
+        expr: max by (job) (chronon_ready or 0 * up{job=~"chronon.*"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} is ready."
+      - alert: ChrononDiskFull
+        expr: chronon_disk_full > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full."
+      - alert: ChrononDiskCorruption
+        expr: increase(chronon_disk_faults_found_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found corrupt data on its disk."
+      - alert: ChrononClockWrong
+        expr: chronon_clock_outvoted > 0 or chronon_clocks_disagree > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} does not agree with a majority."
+      - alert: ChrononCertificateExpiring
+        expr: chronon_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The gRPC certificate of {{ $labels.instance }} expires within 14 days."
+
+  - name: chronon-consensus
+    rules:
+      - alert: ChrononReplicasDiverged
+        expr: chronon_groups_diverged > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} and another voter computed different results from one log."
+      - alert: ChrononGroupHalted
+        expr: chronon_group_halted > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Consensus group {{ $labels.group }} has halted on {{ $labels.instance }}."
+      - alert: ChrononTimersLate
+        expr: max by (job, group) (chronon_group_timer_overdue_seconds) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Timers of consensus group {{ $labels.group }} are more than 10 seconds late."
+
+  - name: chronon-events
+    rules:
+      - alert: ChrononConsumerLagGrowing
+        expr: |
+          max by (job, topic, consumer_group) (chronon_consumer_group_lag) > 1000
+          and max by (job, topic, consumer_group) (deriv(chronon_consumer_group_lag[10m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer group {{ $labels.consumer_group }} of {{ $labels.topic }} is falling behind."
+      - alert: ChrononDeadLetters
+        expr: max by (job, topic, consumer_group) (chronon_consumer_group_dead_letters) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer group {{ $labels.consumer_group }} of {{ $labels.topic }} has dead letters."
+      - alert: ChrononEndpointFailing
+        expr: max by (job, topic, endpoint) (chronon_endpoint_breaker) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The circuit breaker of endpoint {{ $labels.endpoint }} of {{ $labels.topic }} stays open."
+      - alert: ChrononDatagramsDropped
+        expr: sum by (job, reason) (rate(chronon_udp_dropped_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "UDP datagrams are being dropped: {{ $labels.reason }}."
+      - alert: ChrononSpansDropped
+        expr: sum by (job, reason) (rate(chronon_spans_dropped_total[5m])) > 0
+        for: 10m
+        labels: {severity: info}
+        annotations:
+          summary: "Spans are being dropped: {{ $labels.reason }}."

@@ -1,0 +1,178 @@
+//! A user of scheduled webhooks, custom headers, schedule options and a pattern. It also publishes
+//! events that try to choose where they are posted, and asks for the clock to be advanced.
+
+use std::time::Duration;
+
+use chronon_broker::api::{
+    AdvanceClock, CatchUp, Delivered, DescribeEvents, GroupRequest, Header, ListDead, ListScheduled, Publish,
+    Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint, SetSchedule, Settle,
+    SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
+};
+use chronon_core::events::{Disposition, Due, EventName, NewEvent, Settlement};
+use chronon_core::types::Nanos;
+
+use super::super::names::{
+    DEAD_ORIGIN, FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC, SECRET, START_MS,
+};
+use super::calls::{Caller, Turn};
+use super::publisher::event;
+use super::setup::create;
+use crate::config::BrokerSetup;
+use crate::time::{MILLISECOND, SECOND, WorldTime};
+
+#[derive(Clone)]
+pub(super) struct Customer {
+    /// The calls to make, each with its earliest time. Most are repeated until they succeed.
+    planned: Vec<(WorldTime, Request)>,
+    /// The time of its next webhook or query, or `None` if the run has no customer.
+    acts_at: Option<WorldTime>,
+    webhooks: u64,
+    has_tuned: bool,
+}
+
+impl Customer {
+    pub(super) fn new(setup: &BrokerSetup) -> Self {
+        let subscribe = SubscribeTopics {
+            topics: vec![format!("{FEEDS}*")],
+            group: "feeds".to_owned(),
+            options: GroupRequest { ack_timeout: Some(Nanos::from_secs(2)), ..GroupRequest::default() },
+            subscription_id: "customer".to_owned(),
+            credits: 16,
+            deliveries_max: u64::MAX,
+        };
+        let at = |seconds| WorldTime::ZERO.after(seconds * SECOND);
+        let mut planned = vec![
+            (at(0), create(FIXED_TOPIC, 0, 100)),
+            (at(0), create(&format!("{FEEDS}early"), 0, 100)),
+            (at(1), subscribe.into()),
+            (at(2), AdvanceClock { by: Duration::from_secs(3600) }.into()),
+            (at(4), create(&format!("{FEEDS}late"), 1, 100)),
+        ];
+        planned.retain(|_| setup.customer);
+        Self { planned, acts_at: setup.customer.then_some(WorldTime::ZERO), webhooks: 0, has_tuned: false }
+    }
+
+    pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
+        let now = turn.now;
+        for (_, request) in self.planned.extract_if(.., |(at, _)| *at <= now) {
+            let patience_ns =
+                if matches!(request, Request::SubscribeTopics(_)) { u64::MAX } else { 10 * SECOND };
+            turn.call_for(Caller::Customer, request, patience_ns);
+        }
+        if self.acts_at.is_none_or(|at| at > now) {
+            return;
+        }
+        self.acts_at = Some(turn.in_about(400 * MILLISECOND));
+        if !turn.is_healed {
+            self.webhooks += 1;
+            let request = webhook(self.webhooks, turn);
+            turn.call(Caller::Customer, request);
+        }
+        let (topic, page) = (|| LIVE_TOPIC.to_owned(), String::new());
+        let mut unfinished = turn.history.customer.unfinished();
+        turn.draw.shuffle(&mut unfinished);
+        for message_id in unfinished.into_iter().take(4) {
+            let event = EventName { partition_key: String::new(), message_id };
+            turn.call(Caller::Customer, DescribeEvents { topic: topic(), event, in_full: true });
+        }
+        if turn.draw.coin() {
+            turn.call(Caller::Customer, ListScheduled { topic: topic(), limit: 2, page });
+        } else {
+            let group = format!("endpoint:{WEBHOOK_ENDPOINT}");
+            turn.call(Caller::Customer, ListDead { topic: topic(), group, limit: 0, page });
+        }
+    }
+
+    pub(super) fn ended(
+        &mut self,
+        request: Request,
+        result: &Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) {
+        let next = match (&request, result) {
+            (Request::DescribeEvents(_) | Request::ListScheduled(_) | Request::ListDead(_), _)
+            | (Request::Settle(_) | Request::AdvanceClock(_), _)
+            | (Request::SetSchedule(_), Err(Refused::Invalid(_))) => Vec::new(),
+            (Request::CreateTopic(call), Ok(_)) if call.topic == FIXED_TOPIC => {
+                let headers = Some(vec![Header::new("Authorization", format!("{SECRET}fixed"))]);
+                vec![SetEndpoint { headers, ..impatient(FIXED_TOPIC, "fixed", FIXED_URL.to_owned()) }.into()]
+            }
+            (Request::CreateTopic(call), Ok(_)) => schedules(&call.topic),
+            (Request::SetEndpoint(call), Ok(_)) => vec![forged(&call.topic)],
+            (_, Ok(Response::ScheduleWebhook(done)))
+                if done.topic == LIVE_TOPIC && !std::mem::replace(&mut self.has_tuned, true) =>
+            {
+                vec![impatient(LIVE_TOPIC, WEBHOOK_ENDPOINT, format!("origin:{LIVE_ORIGIN}")).into()]
+            }
+            (Request::SubscribeTopics(_), _) | (_, Err(_)) => vec![request],
+            (_, Ok(_)) => Vec::new(),
+        };
+        self.planned.extend(next.into_iter().map(|request| (turn.in_about(200 * MILLISECOND), request)));
+    }
+}
+
+/// Acknowledges the deliveries of the subscription.
+pub(super) fn receive(deliveries: &[Delivered], turn: &mut Turn<'_>) {
+    for delivered in deliveries {
+        turn.history.customer.delivered(delivered, &mut turn.history.findings);
+        let Delivered { membership, delivery, .. } = delivered;
+        let (seq, attempt, granted) = (delivery.grant.seq, delivery.attempt, delivery.grant.op);
+        let settlements = vec![Settlement { seq, attempt, granted, disposition: Disposition::Ack }];
+        turn.call(Caller::Customer, Settle { membership: (**membership).clone(), settlements });
+    }
+}
+
+fn webhook(number: u64, turn: &mut Turn<'_>) -> ScheduleWebhook {
+    let origin = if turn.draw.below(3) == 0 { DEAD_ORIGIN } else { LIVE_ORIGIN };
+    ScheduleWebhook {
+        url: format!("{origin}/{number}"),
+        body: if turn.draw.coin() { number.to_string().into_bytes() } else { Vec::new() }.into(),
+        headers: vec![Header::new("Authorization", format!("{SECRET}{number}"))],
+        id: format!("call-{number}"),
+        timing: WebhookTiming::Once(Due::At(turn.wall_ms + turn.draw.below(2000) as i64)),
+        expires: None,
+        is_allowed: true,
+    }
+}
+
+/// Returns an endpoint whose retries fit into a run.
+fn impatient(topic: &str, name: &str, target: String) -> SetEndpoint {
+    SetEndpoint {
+        topic: topic.to_owned(),
+        name: name.to_owned(),
+        target,
+        timeout: Some(Nanos::from_secs(1)),
+        attempts_max: (topic == FIXED_TOPIC).then_some(0),
+        backoff: Some(Nanos::from_millis(100)),
+        backoff_max: Some(Nanos::from_secs(1)),
+        ..SetEndpoint::default()
+    }
+}
+
+/// Returns an event whose meta names a URL that its topic's endpoint must not post to.
+fn forged(topic: &str) -> Request {
+    let meta = vec![(WEBHOOK_URL_KEY.to_owned(), format!("{DEAD_ORIGIN}/forged"))];
+    let event = NewEvent { meta, ..event("forged".to_owned(), 1, "forged") };
+    Publish { topic: topic.to_owned(), event, when_full: WhenFull::Wait }.into()
+}
+
+fn schedules(topic: &str) -> Vec<Request> {
+    let none = ScheduleOptions::default();
+    let policy = |catch_up, jitter_ms| ScheduleOptions { catch_up, jitter_ms, grace_ms: Some(1000), ..none };
+    let all = [
+        (
+            "counted",
+            1000,
+            ScheduleOptions { start_ms: Some(START_MS + 6000), count: Some(20), jitter_ms: 700, ..none },
+        ),
+        ("bounded", 2000, ScheduleOptions { end_ms: Some(START_MS + 14_000), ..none }),
+        ("skip", 2000, policy(CatchUp::Skip, 500)),
+        ("latest", 2000, policy(CatchUp::Latest, 0)),
+    ];
+
+    let declare = |(name, every_ms, options): (&str, u64, ScheduleOptions)| {
+        let (topic, name, cron, zone) = (topic.to_owned(), name.to_owned(), String::new(), String::new());
+        SetSchedule { topic, event: event(name.clone(), 0, ""), name, cron, zone, every_ms, options }.into()
+    };
+    all.into_iter().map(declare).collect()
+}

@@ -1,0 +1,167 @@
+//! The call that schedules a webhook without a topic or an endpoint, and the URLs that it takes.
+
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::events::{Due, Expires, NAME_BYTES_MAX};
+use chronon_core::types::Blob;
+
+use super::{Header, Receipt, Refused, Schedule, ScheduleOptions};
+
+/// Schedules a POST to a URL, once or repeatedly. It becomes an event or a schedule of the topic of
+/// the URL's origin, which is created with its endpoint on first use.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ScheduleWebhook {
+    pub url: String,
+    /// It may be empty.
+    pub body: Blob,
+    /// They may include `Content-Type`.
+    pub headers: Vec<Header>,
+    /// The message id or the name of the schedule. If it is empty, the broker makes one.
+    pub id: String,
+    pub timing: WebhookTiming,
+    pub expires: Option<Expires>,
+    /// True if the node's allow-list has the URL. The driver overwrites it, so a front end leaves
+    /// it false.
+    pub is_allowed: bool,
+}
+
+/// The times at which a webhook is posted.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum WebhookTiming {
+    Once(Due),
+    /// The fields are those of [`SetSchedule`](super::SetSchedule).
+    Recurring {
+        cron: String,
+        zone: String,
+        every_ms: u64,
+        options: ScheduleOptions,
+    },
+}
+
+/// The result of a [`ScheduleWebhook`].
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ScheduledWebhook {
+    /// The topic and id under which the event or schedule is read, moved and cancelled.
+    pub topic: String,
+    pub id: String,
+    pub outcome: WebhookOutcome,
+}
+
+/// The event or schedule of a webhook.
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum WebhookOutcome {
+    /// The event was accepted or is a duplicate. A refusal is an error of the call.
+    Once(Receipt),
+    Recurring(Schedule),
+}
+
+/// An HTTP or HTTPS URL, in the one spelling that is checked and posted to.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct WebhookUrl {
+    /// As in `https://example.com:443`.
+    pub origin: String,
+    /// The topic of the origin, as in `webhook.https.example.com.443`.
+    pub topic: String,
+    /// The URL, with its host in lower case, a path, and no default port.
+    pub text: String,
+}
+
+impl ScheduleWebhook {
+    /// Returns the size that budgets and quotas charge for it.
+    pub(crate) fn bytes(&self) -> usize {
+        let headers: usize = self.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
+        self.url.len() + self.id.len() + self.body.as_slice().len() + headers
+    }
+}
+
+impl Default for WebhookTiming {
+    fn default() -> Self {
+        Self::Once(Due::In(0))
+    }
+}
+
+impl WebhookUrl {
+    /// Parses a URL. An error does not quote it, because it may hold a secret.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`].
+    pub fn parse(url: &str) -> Result<Self, Refused> {
+        let invalid = |why: &str| Refused::Invalid(format!("invalid url: {why}"));
+        if url.len() > URL_BYTES_MAX {
+            return Err(invalid(&format!("it has {} bytes; the limit is {URL_BYTES_MAX}", url.len())));
+        }
+        if !url.bytes().all(|byte| byte.is_ascii_graphic() && !b"#\\<>`".contains(&byte)) {
+            return Err(invalid("percent-encode blanks, text outside ASCII, and the signs # \\ < > `"));
+        }
+        let (scheme, rest) = url.split_once("://").unwrap_or_default();
+        let (scheme, default_port) = match scheme.to_ascii_lowercase().as_str() {
+            "http" => ("http", 80),
+            "https" => ("https", 443),
+            _ => return Err(invalid("it must begin with http:// or https://")),
+        };
+        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        if authority.contains('@') {
+            return Err(invalid("it must not have a user or password; send an Authorization header"));
+        }
+        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
+            Some((host, port)) => (host, port.parse::<u16>().ok().filter(|port| *port > 0)),
+            None => (authority, Some(default_port)),
+        };
+        let (host, port) =
+            (host.to_ascii_lowercase(), port.ok_or_else(|| invalid("its port must be 1 to 65535"))?);
+        let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+            Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
+            None => {
+                !host.is_empty()
+                    && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+            }
+        };
+        let topic = format!("{WEBHOOK_TOPIC_PREFIX}{scheme}.{host}.{port}");
+        if !is_host || !u32::try_from(topic.len()).is_ok_and(|bytes| bytes <= NAME_BYTES_MAX) {
+            return Err(invalid("its host must be an IP address, or a name of at most 235 bytes"));
+        }
+        let origin = format!("{scheme}://{host}:{port}");
+        let base = if port == default_port { format!("{scheme}://{host}") } else { origin.clone() };
+        let slash = if path.starts_with('/') { "" } else { "/" };
+        Ok(Self { text: format!("{base}{slash}{path}"), origin, topic })
+    }
+}
+
+/// The start of the name of each topic that a [`ScheduleWebhook`] creates.
+pub const WEBHOOK_TOPIC_PREFIX: &str = "webhook.";
+/// The name of such a topic's endpoint.
+pub const WEBHOOK_ENDPOINT: &str = "origin";
+/// The meta key under which an event of such a topic has its URL.
+pub const WEBHOOK_URL_KEY: &str = "url";
+const URL_BYTES_MAX: usize = 2048;
+
+#[cfg(test)]
+mod tests {
+    use super::WebhookUrl;
+
+    #[test]
+    fn the_spellings_of_an_origin_share_a_topic() {
+        for url in ["HTTPS://Example.test?a=B", "https://example.test:443/?a=B"] {
+            let WebhookUrl { origin, topic, text } = WebhookUrl::parse(url).unwrap();
+            assert_eq!(origin, "https://example.test:443");
+            assert_eq!(topic, "webhook.https.example.test.443");
+            assert_eq!(text, "https://example.test/?a=B");
+        }
+        assert_eq!(WebhookUrl::parse("http://[::1]:8/in").unwrap().text, "http://[::1]:8/in");
+        assert_eq!(WebhookUrl::parse("http://[::1]").unwrap().origin, "http://[::1]:80");
+    }
+
+    #[test]
+    fn a_url_that_parsers_read_differently_is_refused() {
+        let hosts =
+            ["", "a@b", "a\\@b", "a#b", "a b", "a:0", "a:65536", "a:*", "a:1:2", "[a]", "%61", "ä", "a/\r\n"];
+        for url in
+            hosts.map(|host| format!("http://{host}/")).iter().map(String::as_str).chain(["a", "ftp://a/"])
+        {
+            assert!(WebhookUrl::parse(url).is_err(), "{url}");
+        }
+    }
+}

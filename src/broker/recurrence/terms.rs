@@ -1,0 +1,188 @@
+//! The options of a schedule as it is stored: they narrow its rule's instants, and delay them.
+//!
+//! All times are milliseconds since the Unix epoch.
+
+use chronon_core::events::{NewEvent, Rule};
+use chronon_core::types::Hash;
+
+use super::{instants, label};
+use crate::api::{CatchUp, ScheduleOptions};
+use crate::io::Zone;
+use crate::private_meta::OPTIONS_KEY;
+use crate::units::{signed, usize_of};
+
+/// The declared options, and the period that they came to when they were declared.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) struct Terms {
+    pub options: ScheduleOptions,
+    from_ms: Option<i64>,
+    to_ms: Option<i64>,
+}
+
+/// A rule with its zone and terms.
+#[derive(Clone, Copy)]
+pub(crate) struct Series<'a> {
+    pub topic: &'a str,
+    pub name: &'a str,
+    pub rule: &'a Rule,
+    pub zone: &'a Zone,
+    pub terms: Terms,
+}
+
+impl Terms {
+    /// Validates the options of a schedule that is declared at `now_ms`, and fixes its period.
+    pub(crate) fn resolve(
+        options: ScheduleOptions,
+        rule: &Rule,
+        zone: &Zone,
+        now_ms: i64,
+    ) -> Result<Self, String> {
+        let ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms } = options;
+        if options == ScheduleOptions::default() {
+            return Ok(Self::default());
+        }
+        if let Some(at) = start_ms.into_iter().chain(end_ms).find(|at| !(1..=TIME_MS_MAX).contains(at)) {
+            return Err(format!(
+                "a schedule's start and end must lie between 1970 and 2500, but one is {at} ms"
+            ));
+        }
+        if let Some(count) = count.filter(|count| !(1..=COUNT_MAX).contains(count)) {
+            return Err(format!("count is {count}: it must be 1 to {COUNT_MAX}; give an end for more"));
+        }
+        if grace_ms.is_some() && catch_up == CatchUp::All {
+            return Err("a grace period needs the catch-up policy latest or skip".to_owned());
+        }
+        if let Some(ms) = grace_ms.filter(|ms| !(GRACE_MS_MIN..=SPAN_MS_MAX).contains(ms)) {
+            return Err(format!("the grace period is {ms} ms: it must be 1 second to 365 days"));
+        }
+        let after_ms = start_ms.map_or(now_ms, |at| now_ms.max(at - 1));
+        let counted = count.map_or(0, usize_of);
+        let ahead = instants(rule, zone, after_ms, GAPS_COMPARED.max(counted + 1))?;
+        if ahead.first().is_none_or(|first| end_ms.is_some_and(|end| *first > end)) {
+            return Err(format!(
+                "the schedule never fires: its rule names no time after {} and up to its end",
+                label(after_ms)
+            ));
+        }
+        let gaps = ahead.windows(2).map(|pair| pair[1].abs_diff(pair[0]));
+        let gap_ms = gaps.min().unwrap_or(SPAN_MS_MAX).min(SPAN_MS_MAX);
+        if jitter_ms >= gap_ms {
+            return Err(format!(
+                "the jitter is {jitter_ms} ms: it must be less than {gap_ms} ms, so that the occurrences keep their order"
+            ));
+        }
+        // The period ends between two instants, so that a new zone table does not change the count.
+        let counted_to =
+            counted.checked_sub(1).and_then(|last| Some(ahead.get(last)?.midpoint(*ahead.get(counted)?)));
+        let from_ms = if count.is_some() { Some(after_ms + 1) } else { start_ms };
+        Ok(Self { options, from_ms, to_ms: end_ms.into_iter().chain(counted_to).min() })
+    }
+
+    /// Reads the terms from a schedule's template.
+    pub(crate) fn of(template: &NewEvent) -> Result<Self, String> {
+        let Some((_, text)) = template.meta.iter().find(|(key, _)| key == OPTIONS_KEY) else {
+            return Ok(Self::default());
+        };
+        Self::parse(text).ok_or_else(|| format!("this node cannot read the schedule's options {text:.200}"))
+    }
+
+    /// Returns the template with these terms. Backups hold the text, so it must stay readable.
+    pub(crate) fn stored_in(self, mut template: NewEvent) -> NewEvent {
+        let Self {
+            options: ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms },
+            from_ms,
+            to_ms,
+        } = self;
+        let numbers = [
+            ("start", start_ms),
+            ("end", end_ms),
+            ("count", count.map(i64::from)),
+            ("jitter", Some(signed(jitter_ms))),
+            ("grace", grace_ms.map(signed)),
+            ("from", from_ms),
+            ("to", to_ms),
+        ];
+        let words = numbers.iter().filter_map(|(key, number)| Some(format!(" {key}={}", (*number)?)));
+        if self != Self::default() {
+            let text = format!("catch_up={}{}", catch_up.word(), words.collect::<String>());
+            template.meta.insert(0, (OPTIONS_KEY.to_owned(), text));
+        }
+        template
+    }
+
+    pub(crate) fn grace_ms(&self) -> i64 {
+        signed(self.options.grace_ms.unwrap_or(GRACE_MS_DEFAULT))
+    }
+
+    /// Returns the due time of an occurrence. Every node computes the same.
+    pub(crate) fn due_ms(&self, (topic, name): (&str, &str), at_ms: i64) -> i64 {
+        if self.options.jitter_ms == 0 {
+            return at_ms;
+        }
+        let hash = Hash::of_pieces(&[topic.as_bytes(), b"\0", name.as_bytes(), &at_ms.to_le_bytes()]);
+        let number = hash.as_bytes().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
+        at_ms.saturating_add(signed(number % (self.options.jitter_ms + 1)))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut terms = Self::default();
+        for word in text.split(' ') {
+            let (key, value) = word.split_once('=')?;
+            let time = || value.parse().ok().filter(|at: &i64| *at > 0);
+            let span = || value.parse().ok().filter(|ms| *ms <= SPAN_MS_MAX);
+            match key {
+                "catch_up" => terms.options.catch_up = CatchUp::of_word(value)?,
+                "start" => terms.options.start_ms = Some(time()?),
+                "end" => terms.options.end_ms = Some(time()?),
+                "count" => terms.options.count = Some(value.parse().ok()?),
+                "jitter" => terms.options.jitter_ms = span()?,
+                "grace" => terms.options.grace_ms = Some(span()?),
+                "from" => terms.from_ms = Some(time()?),
+                "to" => terms.to_ms = Some(time()?),
+                _ => return None,
+            }
+        }
+        Some(terms)
+    }
+}
+
+impl Series<'_> {
+    /// Like [`instants`], within the schedule's period.
+    pub(crate) fn instants(&self, after_ms: i64, count: usize) -> Result<Vec<i64>, String> {
+        let after_ms = self.terms.from_ms.map_or(after_ms, |from| after_ms.max(from - 1));
+        let mut all = instants(self.rule, self.zone, after_ms, count)?;
+        all.retain(|at| self.terms.to_ms.is_none_or(|to| *at <= to));
+        Ok(all)
+    }
+
+    /// Returns up to `count` occurrences that are due after `after_ms`, each as its instant and its
+    /// due time. Fewer mean that the schedule ends.
+    pub(crate) fn due_after(&self, after_ms: i64, count: usize) -> Result<Vec<(i64, i64)>, String> {
+        let (mut found, mut from_ms) = (Vec::new(), after_ms - signed(self.terms.options.jitter_ms));
+        while found.len() < count {
+            let instants = self.instants(from_ms, count - found.len())?;
+            let Some(last) = instants.last() else { break };
+            from_ms = *last;
+            let dues = instants.iter().map(|at| (*at, self.terms.due_ms((self.topic, self.name), *at)));
+            found.extend(dues.filter(|(_, due_ms)| *due_ms > after_ms));
+        }
+        found.sort_by_key(|(_, due_ms)| *due_ms);
+        Ok(found)
+    }
+}
+
+/// Removes the terms from a template.
+pub(crate) fn without_terms(mut template: NewEvent) -> NewEvent {
+    template.meta.retain(|(key, _)| key != OPTIONS_KEY);
+    template
+}
+
+/// A declaration evaluates this many instants.
+const COUNT_MAX: u32 = 10_000;
+/// The instants whose distances limit the jitter.
+const GAPS_COMPARED: usize = 64;
+const GRACE_MS_DEFAULT: u64 = 60_000;
+const GRACE_MS_MIN: u64 = 1000;
+const SPAN_MS_MAX: u64 = 365 * 24 * 3_600_000;
+/// The start of the year 2500.
+const TIME_MS_MAX: i64 = 16_725_225_600_000;

@@ -1,0 +1,220 @@
+//! The columns that every input shares, and the conversion of a row to an event.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
+use chronon_text::{Span, TimeZone};
+
+use super::dates::{DateOrder, Dates};
+use chronon_client::events::{Due, NewEvent};
+use chronon_wire::limits::CONTENT_BYTES_MAX;
+use chronon_wire::proto::cronos_db as pb;
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) enum Column {
+    Id,
+    At,
+    In,
+    Zone,
+    Payload,
+    Base64,
+    Key,
+    Ttl,
+    Meta(String),
+}
+
+/// The values of a row. An empty one is not given.
+#[derive(Debug, Default)]
+pub(super) struct Row {
+    pub id: String,
+    at: String,
+    after: String,
+    zone: String,
+    pub payload: Vec<u8>,
+    is_json: bool,
+    key: String,
+    ttl: String,
+    pub meta: Vec<(String, String)>,
+}
+
+/// A valid event.
+#[derive(Debug)]
+pub(super) struct Event {
+    pub message: pb::Event,
+    /// The due time by this machine's clock, or `None` if it has come.
+    pub due: Option<SystemTime>,
+}
+
+/// The settings that apply to all rows.
+pub(super) struct Reading<'a> {
+    pub topic: &'a str,
+    /// The start of delays in months and years, and of the due times in a summary.
+    pub now: SystemTime,
+    meta: &'a [(String, String)],
+    zone: Option<TimeZone>,
+    is_zone_used: bool,
+    dates: Dates,
+}
+
+impl Column {
+    /// Reads a name in any letter case. The key after `meta.` keeps its case.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        let name = name.trim();
+        Some(match name.to_ascii_lowercase().replace([' ', '-'], "_").as_str() {
+            "id" => Self::Id,
+            "at" => Self::At,
+            "in" => Self::In,
+            "zone" => Self::Zone,
+            "payload" => Self::Payload,
+            "payload_base64" => Self::Base64,
+            "key" => Self::Key,
+            "ttl" => Self::Ttl,
+            lower => {
+                lower.strip_prefix("meta.").filter(|key| !key.is_empty())?;
+                Self::Meta(name["meta.".len()..].to_owned())
+            }
+        })
+    }
+}
+
+impl Row {
+    /// Sets a value. Only a payload keeps the blanks around it.
+    pub(super) fn set(&mut self, column: &Column, text: String) -> Result<(), String> {
+        let field = match column {
+            _ if text.is_empty() => return Ok(()),
+            Column::Payload | Column::Base64 if !self.payload.is_empty() => {
+                return Err(TWO_PAYLOADS.to_owned());
+            }
+            Column::Payload => {
+                self.payload = text.into_bytes();
+                return Ok(());
+            }
+            Column::Base64 => {
+                let decoded = BASE64_STANDARD.decode(text.trim());
+                self.payload = decoded.map_err(|why| format!("`payload_base64` is not base64: {why}"))?;
+                return Ok(());
+            }
+            Column::Meta(key) => {
+                self.meta.push((key.clone(), text.trim().to_owned()));
+                return Ok(());
+            }
+            Column::Id => &mut self.id,
+            Column::At => &mut self.at,
+            Column::In => &mut self.after,
+            Column::Zone => &mut self.zone,
+            Column::Key => &mut self.key,
+            Column::Ttl => &mut self.ttl,
+        };
+        text.trim().clone_into(field);
+        Ok(())
+    }
+
+    /// Sets a payload that is a JSON value.
+    pub(super) fn set_json(&mut self, json: &str) -> Result<(), String> {
+        self.is_json = true;
+        self.set(&Column::Payload, json.to_owned())
+    }
+
+    pub(super) fn is_bare(&self) -> bool {
+        self.at.is_empty() && self.after.is_empty() && self.payload.is_empty()
+    }
+}
+
+impl<'a> Reading<'a> {
+    pub(super) fn new(
+        topic: &'a str,
+        zone: Option<TimeZone>,
+        order: Option<DateOrder>,
+        meta: &'a [(String, String)],
+        now: SystemTime,
+    ) -> Self {
+        Self { topic, now, meta, zone, is_zone_used: false, dates: Dates::new(order) }
+    }
+
+    /// Converts a row. Checks the limits that hold for every topic, so that a dry run finds them.
+    pub(super) fn event(&mut self, row: Row) -> Result<Event, String> {
+        check_id(&row.id)?;
+        check_length("`key`", row.key.len(), KEY_BYTES_MAX as usize)?;
+        let due = self.due(&row)?;
+        let due_at = match due {
+            Due::At(at) => at.max(self.now),
+            Due::In(delay) => self.now + delay,
+        };
+        let ttl = match span("ttl", &row.ttl)? {
+            Some(ttl) => ttl.length_from(due_at, &TimeZone::UTC).map_err(|why| format!("`ttl`: {why}"))?,
+            None => Duration::ZERO,
+        };
+        let mut meta: BTreeMap<String, String> = self.meta.iter().cloned().chain(row.meta).collect();
+        if row.is_json && !meta.keys().any(|key| key.eq_ignore_ascii_case("content-type")) {
+            meta.insert("content-type".to_owned(), "application/json".to_owned());
+        }
+        let meta_bytes = meta.iter().map(|(key, value)| key.len() + value.len()).sum();
+        check_length("the meta", meta_bytes, META_BYTES_MAX as usize)?;
+        check_length("the payload with its meta", row.payload.len() + meta_bytes, CONTENT_BYTES_MAX)?;
+        let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due).ttl(ttl);
+        let mut message = event.into_message().map_err(|why| why.to_string())?;
+        message.meta.extend(meta);
+        Ok(Event { message, due: Some(due_at).filter(|at| *at > self.now) })
+    }
+
+    /// Returns the flags that were given although no row so far has needed them.
+    pub(super) fn unused_flags(&self) -> impl Iterator<Item = &'static str> {
+        let zone = (self.zone.is_some() && !self.is_zone_used).then_some("--zone");
+        zone.into_iter().chain(self.dates.is_order_unused().then_some("--date-order"))
+    }
+
+    fn due(&mut self, row: &Row) -> Result<Due, String> {
+        let own = (!row.zone.is_empty()).then(|| chronon_text::zone(&row.zone));
+        let own = own.transpose().map_err(|why| format!("`zone`: {why}"))?;
+        match (span("in", &row.after)?, row.at.is_empty()) {
+            (Some(_), false) => Err("give either `in` or `at`, and not both".to_owned()),
+            (Some(after), true) => {
+                self.is_zone_used |= own.is_none() && after.has_calendar_units();
+                let zone = own.or_else(|| self.zone.clone()).unwrap_or(TimeZone::UTC);
+                after.length_from(self.now, &zone).map(Due::In).map_err(|why| format!("`in`: {why}"))
+            }
+            (None, false) => {
+                let time = self.dates.read(&row.at).map_err(|why| format!("`at`: {why}"))?;
+                // `--zone` is only a default, so a row may have any offset of its own.
+                let default = self.zone.as_ref().filter(|_| own.is_none() && time.is_civil());
+                self.is_zone_used |= default.is_some();
+                time.resolve(own.as_ref().or(default)).map(Due::At).map_err(|why| format!("`at`: {why}"))
+            }
+            (None, true) => Ok(Due::In(Duration::ZERO)),
+        }
+    }
+}
+
+fn span(name: &str, text: &str) -> Result<Option<Span>, String> {
+    (!text.is_empty()).then(|| text.parse()).transpose().map_err(|why| format!("`{name}`: {why}"))
+}
+
+fn check_id(id: &str) -> Result<(), String> {
+    if id.is_empty() {
+        return Err("`id` is missing; each row needs one, so that an import can run again safely".to_owned());
+    }
+    // Distinct ids that were rounded alike would be dropped as duplicates.
+    let is_rounded = id.split_once("E+").is_some_and(|(mantissa, exponent)| {
+        mantissa.replace(',', ".").parse::<f64>().is_ok() && exponent.parse::<u8>().is_ok()
+    });
+    if is_rounded {
+        return Err(format!("the id {} was rounded by a spreadsheet; format the column as text", quoted(id)));
+    }
+    check_length("`id`", id.len(), MESSAGE_ID_BYTES_MAX as usize)
+}
+
+fn check_length(what: &str, bytes: usize, max: usize) -> Result<(), String> {
+    if bytes <= max { Ok(()) } else { Err(format!("{what} has {bytes} bytes, and the limit is {max}")) }
+}
+
+/// Quotes the start of a user's text for a message.
+pub(super) fn quoted(text: &str) -> String {
+    let end = text.floor_char_boundary(QUOTED_BYTES_MAX);
+    format!("`{}{}`", &text[..end], if end < text.len() { "..." } else { "" })
+}
+
+const TWO_PAYLOADS: &str = "give either `payload` or `payload_base64`, and not both";
+const QUOTED_BYTES_MAX: usize = 60;

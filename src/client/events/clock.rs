@@ -1,0 +1,37 @@
+//! Client calls that read the cluster's time, and advance that of a development node.
+
+use std::time::Duration;
+
+use tonic::{Code, Response};
+
+use super::{Events, EventsError};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::clock_service_client::ClockServiceClient;
+
+impl Events {
+    /// Returns the time from which a delay counts, or `None` if the node runs a release without this
+    /// call.
+    ///
+    /// # Errors
+    /// [`EventsError`].
+    pub async fn clock(&self) -> Result<Option<ext::ClusterTime>, EventsError> {
+        let ask = |channel, request| async move {
+            match ClockServiceClient::new(channel).get(request).await {
+                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+                answer => answer.map(|response| response.map(Some)),
+            }
+        };
+        self.call(ext::GetClockRequest {}, ask).await
+    }
+
+    /// Moves the time of a `serve --dev` node forward, and waits until all that falls due has
+    /// happened. The call has no timeout, and is not repeated after a failure.
+    ///
+    /// # Errors
+    /// [`EventsError::Refused`] on any other node.
+    pub async fn advance_clock(&self, by: Duration) -> Result<ext::ClusterTime, EventsError> {
+        let request = ext::AdvanceClockRequest { by_ms: super::event::millis(by).unsigned_abs() };
+        let answer = ClockServiceClient::new(self.channel().await?).advance(request).await;
+        answer.map(Response::into_inner).map_err(|status| EventsError::of(&status))
+    }
+}

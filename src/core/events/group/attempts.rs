@@ -1,0 +1,120 @@
+//! The history of delivery attempts, which schema 2 records.
+//!
+//! Invariants:
+//! * A delivery keeps its last [`ATTEMPTS_KEPT`] attempts, until its event leaves the backlog.
+//! * A delivery is in at most one of the two maps. Most succeed at once, and need no allocation.
+//! * Nothing is decided by the history.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::Group;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::types::Timestamp;
+
+/// An attempt to deliver an event to a consumer group, once it has ended.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct DeliveryAttempt {
+    /// Its number, from 1. A redrive or a seek starts the count again.
+    pub number: u32,
+    /// The time at which its outcome was recorded.
+    pub at: Timestamp,
+    /// Its outcome.
+    pub outcome: AttemptOutcome,
+    /// The HTTP status with which a webhook's receiver answered.
+    pub status: Option<u16>,
+    /// The reason for a failure, cut to [`ATTEMPT_REASON_BYTES_MAX`].
+    pub reason: String,
+}
+
+/// The outcome of a [`DeliveryAttempt`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum AttemptOutcome {
+    /// The consumer acknowledged the event.
+    Succeeded,
+    /// The consumer reported a failure, left, or did not answer in time.
+    Failed,
+    /// A receiver answered, and the attempt does not count. Its number is used again.
+    Released,
+}
+
+/// The history of a delivery whose only attempt succeeded.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Success {
+    number: u32,
+    at: Timestamp,
+    status: Option<u16>,
+}
+
+impl AttemptOutcome {
+    /// Returns the word that users see.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::Released => "released",
+        }
+    }
+}
+
+impl Group {
+    /// Returns the last `count` attempts of a delivery, oldest first.
+    pub(in crate::events) fn attempts(&self, seq: u64, count: usize) -> Vec<DeliveryAttempt> {
+        match self.histories.get(&seq) {
+            Some(all) => all.iter().skip(all.len().saturating_sub(count)).cloned().collect(),
+            None => self.successes.get(&seq).map(|success| success.attempt()).into_iter().collect(),
+        }
+    }
+
+    /// Adds an attempt to the history of a delivery. Does nothing under schema 1.
+    pub(in crate::events) fn note_attempt(
+        &mut self,
+        seq: u64,
+        (number, outcome): (u32, AttemptOutcome),
+        reason: &str,
+        at: Timestamp,
+    ) {
+        if !self.records_attempts {
+            return;
+        }
+        let reason = reason.get(..reason.floor_char_boundary(ATTEMPT_REASON_BYTES_MAX)).unwrap_or_default();
+        let attempt = DeliveryAttempt { number, at, outcome, status: None, reason: reason.to_string() };
+        if let Some(history) = self.histories.get_mut(&seq) {
+            if history.len() >= ATTEMPTS_KEPT {
+                history.remove(0);
+            }
+            history.push(attempt);
+        } else if outcome == AttemptOutcome::Succeeded && !self.successes.contains_key(&seq) {
+            self.successes.insert(seq, Success { number, at, status: None });
+        } else {
+            let earlier = self.successes.remove(&seq).map(Success::attempt);
+            self.histories.insert(seq, earlier.into_iter().chain([attempt]).collect());
+        }
+    }
+
+    /// Sets the HTTP status of the attempt that was added last.
+    pub(in crate::events) fn note_status(&mut self, seq: u64, status: u16) {
+        if let Some(last) = self.histories.get_mut(&seq).and_then(|history| history.last_mut()) {
+            last.status = Some(status);
+        } else if let Some(success) = self.successes.get_mut(&seq) {
+            success.status = Some(status);
+        }
+    }
+}
+
+impl Success {
+    fn attempt(self) -> DeliveryAttempt {
+        let Self { number, at, status } = self;
+        DeliveryAttempt { number, at, outcome: AttemptOutcome::Succeeded, status, reason: String::new() }
+    }
+}
+
+/// The number of attempts that a delivery keeps.
+pub const ATTEMPTS_KEPT: usize = 10;
+/// The length to which the reason of an attempt is cut, in bytes.
+pub const ATTEMPT_REASON_BYTES_MAX: usize = 160;

@@ -1,0 +1,80 @@
+//! `WebhookService`: schedules single webhooks, and manages endpoints with custom headers.
+
+use chronon_core::catalog::Endpoint;
+use chronon_core::events::{Due, Expires};
+use chronon_core::types::Blob;
+use tonic::{Request, Response, Status};
+
+use super::{Api, convert, effects, given, recurring, status};
+use crate::grpc::timestamps::{check_millis, now_ms};
+use chronon_broker::api::{
+    Header, ListEndpoints, Refused, ScheduleWebhook, ScheduledWebhook, SetEndpoint, WebhookOutcome,
+    WebhookTiming,
+};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::schedule_webhook_request::Timing;
+use chronon_wire::proto::ext::scheduled_webhook::Outcome;
+use chronon_wire::proto::ext::webhook_service_server::WebhookService;
+
+#[tonic::async_trait]
+impl WebhookService for Api {
+    async fn schedule(
+        &self,
+        request: Request<ext::ScheduleWebhookRequest>,
+    ) -> Result<Response<ext::ScheduledWebhook>, Status> {
+        let call = read(request.into_inner()).map_err(|error| status(&error))?;
+        let ScheduledWebhook { topic, id, outcome } = self.ask(call).await?;
+        let outcome = match outcome {
+            WebhookOutcome::Once(receipt) => Outcome::Published(convert::response(receipt)),
+            WebhookOutcome::Recurring(schedule) => Outcome::Schedule(recurring::to_detail(schedule)),
+        };
+        Ok(Response::new(ext::ScheduledWebhook { topic, id, outcome: Some(outcome) }))
+    }
+
+    async fn set_endpoint(
+        &self,
+        request: Request<ext::EndpointDefinition>,
+    ) -> Result<Response<ext::EndpointDetail>, Status> {
+        let ext::EndpointDefinition { endpoint, headers } = request.into_inner();
+        let call = effects::read(endpoint.unwrap_or_default()).map_err(|error| status(&error))?;
+        let call = SetEndpoint { headers: headers.map(|all| read_headers(all.headers)), ..call };
+        let topic = call.topic.clone();
+        let endpoint = self.ask(call).await?;
+        Ok(Response::new(detail(self.endpoint_message(topic, &endpoint), &endpoint)))
+    }
+
+    async fn list_endpoints(
+        &self,
+        request: Request<ext::ListEndpointsRequest>,
+    ) -> Result<Response<ext::EndpointDetails>, Status> {
+        let states = self.ask(ListEndpoints { topic: given(request.into_inner().topic) }).await?;
+        let endpoints = states.iter().map(|state| detail(self.state_message(state), &state.endpoint));
+        Ok(Response::new(ext::EndpointDetails { endpoints: endpoints.collect() }))
+    }
+}
+
+fn read(request: ext::ScheduleWebhookRequest) -> Result<ScheduleWebhook, Refused> {
+    let ext::ScheduleWebhookRequest { url, body, headers, id, timing, ttl_ms } = request;
+    let timing = match timing {
+        None => WebhookTiming::default(),
+        Some(Timing::DelayMs(delay)) => WebhookTiming::Once(Due::In(delay)),
+        Some(Timing::ScheduleTs(at)) => {
+            check_millis("schedule_ts", at, now_ms()).map_err(Refused::Invalid)?;
+            WebhookTiming::Once(Due::At(at.max(1)))
+        }
+        Some(Timing::Recurrence(ext::WebhookRecurrence { cron, zone, every_ms, options })) => {
+            WebhookTiming::Recurring { cron, zone, every_ms, options: recurring::read_options(options)? }
+        }
+    };
+    let (headers, expires) = (read_headers(headers), (ttl_ms > 0).then_some(Expires::After(ttl_ms)));
+    Ok(ScheduleWebhook { url, body: Blob(body), headers, id, timing, expires, is_allowed: false })
+}
+
+fn read_headers(headers: Vec<ext::HttpHeader>) -> Vec<Header> {
+    headers.into_iter().map(|ext::HttpHeader { name, value }| Header { name, value }).collect()
+}
+
+fn detail(message: ext::Endpoint, endpoint: &Endpoint) -> ext::EndpointDetail {
+    let header_names = endpoint.headers().map(|(name, _)| name.to_owned()).collect();
+    ext::EndpointDetail { endpoint: Some(message), header_names }
+}

@@ -1,0 +1,84 @@
+//! Reads the body of a request within the limits of size, time and memory.
+//!
+//! Memory is charged as bytes arrive, so a client that declares a long body and sends little holds
+//! little.
+
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::http::{HeaderMap, header};
+use http_body_util::BodyExt as _;
+use tokio::time::{Instant, timeout_at};
+
+use super::decode::json;
+use super::problem::{Code, Problem};
+use crate::grpc::transport::Charge;
+
+/// Reads a JSON body, and charges the memory that decoding it will need. `unread` becomes `None`
+/// once the body has been read to its end.
+pub(super) async fn read(
+    headers: &HeaderMap,
+    unread: &mut Option<Body>,
+    bytes_max: usize,
+    charge: &Charge,
+) -> Result<Vec<u8>, Problem> {
+    let Some(body) = unread else { return Ok(Vec::new()) };
+    check_format(headers)?;
+    let too_long =
+        || Problem::new(Code::TooLarge, format!("the body of this request may have {bytes_max} bytes"));
+    let charge = |bytes| charge.set(bytes).map_err(|full| Problem::new(Code::Overloaded, full.message()));
+    let declared = body.size_hint().exact().map_or(Ok(bytes_max), usize::try_from).unwrap_or(usize::MAX);
+    if declared > bytes_max {
+        return Err(too_long());
+    }
+    let (mut bytes, deadline) = (Vec::new(), Instant::now() + BODY_TIMEOUT);
+    while let Some(frame) = timeout_at(deadline.min(Instant::now() + SILENCE_TIMEOUT), body.frame())
+        .await
+        .map_err(|_| too_slow())?
+    {
+        let frame =
+            frame.map_err(|error| Problem::new(Code::Invalid, format!("the body is broken: {error}")))?;
+        let Some(data) = frame.data_ref() else { continue };
+        let length = bytes.len() + data.len();
+        if length > bytes_max {
+            return Err(too_long());
+        }
+        if length > bytes.capacity() {
+            let capacity = (2 * bytes.capacity()).min(declared).max(length);
+            charge(capacity)?;
+            bytes.reserve_exact(capacity - bytes.len());
+        }
+        bytes.extend_from_slice(data);
+    }
+    *unread = None;
+    charge(bytes.capacity() + bytes.len() + json::measure(&bytes)? * VALUE_BYTES)?;
+    Ok(bytes)
+}
+
+/// Accepts JSON, and the types that `curl -d` and `fetch` send for a string unless told otherwise.
+fn check_format(headers: &HeaderMap) -> Result<(), Problem> {
+    let refuse = |why: String| Err(Problem::new(Code::UnsupportedMediaType, why));
+    if let Some(encoding) = headers.get(header::CONTENT_ENCODING).filter(|encoding| *encoding != "identity") {
+        return refuse(format!(
+            "the content encoding {encoding:?} is not supported; send the body uncompressed"
+        ));
+    }
+    let Some(value) = headers.get(header::CONTENT_TYPE) else { return Ok(()) };
+    let essence = value.to_str().unwrap_or_default().split(';').next().unwrap_or_default();
+    let essence = essence.trim().to_ascii_lowercase();
+    if essence.ends_with("+json") || READ_AS_JSON.contains(&essence.as_str()) {
+        return Ok(());
+    }
+    refuse(format!("the content type {value:?} is not supported; send a JSON object as application/json"))
+}
+
+fn too_slow() -> Problem {
+    let why = format!("a body must arrive within {BODY_TIMEOUT:?}, without a pause of {SILENCE_TIMEOUT:?}");
+    Problem::new(Code::RequestTimeout, why)
+}
+
+const READ_AS_JSON: [&str; 3] = ["application/json", "application/x-www-form-urlencoded", "text/plain"];
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The memory of a decoded field or element, beside its text.
+const VALUE_BYTES: usize = 64;

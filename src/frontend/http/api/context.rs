@@ -1,0 +1,113 @@
+//! The request that a handler answers, and its access to the broker.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use axum::http::{HeaderMap, HeaderValue};
+use bytes::Bytes;
+use tokio::sync::watch;
+
+use super::problem::Problem;
+use crate::grpc::Gateway;
+use chronon_broker::api::{Call, Credential, Refused};
+use chronon_server::broker::{Caller, Held, Items, Pending};
+
+/// One request. A clone is the same request, which counts as open until the last clone is dropped.
+#[derive(Clone)]
+pub(super) struct Context(Arc<Request>);
+
+/// The names and decoded values of a path's parameters.
+pub(super) type Parameters = Vec<(&'static str, String)>;
+
+struct Request {
+    gateway: Arc<Gateway>,
+    credential: Credential,
+    caller: Caller,
+    parameters: Parameters,
+    last_event_id: Option<HeaderValue>,
+    _open: watch::Receiver<()>,
+}
+
+/// A part of a response, with the memory that it is charged until it has been written.
+struct Charged {
+    bytes: Vec<u8>,
+    _held: Vec<Held>,
+    _request: Context,
+}
+
+impl Context {
+    pub(super) fn new(
+        gateway: Arc<Gateway>,
+        (credential, caller): (Credential, Caller),
+        parameters: Parameters,
+        headers: &HeaderMap,
+        open: watch::Receiver<()>,
+    ) -> Self {
+        // A copy, because a clone would keep the connection's read buffer.
+        let last_event_id =
+            headers.get("last-event-id").and_then(|id| HeaderValue::from_bytes(id.as_bytes()).ok());
+        Self(Arc::new(Request { gateway, credential, caller, parameters, last_event_id, _open: open }))
+    }
+
+    pub(super) fn gateway(&self) -> &Gateway {
+        &self.0.gateway
+    }
+
+    /// Returns a parameter of the route's path.
+    pub(super) fn path(&self, name: &str) -> String {
+        let found = self.0.parameters.iter().find(|(known, _)| *known == name);
+        found.expect("a handler reads only the parameters of its route").1.clone()
+    }
+
+    pub(super) fn topic(&self) -> String {
+        self.path("topic")
+    }
+
+    pub(super) fn group(&self) -> String {
+        self.path("group")
+    }
+
+    pub(super) fn last_event_id(&self) -> Option<&HeaderValue> {
+        self.0.last_event_id.as_ref()
+    }
+
+    /// Returns the cluster's time as this node knows it.
+    pub(super) fn now(&self) -> SystemTime {
+        SystemTime::now() + self.0.gateway.status.dev_clock().ahead()
+    }
+
+    pub(super) fn begin<C: Call>(&self, call: C) -> Pending<C> {
+        self.0.gateway.broker.begin(self.0.credential.clone(), Some(self.0.caller.clone()), call)
+    }
+
+    pub(super) async fn call<C: Call>(&self, call: C) -> Result<C::Reply, Refused> {
+        self.begin(call).reply().await
+    }
+
+    pub(super) fn stream(&self, call: impl Call) -> Items {
+        self.0.gateway.broker.stream(self.0.credential.clone(), Some(self.0.caller.clone()), call)
+    }
+
+    /// Starts a streaming call, and waits until the broker has accepted it.
+    pub(super) async fn open(&self, call: impl Call) -> Result<Items, Problem> {
+        let mut items = self.stream(call);
+        items.next().await.transpose()?;
+        Ok(items)
+    }
+
+    /// Gives back the memory of the items so far, which no response will hold.
+    pub(super) fn release_items(&self) {
+        drop(self.0.caller.take_held());
+    }
+
+    /// Attaches the memory of the broker's replies so far to their encoding.
+    pub(super) fn charged(&self, bytes: Vec<u8>) -> Bytes {
+        Bytes::from_owner(Charged { bytes, _held: self.0.caller.take_held(), _request: self.clone() })
+    }
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}

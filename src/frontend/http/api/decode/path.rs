@@ -1,0 +1,45 @@
+//! Matches paths against templates such as `/v1/topics/{topic}`.
+//!
+//! A path is split before it is decoded, so a parameter may hold `%2F`.
+
+use percent_encoding::percent_decode_str;
+
+use crate::http::api::problem::Problem;
+
+pub(crate) fn matches(template: &str, path: &str) -> bool {
+    let mut segments = path.split('/');
+    let fits = |part| {
+        segments.next().is_some_and(|own| if name(part).is_some() { !own.is_empty() } else { own == part })
+    };
+    template.split('/').all(fits) && segments.next().is_none()
+}
+
+/// Returns the names of a template's parameters.
+pub(crate) fn names(template: &str) -> impl Iterator<Item = &str> {
+    template.split('/').filter_map(name)
+}
+
+/// Decodes the parameters of a path that matches the template.
+pub(crate) fn parameters<'a>(template: &'a str, path: &str) -> Result<Vec<(&'a str, String)>, Problem> {
+    let named = template.split('/').zip(path.split('/')).filter_map(|(part, own)| Some((name(part)?, own)));
+    let parameter = |(name, segment): (&'a str, &str)| match segment {
+        // Clients remove the segments `.` and `..` from a URL, even if they are percent-encoded.
+        "=." | "=.." => Ok((name, segment[1..].to_owned())),
+        _ => unescape(segment).map(|text| (name, text)).map_err(|why| Problem::invalid(name, why)),
+    };
+    named.map(parameter).collect()
+}
+
+/// Decodes percent-encoded UTF-8.
+pub(super) fn unescape(text: &str) -> Result<String, &'static str> {
+    let is_escape =
+        |rest: &str| rest.as_bytes().get(..2).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit));
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err("a `%` must be followed by two hexadecimal digits; write the character itself as %25");
+    }
+    percent_decode_str(text).decode_utf8().map(Into::into).map_err(|_| "it is not percent-encoded UTF-8")
+}
+
+fn name(part: &str) -> Option<&str> {
+    part.strip_prefix('{')?.strip_suffix('}')
+}

@@ -1,0 +1,195 @@
+//! The JSON API under `/v1`. Each handler decodes its request, calls the broker and encodes the
+//! reply. `docs/http.md` is its manual.
+//!
+//! ```text
+//! is it on? -> origin -> route -> drain state -> credential -> host -> body -> handler
+//! ```
+//!
+//! Every step before `body` decides by the request's head alone.
+
+mod body;
+mod context;
+mod decode;
+mod model;
+mod openapi;
+mod origin;
+mod problem;
+mod reply;
+mod route;
+mod routes;
+mod sse;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::Request;
+use axum::http::header::{self, HeaderValue};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::grpc::access::Peer;
+use crate::grpc::{Gateway, Serving};
+use chronon_server::broker::Caller;
+use context::Context;
+use problem::{Code, Problem};
+use route::Route;
+
+/// The settings of the API on a node that has a broker.
+#[derive(Debug)]
+pub struct ApiOptions {
+    gateway: Arc<Gateway>,
+    /// True to serve the API even while access control is off.
+    is_always_on: bool,
+    /// The host names that clients without a credential may use, beside `localhost` and addresses.
+    hosts: Vec<String>,
+}
+
+/// The API of one node.
+pub(super) struct Api {
+    options: Option<ApiOptions>,
+    routes: Vec<Route>,
+    document: OnceLock<Bytes>,
+    open_max: usize,
+}
+
+/// The other end of a connection.
+pub(super) struct Client {
+    peer: Peer,
+    has_tls: bool,
+    /// Notified to have the connection closed.
+    pub hangup: Arc<Notify>,
+}
+
+impl ApiOptions {
+    /// Returns the settings for the broker behind `serving`. `hosts` must be in lower case.
+    pub fn new(serving: &Serving, is_always_on: bool, hosts: Vec<String>) -> Self {
+        Self { gateway: serving.gateway(), is_always_on, hosts }
+    }
+}
+
+impl Client {
+    pub(super) fn plain() -> Self {
+        Self { peer: Peer::new(None), has_tls: false, hangup: Arc::default() }
+    }
+
+    /// The handshake must have verified the DER `certificate`.
+    pub(super) fn over_tls(certificate: Option<&[u8]>) -> Self {
+        Self { peer: Peer::new(certificate), has_tls: true, hangup: Arc::default() }
+    }
+}
+
+impl Api {
+    /// Creates the API. It leaves a quarter of the port's connections to probes.
+    pub(super) fn new(options: Option<ApiOptions>, connections_max: usize) -> Self {
+        let open_max = connections_max - connections_max / 4;
+        Self { options, routes: routes::all(), document: OnceLock::new(), open_max }
+    }
+
+    /// Returns true unless the node knows that the API is off. One that has just started does not
+    /// know yet whether access control is on.
+    pub(super) fn is_on(&self) -> bool {
+        let is_on = |options: &ApiOptions| options.is_always_on || !options.gateway.broker.is_unrestricted();
+        self.options.as_ref().is_some_and(is_on)
+    }
+
+    /// Answers any request that no probe's route has taken.
+    pub(super) async fn answer(&self, client: &Client, request: Request) -> Response {
+        let (head, body) = request.into_parts();
+        let mut unread = Some(body).filter(|body| !body.is_end_stream());
+        let mut response = self.serve(client, &head, &mut unread).await.unwrap_or_else(Problem::respond);
+        let headers = response.headers_mut();
+        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        if unread.is_some() {
+            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+
+    async fn serve(
+        &self,
+        client: &Client,
+        head: &Parts,
+        body: &mut Option<Body>,
+    ) -> Result<Response, Problem> {
+        let path = head.uri.path();
+        if path == "/openapi.json" {
+            return self.document(&head.method);
+        }
+        if path != "/v1" && !path.starts_with("/v1/") {
+            return Err(route::unknown(path));
+        }
+        let options = self.options.as_ref().ok_or_else(|| Problem::new(Code::ApiDisabled, NO_BROKER))?;
+        let (gateway, broker) = (&options.gateway, &options.gateway.broker);
+        if broker.is_unrestricted() {
+            options.check_without_credential(client, head)?;
+        }
+        origin::check_site(&head.headers)?;
+        let (route, parameters) = route::find(&self.routes, &head.method, path)?;
+        let rejection = broker.state().rejection(route.class);
+        if let Some(why) = rejection {
+            return Err(Problem::new(Code::Unavailable, why));
+        }
+        if gateway.http_calls.receiver_count() >= self.open_max {
+            let max = self.open_max;
+            let why =
+                format!("this node has reached its limit of {max} open HTTP requests; retry on another node");
+            return Err(Problem::new(Code::Overloaded, why));
+        }
+        let open = gateway.http_calls.subscribe();
+        let admit = client.peer.admit(broker, route.name, head.headers.get(header::AUTHORIZATION));
+        let credential = timeout(ANSWER_TIMEOUT, admit).await.map_err(|_| no_answer())??;
+        // A node that has just started may have learned only now that it needs no credential.
+        if broker.is_unrestricted() {
+            options.check_without_credential(client, head)?;
+        }
+        let caller = Caller::new(Arc::clone(&client.hangup));
+        let cx = Context::new(Arc::clone(gateway), (credential, caller), parameters, &head.headers, open);
+        // The decoded request lives until the handler answers, and so does its charge.
+        let charge = gateway.requests.open();
+        let json = body::read(&head.headers, body, route.body_bytes_max, &charge).await?;
+        let answer = route.start(cx, head.uri.query().unwrap_or_default(), &json)?;
+        drop(json);
+        if route.is_job {
+            answer.await
+        } else {
+            timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| no_answer())?
+        }
+    }
+
+    fn document(&self, method: &Method) -> Result<Response, Problem> {
+        if method != Method::GET {
+            return Err(route::wrong_method(method, &["GET"]));
+        }
+        let document = self.document.get_or_init(|| openapi::document(&self.routes).to_string().into());
+        Ok(reply::response(StatusCode::OK, reply::JSON, document.clone().into()))
+    }
+}
+
+impl ApiOptions {
+    /// Checks a request to a node whose access control is off.
+    fn check_without_credential(&self, client: &Client, head: &Parts) -> Result<(), Problem> {
+        if !self.is_always_on {
+            return Err(Problem::new(Code::ApiDisabled, OFF));
+        }
+        // A browser accepts the node's certificate only for the node's own names.
+        if client.has_tls { Ok(()) } else { origin::check_host(&head.headers, &self.hosts) }
+    }
+}
+
+fn no_answer() -> Problem {
+    let why = format!("this node's broker has not answered within {ANSWER_TIMEOUT:?}; retry on another node");
+    Problem::new(Code::Unavailable, why)
+}
+
+/// Longer than a long poll. Only a stalled broker takes this long.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
+const OFF: &str = "the HTTP API is off on this node; turn on access control with `chronon auth enable`, or \
+    start the node with --http-api (http_api = true) to serve it to everybody who reaches this port";
+const NO_BROKER: &str = "this node has no HTTP API, because it serves no event database; that needs \
+    `chronon serve` on a cluster with groups of the kinds `catalog` and `events`";

@@ -1,0 +1,213 @@
+//! Payloads and meta, between JSON and the bytes of an event.
+//!
+//! A string is stored as its text. Any other JSON value is stored as it was written, with the meta
+//! `content-type: application/json`, by which it reads back as a value.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, NewEvent};
+use chronon_core::types::Blob;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
+use utoipa::ToSchema;
+
+use crate::http::api::decode::json;
+use crate::http::api::problem::{Code, Problem};
+use chronon_wire::limits::{CONTENT_BYTES_MAX, content_bytes};
+
+pub(crate) type Meta = BTreeMap<String, String>;
+/// Any JSON value, as its text.
+pub(crate) type Raw = Box<RawValue>;
+
+/// The fields of a request that say what an event holds.
+pub(crate) struct Content {
+    pub payload: Option<Raw>,
+    pub payload_base64: Option<String>,
+    pub key: Option<String>,
+    pub meta: Option<Meta>,
+}
+
+/// The form of a payload: a `json` value, a string of `text`, or `base64` in `payload_base64`. As a
+/// parameter it is the first form to try, in this order; the default is `json`.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Encoding {
+    #[default]
+    Json,
+    Text,
+    Base64,
+}
+
+/// A payload as a response shows it.
+pub(crate) struct Shown {
+    pub encoding: Encoding,
+    pub payload: Option<Raw>,
+    pub payload_base64: Option<String>,
+}
+
+/// Makes ids that differ from all others, with one draw for a whole batch.
+#[derive(Default)]
+pub(crate) struct Ids(Option<u128>);
+
+impl Content {
+    /// Returns an event that is due at once.
+    pub(crate) fn into_event(self, id: String) -> Result<NewEvent, Problem> {
+        let (payload, is_json) = payload_bytes("payload", self.payload, self.payload_base64)?;
+        let (mut meta, ordering_key) = (self.meta.unwrap_or_default(), self.key.unwrap_or_default());
+        if is_json && !meta.keys().any(|key| key.eq_ignore_ascii_case(CONTENT_TYPE)) {
+            meta.insert(CONTENT_TYPE.to_owned(), JSON.to_owned());
+        }
+        let partition_key = meta.get("partition_key").cloned().unwrap_or_default();
+        check_length("id", &id, 1, MESSAGE_ID_BYTES_MAX)?;
+        check_length("key", &ordering_key, 0, KEY_BYTES_MAX)?;
+        check_length("meta.partition_key", &partition_key, 0, KEY_BYTES_MAX)?;
+        let event = NewEvent {
+            name: EventName { partition_key, message_id: id },
+            ordering_key,
+            due: Due::In(0),
+            expires: None,
+            payload: Blob::from(payload),
+            meta: meta.into_iter().collect(),
+            allow_duplicate: false,
+        };
+        match content_bytes(&event) {
+            ..=CONTENT_BYTES_MAX => Ok(event),
+            bytes => Err(Problem::new(
+                Code::TooLarge,
+                format!(
+                    "payload and meta have {bytes} bytes, and the limit is {CONTENT_BYTES_MAX}; store the data \
+                     elsewhere and publish a reference"
+                ),
+            )),
+        }
+    }
+}
+
+impl Shown {
+    pub(crate) fn of(event: &NewEvent, first: Encoding) -> Self {
+        let bytes = event.payload.as_slice();
+        let Some(text) = str::from_utf8(bytes).ok().filter(|text| first != Encoding::Base64 && is_text(text))
+        else {
+            return Self {
+                encoding: Encoding::Base64,
+                payload: None,
+                payload_base64: Some(BASE64_STANDARD.encode(bytes)),
+            };
+        };
+        let may_be_value = first == Encoding::Json && is_marked_json(event) && json::is_shallow(bytes);
+        // A value that is a string stays text, so that publishing `payload` again gives the same bytes.
+        let value = may_be_value.then(|| serde_json::from_str::<Raw>(text).ok()).flatten();
+        let (encoding, payload) = match value.filter(|value| !value.get().starts_with('"')) {
+            Some(value) => (Encoding::Json, value),
+            None => (Encoding::Text, to_raw_value(text).expect("any string is JSON")),
+        };
+        Self { encoding, payload: Some(payload), payload_base64: None }
+    }
+}
+
+impl Ids {
+    /// Returns the given id, or a new one.
+    pub(crate) fn or_new(&mut self, given: Option<String>) -> Result<String, Problem> {
+        if let Some(id) = given {
+            return Ok(id);
+        }
+        let id = self.0.map_or_else(|| random().map(u128::from_be_bytes), |last| Ok(last.wrapping_add(1)))?;
+        Ok(format!("{:032x}", self.0.insert(id)))
+    }
+}
+
+/// Draws bytes from the operating system.
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], Problem> {
+    let mut bytes = [0; N];
+    let failed =
+        |error| Problem::new(Code::Unavailable, format!("this node cannot draw random bytes: {error}"));
+    getrandom::fill(&mut bytes).map_err(failed)?;
+    Ok(bytes)
+}
+
+/// Deserializes a field in which `null` is a value.
+pub(crate) fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Raw>, D::Error> {
+    Raw::deserialize(deserializer).map(Some)
+}
+
+/// Decodes `field` or its `_base64` twin. The flag is true for a JSON value other than a string.
+pub(crate) fn payload_bytes(
+    field: &str,
+    value: Option<Raw>,
+    base64: Option<String>,
+) -> Result<(Vec<u8>, bool), Problem> {
+    match (value, base64) {
+        (Some(value), Some(_)) if value.get() != "null" => Err(Problem::invalid(
+            field,
+            format_args!("give either `{field}` or `{field}_base64`, and not both"),
+        )),
+        (_, Some(encoded)) => {
+            let invalid =
+                |why| Problem::invalid(&format!("{field}_base64"), format_args!("it is not base64: {why}"));
+            Ok((BASE64_STANDARD.decode(encoded).map_err(invalid)?, false))
+        }
+        (Some(value), None) if value.get().starts_with('"') => {
+            let text: String =
+                serde_json::from_str(value.get()).map_err(|why| Problem::invalid(field, why))?;
+            Ok((text.into_bytes(), false))
+        }
+        (Some(value), None) => Ok((Box::<str>::from(value).into_boxed_bytes().into_vec(), true)),
+        (None, None) => Ok((Vec::new(), false)),
+    }
+}
+
+fn check_length(field: &str, text: &str, least: u32, most: u32) -> Result<(), Problem> {
+    if u32::try_from(text.len()).is_ok_and(|bytes| (least..=most).contains(&bytes)) {
+        return Ok(());
+    }
+    Err(Problem::invalid(field, format_args!("it has {} bytes, and must have {least} to {most}", text.len())))
+}
+
+/// JSON writes a control character in six bytes, so base64 is the form for a payload with many.
+fn is_text(text: &str) -> bool {
+    let controls = text.bytes().filter(|byte| *byte < b' ' && !byte.is_ascii_whitespace()).count();
+    controls <= CONTROLS_FREE + text.len() / 8
+}
+
+fn is_marked_json(event: &NewEvent) -> bool {
+    event.meta.iter().filter(|(key, _)| key.eq_ignore_ascii_case(CONTENT_TYPE)).any(|(_, value)| {
+        let essence = value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        essence == JSON || essence.ends_with("+json")
+    })
+}
+
+pub(crate) const CONTENT_TYPE: &str = "content-type";
+pub(crate) const JSON: &str = "application/json";
+const CONTROLS_FREE: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::{Content, Encoding, Raw, Shown};
+
+    fn read_back(payload: Option<&str>, base64: Option<&str>, first: Encoding) -> (Encoding, String) {
+        let payload = payload.map(|text| serde_json::from_str::<Raw>(text).unwrap());
+        let content = Content { payload, payload_base64: base64.map(str::to_owned), key: None, meta: None };
+        let shown = Shown::of(&content.into_event("a".to_owned()).unwrap(), first);
+        (shown.encoding, shown.payload.map(|raw| raw.get().to_owned()).or(shown.payload_base64).unwrap())
+    }
+
+    #[test]
+    fn a_payload_reads_back_as_it_was_given() {
+        for value in ["null", "12", "18446744073709551616", "1.10", r#"{"b": 1, "a": []}"#] {
+            assert_eq!(read_back(Some(value), None, Encoding::Json), (Encoding::Json, value.to_owned()));
+        }
+        for string in [r#""""#, r#""12""#, r#""{}""#, r#""a\nü\u0000""#] {
+            assert_eq!(read_back(Some(string), None, Encoding::Json), (Encoding::Text, string.to_owned()));
+        }
+        assert_eq!(read_back(None, Some("/wA="), Encoding::Json), (Encoding::Base64, "/wA=".to_owned()));
+    }
+
+    #[test]
+    fn a_reader_may_ask_for_a_plainer_form_and_many_controls_force_one() {
+        assert_eq!(read_back(Some("[1]"), None, Encoding::Text), (Encoding::Text, r#""[1]""#.to_owned()));
+        assert_eq!(read_back(Some("[1]"), None, Encoding::Base64), (Encoding::Base64, "WzFd".to_owned()));
+        assert_eq!(read_back(None, Some(&"A".repeat(400)), Encoding::Json).0, Encoding::Base64);
+    }
+}

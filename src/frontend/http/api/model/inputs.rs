@@ -1,0 +1,173 @@
+//! The bodies that describe an event, a schedule or a webhook.
+//!
+//! They share sets of fields. `serde(flatten)` would accept unknown fields and buffer payloads, so a
+//! macro adds the sets.
+
+use std::collections::BTreeMap;
+
+use chronon_core::events::NewEvent;
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::content::{Content, Meta, Raw, present};
+use super::recurrence::{CatchUp, Recurrence};
+use super::times::{Calendar, Span, Time, Timing};
+use crate::http::api::problem::Problem;
+
+/// Defines a body with its own fields, followed by the named sets.
+macro_rules! input {
+    ($(#[$doc:meta])* $name:ident { $($fields:tt)* }) => {
+        $(#[$doc])*
+        #[derive(Deserialize, ToSchema)]
+        #[serde(deny_unknown_fields)]
+        pub(crate) struct $name {
+            $($fields)*
+            /// The IANA time zone of cron expressions, times without an offset, and delays in days.
+            #[schema(example = "Europe/Berlin")]
+            pub zone: Option<String>,
+            /// The time after the due time at which an undelivered event expires.
+            pub ttl: Option<Span>,
+        }
+    };
+    ($(#[$doc:meta])* $name:ident { $($fields:tt)* } content $($sets:ident)*) => {
+        input! {
+            $(#[$doc])* $name {
+                $($fields)*
+                /// A string, which is stored as its text, or any other JSON value. The default is empty.
+                #[serde(default, deserialize_with = "present")]
+                #[schema(value_type = Option<Value>)]
+                payload: Option<Raw>,
+                /// A binary payload, instead of `payload`.
+                payload_base64: Option<String>,
+                /// The ordering key. Ordered groups get the events of one key one at a time.
+                key: Option<String>,
+                /// Pairs for consumers and filters.
+                #[schema(value_type = Option<BTreeMap<String, String>>)]
+                meta: Option<Meta>,
+            } $($sets)*
+        }
+
+        impl $name {
+            /// Takes the content into an event that is due at once.
+            pub(crate) fn take_content(&mut self, id: String) -> Result<NewEvent, Problem> {
+                let (payload, payload_base64) = (self.payload.take(), self.payload_base64.take());
+                Content { payload, payload_base64, key: self.key.take(), meta: self.meta.take() }.into_event(id)
+            }
+        }
+    };
+    ($(#[$doc:meta])* $name:ident { $($fields:tt)* } timing $($sets:ident)*) => {
+        input! {
+            $(#[$doc])* $name {
+                $($fields)*
+                /// The delay until the event is due. Without any timing field, it is due at once.
+                #[serde(rename = "in")]
+                after: Option<Span>,
+                /// The due time. A time in the past means now.
+                at: Option<Time>,
+            } $($sets)*
+        }
+
+        impl $name {
+            pub(crate) fn timing(&self) -> Timing<'_> {
+                Timing { after: self.after, at: self.at.as_ref(), zone: self.zone.as_deref() }
+            }
+        }
+    };
+    ($(#[$doc:meta])* $name:ident { $($fields:tt)* } recurrence $($sets:ident)*) => {
+        input! {
+            $(#[$doc])* $name {
+                $($fields)*
+                /// A cron expression on which the event repeats.
+                #[schema(example = "30 2 * * *")]
+                cron: Option<String>,
+                /// A fixed interval at which the event repeats.
+                every: Option<Span>,
+                /// The earliest occurrence.
+                start: Option<Time>,
+                /// The latest occurrence.
+                end: Option<Time>,
+                /// The number of occurrences.
+                count: Option<u32>,
+                /// The longest random delay of an occurrence.
+                jitter: Option<Span>,
+                catch_up: Option<CatchUp>,
+                /// The lateness from which `catch_up` counts an occurrence as missed. The default is 1m.
+                grace: Option<Span>,
+            } $($sets)*
+        }
+
+        impl $name {
+            pub(crate) fn recurrence(&self) -> Recurrence<'_> {
+                Recurrence {
+                    cron: self.cron.as_deref(),
+                    every: self.every,
+                    zone: self.zone.as_deref(),
+                    start: self.start.as_ref(),
+                    end: self.end.as_ref(),
+                    count: self.count,
+                    jitter: self.jitter,
+                    catch_up: self.catch_up,
+                    grace: self.grace,
+                }
+            }
+        }
+    };
+}
+
+input! {
+    /// An event, or with `cron` or `every`, a recurring schedule.
+    PublishInput {
+        /// The id of the event, or the name of the schedule. The default is random, which makes a retry unsafe.
+        pub id: Option<String>,
+    } content timing recurrence
+}
+
+input! {
+    /// An event of a batch.
+    EventInput {
+        /// The id. The default is random, which makes a retry unsafe.
+        pub id: Option<String>,
+    } content timing
+}
+
+input! {
+    /// An event that takes the place of the scheduled one.
+    ReplaceInput {
+        /// True to publish it even if the last event of this id has fallen due. A retry can then deliver twice.
+        pub debounce: Option<bool>,
+    } content timing
+}
+
+input! {
+    /// A recurring schedule, with `cron` or `every`.
+    ScheduleInput {} content recurrence
+}
+
+input! {
+    /// A POST request that the cluster makes later, once or repeatedly.
+    WebhookInput {
+        /// The target. The node's key `webhooks` must list a prefix of it.
+        pub url: String,
+        /// The id. The default is random, which makes a retry unsafe.
+        pub id: Option<String>,
+        /// A string, which is sent as its text, or any other JSON value. The default is empty.
+        #[serde(default, deserialize_with = "present")]
+        #[schema(value_type = Option<Value>)]
+        pub body: Option<Raw>,
+        /// A binary body, instead of `body`.
+        pub body_base64: Option<String>,
+        /// Headers of the request. No response shows them.
+        pub headers: Option<BTreeMap<String, String>>,
+    } timing recurrence
+}
+
+/// Gives an event its due time and its time to live.
+pub(crate) fn timed(
+    event: NewEvent,
+    timing: Timing<'_>,
+    ttl: Option<Span>,
+    calendar: &mut Calendar,
+) -> Result<NewEvent, Problem> {
+    let due = calendar.due(timing)?;
+    Ok(NewEvent { due, expires: calendar.expires(due, ttl)?, ..event })
+}

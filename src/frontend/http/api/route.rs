@@ -1,0 +1,142 @@
+//! Binds a method and a path to a handler. The handler's signature gives the types of the query,
+//! the body and the reply, for decoding and for the OpenAPI document alike.
+
+use axum::http::Method;
+use axum::response::Response;
+use futures_util::future::BoxFuture;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::context::{Context, Parameters};
+use super::decode::{json, path, query};
+use super::problem::{Code, Problem};
+use super::reply::{Reply, Schemas};
+use chronon_broker::drain::CallClass;
+
+/// One operation of the API.
+pub(super) struct Route {
+    /// The method and the path's template, as in `GET /v1/topics/{topic}`.
+    pub name: &'static str,
+    pub operation_id: &'static str,
+    pub summary: &'static str,
+    pub tag: &'static str,
+    pub class: CallClass,
+    pub body_bytes_max: usize,
+    /// True if the answer may take any time.
+    pub is_job: bool,
+    pub describe: fn(&mut Schemas) -> Signature,
+    handler: Handler,
+}
+
+/// The OpenAPI description of a handler's types.
+pub(super) struct Signature {
+    pub query: Value,
+    /// The schema of the body, and a reference to it. `None` if the handler takes no field.
+    pub body: Option<(Value, Value)>,
+    pub responses: Value,
+}
+
+/// The query or the body of a handler that takes none.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Nothing {}
+
+type Answer = BoxFuture<'static, Result<Response, Problem>>;
+type Handler = Box<dyn Fn(Context, &str, &[u8]) -> Result<Answer, Problem> + Send + Sync>;
+
+impl Route {
+    pub(super) fn new<Q, B, R, F>(
+        name: &'static str,
+        operation_id: &'static str,
+        summary: &'static str,
+        handler: fn(Context, Q, B) -> F,
+    ) -> Self
+    where
+        Q: DeserializeOwned + ToSchema + 'static,
+        B: DeserializeOwned + ToSchema + 'static,
+        R: Reply,
+        F: Future<Output = Result<R, Problem>> + Send + 'static,
+    {
+        let handler = move |cx: Context, query: &str, body: &[u8]| -> Result<Answer, Problem> {
+            let reply = handler(cx.clone(), query::decode(query)?, json::decode(body)?);
+            Ok(Box::pin(async move { Ok(reply.await?.respond(&cx)) }))
+        };
+        Self {
+            name,
+            operation_id,
+            summary,
+            tag: "",
+            class: CallClass::Other,
+            body_bytes_max: BODY_BYTES_MAX,
+            is_job: false,
+            describe: |schemas| Signature {
+                query: schemas.inline::<Q>(),
+                body: (B::name() != Nothing::name()).then(|| (schemas.inline::<B>(), schemas.refer::<B>())),
+                responses: R::describe(schemas),
+            },
+            handler: Box::new(handler),
+        }
+    }
+
+    /// Allows a body with payloads.
+    pub(super) fn with_payloads(self) -> Self {
+        Self { body_bytes_max: chronon_wire::limits::REQUEST_BYTES_MAX, ..self }
+    }
+
+    pub(super) fn of_class(self, class: CallClass) -> Self {
+        Self { class, ..self }
+    }
+
+    pub(super) fn tagged(self, tag: &'static str) -> Self {
+        Self { tag, ..self }
+    }
+
+    pub(super) fn job(self) -> Self {
+        Self { is_job: true, ..self }
+    }
+
+    pub(super) fn method_and_path(&self) -> (&'static str, &'static str) {
+        self.name.split_once(' ').expect("a route's name is a method and a path")
+    }
+
+    /// Decodes a request, and returns the future of its answer.
+    pub(super) fn start(&self, cx: Context, query: &str, body: &[u8]) -> Result<Answer, Problem> {
+        (self.handler)(cx, query, body)
+    }
+}
+
+/// Returns the route of a request, with the parameters of its path.
+pub(super) fn find<'a>(
+    routes: &'a [Route],
+    method: &Method,
+    requested: &str,
+) -> Result<(&'a Route, Parameters), Problem> {
+    let mut allowed = Vec::new();
+    for route in routes {
+        let (own, template) = route.method_and_path();
+        if path::matches(template, requested) {
+            if own == method {
+                return Ok((route, path::parameters(template, requested)?));
+            }
+            allowed.push(own);
+        }
+    }
+    Err(if allowed.is_empty() { unknown(requested) } else { wrong_method(method, &allowed) })
+}
+
+pub(super) fn unknown(path: &str) -> Problem {
+    let why = format!(
+        "no such route: {path:.256}; /openapi.json lists the routes. Write a `/` in a name or id as %2F"
+    );
+    Problem::new(Code::NoRoute, why)
+}
+
+pub(super) fn wrong_method(method: &Method, allowed: &[&str]) -> Problem {
+    let allowed = allowed.join(", ");
+    Problem::new(Code::MethodNotAllowed, format!("this route takes {allowed}, and not {method}"))
+        .allowing(allowed)
+}
+
+const BODY_BYTES_MAX: usize = 1 << 20;

@@ -1,0 +1,204 @@
+//! Hands events to consumers, by a long poll or a stream.
+
+use std::time::Duration;
+
+use chronon_core::events::{CLAIM_MAX, CREDITS_MAX};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::grpc::service::delivery_id;
+use crate::http::api::context::Context;
+use crate::http::api::model::content::Encoding;
+use crate::http::api::model::event::Event;
+use crate::http::api::model::group_options::GroupOptions;
+use crate::http::api::model::numbers::{Count, Uint64};
+use crate::http::api::model::times::{Calendar, DateTime, Span, span_ms};
+use crate::http::api::problem::{Code, Problem};
+use crate::http::api::reply::Json;
+use crate::http::api::route::{Nothing, Route};
+use crate::http::api::sse::Events;
+use chronon_broker::api::{Call, Claim, ClaimTopics, Delivered, Item, StoredEvent, SubscribeTopics};
+use chronon_broker::drain::{CallClass, ServingState};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(
+            "POST /v1/topics/{topic}/groups/{group}/claim",
+            "claim",
+            "Claim due events, with a long poll",
+            claim,
+        ),
+        Route::new(
+            "POST /v1/groups/{group}/claim",
+            "claimTopics",
+            "Claim due events of several topics",
+            claim_topics,
+        ),
+        Route::new(
+            "POST /v1/groups/{group}/subscribe",
+            "subscribe",
+            "Stream the deliveries of some topics",
+            subscribe,
+        )
+        .of_class(CallClass::Stream),
+    ]
+}
+
+/// A request for deliveries. The first one creates the consumer group.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ClaimInput {
+    /// Names, or prefixes that end in `*`. Only a route without a topic takes them, and it needs them.
+    topics: Option<Vec<String>>,
+    /// The most deliveries. The default is 1.
+    #[schema(minimum = 1, maximum = 1000)]
+    count: Option<u32>,
+    /// The time to wait for the first one, up to 1m. The default is `0s`.
+    wait: Option<Span>,
+    /// A name that stays the same between the claims of one worker. The default is `http`.
+    worker: Option<String>,
+    options: Option<GroupOptions>,
+    encoding: Option<Encoding>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct SubscribeInput {
+    /// Names, or prefixes that end in `*`.
+    topics: Vec<String>,
+    /// The most deliveries that are open at once. The default is 100.
+    #[schema(minimum = 1, maximum = 10_000)]
+    credits: Option<u32>,
+    /// A later subscription with the same id takes over the open deliveries.
+    subscription_id: Option<String>,
+    options: Option<GroupOptions>,
+    encoding: Option<Encoding>,
+}
+
+/// An event that a consumer holds until it settles it, or until the lease ends.
+#[derive(Serialize, ToSchema)]
+struct Delivery {
+    #[serde(flatten)]
+    event: Event,
+    /// The name under which any node settles this attempt.
+    delivery_id: String,
+    group: String,
+    /// The number of this attempt, from 1.
+    attempt: u32,
+    /// The length of the lease. A renewal starts it again.
+    lease_ms: Count,
+    lease_expires: DateTime,
+    /// A number that grows with each attempt.
+    fencing_token: Uint64,
+    accepted: DateTime,
+    /// The event's position in its partition, in the order of falling due.
+    seq: Uint64,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Claimed {
+    /// Empty if the wait has ended without an event.
+    deliveries: Vec<Delivery>,
+}
+
+async fn claim(cx: Context, _: Nothing, input: ClaimInput) -> Result<Json<Claimed>, Problem> {
+    if input.topics.is_some() {
+        return Err(Problem::invalid(
+            "topics",
+            "this route names its topic; use POST /v1/groups/{group}/claim",
+        ));
+    }
+    let (ClaimTopics { group, options, worker, count, wait, .. }, encoding) = input.into_call(&cx)?;
+    long_poll(&cx, Claim { topic: cx.topic(), group, options, worker, count, wait }, encoding).await
+}
+
+async fn claim_topics(cx: Context, _: Nothing, input: ClaimInput) -> Result<Json<Claimed>, Problem> {
+    if input.topics.is_none() {
+        return Err(Problem::invalid("topics", "it is required"));
+    }
+    let (call, encoding) = input.into_call(&cx)?;
+    long_poll(&cx, call, encoding).await
+}
+
+async fn subscribe(cx: Context, _: Nothing, input: SubscribeInput) -> Result<Events<Delivery>, Problem> {
+    let call = SubscribeTopics {
+        topics: input.topics,
+        group: cx.group(),
+        options: input.options.unwrap_or_default().into_request(&mut Calendar::new(cx.now()))?,
+        subscription_id: input.subscription_id.unwrap_or_default(),
+        credits: within("credits", input.credits.unwrap_or(CREDITS_DEFAULT), CREDITS_MAX)?,
+        deliveries_max: u64::MAX,
+    };
+    let encoding = input.encoding.unwrap_or_default();
+    Ok(Events::new(cx.open(call).await?, move |item, chunk| {
+        let Item::Deliveries(deliveries) = item else { return None };
+        deliveries.into_iter().for_each(|delivered| chunk.push(None, &Delivery::of(delivered, encoding)));
+        Some(())
+    }))
+}
+
+/// Waits for a claim. A node that shuts down answers at once, so that the worker moves on.
+async fn long_poll(
+    cx: &Context,
+    call: impl Call<Reply = Vec<Delivered>>,
+    encoding: Encoding,
+) -> Result<Json<Claimed>, Problem> {
+    let claimed = tokio::select! {
+        biased;
+        claimed = cx.call(call) => claimed?,
+        why = cx.gateway().broker.until(|state| *state == ServingState::ShuttingDown) => {
+            return Err(Problem::new(Code::Unavailable, why));
+        }
+    };
+    Ok(Json(Claimed {
+        deliveries: claimed.into_iter().map(|delivered| Delivery::of(delivered, encoding)).collect(),
+    }))
+}
+
+impl ClaimInput {
+    fn into_call(self, cx: &Context) -> Result<(ClaimTopics, Encoding), Problem> {
+        let wait = self.wait.map_or(Duration::ZERO, |wait| wait.0.average());
+        if wait > WAIT_MAX {
+            return Err(Problem::invalid("wait", format_args!("it may be {WAIT_MAX:?} at most")));
+        }
+        let call = ClaimTopics {
+            topics: self.topics.unwrap_or_default(),
+            group: cx.group(),
+            options: self.options.unwrap_or_default().into_request(&mut Calendar::new(cx.now()))?,
+            worker: self.worker.unwrap_or_else(|| WORKER_DEFAULT.to_owned()),
+            count: within("count", self.count.unwrap_or(1), CLAIM_MAX)?,
+            wait,
+        };
+        Ok((call, self.encoding.unwrap_or_default()))
+    }
+}
+
+impl Delivery {
+    fn of(delivered: Delivered, encoding: Encoding) -> Self {
+        let Delivered { partition, membership, delivery, ack_timeout, accepted, event } = delivered;
+        Self {
+            event: Event::of(
+                StoredEvent { partition, offset: delivery.offset, due_ms: delivery.due_ms, event },
+                encoding,
+            ),
+            delivery_id: delivery_id(&membership, delivery.grant, delivery.attempt),
+            group: membership.group.clone(),
+            attempt: delivery.attempt,
+            lease_ms: Count(span_ms(ack_timeout)),
+            lease_expires: DateTime::of(delivery.until),
+            fencing_token: Uint64(delivery.grant.op.get()),
+            accepted: DateTime::of(accepted),
+            seq: Uint64(delivery.grant.seq),
+        }
+    }
+}
+
+fn within(field: &str, count: u32, max: u32) -> Result<u32, Problem> {
+    let invalid = || Problem::invalid(field, format_args!("{count} is not between 1 and {max}"));
+    (1..=max).contains(&count).then_some(count).ok_or_else(invalid)
+}
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const CREDITS_DEFAULT: u32 = 100;
+/// Each name is a member of the group for a while, so a random default would pile members up.
+const WORKER_DEFAULT: &str = "http";

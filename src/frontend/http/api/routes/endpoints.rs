@@ -1,0 +1,225 @@
+//! Sets, lists and removes endpoints. No response shows a secret or the value of a header.
+
+use std::collections::BTreeMap;
+
+use chronon_core::catalog::{self, ORIGIN_SCHEME, TOPIC_SCHEME};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::http::api::context::Context;
+use crate::http::api::model::numbers::{Count, Uint64};
+use crate::http::api::model::times::{Span, short, span_text};
+use crate::http::api::problem::{Code, Problem};
+use crate::http::api::reply::Json;
+use crate::http::api::route::{Nothing, Route};
+use chronon_broker::api::{EndpointState, Header, ListEndpoints, RemoveEndpoint, SetEndpoint};
+use chronon_server::allowed::Allowed;
+use chronon_wire::status::{BreakerReport, EndpointReport};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(
+            "GET /v1/endpoints",
+            "listAllEndpoints",
+            "List the endpoints that the caller may manage",
+            list_all,
+        ),
+        Route::new(
+            "GET /v1/topics/{topic}/endpoints",
+            "listEndpoints",
+            "List the endpoints of a topic",
+            list,
+        ),
+        Route::new(
+            "PUT /v1/topics/{topic}/endpoints/{name}",
+            "setEndpoint",
+            "Create or change an endpoint",
+            set,
+        ),
+        Route::new(
+            "GET /v1/topics/{topic}/endpoints/{name}",
+            "getEndpoint",
+            "Show an endpoint with its breaker",
+            get,
+        ),
+        Route::new(
+            "DELETE /v1/topics/{topic}/endpoints/{name}",
+            "deleteEndpoint",
+            "Remove an endpoint",
+            delete,
+        ),
+    ]
+}
+
+/// The settings of an endpoint. One that is left out keeps its value or gets the default.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct EndpointInput {
+    /// A URL with a path, or `topic:NAME`.
+    #[schema(example = "topic:audit")]
+    target: String,
+    /// Custom headers, which replace all earlier ones.
+    headers: Option<BTreeMap<String, String>>,
+    /// Signing secrets as `whsec_BASE64`, the newest first.
+    secrets: Option<Vec<String>>,
+    /// The most concurrent requests for each partition. The default is 8.
+    concurrency: Option<u32>,
+    /// The time for one request. The default is 10s.
+    timeout: Option<Span>,
+    /// True to post the events of one `key` one at a time, in order.
+    ordered: Option<bool>,
+    /// The attempts before an event becomes a dead letter. The default is 20, and 0 means no limit.
+    max_attempts: Option<u32>,
+    backoff: Option<Span>,
+    max_backoff: Option<Span>,
+    /// The most events a second. The default, 0, means no limit.
+    rate: Option<u32>,
+    /// The consecutive failures that open the circuit breaker. The default is 5, and 0 means never.
+    breaker_failures: Option<u32>,
+}
+
+/// A URL or a topic to which the events of a topic are pushed.
+#[derive(Serialize, ToSchema)]
+struct Endpoint {
+    topic: String,
+    name: String,
+    target: String,
+    /// Its consumer group, which has its lag, its pause and its dead letters.
+    group: String,
+    /// True if this node's key `webhooks` does not allow the target, so that it posts nothing.
+    forbidden: bool,
+    /// The names of its custom headers.
+    header_names: Vec<String>,
+    /// True if requests are signed.
+    signed: bool,
+    concurrency: u32,
+    timeout: String,
+    ordered: bool,
+    max_attempts: u32,
+    backoff: String,
+    max_backoff: String,
+    rate: u32,
+    breaker_failures: u32,
+    /// Null in the answer to a change, and until a node posts to the endpoint.
+    breaker: Option<Breaker>,
+}
+
+/// The worst circuit breaker among the nodes that post to an endpoint.
+#[derive(Serialize, ToSchema)]
+struct Breaker {
+    state: BreakerState,
+    /// Consecutive failures.
+    failures: u32,
+    /// The time for which it stays open.
+    open_ms: Count,
+    node: Uint64,
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum BreakerState {
+    Closed,
+    HalfOpen,
+    Open,
+}
+
+#[derive(Serialize, ToSchema)]
+struct EndpointList {
+    endpoints: Vec<Endpoint>,
+}
+
+async fn list_all(cx: Context, _: Nothing, _: Nothing) -> Result<Json<EndpointList>, Problem> {
+    Ok(Json(EndpointList { endpoints: endpoints(&cx, None).await? }))
+}
+
+async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<EndpointList>, Problem> {
+    Ok(Json(EndpointList { endpoints: endpoints(&cx, Some(cx.topic())).await? }))
+}
+
+async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Endpoint>, Problem> {
+    let name = cx.path("name");
+    let found = endpoints(&cx, Some(cx.topic())).await?.into_iter().find(|endpoint| endpoint.name == name);
+    found.map(Json).ok_or_else(|| Problem::new(Code::NotFound, format!("no such endpoint: {name}")))
+}
+
+async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpoint>, Problem> {
+    if !Allowed::is_target(&input.target)
+        && ![TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|of| input.target.starts_with(of))
+    {
+        let why =
+            "it must be topic:NAME, or an http or https URL with a path, as in https://hooks.example.com/in";
+        return Err(Problem::invalid("target", why));
+    }
+    if input.secrets.as_ref().is_some_and(Vec::is_empty) {
+        return Err(Problem::invalid(
+            "secrets",
+            "it is empty; to stop signing, remove the endpoint and set it again",
+        ));
+    }
+    let call = SetEndpoint {
+        topic: cx.topic(),
+        name: cx.path("name"),
+        target: input.target,
+        concurrency: input.concurrency,
+        timeout: short("timeout", input.timeout)?,
+        is_ordered: input.ordered,
+        attempts_max: input.max_attempts,
+        backoff: short("backoff", input.backoff)?,
+        backoff_max: short("max_backoff", input.max_backoff)?,
+        secrets: input.secrets.unwrap_or_default(),
+        rate_per_s: input.rate,
+        breaker_failures: input.breaker_failures,
+        headers: input
+            .headers
+            .map(|all| all.into_iter().map(|(name, value)| Header { name, value }).collect()),
+    };
+    let endpoint = cx.call(call).await?;
+    Ok(Json(Endpoint::of(&cx, cx.topic(), endpoint, None)))
+}
+
+async fn delete(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
+    Ok(cx.call(RemoveEndpoint { topic: cx.topic(), name: cx.path("name") }).await?)
+}
+
+async fn endpoints(cx: &Context, topic: Option<String>) -> Result<Vec<Endpoint>, Problem> {
+    let shown = |EndpointState { topic, endpoint, breaker }| {
+        Endpoint::of(cx, topic, endpoint, breaker.map(Breaker::of))
+    };
+    Ok(cx.call(ListEndpoints { topic }).await?.into_iter().map(shown).collect())
+}
+
+impl Endpoint {
+    fn of(cx: &Context, topic: String, endpoint: catalog::Endpoint, breaker: Option<Breaker>) -> Self {
+        let is_url = endpoint.topic().or(endpoint.origin()).is_none();
+        let signed = endpoint.signing_secrets().next().is_some();
+        Self {
+            topic,
+            group: endpoint.group(),
+            forbidden: is_url && !cx.gateway().poster.allows(&endpoint.target),
+            header_names: endpoint.headers().map(|(name, _)| name.to_owned()).collect(),
+            signed,
+            name: endpoint.name,
+            target: endpoint.target,
+            concurrency: endpoint.concurrency,
+            timeout: span_text(endpoint.timeout),
+            ordered: endpoint.is_ordered,
+            max_attempts: endpoint.attempts_max,
+            backoff: span_text(endpoint.rest),
+            max_backoff: span_text(endpoint.rest_max),
+            rate: endpoint.rate,
+            breaker_failures: endpoint.failures_max,
+            breaker,
+        }
+    }
+}
+
+impl Breaker {
+    fn of((node, report): (u64, EndpointReport)) -> Self {
+        let (state, open_ms) = match report.breaker {
+            BreakerReport::Closed => (BreakerState::Closed, 0),
+            BreakerReport::HalfOpen => (BreakerState::HalfOpen, 0),
+            BreakerReport::Open { ms } => (BreakerState::Open, ms),
+        };
+        Self { state, failures: report.failures, open_ms: Count(open_ms), node: Uint64(node) }
+    }
+}

@@ -1,0 +1,41 @@
+//! The handlers, by subject. Each file lists its routes.
+
+mod access;
+mod clock;
+mod cluster;
+mod dead_letters;
+mod deliveries;
+mod endpoints;
+mod events;
+mod groups;
+mod publish;
+mod schedules;
+mod settlements;
+mod streams;
+mod topics;
+mod webhooks;
+
+use super::route::Route;
+
+pub(super) fn all() -> Vec<Route> {
+    let subjects = [
+        ("webhooks", webhooks::routes()),
+        ("events", publish::routes()),
+        ("events", events::routes()),
+        ("events", streams::routes()),
+        ("schedules", schedules::routes()),
+        ("topics", topics::routes()),
+        ("groups", groups::routes()),
+        ("deliveries", deliveries::routes()),
+        ("deliveries", settlements::routes()),
+        ("dead letters", dead_letters::routes()),
+        ("endpoints", endpoints::routes()),
+        ("cluster", cluster::routes()),
+        ("cluster", clock::routes()),
+        ("access", access::routes()),
+    ];
+    subjects
+        .into_iter()
+        .flat_map(|(tag, routes)| routes.into_iter().map(move |route| route.tagged(tag)))
+        .collect()
+}

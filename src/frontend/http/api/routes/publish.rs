@@ -1,0 +1,135 @@
+//! Publishes events: one, a batch, or one in the place of another.
+
+use std::time::Instant;
+
+use chronon_core::events::NewEvent;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::http::api::context::Context;
+use crate::http::api::model::content::Ids;
+use crate::http::api::model::event::{Acceptance, Receipt};
+use crate::http::api::model::inputs::{EventInput, PublishInput, ReplaceInput, timed};
+use crate::http::api::model::recurrence::{Repetition, occurrence_expires};
+use crate::http::api::model::times::Calendar;
+use crate::http::api::problem::{Code, Problem};
+use crate::http::api::reply::{Json, Stored};
+use crate::http::api::route::{Nothing, Route};
+use chronon_broker::api::{Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull};
+
+pub(super) fn routes() -> Vec<Route> {
+    let routes = [
+        Route::new(
+            "POST /v1/topics/{topic}/events",
+            "publish",
+            "Publish an event: now, later or repeatedly",
+            publish,
+        ),
+        Route::new("POST /v1/topics/{topic}/batch", "publishBatch", "Publish up to 10,000 events", batch),
+        Route::new(
+            "PUT /v1/topics/{topic}/events/{id}",
+            "replaceEvent",
+            "Replace or debounce a scheduled event",
+            replace,
+        ),
+    ];
+    routes.map(Route::with_payloads).into()
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct BatchInput {
+    #[schema(max_items = 10_000)]
+    events: Vec<EventInput>,
+}
+
+/// The results of a batch. Its valid events are stored even if others are refused.
+#[derive(Default, Serialize, ToSchema)]
+struct BatchReceipt {
+    accepted: u32,
+    duplicates: u32,
+    refused: u32,
+    /// One for each event, in order.
+    results: Vec<BatchResult>,
+}
+
+/// A receipt, or the reason for a refusal.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+enum BatchResult {
+    Stored(Receipt),
+    Refused { problem: Problem },
+}
+
+async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Stored<Receipt>, Problem> {
+    let (topic, id, started) = (cx.topic(), Ids::default().or_new(input.id.take())?, Instant::now());
+    let (event, mut calendar) = (input.take_content(id.clone())?, Calendar::new(cx.now()));
+    if let Some(rule) = input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
+        let Repetition { cron, zone, every_ms, options } = rule;
+        let event = NewEvent { expires: occurrence_expires(input.ttl)?, ..event };
+        let schedule = cx.call(SetSchedule { topic, name: id, cron, zone, every_ms, event, options }).await?;
+        return Ok(Receipt::of_schedule(schedule).stored());
+    }
+    let event = timed(event, input.timing(), input.ttl, &mut calendar)?;
+    let receipt = cx.call(Publish { topic: topic.clone(), event, when_full: WhenFull::Refuse }).await?;
+    counted(&cx, started, Receipt::of(topic, id, receipt)).map(Receipt::stored)
+}
+
+async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Stored<Receipt>, Problem> {
+    let (topic, id, started) = (cx.topic(), cx.path("id"), Instant::now());
+    let event =
+        timed(input.take_content(id.clone())?, input.timing(), input.ttl, &mut Calendar::new(cx.now()))?;
+    let done =
+        cx.call(ReplaceEvent { topic: topic.clone(), event, rearms: input.debounce == Some(true) }).await?;
+    let receipt = counted(&cx, started, Receipt::of(topic, id, done.receipt))?;
+    Ok(Receipt { replaced: u32::try_from(done.count).unwrap_or(u32::MAX), ..receipt }.stored())
+}
+
+async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchReceipt>, Problem> {
+    let (topic, started) = (cx.topic(), Instant::now());
+    let (mut ids, mut calendar) = (Ids::default(), Calendar::new(cx.now()));
+    let (mut events, mut decoded) =
+        (Vec::with_capacity(input.events.len()), Vec::with_capacity(input.events.len()));
+    for mut input in input.events {
+        let id = ids.or_new(input.id.take())?;
+        let event = input
+            .take_content(id.clone())
+            .and_then(|event| timed(event, input.timing(), input.ttl, &mut calendar));
+        decoded.push(event.map(|event| events.push((topic.clone(), event))).map(|()| id));
+    }
+    let (mut receipts, mut all) =
+        (cx.call(PublishBatch { events }).await?.into_iter(), BatchReceipt::default());
+    for id in decoded {
+        let receipt = id.and_then(|id| {
+            let receipt = receipts.next().ok_or_else(Problem::unexpected)?;
+            Receipt::of(topic.clone(), id, receipt.map_err(|why| Problem::new(Code::Invalid, why))?)
+        });
+        *match &receipt {
+            Ok(receipt) if receipt.status == Acceptance::Duplicate => &mut all.duplicates,
+            Ok(_) => &mut all.accepted,
+            Err(_) => &mut all.refused,
+        } += 1;
+        all.results
+            .push(receipt.map_or_else(|problem| BatchResult::Refused { problem }, BatchResult::Stored));
+    }
+    let counts = [("accepted", all.accepted), ("duplicate", all.duplicates), ("refused", all.refused)];
+    for (status, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+        cx.gateway().metrics.published(status, count.into(), started.elapsed());
+    }
+    Ok(Json(all))
+}
+
+/// Counts the result of one event in the node's metrics.
+pub(super) fn counted(
+    cx: &Context,
+    started: Instant,
+    receipt: Result<Receipt, Problem>,
+) -> Result<Receipt, Problem> {
+    let status = match &receipt {
+        Ok(receipt) if receipt.status == Acceptance::Duplicate => "duplicate",
+        Ok(_) => "accepted",
+        Err(_) => "refused",
+    };
+    cx.gateway().metrics.published(status, 1, started.elapsed());
+    receipt
+}

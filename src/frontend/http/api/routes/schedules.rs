@@ -1,0 +1,195 @@
+//! Sets, lists, pauses, triggers, backfills and deletes recurring schedules.
+
+use chronon_core::events::{NewEvent, Rule};
+use chronon_text::format_span_ms;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::http::api::context::Context;
+use crate::http::api::model::event::Receipt;
+use crate::http::api::model::inputs::ScheduleInput;
+use crate::http::api::model::recurrence::{CatchUp, Repetition, occurrence_expires};
+use crate::http::api::model::times::{Calendar, DateTime, Time};
+use crate::http::api::problem::{Code, Problem};
+use crate::http::api::reply::{Json, Stored};
+use crate::http::api::route::{Nothing, Route};
+use chronon_broker::api::{
+    self, Backfill, DeleteSchedule, ListSchedules, PauseSchedule, SetSchedule, TriggerSchedule,
+};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(
+            "GET /v1/topics/{topic}/schedules",
+            "listSchedules",
+            "List the recurring schedules of a topic",
+            list,
+        ),
+        Route::new(
+            "PUT /v1/topics/{topic}/schedules/{name}",
+            "setSchedule",
+            "Create or replace a schedule",
+            set,
+        ),
+        Route::new(
+            "GET /v1/topics/{topic}/schedules/{name}",
+            "getSchedule",
+            "Show a schedule with its next times",
+            get,
+        ),
+        Route::new(
+            "DELETE /v1/topics/{topic}/schedules/{name}",
+            "deleteSchedule",
+            "Delete a schedule",
+            delete,
+        ),
+        Route::new(
+            "POST /v1/topics/{topic}/schedules/{name}/pause",
+            "pauseSchedule",
+            "Pause a schedule",
+            pause::<true>,
+        ),
+        Route::new(
+            "POST /v1/topics/{topic}/schedules/{name}/resume",
+            "resumeSchedule",
+            "Resume it from now",
+            pause::<false>,
+        ),
+        Route::new(
+            "POST /v1/topics/{topic}/schedules/{name}/trigger",
+            "triggerSchedule",
+            "Publish an occurrence now",
+            trigger,
+        ),
+        Route::new(
+            "POST /v1/topics/{topic}/schedules/{name}/backfill",
+            "backfillSchedule",
+            "Publish the occurrences of a past period",
+            backfill,
+        ),
+    ]
+}
+
+/// A recurring schedule.
+#[derive(Serialize, ToSchema)]
+struct Schedule {
+    topic: String,
+    name: String,
+    cron: Option<String>,
+    zone: Option<String>,
+    every: Option<String>,
+    start: Option<DateTime>,
+    end: Option<DateTime>,
+    count: Option<u32>,
+    jitter: Option<String>,
+    catch_up: CatchUp,
+    grace: Option<String>,
+    paused: bool,
+    /// Its next few due times. Empty if it is paused or has ended.
+    next: Vec<DateTime>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ScheduleList {
+    schedules: Vec<Schedule>,
+}
+
+/// A past period, including both of its ends.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct BackfillInput {
+    from: Time,
+    to: Time,
+    zone: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Backfilled {
+    accepted: u32,
+    duplicates: u32,
+}
+
+/// An occurrence that was published on request.
+#[derive(Serialize, ToSchema)]
+struct Triggered {
+    /// False if the schedule already has an occurrence of this instant.
+    accepted: bool,
+    due: Option<DateTime>,
+}
+
+async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<ScheduleList>, Problem> {
+    let schedules = cx.call(ListSchedules { topic: cx.topic() }).await?;
+    Ok(Json(ScheduleList { schedules: schedules.into_iter().map(Schedule::of).collect() }))
+}
+
+async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Schedule>, Problem> {
+    let name = cx.path("name");
+    let found = cx
+        .call(ListSchedules { topic: cx.topic() })
+        .await?
+        .into_iter()
+        .find(|schedule| schedule.name == name);
+    found
+        .map(Schedule::of)
+        .map(Json)
+        .ok_or_else(|| Problem::new(Code::NotFound, format!("no such schedule: {name}")))
+}
+
+async fn set(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Json<Schedule>, Problem> {
+    let rule = input.recurrence().resolve(None, &mut Calendar::new(cx.now()))?;
+    let Repetition { cron, zone, every_ms, options } =
+        rule.ok_or_else(|| Problem::invalid("cron", "give `cron` or `every`"))?;
+    let name = cx.path("name");
+    let event = NewEvent { expires: occurrence_expires(input.ttl)?, ..input.take_content(name.clone())? };
+    Ok(Json(Schedule::of(
+        cx.call(SetSchedule { topic: cx.topic(), name, cron, zone, every_ms, event, options }).await?,
+    )))
+}
+
+async fn delete(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
+    Ok(cx.call(DeleteSchedule { topic: cx.topic(), name: cx.path("name") }).await?)
+}
+
+async fn pause<const PAUSES: bool>(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Schedule>, Problem> {
+    Ok(Json(Schedule::of(
+        cx.call(PauseSchedule { topic: cx.topic(), name: cx.path("name"), pauses: PAUSES }).await?,
+    )))
+}
+
+async fn trigger(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Triggered>, Problem> {
+    let receipt = cx.call(TriggerSchedule { topic: cx.topic(), name: cx.path("name") }).await?;
+    let Stored { is_new, value } = Receipt::of(cx.topic(), cx.path("name"), receipt)?.stored();
+    Ok(Json(Triggered { accepted: is_new, due: value.due }))
+}
+
+async fn backfill(cx: Context, _: Nothing, input: BackfillInput) -> Result<Json<Backfilled>, Problem> {
+    let (mut calendar, zone) = (Calendar::new(cx.now()), input.zone.as_deref());
+    let from_ms = calendar.ms("from", Some(&input.from), zone)?.unwrap_or_default();
+    let to_ms = calendar.ms("to", Some(&input.to), zone)?.unwrap_or_default();
+    let done = cx.call(Backfill { topic: cx.topic(), name: cx.path("name"), from_ms, to_ms }).await?;
+    Ok(Json(Backfilled { accepted: done.published, duplicates: done.duplicates }))
+}
+
+impl Schedule {
+    fn of(api::Schedule { topic, name, rule, options, is_paused, next_ms }: api::Schedule) -> Self {
+        let (cron, zone, every) = match rule {
+            Rule::Cron { expression, zone } => (Some(expression), Some(zone), None),
+            Rule::Every { ms } => (None, None, Some(format_span_ms(ms))),
+        };
+        Self {
+            topic,
+            name,
+            cron,
+            zone,
+            every,
+            start: options.start_ms.map(DateTime),
+            end: options.end_ms.map(DateTime),
+            count: options.count,
+            jitter: (options.jitter_ms > 0).then(|| format_span_ms(options.jitter_ms)),
+            catch_up: CatchUp::of(options.catch_up),
+            grace: options.grace_ms.map(format_span_ms),
+            paused: is_paused,
+            next: next_ms.into_iter().map(DateTime).collect(),
+        }
+    }
+}

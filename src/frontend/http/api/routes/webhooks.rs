@@ -1,0 +1,52 @@
+//! Schedules a webhook in one call.
+
+use std::time::Instant;
+
+use chronon_core::types::Blob;
+
+use super::publish::counted;
+use crate::http::api::context::Context;
+use crate::http::api::model::content::{CONTENT_TYPE, JSON, payload_bytes};
+use crate::http::api::model::event::Receipt;
+use crate::http::api::model::inputs::WebhookInput;
+use crate::http::api::model::recurrence::{Repetition, occurrence_expires};
+use crate::http::api::model::times::Calendar;
+use crate::http::api::problem::Problem;
+use crate::http::api::reply::Stored;
+use crate::http::api::route::{Nothing, Route};
+use chronon_broker::api::{Header, ScheduleWebhook, WebhookOutcome, WebhookTiming};
+
+pub(super) fn routes() -> Vec<Route> {
+    let summary = "Post to a URL later; the receipt's topic and id name the event or schedule";
+    vec![Route::new("POST /v1/webhooks", "scheduleWebhook", summary, schedule).with_payloads()]
+}
+
+async fn schedule(cx: Context, _: Nothing, input: WebhookInput) -> Result<Stored<Receipt>, Problem> {
+    let (mut calendar, started) = (Calendar::new(cx.now()), Instant::now());
+    let (timing, expires) = match input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
+        Some(Repetition { cron, zone, every_ms, options }) => {
+            (WebhookTiming::Recurring { cron, zone, every_ms, options }, occurrence_expires(input.ttl)?)
+        }
+        None => {
+            let due = calendar.due(input.timing())?;
+            (WebhookTiming::Once(due), calendar.expires(due, input.ttl)?)
+        }
+    };
+    if input.id.as_deref() == Some("") {
+        return Err(Problem::invalid("id", "it is empty; leave it out to get a random one"));
+    }
+    let (body, is_json) = payload_bytes("body", input.body, input.body_base64)?;
+    let mut headers: Vec<Header> =
+        input.headers.into_iter().flatten().map(|(name, value)| Header { name, value }).collect();
+    if is_json && !headers.iter().any(|header| header.name.eq_ignore_ascii_case(CONTENT_TYPE)) {
+        headers.push(Header::new(CONTENT_TYPE, JSON));
+    }
+    let (url, id, body) = (input.url, input.id.unwrap_or_default(), Blob::from(body));
+    let done =
+        cx.call(ScheduleWebhook { url, body, headers, id, timing, expires, is_allowed: false }).await?;
+    match done.outcome {
+        WebhookOutcome::Once(receipt) => counted(&cx, started, Receipt::of(done.topic, done.id, receipt)),
+        WebhookOutcome::Recurring(schedule) => Ok(Receipt::of_schedule(schedule)),
+    }
+    .map(Receipt::stored)
+}

@@ -1,0 +1,117 @@
+// Calls the node's HTTP API. URLs are relative, so a proxy may serve the node under a path.
+
+import { queryString } from "./router.js";
+import { token } from "./session.js";
+
+const READ_TIMEOUT_MS = 8_000;
+/** The most requests that fill one page of a list. */
+const PAGE_REQUESTS_MAX = 8;
+
+let charactersRead = 0;
+
+/** A refusal of the node, or with the code `unreachable` the lack of an answer. */
+export class Problem extends Error {
+  /** @param {{code: string, detail: string, field?: string, retry?: string, retry_after_ms?: number}} problem */
+  constructor({ code, detail, field, retry = "never", retry_after_ms = 0 }) {
+    super(detail);
+    this.code = code;
+    this.field = field;
+    this.isTemporary = retry !== "never";
+    this.retryAfterMs = retry_after_ms;
+  }
+}
+
+/**
+ * A template tag that encodes each value as one segment of a path.
+ * @param {TemplateStringsArray} parts
+ * @param {string[]} names
+ */
+export function path(parts, ...names) {
+  const segments = names.map((name) => (name === "." || name === ".." ? `=${name}` : encodeURIComponent(name)));
+  return String.raw(parts, ...segments);
+}
+
+/**
+ * @param {string} route
+ * @param {AbortSignal} signal
+ * @param {Query} [query]
+ * @returns {Promise<any>}
+ */
+export async function get(route, signal, query = {}) {
+  return JSON.parse(await getText(route + queryString(query), signal));
+}
+
+/**
+ * @param {string} url
+ * @param {AbortSignal} signal
+ */
+export function getText(url, signal) {
+  return call(url, { signal: AbortSignal.any([signal, AbortSignal.timeout(READ_TIMEOUT_MS)]) });
+}
+
+/**
+ * Reads one page of a list. The node may send short pages, so this goes on until `limit` is reached.
+ * @param {string} route
+ * @param {string} field The field of the answer that has the rows.
+ * @param {AbortSignal} signal
+ * @param {Query & {limit?: number, page?: string}} query
+ * @returns {Promise<{rows: any[], next: string | null}>}
+ */
+export async function getPage(route, field, signal, query) {
+  const rows = [];
+  let { page } = query;
+  for (let requests = 0; requests < PAGE_REQUESTS_MAX; requests++) {
+    const answer = await get(route, signal, { ...query, page, limit: query.limit && query.limit - rows.length });
+    rows.push(...answer[field]);
+    page = answer.next_page;
+    if (!page || rows.length >= (query.limit ?? Infinity)) break;
+  }
+  return { rows, next: page ?? null };
+}
+
+/**
+ * Makes a change. It has no timeout, because a redrive or an advance stops when its client leaves.
+ * @param {"POST" | "PATCH" | "DELETE"} method
+ * @param {string} url
+ * @param {object} [body]
+ * @returns {Promise<any>}
+ */
+export async function send(method, url, body) {
+  return JSON.parse((await call(url, { method, body: body && JSON.stringify(body) })) || "null");
+}
+
+/** Returns the size of all answers since the last call. */
+export function takeCharactersRead() {
+  const count = charactersRead;
+  charactersRead = 0;
+  return count;
+}
+
+/** @param {unknown} error */
+export function messageOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * @param {string} url
+ * @param {RequestInit} options
+ */
+async function call(url, options) {
+  const headers = new Headers(options.body ? { "content-type": "application/json" } : {});
+  const secret = token();
+  if (secret) headers.set("authorization", `Bearer ${secret}`);
+  let response, text;
+  try {
+    response = await fetch(url, { ...options, headers, cache: "no-store" });
+    text = await response.text();
+  } catch (error) {
+    const isLate = error instanceof DOMException && error.name === "TimeoutError";
+    const cause = isLate ? `The node has not answered within ${READ_TIMEOUT_MS / 1000} s.` : "The connection failed.";
+    const detail = options.method ? `${cause} The change may have taken effect.` : cause;
+    throw new Problem({ code: "unreachable", detail, retry: "later" });
+  }
+  charactersRead += text.length;
+  if (response.ok) return text;
+  if (response.headers.get("content-type")?.startsWith("application/problem+json")) throw new Problem(JSON.parse(text));
+  throw new Problem({ code: "unreachable", detail: `The answer has the status ${response.status}.`, retry: "later" });
+}

@@ -1,0 +1,76 @@
+// The nodes and the consensus groups.
+
+import { get } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { count, plural } from "../lib/format.js";
+import { getMetrics } from "../lib/metrics.js";
+import { refusal } from "../lib/rights.js";
+import { badge, card, facts, heading, refused } from "../ui/blocks.js";
+import { hasQuorum, healthNotice, nodesOf } from "../ui/health.js";
+import { pagedTable } from "../ui/table.js";
+
+/** @returns {Page} */
+export function cluster() {
+  const title = () => heading("Cluster", "Every consensus group has one primary, and needs a majority of its voters.");
+  return {
+    title: "Cluster",
+    worksWithoutQuorum: true,
+    async load(signal) {
+      const reason = refusal("read", "*");
+      if (reason) return () => [title(), h("section.card", {}, refused(reason))];
+      /** @type {[Api.Cluster, import("../lib/metrics.js").Metrics]} */
+      const [status, metrics] = await Promise.all([get("v1/cluster", signal), getMetrics(signal)]);
+      return () => [
+        title(),
+        healthNotice(status, metrics),
+        h("div.nodes", {}, nodesOf(status).map((node) => nodeCard(status, node))),
+        card("Consensus groups", pagedTable(status.groups, ({ group }) => [String(group)], [
+          { title: "Group", cell: ({ group }) => h("strong", {}, group) },
+          { title: "Kind", cell: ({ kind }) => kind },
+          { title: "Status", cell: (group) => groupBadge(status, group) },
+          { title: "Protocol", cell: ({ protocol }) => (protocol === "raft" ? "Raft" : protocol.toUpperCase()) },
+          { title: "Members", cell: (group) => h("div.actions", {}, members(status, group)) },
+          { title: "View", kind: "number", cell: ({ view }) => view },
+          { title: "Commit", kind: "number", cell: ({ commit }) => commit ?? "–" },
+        ])),
+      ];
+    },
+  };
+}
+
+/**
+ * @param {Api.Cluster} status
+ * @param {string} node
+ */
+function nodeCard({ groups, silent_nodes, node: answering }, node) {
+  const seats = groups.flatMap((group) => group.members.filter((member) => member.node === node));
+  const lags = seats.flatMap(({ lag }) => lag ?? []);
+  const isSilent = silent_nodes.includes(node);
+  return card(`Node ${node}`, facts([
+    ["Primary of", isSilent ? "Unknown" : plural(groups.filter(({ primary }) => primary === node).length, "group")],
+    ["Voter in", plural(seats.filter(({ votes }) => votes).length, "group")],
+    ["Largest lag", lags.length > 0 && !isSilent ? plural(Math.max(...lags), "operation") : "Unknown"],
+  ]), [node === answering && h("small", {}, "This node"), isSilent ? badge("bad", "Silent") : badge("good", "Up")]);
+}
+
+/**
+ * @param {Api.Cluster} status
+ * @param {Api.ConsensusGroup} group
+ */
+function groupBadge(status, group) {
+  if (group.halted) return badge("bad", "Halted");
+  if (!hasQuorum(status, group)) return badge("bad", "No quorum");
+  return group.primary ? badge("good", "Running") : badge("bad", "No primary");
+}
+
+/**
+ * @param {Api.Cluster} status
+ * @param {Api.ConsensusGroup} group
+ */
+function members({ silent_nodes }, { members: all, primary }) {
+  return all.map(({ node, votes, lag }) => {
+    if (silent_nodes.includes(node)) return badge("bad", `Node ${node} · silent`);
+    const role = node === primary ? "primary" : votes ? "voter" : "learner";
+    return badge(node === primary ? "info" : "plain", `Node ${node} · ${role}${lag ? `, ${count(lag)} behind` : ""}`);
+  });
+}

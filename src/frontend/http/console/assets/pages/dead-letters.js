@@ -1,0 +1,127 @@
+// The consumer groups that have dead letters, and the letters of one group with redrive and discard.
+
+import { get, getPage, path, send } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { count, failureReason, plural } from "../lib/format.js";
+import { refusal } from "../lib/rights.js";
+import { href, parameter } from "../lib/router.js";
+import { redraw } from "../lib/signals.js";
+import { ask, button, perform } from "../ui/actions.js";
+import { card, empty, heading, link, moment, name, topicLink } from "../ui/blocks.js";
+import { ID, PAYLOAD, TOPIC, deadAmount, excerpt, groupKey, groupLink } from "../ui/columns.js";
+import { PAGE_ROWS, cursorPager, filterInput, pagedTable, table } from "../ui/table.js";
+
+const EXPLANATION = "An event becomes a dead letter when a consumer gives up on it, or after its last attempt.";
+
+/** @returns {Page} */
+export function deadLetters() {
+  const [topic, group] = ["topic", "group"].map(parameter);
+  return { title: "Dead letters", load: group ? lettersOf(topic, group) : loadGroups };
+}
+
+/** @type {Page["load"]} */
+async function loadGroups(signal) {
+  /** @type {Api.Group[]} */
+  const groups = (await get("v1/groups", signal)).groups;
+  const rows = groups.filter(({ dead }) => dead > 0);
+  const total = rows.reduce((sum, { dead }) => sum + dead, 0);
+  const address = (/** @type {Api.Group} */ group) => href("dead-letters", { topic: group.topic, group: group.name });
+  return () => [
+    heading("Dead letters", "Events that a consumer group or an endpoint has given up on."),
+    card(plural(total, "dead letter"),
+      rows.length === 0 ? empty("check", "No dead letters", EXPLANATION) : pagedTable(rows, groupKey, [
+        { title: "Group", cell: (group) => link(address(group), group.name) },
+        TOPIC,
+        { title: "Dead letters", kind: "number", cell: deadAmount },
+        { title: "Actions", kind: "buttons", cell: redriveAllButton },
+      ]),
+      rows.length > 0 && filterInput()),
+  ];
+}
+
+/**
+ * @param {string} topic
+ * @param {string} groupName
+ * @returns {Page["load"]}
+ */
+function lettersOf(topic, groupName) {
+  const [route, page] = [path`v1/topics/${topic}/groups/${groupName}`, parameter("page")];
+  /** @type {Set<string>} */
+  const selected = new Set();
+
+  /** Selects or deselects all of `letters`. */
+  const checkbox = (/** @type {string} */ label, /** @type {Api.DeadLetter[]} */ letters) => h("input", {
+    type: "checkbox", "aria-label": label, checked: letters.every(({ letter }) => selected.has(letter)),
+    oninput: ({ target }) => {
+      for (const { letter } of letters) selected[target.checked ? "add" : "delete"](letter);
+      redraw();
+    },
+  });
+  const selectionButtons = (/** @type {string[]} */ letters) => {
+    const reason = refusal("manage", topic, groupName) ?? (letters.length > 0 ? undefined : "Select a letter first.");
+    const discard = () => ask({
+      title: `Discard ${plural(letters.length, "dead letter")}?`,
+      text: ["They will never be delivered to ", name(groupName), "."],
+      verb: "Discard",
+      isDestructive: true,
+      change: async () => {
+        const { discarded } = await send("POST", `${route}/discard`, { letters });
+        return `Discarded ${plural(discarded, "dead letter")}.`;
+      },
+    });
+    return [
+      letters.length > 0 && h("small", {}, `${count(letters.length)} selected`),
+      button("Redrive", () => perform(() => redrive(topic, groupName, { letters })), { refusal: reason }),
+      button("Discard", discard, { refusal: reason }),
+    ];
+  };
+
+  return async (signal) => {
+    /** @type {[Api.Group, {rows: Api.DeadLetter[], next: string | null}]} */
+    const [group, { rows, next }] = await Promise.all([
+      get(route, signal),
+      getPage(`${route}/dead-letters`, "dead_letters", signal, { page, limit: PAGE_ROWS, encoding: "text" }),
+    ]);
+    for (const letter of selected) if (!rows.some((row) => row.letter === letter)) selected.delete(letter);
+    return () => [
+      heading("Dead letters", ["Of the group ", groupLink(topic, groupName), " in ", topicLink(topic)],
+        group.dead > 0 && redriveAllButton(group)),
+      card(plural(group.dead, "dead letter"), [
+        rows.length === 0
+          ? empty("check", page ? "No further dead letters" : "No dead letters", EXPLANATION)
+          : table(rows, ({ letter }) => [letter], [
+            {
+              title: "Select", kind: "select", header: checkbox("Select all on this page", rows),
+              cell: (row) => checkbox(`Select ${row.id}`, [row]),
+            },
+            ID,
+            { title: "Last failure", cell: ({ reason }) => excerpt(failureReason(reason)) },
+            PAYLOAD,
+            { title: "Attempts", kind: "number", cell: ({ attempts }) => count(attempts) },
+            { title: "Given up", kind: "tight", cell: ({ died }) => moment(died) },
+          ]),
+        cursorPager(page, next),
+      ], rows.length > 0 && selectionButtons([...selected])),
+    ];
+  };
+}
+
+/** @param {Api.Group} group */
+function redriveAllButton({ topic, name: group, dead }) {
+  return button("Redrive all", () => ask({
+    title: "Redrive all dead letters?",
+    text: [name(group), ` gets its ${plural(dead, "dead letter")} again, and their attempts count from 1.`],
+    verb: "Redrive all",
+    change: () => redrive(topic, group, { all: true }),
+  }), { symbol: "retry", refusal: refusal("manage", topic, group) });
+}
+
+/**
+ * @param {string} topic
+ * @param {string} group
+ * @param {{all: true} | {letters: string[]}} choice
+ */
+async function redrive(topic, group, choice) {
+  const { redriven } = await send("POST", path`v1/topics/${topic}/groups/${group}/redrive`, choice);
+  return `Redrove ${plural(redriven, "dead letter")}.`;
+}

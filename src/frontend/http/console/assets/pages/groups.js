@@ -1,0 +1,27 @@
+// The consumer groups of all topics.
+
+import { get } from "../lib/api.js";
+import { plural } from "../lib/format.js";
+import { card, empty, heading } from "../ui/blocks.js";
+import { GROUP_COLUMNS, groupKey } from "../ui/columns.js";
+import { examples } from "../ui/examples.js";
+import { filterInput, pagedTable } from "../ui/table.js";
+
+/** @returns {Page} */
+export function groups() {
+  return {
+    title: "Consumer groups",
+    async load(signal) {
+      /** @type {Api.Group[]} */
+      const rows = (await get("v1/groups", signal)).groups;
+      return () => [
+        heading("Consumer groups", "The members of a group share the events of its topic."),
+        card(plural(rows.length, "group"),
+          rows.length > 0
+            ? pagedTable(rows, groupKey, GROUP_COLUMNS)
+            : empty("groups", "No consumer groups", "The first claim creates a group.", examples.claim()),
+          rows.length > 0 && filterInput()),
+      ];
+    },
+  };
+}

@@ -1,0 +1,178 @@
+// The form that publishes an event or schedules a webhook, beside the same request for curl.
+
+import { Problem, get, send } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { fieldOf, randomId, repeats, requestOf, usesZone } from "../lib/draft.js";
+import { curl, sentence } from "../lib/format.js";
+import { zone } from "../lib/preferences.js";
+import { refusal, refusalEverywhere } from "../lib/rights.js";
+import { eventHref, go, href, parameter } from "../lib/router.js";
+import { redraw } from "../lib/signals.js";
+import { toast } from "../ui/actions.js";
+import { card, command, heading, refused } from "../ui/blocks.js";
+
+/**
+ * @typedef {import("../lib/draft.js").Field} Field
+ * @typedef {{draft: import("../lib/draft.js").Draft, problem?: Problem, isBusy: boolean}} Form
+ */
+
+/** @type {Record<string, [string, string]>} */
+const TIMINGS = {
+  in: ["Delay", "A span such as 90s, 2h or 30d."],
+  at: ["Time", "A time such as 2030-01-05 09:00."],
+  cron: ["Cron expression", "Minute, hour, day, month and weekday."],
+  every: ["Interval", "A span such as 15m."],
+};
+
+/** @returns {Page} */
+export function publish() {
+  const topic = parameter("topic");
+  /** @type {Form} */
+  const form = {
+    isBusy: false,
+    draft: {
+      kind: topic ? "event" : "webhook", topic, url: "", id: "", key: "", ttl: "", payload: "", format: "json",
+      pairs: "", timing: "in", in: "30s", at: "", cron: "0 9 * * *", every: "1h", zone: zone(),
+    },
+  };
+  return {
+    title: "Publish",
+    intervalMs: 10_000,
+    async load(signal) {
+      /** @type {Api.Topic[]} */
+      const topics = (await get("v1/topics", signal)).topics;
+      const allowed = topics.map(({ name }) => name).filter((name) => !refusal("publish", name));
+      const reason = refusalEverywhere("publish");
+      return () => [
+        heading("Publish", "Schedule a webhook, or publish an event to a topic."),
+        reason ? h("section.card", {}, refused(reason)) : h("div.split", {}, fields(form, allowed), preview(form)),
+      ];
+    },
+  };
+}
+
+/**
+ * @param {Form} form
+ * @param {string[]} topics
+ */
+function fields(form, topics) {
+  const { draft, problem } = form;
+  const isWebhook = draft.kind === "webhook";
+  const timing = TIMINGS[draft.timing];
+  const action = repeats(draft) ? "manage" : "publish";
+  const reason = isWebhook || !draft.topic ? refusalEverywhere(action) : refusal(action, draft.topic);
+  const onsubmit = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    if (!reason && !form.isBusy) submit(form);
+  };
+  return h("form.card.form", { onsubmit },
+    choice(form, "kind", "Kind", { webhook: "Webhook", event: "Event in a topic" }),
+    isWebhook
+      ? input(form, "url", "URL", "The node's setting “webhooks” must allow it.",
+        { required: true, type: "url", placeholder: "https://example.com/hook" })
+      : input(form, "topic", "Topic", "", { required: true, list: "topics" }),
+    h("datalist", { id: "topics" }, topics.map((value) => h("option", { value }))),
+    choice(form, "timing", "When", { now: "Now", in: "After a delay", at: "At a time", cron: "Cron", every: "Every" }),
+    timing && h("div.pair", {},
+      input(form, /** @type {Field} */ (draft.timing), ...timing, { required: true }),
+      usesZone(draft) && input(form, "zone", "Time zone", "An IANA name such as Europe/Berlin.")),
+    input(form, "payload", isWebhook ? "Body" : "Payload", "", { rows: 4, placeholder: '{"order": 1042}' }),
+    choice(form, "format", "Format", { json: "JSON", text: "Text" }),
+    h("div.pair", {},
+      input(form, "id", repeats(draft) ? "Name of the schedule" : "Id", "Optional. The default is random."),
+      input(form, "ttl", "Time to live", "Optional. It counts from the due time."),
+      !isWebhook && input(form, "key", "Ordering key", "Optional.")),
+    isWebhook
+      ? input(form, "pairs", "Headers", "Optional. One NAME: VALUE on each line.", { rows: 2 })
+      : input(form, "pairs", "Meta", "Optional. One NAME=VALUE on each line.", { rows: 2 }),
+    h("footer", {},
+      problem && h("p.error", { role: "alert", id: "problem" }, sentence(problem.message)),
+      h("div.actions", {},
+        h("button.primary", { "aria-disabled": Boolean(reason || form.isBusy) && "true" },
+          isWebhook ? "Schedule webhook" : "Publish event"),
+        reason && h("small", {}, reason))));
+}
+
+/**
+ * @param {Form} form
+ * @param {Field} field
+ * @param {string} label
+ * @param {string} hint
+ * @param {import("../lib/dom.js").Attributes} [extra] With `rows`, the field has several lines.
+ */
+function input(form, field, label, hint, extra = {}) {
+  const isAtFault = form.problem !== undefined && fieldOf(form.problem) === field;
+  const attributes = {
+    ...extra, id: `field-${field}`, spellcheck: "false", autocomplete: "off", oninput: setter(form, field),
+    "aria-invalid": isAtFault && "true", "aria-describedby": isAtFault ? "problem" : `hint-${field}`,
+  };
+  const value = form.draft[field];
+  return h("div.field", { "data-key": field },
+    h("label", { for: attributes.id }, label),
+    extra.rows ? h("textarea", attributes, value) : h("input", { ...attributes, value }),
+    h("small", { id: `hint-${field}` }, hint));
+}
+
+/**
+ * @param {Form} form
+ * @param {Field} field
+ * @param {string} label
+ * @param {Record<string, string>} options Labels by value.
+ */
+function choice(form, field, label, options) {
+  const oninput = setter(form, field);
+  return h("fieldset", { "data-key": field }, h("legend", {}, label),
+    h("div.segments", {}, Object.entries(options).map(([value, text]) => h("label", {},
+      h("input", { type: "radio", name: field, value, checked: form.draft[field] === value, oninput }),
+      text))));
+}
+
+/**
+ * @param {Form} form
+ * @param {Field} field
+ */
+function setter(form, field) {
+  return (/** @type {{target: HTMLInputElement}} */ { target }) => {
+    form.draft[field] = target.value;
+    form.problem = undefined;
+    redraw();
+  };
+}
+
+/** @param {Form} form */
+function preview({ draft }) {
+  const request = requestOf({ ...draft, topic: draft.topic || "TOPIC", url: draft.url || "URL" });
+  return h("div", {}, card("The same with curl", request instanceof Problem
+    ? h("p.blank", {}, request.message)
+    : h("div.padded", {}, command(curl(request.route, request.body)))));
+}
+
+/** @param {Form} form */
+async function submit(form) {
+  // The id stays in the form, so that a retry after a lost answer cannot publish twice.
+  form.draft.id ||= randomId();
+  const request = requestOf(form.draft);
+  [form.problem, form.isBusy] = [undefined, true];
+  redraw();
+  try {
+    if (request instanceof Problem) throw request;
+    showReceipt(await send("POST", request.route, request.body), request.body.meta);
+  } catch (error) {
+    if (!(error instanceof Problem)) throw error;
+    form.problem = error;
+  } finally {
+    form.isBusy = false;
+    redraw();
+  }
+}
+
+/**
+ * @param {Api.Receipt} receipt
+ * @param {any} meta
+ */
+function showReceipt({ topic, id, status }, meta) {
+  if (status === "duplicate") toast("warn", `The id ${id} is already known, so nothing was published.`);
+  else toast("good", status === "recurring" ? `Saved the schedule ${id}.` : `Accepted ${id}.`);
+  if (refusal("read", topic)) go(href("topic", { topic }));
+  else go(status === "recurring" ? href("schedules", { topic }) : eventHref({ topic, id, meta }));
+}

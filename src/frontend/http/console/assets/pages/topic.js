@@ -1,0 +1,76 @@
+// One topic: its counters, consumer groups, events and settings.
+
+import { get, path, send } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { bytes, count, plural } from "../lib/format.js";
+import { refusal } from "../lib/rights.js";
+import { go, href, parameter } from "../lib/router.js";
+import { button, perform } from "../ui/actions.js";
+import { card, empty, facts, heading, name, tiles } from "../ui/blocks.js";
+import { GROUP_COLUMNS, TOPIC, groupKey } from "../ui/columns.js";
+import { GROUP_STATES, TOPIC_STATES, loadEventList } from "../ui/event-list.js";
+import { examples } from "../ui/examples.js";
+import { pauseBadge } from "../ui/states.js";
+import { pagedTable } from "../ui/table.js";
+
+/** @returns {Page} */
+export function topic() {
+  const [topicName, group] = ["topic", "group"].map(parameter);
+  const route = path`v1/topics/${topicName}`;
+  return {
+    title: topicName,
+    async load(signal) {
+      /** @type {[Api.Topic, {groups: Api.Group[]}, View]} */
+      const [{ counters, settings }, { groups }, events] = await Promise.all([
+        get(route, signal),
+        get(`${route}/groups`, signal),
+        loadEventList(topicName, group, group ? GROUP_STATES : TOPIC_STATES, signal),
+      ]);
+      const pause = async () => {
+        await send("POST", `${route}/${settings.paused ? "resume" : "pause"}`);
+        return `${settings.paused ? "Resumed" : "Paused"} ${topicName}.`;
+      };
+      return () => [
+        heading([name(topicName), pauseBadge(settings.paused)], plural(settings.partitions, "partition"), [
+          h("a.button", { href: href("schedules", { topic: topicName }) }, "Schedules"),
+          button(settings.paused ? "Resume topic" : "Pause topic", () => perform(pause),
+            { refusal: refusal("manage", topicName) }),
+          button("Publish", () => go(href("publish", { topic: topicName })),
+            { kind: "primary", refusal: refusal("publish", topicName) }),
+        ]),
+        tiles([
+          { label: "Published", value: counters.published_total, note: "In total" },
+          { label: "Scheduled", value: counters.scheduled, note: "Not due yet" },
+          { label: "Lag", value: counters.lag, note: "Due and unsettled" },
+          { label: "Retained", value: counters.retained, note: bytes(counters.retained_bytes) },
+          { label: "Dead letters", value: counters.dead, note: "Given up", tone: "bad" },
+        ]),
+        card("Consumer groups", groups.length > 0
+          ? pagedTable(groups, groupKey, GROUP_COLUMNS.filter((column) => column !== TOPIC))
+          : empty("groups", "No consumer groups", "The first claim creates a group.", examples.claim(topicName))),
+        card("Events", events(), groupChoice(topicName, groups, group)),
+        card("Settings", h("div.wide-facts", {}, facts([
+          ["Deduplication", settings.dedup_window],
+          ["Largest payload", bytes(settings.max_payload_bytes)],
+          ["Most pending", count(settings.max_pending)],
+          ["Most retained", count(settings.max_retained)],
+          ["Retention age", settings.retain_age ?? "No limit"],
+          ["Retention size", settings.retain_bytes === null ? "No limit" : bytes(settings.retain_bytes)],
+        ]))),
+      ];
+    },
+  };
+}
+
+/**
+ * @param {string} topicName
+ * @param {Api.Group[]} groups
+ * @param {string} chosen
+ */
+function groupChoice(topicName, groups, chosen) {
+  const oninput = (/** @type {{target: HTMLSelectElement}} */ { target }) =>
+    go(href("topic", { topic: topicName, group: target.value }));
+  return groups.length > 0 && h("select", { "aria-label": "Consumer group", oninput },
+    h("option", { value: "" }, "The whole topic"),
+    groups.map((group) => h("option", { value: group.name, selected: group.name === chosen }, group.name)));
+}

@@ -1,0 +1,36 @@
+// Maps the address to a page and to its section of the navigation.
+
+import { pageName } from "./lib/router.js";
+import { cluster } from "./pages/cluster.js";
+import { deadLetters } from "./pages/dead-letters.js";
+import { endpoint } from "./pages/endpoint.js";
+import { endpoints } from "./pages/endpoints.js";
+import { event } from "./pages/event.js";
+import { groups } from "./pages/groups.js";
+import { overview } from "./pages/overview.js";
+import { publish } from "./pages/publish.js";
+import { schedules } from "./pages/schedules.js";
+import { search } from "./pages/search.js";
+import { timeline } from "./pages/timeline.js";
+import { topic } from "./pages/topic.js";
+import { topics } from "./pages/topics.js";
+import { empty } from "./ui/blocks.js";
+
+/** @type {Map<string, () => Page>} */
+const PAGES = new Map(Object.entries({
+  "": overview,
+  "dead-letters": deadLetters,
+  cluster, endpoint, endpoints, event, groups, publish, schedules, search, timeline, topic, topics,
+}));
+const PARENTS = new Map([["event", "search"], ["topic", "topics"], ["endpoint", "endpoints"]]);
+
+export function route() {
+  const name = pageName();
+  return { page: (PAGES.get(name) ?? unknown)(), section: PARENTS.get(name) ?? name };
+}
+
+/** @returns {Page} */
+function unknown() {
+  const view = () => empty("search", "No such page", "Choose a page from the navigation.");
+  return { title: "No such page", load: async () => view };
+}

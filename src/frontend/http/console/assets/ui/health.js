@@ -1,0 +1,53 @@
+// Judges the cluster's health from its consensus groups and this node's metrics.
+
+import { plural } from "../lib/format.js";
+import { total } from "../lib/metrics.js";
+import { notice } from "./blocks.js";
+
+/** Gauges that are zero on a healthy node. */
+const ALARMS = [
+  ["disk_full", "This node's disk is full."],
+  ["clocks_disagree", "No majority of the clocks agrees."],
+  ["clock_outvoted", "This node's clock disagrees with the majority."],
+  ["groups_diverged", "Another voter has computed a different result."],
+  ["peers_refused", "This node refuses a peer."],
+];
+
+/** @param {Api.Cluster} cluster */
+export function nodesOf({ groups }) {
+  const nodes = new Set(groups.flatMap(({ members }) => members.map(({ node }) => node)));
+  return [...nodes].sort((one, other) => one.localeCompare(other, "en", { numeric: true }));
+}
+
+/**
+ * Returns true if a majority of the voters report. Without one, a group's primary is only the last known.
+ * @param {Api.Cluster} cluster
+ * @param {Api.ConsensusGroup} group
+ */
+export function hasQuorum({ silent_nodes }, { members }) {
+  const voters = members.filter(({ votes }) => votes);
+  return voters.filter(({ node }) => !silent_nodes.includes(node)).length * 2 > voters.length;
+}
+
+/**
+ * @param {Api.Cluster} cluster
+ * @param {import("../lib/metrics.js").Metrics} metrics
+ * @param {Child} [aside]
+ */
+export function healthNotice(cluster, metrics, aside) {
+  const leaderless = cluster.groups.filter(({ primary }) => primary === null).length;
+  const cutOff = cluster.groups.filter((group) => !hasQuorum(cluster, group)).length;
+  const outages = [
+    ...(cutOff > 0 ? [`This node reaches no majority in ${plural(cutOff, "consensus group")}.`] : []),
+    ...(leaderless > 0 ? [`There is no primary in ${plural(leaderless, "consensus group")}.`] : []),
+    ...cluster.groups.flatMap(({ group, halted }) => (halted ? `Group ${group} has halted: ${halted}.` : [])),
+  ];
+  const warnings = [
+    ...cluster.silent_nodes.map((node) => `Node ${node} does not report.`),
+    ...ALARMS.filter(([metric]) => total(metrics, metric) > 0).map(([, text]) => text),
+  ];
+  if (outages.length > 0) return notice("bad", "The cluster is failing.", [...outages, ...warnings].join(" "), aside);
+  if (warnings.length > 0) return notice("warn", "The cluster is degraded.", warnings.join(" "), aside);
+  const size = `${plural(nodesOf(cluster).length, "node")} and ${plural(cluster.groups.length, "consensus group")}`;
+  return notice("good", "The cluster is healthy.", `It has ${size}, each with a primary.`, aside);
+}

@@ -1,0 +1,54 @@
+// The labels and colours of states. docs/fates.md defines the states of events.
+
+import { badge } from "./blocks.js";
+
+/** @type {Record<string, [Tone, string] | undefined>} */
+const STATES = {
+  scheduled: ["info", "Scheduled"],
+  ready: ["info", "Ready"],
+  buffered: ["info", "Waiting"],
+  open: ["info", "In flight"],
+  resting: ["warn", "Retrying"],
+  dead: ["bad", "Dead letter"],
+  processed: ["good", "Processed"],
+  skipped: ["plain", "Skipped"],
+  filtered: ["plain", "Filtered"],
+  discarded: ["bad", "Discarded"],
+  dropped: ["bad", "Dropped"],
+  expired: ["warn", "Expired"],
+  cancelled: ["plain", "Cancelled"],
+};
+
+/**
+ * @param {string} state
+ * @returns {[Tone, string]}
+ */
+export function describeState(state) {
+  return STATES[state] ?? ["plain", state];
+}
+
+/** @param {string} state */
+export function stateBadge(state) {
+  return badge(...describeState(state));
+}
+
+/**
+ * @param {string} outcome The outcome of an attempt.
+ * @returns {Tone}
+ */
+export function outcomeTone(outcome) {
+  return outcome === "succeeded" ? "good" : outcome === "failed" ? "bad" : "plain";
+}
+
+/** @param {boolean} isPaused */
+export function pauseBadge(isPaused) {
+  return isPaused ? badge("warn", "Paused") : badge("good", "Active");
+}
+
+/** @param {Api.Endpoint} endpoint */
+export function breakerBadge({ breaker, breaker_failures }) {
+  if (breaker_failures === 0) return badge("plain", "Off");
+  if (!breaker) return badge("plain", "No report");
+  if (breaker.state === "closed") return badge("good", "Closed");
+  return breaker.state === "open" ? badge("bad", "Open") : badge("warn", "Half open");
+}

@@ -1,0 +1,202 @@
+// The types that the console's modules share. Those in `Api` are the fields of /openapi.json that
+// the console reads.
+
+/** The content of an element. A string is always text. */
+type Child = Node | string | number | false | null | undefined | Child[];
+
+/** Builds content from data that is already loaded. It is called again at least once a second. */
+type View = () => Child;
+
+type Query = Record<string, string | number | null | undefined>;
+
+type Tone = "good" | "info" | "warn" | "bad" | "plain";
+
+interface Page {
+  title: string;
+  /** Reads the page's data from the node. It is called at each poll. */
+  load(signal: AbortSignal): Promise<View>;
+  /** The time between polls, if it is not the default. */
+  intervalMs?: number;
+  /** True if the page is loaded even while the node cannot answer `/v1/me`. */
+  worksWithoutQuorum?: boolean;
+}
+
+declare namespace Api {
+  type Action = "publish" | "consume" | "read" | "manage";
+
+  interface Right {
+    action: Action;
+    topics: string;
+    groups: string | null;
+  }
+
+  interface Me {
+    auth_enabled: boolean;
+    creates_topics: boolean;
+    dev: boolean;
+    identity: { name: string; admin: boolean; rights: Right[] } | null;
+    node: string;
+    time: string;
+    version: string;
+  }
+
+  interface Counters {
+    published_total: number;
+    due_total: number;
+    scheduled: number;
+    retained: number;
+    retained_bytes: number;
+    lag: number;
+    open: number;
+    resting: number;
+    dead: number;
+  }
+
+  interface Stats {
+    counters: Counters;
+    topics: number;
+  }
+
+  interface Topic {
+    name: string;
+    counters: Counters;
+    groups: string[];
+    settings: {
+      partitions: number;
+      paused: boolean;
+      dedup_window: string;
+      max_payload_bytes: number;
+      max_pending: number;
+      max_retained: number;
+      max_dead_letters: number;
+      retain_age: string | null;
+      retain_bytes: number | null;
+    };
+  }
+
+  interface Group {
+    topic: string;
+    name: string;
+    paused: boolean;
+    members: number;
+    lag: number;
+    open: number;
+    resting: number;
+    dead: number;
+  }
+
+  interface Content {
+    key: string | null;
+    ttl: string | null;
+    meta: Record<string, string> | null;
+    encoding: "text" | "base64" | null;
+    payload?: string;
+    payload_base64?: string;
+  }
+
+  interface Event extends Content {
+    topic: string;
+    id: string;
+    due: string | null;
+    partition: number;
+    offset: string;
+    delivery?: Delivery | null;
+  }
+
+  interface DeadLetter extends Event {
+    letter: string;
+    attempts: number;
+    died: string;
+    reason: string;
+  }
+
+  interface Delivery {
+    group: string;
+    state: string;
+    time: string | null;
+    reason: string | null;
+  }
+
+  interface Attempt {
+    group: string;
+    number: number;
+    at: string;
+    outcome: string;
+    status: number | null;
+    reason: string | null;
+  }
+
+  interface Fate {
+    topic: string;
+    id: string;
+    state: string;
+    reason: string;
+    accepted: string;
+    due: string | null;
+    partition: number;
+    offset: string;
+    deliveries: Delivery[];
+    attempts: Attempt[];
+  }
+
+  interface EventDetail extends Fate, Content {
+    others: Fate[];
+  }
+
+  interface Receipt {
+    topic: string;
+    id: string;
+    status: "accepted" | "duplicate" | "recurring";
+  }
+
+  interface Schedule {
+    topic: string;
+    name: string;
+    cron: string | null;
+    every: string | null;
+    zone: string | null;
+    start: string | null;
+    end: string | null;
+    count: number | null;
+    jitter: string | null;
+    catch_up: string;
+    paused: boolean;
+    next: string[];
+  }
+
+  interface Endpoint {
+    topic: string;
+    name: string;
+    target: string;
+    group: string;
+    forbidden: boolean;
+    signed: boolean;
+    ordered: boolean;
+    header_names: string[];
+    concurrency: number;
+    rate: number;
+    timeout: string;
+    max_attempts: number;
+    backoff: string;
+    max_backoff: string;
+    breaker_failures: number;
+    breaker: { state: string; failures: number; open_ms: number; node: string } | null;
+  }
+
+  interface ConsensusGroup {
+    group: number;
+    kind: string;
+    protocol: string;
+    primary: string | null;
+    view: string;
+    commit: string | null;
+    halted: string | null;
+    members: { node: string; votes: boolean; lag: number | null }[];
+  }
+
+  interface Cluster {
+    node: string;
+    silent_nodes: string[];
+    groups: ConsensusGroup[];
+  }
+}

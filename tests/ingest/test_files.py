@@ -1,0 +1,109 @@
+"""`chronon publish --file`."""
+
+import nodes
+from support import counts, event, folder, run, start
+
+SHEET = (
+    "Reminders;;;;\r\n;;;;\r\nID;At;Payload;Meta.Team;Note\r\n"
+    'a;25.12.2099 9:00;"Grüße; ""Ada""\nand Bo";sales;call first\r\n;;;;\r\nb;2099-01-05T09:00Z;;;\r\n'
+)
+
+
+class Files(nodes.SharedNodeTest):
+    def load(self, content, *flags):
+        path = folder(self) / "events"
+        path.write_bytes(content if isinstance(content, bytes) else content.encode())
+        return run("publish", self.name, "--server", self.node.grpc, "--file", path, *flags)
+
+    def event(self, id):
+        return event(self.api, self.name, id)
+
+    def test_a_spreadsheet_is_imported_once(self):
+        status, answer, log = self.load(SHEET.encode("utf-16"), "--zone", "Europe/Berlin", "--meta", "from=x")
+        self.assertEqual((status, answer), (0, counts(accepted=2)), log)
+        self.assertIn("the column `Note` is not imported", log)
+        self.assertEqual(
+            [self.event("a")[field] for field in ("due", "payload", "meta")],
+            ["2099-12-25T08:00:00.000Z", 'Grüße; "Ada"\nand Bo', {"Team": "sales", "from": "x"}],
+        )
+        self.assertEqual(self.event("b")["payload"], "")
+        self.assertEqual(self.load(SHEET.encode("utf-8-sig"))[:2], (0, counts(duplicates=2)))
+
+    def test_windows_1252_needs_its_flag(self):
+        content = "id,payload\na,5 € für\n".encode("cp1252")
+        self.assertIn("line 2: the text is not valid UTF-8", self.load(content)[2])
+        self.assertEqual(self.load(content, "--encoding", "windows-1252")[0], 0)
+        self.assertEqual(self.event("a")["payload"], "5 € für")
+
+    def test_bad_rows_are_named_and_a_second_run_adds_only_them(self):
+        content = "id,at,payload\na,2099-01-05,x\nb,01/02/2099,x\nc,\x1b[31m,x\n"
+        status, answer, log = self.load(content)
+        self.assertEqual((status, answer), (1, counts(accepted=1, refused=2)))
+        self.assertRegex(log, "line 3: .*ambiguous.*--date-order.*\n.*line 4: ")
+        self.assertNotIn("\x1b", log)
+        self.assertEqual(self.load(content, "--date-order", "dmy")[1], counts(1, 1, 1))
+        self.assertEqual(self.event("b")["due"], "2099-02-01T00:00:00.000Z")
+
+    def test_a_refusal_of_the_node_has_its_line(self):
+        nodes.chronon("topic", "create", self.name, "--pending", "1", "--server", self.node.grpc)
+        status, answer, log = self.load("id,in,key\na,1h,k\nb,1h,k\n")
+        self.assertEqual((status, answer), (1, counts(accepted=1, refused=1)))
+        self.assertIn("line 3: ", log)
+
+    def test_many_batches_arrive(self):
+        content = "id,in,payload\n" + "".join(f"{number},1h,x\n" for number in range(2100))
+        self.assertEqual(self.load(content)[:2], (0, counts(accepted=2100)))
+        self.assertEqual(self.event(2099)["state"], "scheduled")
+
+    def test_a_pipe_is_published_without_waiting_for_its_end(self):
+        process = start(self, "publish", self.name, "--server", self.node.grpc, "--file", "-")
+        process.stdin.write(b'{"id": 7, "in": "1h", "payload": {"n": 1}, "meta": {"k": "v"}}\n')
+        process.stdin.flush()
+        found = nodes.until(lambda: self.event(7))
+        self.assertEqual((found["payload"], found["meta"]["k"]), ({"n": 1}, "v"))
+        process.communicate(timeout=nodes.WAIT_SECONDS_MAX)
+        self.assertEqual(process.returncode, 0)
+
+    def test_a_dry_run_publishes_nothing(self):
+        status, answer, _ = self.load(SHEET, "--dry-run")
+        self.assertEqual((status, answer["valid"], answer["preview"][1]["line"]), (0, 2, 7))
+        self.api.get(self.topic, 404)
+
+    def test_an_empty_file_gets_a_warning(self):
+        status, answer, log = self.load("")
+        self.assertEqual((status, answer, "has no rows" in log), (0, counts(), True))
+
+    def test_flags_that_cannot_apply_are_refused(self):
+        for flags in (
+            "x --file -",
+            "--file - --in 1h",
+            "--file - --id a",
+            "--file - --key k",
+            "--file - --replace",
+            "x --dry-run",
+            "x --date-order dmy",
+            "x --encoding utf-8",
+            "--dry-run",
+            "",
+        ):
+            self.assertEqual(
+                run("publish", self.name, "--server", self.node.grpc, *flags.split())[0], 2, flags
+            )
+
+    def test_a_missing_topic_or_right_is_one_error_and_a_quota_only_slows(self):
+        node = nodes.Node(self.addCleanup, dev=False)
+        server = ["--server", node.grpc]
+        nodes.chronon("topic", "create", "t", *server)
+        token = nodes.chronon("token", "create", "a", "--publish", "t*", "--requests", "20", *server).split()[
+            -1
+        ]
+        nodes.chronon("auth", "enable", *server)
+        rows = b"id,in\n" + b"".join(b"%d,1h\n" % number for number in range(30))
+        for topic, cause in [("typo", "no such topic"), ("other", "publish")]:
+            status, answer, log = run(
+                "publish", topic, *server, "--file", "-", stdin=rows[:16], CHRONON_TOKEN=token
+            )
+            self.assertEqual((status, answer, log.count("\n")), (1, None, 1), log)
+            self.assertIn(cause, log)
+        status, answer, log = run("publish", "t", *server, "--file", "-", stdin=rows, CHRONON_TOKEN=token)
+        self.assertEqual((status, answer), (0, counts(accepted=30)), log)

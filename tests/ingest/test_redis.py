@@ -1,0 +1,125 @@
+"""`chronon source redis`, against a real Redis server."""
+
+import json
+import shutil
+import signal
+import subprocess
+import unittest
+
+import nodes
+from support import counts, event, folder, free_port, run, start
+
+PASSWORD = "open-sesame"
+
+
+@unittest.skipUnless(
+    shutil.which("redis-server") and shutil.which("redis-cli"), "redis-server is not installed"
+)
+class Redis(nodes.SharedNodeTest):
+    def setUp(self):
+        super().setUp()
+        self.folder, self.port = folder(self), free_port()
+        self.url = f"redis://:{PASSWORD}@127.0.0.1:{self.port}/2"
+        self.serve()
+
+    def serve(self, *flags):
+        listen = ["--bind", "127.0.0.1", "--port", str(self.port), "--requirepass", PASSWORD]
+        command = ["redis-server", *listen, "--dir", self.folder, "--save", "", *flags]
+        self.server = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+        self.addCleanup(self.server.wait)
+        self.addCleanup(self.server.kill)
+        nodes.until(lambda: self.redis("PING") == "PONG")
+
+    def redis(self, command, last=None):
+        login = ["-h", "127.0.0.1", "-p", str(self.port), "-a", PASSWORD, "-n", "2", "--raw"]
+        arguments = ["redis-cli", *login, *(["-x"] if last else []), *command.split()]
+        return subprocess.run(arguments, input=last, capture_output=True, check=False).stdout.decode().strip()
+
+    def pending(self):
+        return int(self.redis("XPENDING s chronon").split()[0])
+
+    def source(self, node=None, url=None):
+        server = (node or self.node).grpc
+        return ["source", "redis", self.name, "--stream", "s", "--url", url or self.url, "--server", server]
+
+    def event(self, entry):
+        return event(self.api, self.name, f"redis:s:{entry}-0")
+
+    def test_entries_become_events_and_only_a_bad_one_stays_pending(self):
+        self.redis("XADD s 1 at 2099-01-05 id 7 colour red payload", b"\xff\x00")
+        self.redis("XADD s 2 at home celsius 21")
+        self.redis("XADD s 3 at never payload x")
+        status, answer, log = run(*self.source(), "--drain", "--batch", "2")
+        self.assertEqual((status, answer, self.pending()), (1, counts(accepted=2, refused=1), 1), log)
+        self.assertIn("entry 3-0 stays pending: `at`", log)
+        self.assertEqual(
+            [self.event(1)[field] for field in ("due", "payload_base64", "meta")],
+            ["2099-01-05T00:00:00.000Z", "/wA=", {"id": "7", "colour": "red"}],
+        )
+        self.assertEqual(self.event(2)["payload"], {"at": "home", "celsius": "21"})
+        self.redis("XDEL s 3-0")
+        self.assertEqual((run(*self.source(), "--drain")[:2], self.pending()), ((0, counts()), 0))
+
+    def test_a_failure_between_commit_and_acknowledgement_duplicates_nothing(self):
+        self.redis("XADD s 1 payload x")
+        self.redis("ACL SETUSER limited on >pw ~* +@all -xack")
+        status, _, log = run(*self.source(url=f"redis://limited:pw@127.0.0.1:{self.port}/2"), "--drain")
+        self.assertEqual((status, self.pending(), self.event(1)["payload"]), (1, 1, "x"), log)
+        self.assertEqual((run(*self.source(), "--drain")[:2], self.pending()), ((0, counts(duplicates=1)), 0))
+
+    def test_nothing_is_acknowledged_before_the_commit_and_a_dead_consumer_is_taken_over(self):
+        node = nodes.Node(self.addCleanup)
+        dead = start(self, *self.source(node), "--consumer", "dead")
+        nodes.until(lambda: "chronon" in self.redis("XINFO GROUPS s"))
+        node.kill()
+        self.redis("XADD s 1 payload x")
+        nodes.until(lambda: self.pending() == 1)
+        dead.kill()
+        dead.wait()
+        self.assertEqual(
+            (run(*self.source(), "--drain", "--claim-after", "1h")[1], self.pending()), (counts(), 1)
+        )
+        start(self, *self.source(), "--claim-after", "100ms")
+        nodes.until(lambda: self.pending() == 0)
+        self.assertEqual(self.event(1)["payload"], "x")
+
+    def test_it_outlasts_a_restart_of_redis_and_stops_on_a_signal(self):
+        source = start(self, *self.source())
+        nodes.until(lambda: "chronon" in self.redis("XINFO GROUPS s"))
+        self.server.kill()
+        self.server.wait()
+        self.serve()
+        self.redis("XADD s 1 payload x")
+        nodes.until(lambda: self.event(1))
+        source.send_signal(signal.SIGTERM)
+        answer, log = source.communicate(timeout=nodes.WAIT_SECONDS_MAX)
+        self.assertEqual((source.returncode, json.loads(answer), self.pending()), (0, counts(accepted=1), 0))
+        self.assertIn(b"retrying", log)
+        self.assertNotIn(PASSWORD.encode(), log)
+
+    def test_no_error_shows_the_password(self):
+        for url, cause in [
+            (self.url.replace(PASSWORD, f"{PASSWORD}2"), "WRONGPASS"),
+            (self.url.replace("/2", "/two"), "--url must be"),
+            (self.url.replace("redis:", "rediss:"), "--redis-ca"),
+        ]:
+            status, _, log = run(*self.source(url=url), "--drain")
+            self.assertEqual((status, cause in log, PASSWORD in log), (1, True, False), log)
+
+    def test_a_reply_is_bounded(self):
+        self.redis("XADD s 1 payload", bytes(33 << 20))
+        status, _, log = run(*self.source(), "--drain")
+        self.assertEqual((status, "more than 33554432 bytes" in log, self.pending()), (1, True, 1), log)
+
+    def test_tls_verifies_the_server(self):
+        tls, other, port = self.folder / "tls", self.folder / "other", free_port()
+        for directory in (tls, other):
+            nodes.chronon("tls", "init", "--dir", directory, "--node", "1=127.0.0.1")
+        self.server.kill()
+        self.server.wait()
+        files = ["--tls-cert-file", tls / "node-1.pem", "--tls-key-file", tls / "node-1.key"]
+        self.serve("--tls-port", str(port), "--tls-auth-clients", "no", *files)
+        self.redis("XADD s 1 payload x")
+        source = [*self.source(url=f"rediss://:{PASSWORD}@127.0.0.1:{port}/2"), "--drain", "--redis-ca"]
+        self.assertIn("certificate", run(*source, other / "ca.pem")[2])
+        self.assertEqual(run(*source, tls / "ca.pem")[:2], (0, counts(accepted=1)))

@@ -1,0 +1,7 @@
+//! Scheduled webhooks, headers, schedule options, patterns and the clock, on a `serve --dev` node.
+
+mod clock;
+mod consuming;
+mod node;
+mod receiver;
+mod webhooks;
