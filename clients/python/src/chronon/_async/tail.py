@@ -1,0 +1,66 @@
+"""Follows a topic with asyncio."""
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from typing import Self
+
+import httpx
+
+from .._core import problems
+from .._core.tailing import Tailing
+from ..errors import ChrononError
+from ..models import Event
+from .transport import Transport
+
+
+class AsyncTail:
+    """The asyncio form of `Tail`. A cancelled wait for an event leaves the tail usable."""
+
+    def __init__(self, transport: Transport, tailing: Tailing) -> None:
+        self._http, self._tailing = transport.http, tailing
+        self._items = _follow(self._http, tailing)
+
+    @property
+    def cursor(self) -> str | None:
+        """The position after the last event, for `tail(after=...)`."""
+        return self._tailing.cursor
+
+    async def aclose(self) -> None:
+        await self._items.aclose()
+
+    async def __aenter__(self) -> Self:
+        if not self._tailing.has_begun:
+            await anext(self._items, None)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Event:
+        try:
+            while (item := await anext(self._items)) is None:
+                pass
+        except asyncio.CancelledError:
+            # The cancellation has ended the generator. The next one resumes at the cursor.
+            self._items = _follow(self._http, self._tailing)
+            raise
+        return item
+
+
+async def _follow(http: httpx.AsyncClient, tailing: Tailing) -> AsyncGenerator[Event | None, None]:
+    while not tailing.has_ended:
+        try:
+            async with aclosing(await http.send(tailing.connect(), stream=True)) as response:
+                if not tailing.is_stream(response):
+                    await response.aread()
+                    raise problems.from_response(response)
+                async for chunk in response.aiter_bytes():
+                    for item in tailing.feed(chunk):
+                        yield item
+            tailing.check_ended()
+        except (ChrononError, httpx.RequestError) as error:
+            await asyncio.sleep(tailing.failed(error))

@@ -1,0 +1,62 @@
+"""Runs operations with asyncio, and turns them into methods."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+import httpx
+
+from .._core.cluster import Cluster, Outcome
+from .._core.requests import Listing, Operation
+from .._core.signatures import describe
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Transport:
+    def __init__(self, cluster: Cluster, http: httpx.AsyncClient) -> None:
+        self.cluster, self.http = cluster, http
+
+    async def run(self, operation: Operation[T]) -> T:
+        steps = self.cluster.steps(operation)
+        outcome: Outcome = None
+        while True:
+            try:
+                step = steps.send(outcome)
+            except StopIteration as finished:
+                result: T = finished.value
+                return result
+            if not isinstance(step, httpx.Request):
+                await asyncio.sleep(step)
+                continue
+            try:
+                outcome = await self.http.send(step)
+            except httpx.RequestError as error:
+                outcome = error
+
+
+class Resource:
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+
+
+def method(
+    operation: Callable[P, Operation[T]],
+) -> Callable[Concatenate[Resource, P], Coroutine[Any, Any, T]]:
+    async def call(self: Resource, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return await self._transport.run(operation(*args, **kwargs))
+
+    describe(call, operation)
+    return call
+
+
+def paged(listing: Callable[P, Listing[T]]) -> Callable[Concatenate[Resource, P], AsyncIterator[T]]:
+    async def call(self: Resource, /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
+        pages = listing(*args, **kwargs)
+        while pages.has_more:
+            for row in await self._transport.run(pages.next_page()):
+                yield row
+
+    describe(call, listing)
+    return call

@@ -1,0 +1,1 @@
+"""Logic that the sync and async clients share. It performs no I/O."""

@@ -1,0 +1,179 @@
+"""Failover and retries.
+
+Calls go to the last node that worked. A call tries each node once without a pause, and then backs
+off. A request that is not repeatable is sent again only if it cannot have taken effect.
+"""
+
+import logging
+import os
+import random
+import re
+import ssl
+import time
+from collections.abc import Callable, Generator
+from typing import Any, TypeAlias, TypeVar
+
+import httpx
+
+from ..errors import ChrononError, TlsError
+from . import problems
+from .requests import Operation, Request
+from .values import Fields, dumps, present, strings
+
+T = TypeVar("T")
+Urls: TypeAlias = str | list[str] | tuple[str, ...]
+Token: TypeAlias = str | Callable[[], str]
+Outcome: TypeAlias = httpx.Response | httpx.RequestError | None
+Steps: TypeAlias = Generator[httpx.Request | float, Outcome, T]
+"""Yields a request to send, or the seconds to sleep."""
+
+log = logging.getLogger("chronon")
+
+BACKOFF_SECONDS_FIRST = 0.1
+BACKOFF_SECONDS_MAX = 2.0
+
+
+class Cluster:
+    """The nodes, and the settings of one client."""
+
+    def __init__(self, urls: Urls | None, token: Token | None, timeout: float, retry_for: float) -> None:
+        if urls is None:
+            urls = os.environ.get("CHRONON_URL") or "http://127.0.0.1:8080"
+        self.urls = [_base_url(url) for each in strings(urls) for url in each.split(",")]
+        if not self.urls:
+            raise ValueError("give the URL of at least one node")
+        if not (timeout > 0 and retry_for >= 0):
+            raise ValueError(f"{timeout=} must be positive, and {retry_for=} must not be negative")
+        self.timeout, self.retry_for = timeout, retry_for
+        self.preferred = 0
+        self._token = os.environ.get("CHRONON_TOKEN") if token is None else token
+
+    def http_options(self, tls: ssl.SSLContext | None, trust_env: bool) -> Fields:
+        uses_tls = any(url.startswith("https:") for url in self.urls)
+        if tls is not None and not uses_tls:
+            raise ValueError("tls= is given, but no URL begins with https://")
+        # Loading the root certificates is slow, and plain HTTP needs none.
+        verify = tls or uses_tls or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        # Long polls and tails must not take the connections that renewals need.
+        limits = httpx.Limits(max_connections=None, max_keepalive_connections=32)
+        return {"verify": verify, "trust_env": trust_env, "limits": limits}
+
+    def steps(self, operation: Operation[T]) -> Steps[T]:
+        try:
+            request = next(operation)
+            while True:
+                try:
+                    answer = yield from self._call(request)
+                except ChrononError as error:
+                    request = operation.throw(error)
+                else:
+                    request = operation.send(answer)
+        except StopIteration as finished:
+            result: T = finished.value
+            return result
+
+    def build(self, url: str, request: Request) -> httpx.Request:
+        headers = {"user-agent": "chronon-python", "content-type": "application/json"}
+        if token := (self._token() if callable(self._token) else self._token):
+            if not re.fullmatch(r"[!-~]+", token):
+                raise ValueError("the token has a blank, a line break or a character outside ASCII")
+            headers["authorization"] = f"Bearer {token}"
+        seconds = min(self.timeout, request.timeout_max)
+        timeout = httpx.Timeout(seconds, read=None if request.wait is None else seconds + request.wait)
+        return httpx.Request(
+            request.method,
+            url + request.path,
+            params=present(request.query),
+            headers=headers,
+            content=dumps(request.body) if isinstance(request.body, dict) else request.body,
+            extensions={"timeout": timeout.as_dict()},
+        )
+
+    def _call(self, request: Request) -> Steps[Any]:
+        attempts = Attempts(self, request)
+        while True:
+            outcome = yield self.build(attempts.url, request)
+            try:
+                answer = _read(outcome, attempts.url)
+                if request.review is not None:
+                    request.review(answer)
+                return answer
+            except ChrononError as error:
+                if attempts.maybe_applied and type(error) is request.done_if_repeated:
+                    return None
+                pause = attempts.failed(error)
+            yield pause
+
+
+class Attempts:
+    """The retry state of one call."""
+
+    def __init__(self, cluster: Cluster, request: Request) -> None:
+        self.maybe_applied = False
+        self._cluster, self._request = cluster, request
+        self._node = cluster.preferred
+        self._deadline = time.monotonic() + cluster.retry_for
+        self._backoff = BACKOFF_SECONDS_FIRST
+        self._moves = 0
+        self._untrusted: set[int] = set()
+        self._not_before: dict[int, float] = {}
+
+    @property
+    def url(self) -> str:
+        return self._cluster.urls[self._node]
+
+    def failed(self, error: ChrononError) -> float:
+        """Returns the seconds to wait before the next attempt, or raises the error."""
+        now, nodes = time.monotonic(), len(self._cluster.urls)
+        self.maybe_applied |= error.maybe_applied and self._request.method != "GET"
+        error.maybe_applied = self.maybe_applied
+        self._not_before[self._node] = now + (error.retry_after or 0)
+        if isinstance(error, TlsError):
+            self._untrusted.add(self._node)
+        elif error.retry == "never":
+            raise error
+        if error.retry != "later":
+            self._move()
+        pause = max(0.0, self._not_before.get(self._node, now) - now)
+        if error.retry == "later" or self._moves % nodes == 0:
+            pause += random.uniform(self._backoff / 2, self._backoff)
+            self._backoff = min(self._backoff * 2, BACKOFF_SECONDS_MAX)
+        is_unsafe = self.maybe_applied and not self._request.repeatable
+        is_late = now + pause >= self._deadline
+        if is_unsafe or is_late or len(self._untrusted) == nodes or self._request.is_abandoned():
+            raise error
+        log.debug("retrying on %s in %.2f s: %s", self.url, pause, error)
+        return pause
+
+    def _move(self) -> None:
+        following = (self._node + 1) % len(self._cluster.urls)
+        if self._cluster.preferred == self._node:
+            self._cluster.preferred = following
+        self._node = following
+        self._moves += 1
+
+
+def _read(outcome: Outcome, url: str) -> Any:
+    assert outcome is not None
+    if isinstance(outcome, httpx.RequestError):
+        raise problems.from_transport(outcome, url)
+    if not outcome.is_success:
+        raise problems.from_response(outcome)
+    if outcome.status_code == 204:
+        return None
+    try:
+        return outcome.json()
+    except ValueError as cause:
+        raise problems.unexpected(outcome) from cause
+
+
+def _base_url(text: str) -> str:
+    if "@" in text:
+        raise ValueError("a node's URL must not have credentials; give token=")
+    try:
+        url = httpx.URL(text.strip())
+    except httpx.InvalidURL as cause:
+        raise ValueError(f"{text!r} is not a URL: {cause}") from cause
+    if url.scheme not in ("http", "https") or not url.host or url.query or url.fragment:
+        raise ValueError(f'{text!r} is not the URL of a node; write it like "http://127.0.0.1:8080"')
+    return str(url).rstrip("/")

@@ -1,0 +1,74 @@
+"""Builds models from JSON. Unknown fields are ignored, so that newer nodes may add some."""
+
+import base64
+import json
+from collections.abc import Callable
+from dataclasses import fields, is_dataclass
+from datetime import datetime
+from functools import cache
+from types import UnionType
+from typing import Any, NoReturn, TypeVar, get_args, get_origin, get_type_hints
+
+from .values import BINARY, Fields, content_type
+
+T = TypeVar("T")
+
+UNPARSED = {"encoding": "text"}
+"""The parameter with which a node returns the exact bytes of each payload."""
+
+
+def decode(model: type[T], body: Fields, **known: object) -> T:
+    if body.get("encoding"):
+        body = body | _content(body)
+    values = {name: convert(body.get(name)) for name, convert in _converters(model)}  # type: ignore[arg-type]
+    return model(**values | known)
+
+
+@cache
+def _converters(model: Any) -> list[tuple[str, Callable[[Any], Any]]]:
+    hints = get_type_hints(model)
+    return [(field.name, _converter(hints[field.name])) for field in fields(model) if field.init]
+
+
+def _converter(hint: Any) -> Callable[[Any], Any]:
+    origin = get_origin(hint)
+    if origin is UnionType:
+        inner = _converter(get_args(hint)[0])
+        return lambda value: None if value is None else inner(value)
+    if origin is list:
+        item = _converter(get_args(hint)[0])
+        return lambda values: [item(value) for value in values]
+    if origin is dict:
+        return lambda value: value or {}
+    if hint is datetime:
+        return datetime.fromisoformat
+    if hint is int:
+        return int
+    if isinstance(hint, type) and is_dataclass(hint):
+        return lambda value: decode(hint, value)
+    return lambda value: value
+
+
+def _content(body: Fields) -> Fields:
+    if body["encoding"] == "base64":
+        data = base64.b64decode(body["payload_base64"])
+        return {"data": data, "payload": data}
+    text = body["payload"]
+    data, kind = text.encode(), content_type(body.get("meta") or {}) or ""
+    if kind == BINARY:
+        return {"data": data, "payload": data}
+    is_json = kind == "application/json" or kind.endswith("+json")
+    return {"data": data, "payload": _json_or_text(text) if is_json else text}
+
+
+def _json_or_text(text: str) -> object:
+    """Follows the server's rule: a JSON string, and text that is not JSON, stay as they are."""
+    try:
+        value = json.loads(text, parse_constant=_refuse)
+    except (ValueError, RecursionError):
+        return text
+    return text if isinstance(value, str) else value
+
+
+def _refuse(constant: str) -> NoReturn:
+    raise ValueError(f"{constant} is not JSON")

@@ -1,0 +1,50 @@
+"""The description of a call, independent of the node and of the kind of I/O."""
+
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeAlias, TypeVar
+
+from ..errors import ChrononError
+from .decoding import UNPARSED, decode
+from .values import Fields
+
+T = TypeVar("T")
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    body: Fields | bytes | None = None
+    query: Fields = field(default_factory=dict)
+    repeatable: bool = True
+    """False if a second attempt could repeat the effect of the first."""
+    done_if_repeated: type[ChrononError] | None = None
+    """The error that a retry gets if an earlier attempt has taken effect."""
+    wait: float | None = 0
+    """The seconds for which a node may hold the request on purpose. None has no limit."""
+    timeout_max: float = float("inf")
+    review: Callable[[Any], None] | None = None
+    """Inspects a successful answer. It may change `body` and raise, to have that sent next."""
+    is_abandoned: Callable[[], bool] = lambda: False
+
+
+Operation: TypeAlias = Generator[Request, Any, T]
+"""Yields requests, and receives each JSON answer, or the error that remains after all retries."""
+
+
+@dataclass
+class Listing(Generic[T]):
+    """The position in a list of events that comes in pages."""
+
+    model: type[T]
+    path: str
+    rows: str
+    query: Fields = field(default_factory=dict)
+    has_more: bool = True
+
+    def next_page(self) -> Operation[list[T]]:
+        body = yield Request("GET", self.path, query=self.query | UNPARSED)
+        self.query["page"] = body.get("next_page")
+        self.has_more = self.query["page"] is not None
+        return [decode(self.model, row) for row in body[self.rows]]

@@ -1,0 +1,96 @@
+"""Publishes many events: splits them into requests, and retries only those that need it."""
+
+import copy
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from .._core import problems, values
+from .._core.requests import Operation, Request
+from ..errors import BatchError, ChrononError
+from ..models import NewEvent, Receipt
+from .events import new_id, receipt
+
+# Both are well below a node's limits, so that a request is answered within the timeout.
+REQUEST_EVENTS_MAX = 1000
+REQUEST_BYTES_MAX = 2 << 20
+
+
+@dataclass
+class _Entry:
+    id: str
+    is_id_generated: bool
+    json: bytes
+    result: Receipt | ChrononError | None = None
+
+    def refuse(self, error: ChrononError) -> None:
+        self.result = copy.copy(error)
+        self.result.event_id = self.id
+
+
+def publish_batch(topic: str, events: Iterable[NewEvent]) -> Operation[list[Receipt]]:
+    """Publishes any number of events, and returns their receipts in order.
+
+    A batch is not atomic. If only some events are stored, `BatchError.results` tells which.
+    """
+    route = values.path("topics", topic, "batch")
+    entries = [_entry(event) for event in events]
+    try:
+        for chunk in _chunks(entries):
+            yield from _send(route, chunk)
+    except ChrononError as error:
+        if not error.maybe_applied and all(entry.result is None for entry in entries):
+            raise
+        for entry in entries:
+            if entry.result is None:
+                entry.refuse(error)
+    results = [entry.result for entry in entries if entry.result is not None]
+    if failures := [result for result in results if isinstance(result, ChrononError)]:
+        summary = f"{len(failures)} of {len(results)} events were not confirmed"
+        failure = BatchError(f"{summary}; the first is {failures[0].event_id!r}: {failures[0]}", "batch")
+        failure.results, failure.maybe_applied = results, True
+        raise failure
+    return [result for result in results if isinstance(result, Receipt)]
+
+
+def _entry(event: NewEvent) -> _Entry:
+    if not isinstance(event, NewEvent):
+        raise TypeError(f"a batch takes NewEvent objects, and not a {type(event).__name__}")
+    id = new_id() if event.id is None else event.id
+    body = values.content(event.payload, event.key, event.meta, event.ttl)
+    body |= values.timing(event.delay, event.at, event.zone) | {"id": id}
+    return _Entry(id, event.id is None, values.dumps(body))
+
+
+def _chunks(entries: list[_Entry]) -> Iterator[list[_Entry]]:
+    chunk: list[_Entry] = []
+    size = 0
+    for entry in entries:
+        if chunk and (len(chunk) == REQUEST_EVENTS_MAX or size + len(entry.json) > REQUEST_BYTES_MAX):
+            yield chunk
+            chunk, size = [], 0
+        chunk.append(entry)
+        size += len(entry.json)
+    if chunk:
+        yield chunk
+
+
+def _send(route: str, pending: list[_Entry]) -> Operation[None]:
+    def body() -> bytes:
+        return b'{"events":[' + b",".join(entry.json for entry in pending) + b"]}"
+
+    def review(answer: values.Fields) -> None:
+        transient = []
+        for entry, result in zip(pending, answer["results"], strict=True):
+            if "problem" not in result:
+                entry.result = receipt(result, entry.is_id_generated)
+            elif (error := problems.from_problem(result["problem"])).retry == "never":
+                entry.refuse(error)
+            else:
+                transient.append(error)
+        if transient:
+            pending[:] = [entry for entry in pending if entry.result is None]
+            request.body = body()
+            raise max(transient, key=lambda error: error.maybe_applied)
+
+    request = Request("POST", route, body(), review=review)
+    yield request

@@ -1,0 +1,18 @@
+"""Reads the cluster's time, and advances it on a development node."""
+
+from datetime import datetime
+
+from .._core.requests import Operation, Request
+from .._core.values import Span, path, span
+
+
+def now() -> Operation[datetime]:
+    """Returns the cluster's time."""
+    return datetime.fromisoformat((yield Request("GET", path("clock")))["time"])
+
+
+def advance(by: Span) -> Operation[datetime]:
+    """Moves the time of a `--dev` node forward. Returns it once all that falls due has happened."""
+    body = {"advance": span("by", by)}
+    answer = yield Request("POST", path("dev", "clock"), body, repeatable=False, wait=None)
+    return datetime.fromisoformat(answer["time"])

@@ -1,0 +1,105 @@
+"""Manages recurring schedules."""
+
+from collections.abc import Mapping
+
+from .._core.decoding import decode
+from .._core.requests import Operation, Request
+from .._core.values import Fields, Span, Time, content, path, present, span, time
+from ..errors import NotFoundError
+from ..models import Backfill, CatchUp, Schedule
+
+
+def set_schedule(
+    topic: str,
+    name: str,
+    payload: object = "",
+    *,
+    cron: str | None = None,
+    every: Span | None = None,
+    zone: str | None = None,
+    start: Time | None = None,
+    end: Time | None = None,
+    count: int | None = None,
+    jitter: Span | None = None,
+    catch_up: CatchUp | None = None,
+    grace: Span | None = None,
+    key: str | None = None,
+    meta: Mapping[str, str] | None = None,
+    ttl: Span | None = None,
+) -> Operation[Schedule]:
+    """Declares a schedule, by `cron` in `zone` or `every` span. Declaring it again changes nothing."""
+    if (cron is None) == (every is None):
+        raise ValueError("give either cron= or every=")
+    body = content(payload, key, meta, ttl)
+    body |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
+    return decode(Schedule, (yield Request("PUT", _path(topic, name), body)))
+
+
+def get(topic: str, name: str) -> Operation[Schedule]:
+    """Returns a schedule with its next times."""
+    return decode(Schedule, (yield Request("GET", _path(topic, name))))
+
+
+def list_schedules(topic: str) -> Operation[list[Schedule]]:
+    """Returns the schedules of a topic."""
+    answer = yield Request("GET", path("topics", topic, "schedules"))
+    return [decode(Schedule, row) for row in answer["schedules"]]
+
+
+def pause(topic: str, name: str) -> Operation[Schedule]:
+    """Stops the occurrences until `resume`."""
+    return decode(Schedule, (yield Request("POST", _path(topic, name, "pause"))))
+
+
+def resume(topic: str, name: str) -> Operation[Schedule]:
+    """Ends a pause."""
+    return decode(Schedule, (yield Request("POST", _path(topic, name, "resume"))))
+
+
+def trigger(topic: str, name: str) -> Operation[bool]:
+    """Publishes an occurrence now. Returns False if this instant already has one."""
+    answer = yield Request("POST", _path(topic, name, "trigger"), repeatable=False)
+    return bool(answer["accepted"])
+
+
+def backfill(
+    topic: str, name: str, start: Time, end: Time, *, zone: str | None = None
+) -> Operation[Backfill]:
+    """Publishes the occurrences of a past period, including both of its ends."""
+    body = present({"from": time("start", start, zone), "to": time("end", end, zone), "zone": zone})
+    return decode(Backfill, (yield Request("POST", _path(topic, name, "backfill"), body)))
+
+
+def delete(topic: str, name: str) -> Operation[None]:
+    """Deletes a schedule and its planned occurrences."""
+    yield Request("DELETE", _path(topic, name), done_if_repeated=NotFoundError)
+
+
+def recurrence(
+    cron: str | None,
+    every: Span | None,
+    zone: str | None,
+    start: Time | None,
+    end: Time | None,
+    count: int | None,
+    jitter: Span | None,
+    catch_up: CatchUp | None,
+    grace: Span | None,
+) -> Fields:
+    return present(
+        {
+            "cron": cron,
+            "every": span("every", every),
+            "zone": zone,
+            "start": time("start", start, zone),
+            "end": time("end", end, zone),
+            "count": count,
+            "jitter": span("jitter", jitter),
+            "catch_up": catch_up,
+            "grace": span("grace", grace),
+        }
+    )
+
+
+def _path(topic: str, *rest: str) -> str:
+    return path("topics", topic, "schedules", *rest)

@@ -1,0 +1,66 @@
+"""Manages topics."""
+
+from typing import TypedDict, Unpack
+
+from .._core.decoding import decode
+from .._core.requests import Operation, Request
+from .._core.values import Fields, Span, path, present, span
+from ..errors import NotFoundError
+from ..models import Topic, TopicSettings
+
+
+class TopicOptions(TypedDict, total=False):
+    """The settings of a topic. Limits apply to each partition."""
+
+    partitions: int
+    dedup_window: Span
+    strict: bool
+    retain_age: Span
+    retain_bytes: int
+    expire_unsettled: bool
+    max_payload_bytes: int
+    max_pending: int
+    max_retained: int
+    max_dedup_ids: int
+    max_dead_letters: int
+
+
+def create(name: str, **options: Unpack[TopicOptions]) -> Operation[TopicSettings]:
+    """Creates a topic, unless it exists. It is an error if it exists with other settings."""
+    return decode(TopicSettings, (yield Request("PUT", path("topics", name), _body(options))))
+
+
+def update(name: str, **options: Unpack[TopicOptions]) -> Operation[TopicSettings]:
+    """Changes the given settings, and keeps the others."""
+    return decode(TopicSettings, (yield Request("PATCH", path("topics", name), _body(options))))
+
+
+def get(name: str) -> Operation[Topic]:
+    """Returns a topic with its settings and counters."""
+    return decode(Topic, (yield Request("GET", path("topics", name))))
+
+
+def list_topics() -> Operation[list[Topic]]:
+    """Returns the topics that the caller may see."""
+    answer = yield Request("GET", path("topics"))
+    return [decode(Topic, row) for row in answer["topics"]]
+
+
+def pause(name: str) -> Operation[None]:
+    """Stops all deliveries and webhooks. The topic still accepts events."""
+    yield Request("POST", path("topics", name, "pause"))
+
+
+def resume(name: str) -> Operation[None]:
+    """Ends a pause."""
+    yield Request("POST", path("topics", name, "resume"))
+
+
+def delete(name: str) -> Operation[None]:
+    """Deletes a topic with its events, schedules, groups and endpoints."""
+    yield Request("DELETE", path("topics", name), query={"confirm": name}, done_if_repeated=NotFoundError)
+
+
+def _body(options: TopicOptions) -> Fields:
+    body: Fields = dict(options)
+    return present(body | {name: span(name, body.get(name)) for name in ("dedup_window", "retain_age")})

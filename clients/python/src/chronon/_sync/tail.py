@@ -1,0 +1,63 @@
+"""Follows a topic with blocking I/O."""
+
+import time
+from collections.abc import Generator
+from contextlib import closing
+from typing import Self
+
+import httpx
+
+from .._core import problems
+from .._core.tailing import Tailing
+from ..errors import ChrononError
+from ..models import Event
+from .transport import Transport
+
+
+class Tail:
+    """Iterates over events as they fall due, without consuming them. It resumes on another node.
+
+    `with` connects at once, so the tail has every event that falls due inside the block.
+    """
+
+    def __init__(self, transport: Transport, tailing: Tailing) -> None:
+        self._tailing = tailing
+        self._items = _follow(transport.http, tailing)
+
+    @property
+    def cursor(self) -> str | None:
+        """The position after the last event, for `tail(after=...)`."""
+        return self._tailing.cursor
+
+    def close(self) -> None:
+        self._items.close()
+
+    def __enter__(self) -> Self:
+        if not self._tailing.has_begun:
+            next(self._items, None)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Event:
+        while (item := next(self._items)) is None:
+            pass
+        return item
+
+
+def _follow(http: httpx.Client, tailing: Tailing) -> Generator[Event | None, None, None]:
+    while not tailing.has_ended:
+        try:
+            with closing(http.send(tailing.connect(), stream=True)) as response:
+                if not tailing.is_stream(response):
+                    response.read()
+                    raise problems.from_response(response)
+                for chunk in response.iter_bytes():
+                    yield from tailing.feed(chunk)
+            tailing.check_ended()
+        except (ChrononError, httpx.RequestError) as error:
+            time.sleep(tailing.failed(error))

@@ -1,0 +1,59 @@
+"""Runs operations with blocking I/O, and turns them into methods."""
+
+import time
+from collections.abc import Callable, Iterator
+from typing import Concatenate, ParamSpec, TypeVar
+
+import httpx
+
+from .._core.cluster import Cluster, Outcome
+from .._core.requests import Listing, Operation
+from .._core.signatures import describe
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Transport:
+    def __init__(self, cluster: Cluster, http: httpx.Client) -> None:
+        self.cluster, self.http = cluster, http
+
+    def run(self, operation: Operation[T]) -> T:
+        steps = self.cluster.steps(operation)
+        outcome: Outcome = None
+        while True:
+            try:
+                step = steps.send(outcome)
+            except StopIteration as finished:
+                result: T = finished.value
+                return result
+            if not isinstance(step, httpx.Request):
+                time.sleep(step)
+                continue
+            try:
+                outcome = self.http.send(step)
+            except httpx.RequestError as error:
+                outcome = error
+
+
+class Resource:
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+
+
+def method(operation: Callable[P, Operation[T]]) -> Callable[Concatenate[Resource, P], T]:
+    def call(self: Resource, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return self._transport.run(operation(*args, **kwargs))
+
+    describe(call, operation)
+    return call
+
+
+def paged(listing: Callable[P, Listing[T]]) -> Callable[Concatenate[Resource, P], Iterator[T]]:
+    def call(self: Resource, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+        pages = listing(*args, **kwargs)
+        while pages.has_more:
+            yield from self._transport.run(pages.next_page())
+
+    describe(call, listing)
+    return call

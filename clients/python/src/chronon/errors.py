@@ -1,0 +1,78 @@
+"""Exceptions. An argument that the client itself refuses raises `TypeError` or `ValueError`."""
+
+from typing import Literal
+
+from .models import Receipt
+
+
+class ChrononError(Exception):
+    """A call has failed. Match on the subclass or on `code`, because the message may change."""
+
+    code: str
+    """The server's code, or `connection`, `timeout`, `tls`, `bad_response` or `batch`."""
+    status: int | None = None
+    """The HTTP status, if a node has answered."""
+    field: str | None = None
+    """The field at fault, under its name in the HTTP API."""
+    retry: Literal["never", "later", "elsewhere"] = "never"
+    retry_after: float | None = None
+    """The wait that the node has asked for, in seconds."""
+    maybe_applied: bool = False
+    """True if an attempt of this call may have taken effect."""
+    event_id: str | None = None
+    """The id of a failed publish. Publishing again with this id is safe."""
+
+    def __init__(self, message: str, code: str = "unknown") -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class InvalidRequestError(ChrononError):
+    """The request is malformed or too large."""
+
+
+class AuthenticationError(ChrononError):
+    """The token is missing, unknown, expired or revoked."""
+
+
+class PermissionDeniedError(ChrononError):
+    """The caller lacks a right."""
+
+
+class NotFoundError(ChrononError):
+    """The topic, event, group, endpoint, schedule or dead letter does not exist."""
+
+
+class ConflictError(ChrononError):
+    """The request contradicts the current state."""
+
+
+class NotScheduledError(ConflictError):
+    """The event has fallen due or was cancelled, so it cannot be changed."""
+
+
+class LeaseLostError(ConflictError):
+    """The delivery is already settled, or its lease has ended."""
+
+
+class RateLimitError(ChrononError):
+    """A quota or a topic's limit was still exceeded at the last retry."""
+
+
+class UnavailableError(ChrononError):
+    """No node completed the call in time. See `maybe_applied`."""
+
+
+class TlsError(ChrononError):
+    """The client does not trust the certificate of any node."""
+
+
+class BatchError(ChrononError):
+    """Some events of a batch were not confirmed. The others are stored."""
+
+    results: list[Receipt | ChrononError]
+    """One entry for each event, in order. An error has the `event_id`."""
+
+
+class SignatureError(Exception):
+    """A webhook request is not authentic, or is too old."""

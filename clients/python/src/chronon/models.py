@@ -1,0 +1,265 @@
+"""The values that calls take and return. Times are in UTC, and spans are strings such as "30s"."""
+
+from collections.abc import Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from datetime import datetime
+from typing import Any, Literal
+
+from ._core.values import Span, Time
+
+State = Literal[
+    "scheduled",
+    "ready",
+    "buffered",
+    "open",
+    "resting",
+    "dead",
+    "processed",
+    "skipped",
+    "filtered",
+    "discarded",
+    "dropped",
+    "expired",
+    "cancelled",
+]
+CatchUp = Literal["all", "latest", "skip"]
+
+
+@dataclass(frozen=True)
+class NewEvent:
+    """An event of a batch. The fields are the arguments of `publish`."""
+
+    payload: object = ""
+    _: KW_ONLY
+    id: str | None = None
+    delay: Span | None = None
+    at: Time | None = None
+    zone: str | None = None
+    key: str | None = None
+    meta: Mapping[str, str] | None = None
+    ttl: Span | None = None
+
+
+@dataclass(frozen=True)
+class Receipt:
+    """The answer to a publish. A duplicate has stored nothing."""
+
+    topic: str
+    id: str
+    status: Literal["accepted", "duplicate", "recurring"]
+    due: datetime | None
+    partition: int | None
+    offset: int | None
+    replaced: int
+    """The number of scheduled events that this one has replaced."""
+    cancelled: bool
+    """True for a duplicate of a cancelled event, which will not be delivered."""
+
+
+@dataclass(frozen=True)
+class Event:
+    """A stored event."""
+
+    topic: str
+    id: str
+    payload: Any
+    """A JSON value, `str` or `bytes`, as it was published."""
+    data: bytes = field(repr=False)
+    """The exact bytes of the payload."""
+    key: str | None
+    meta: dict[str, str]
+    due: datetime | None
+    expires: datetime | None
+    partition: int
+    offset: int
+
+
+@dataclass(frozen=True)
+class DeadLetter(Event):
+    """An event that a consumer group has given up on."""
+
+    letter: str
+    """Its name for `get`, `redrive` and `discard`."""
+    attempts: int
+    reason: str
+    died: datetime
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """A finished attempt to deliver an event."""
+
+    group: str
+    number: int
+    at: datetime
+    outcome: Literal["succeeded", "failed", "released"]
+    status: int | None
+    """The HTTP status from a webhook's receiver."""
+    reason: str | None
+
+
+@dataclass(frozen=True)
+class DeliveryStatus:
+    """The state of an event in one consumer group or endpoint."""
+
+    group: str
+    state: State
+    reason: str | None
+    time: datetime | None
+
+
+@dataclass(frozen=True)
+class EventDetail:
+    """An event's history. `data` and `payload` are None once the event is no longer retained."""
+
+    topic: str
+    id: str
+    state: State
+    reason: str
+    accepted: datetime
+    due: datetime | None
+    deliveries: list[DeliveryStatus]
+    attempts: list[Attempt]
+    payload: Any
+    data: bytes | None = field(repr=False)
+    key: str | None
+    meta: dict[str, str]
+    partition: int
+    offset: int
+
+
+@dataclass(frozen=True)
+class TopicSettings:
+    """The settings of a topic. Limits apply to each partition."""
+
+    name: str
+    partitions: int
+    paused: bool
+    dedup_window: str
+    strict: bool
+    retain_age: str | None
+    retain_bytes: int | None
+    expire_unsettled: bool
+    max_payload_bytes: int
+    max_pending: int
+    max_retained: int
+    max_dedup_ids: int
+    max_dead_letters: int
+
+
+@dataclass(frozen=True)
+class Counters:
+    """The numbers of a topic's events and deliveries in each state."""
+
+    scheduled: int
+    ready: int
+    open: int
+    resting: int
+    dead: int
+    lag: int
+    retained: int
+    retained_bytes: int
+    published_total: int
+    due_total: int
+
+
+@dataclass(frozen=True)
+class Topic:
+    """A topic, with the names of its consumer groups."""
+
+    name: str
+    settings: TopicSettings
+    counters: Counters
+    groups: list[str]
+
+
+@dataclass(frozen=True)
+class Group:
+    """A consumer group, summed over its partitions."""
+
+    topic: str
+    name: str
+    paused: bool
+    ordered: bool
+    filter: dict[str, str]
+    lease: str
+    max_attempts: int
+    backoff: str
+    max_backoff: str
+    members: int
+    lag: int
+    open: int
+    resting: int
+    dead: int
+    expired: int
+
+
+@dataclass(frozen=True)
+class Breaker:
+    """The worst circuit breaker among the nodes that post to an endpoint."""
+
+    state: Literal["closed", "half_open", "open"]
+    failures: int
+    open_ms: int
+    node: int
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """A URL or a topic to which a topic's events are pushed."""
+
+    topic: str
+    name: str
+    target: str
+    group: str
+    """The consumer group that has its lag, its pause and its dead letters."""
+    signed: bool
+    forbidden: bool
+    """True if the node's allow-list does not cover the target."""
+    header_names: list[str]
+    ordered: bool
+    concurrency: int
+    rate: int
+    timeout: str
+    max_attempts: int
+    backoff: str
+    max_backoff: str
+    breaker_failures: int
+    breaker: Breaker | None
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """A recurring schedule."""
+
+    topic: str
+    name: str
+    cron: str | None
+    every: str | None
+    zone: str | None
+    paused: bool
+    next: list[datetime]
+    """Its next few due times. Empty if it is paused or has ended."""
+    start: datetime | None
+    end: datetime | None
+    count: int | None
+    jitter: str | None
+    catch_up: CatchUp
+    grace: str | None
+
+
+@dataclass(frozen=True)
+class Backfill:
+    """The numbers of occurrences that a backfill has published and has found."""
+
+    accepted: int
+    duplicates: int
+
+
+@dataclass(frozen=True)
+class Redrive:
+    """The result of a redrive. `letters` has the first 1,000 that matched."""
+
+    matched: int
+    redriven: int
+    letters: list[str]

@@ -1,0 +1,76 @@
+/**
+ * Failover and retries.
+ *
+ * Calls go to the last node that worked. A call tries each node once without a pause, and then backs
+ * off. A request that is not repeatable is sent again only if it cannot have taken effect.
+ */
+
+import { type ChrononError, TlsError } from "../errors.js";
+
+export interface Cluster {
+  readonly urls: readonly string[];
+  readonly retryForMs: number;
+  preferred: number;
+}
+
+export interface RetryRule {
+  method: string;
+  /** False if a second attempt could repeat the effect of the first. */
+  repeatable?: boolean;
+  isAbandoned?: () => boolean;
+}
+
+const BACKOFF_MS_FIRST = 100;
+const BACKOFF_MS_MAX = 2000;
+
+/** The retry state of one call. */
+export class Attempts {
+  maybeApplied = false;
+  readonly #cluster: Cluster;
+  readonly #rule: RetryRule;
+  readonly #deadline: number;
+  readonly #untrusted = new Set<number>();
+  readonly #notBefore = new Map<number, number>();
+  #node: number;
+  #backoffMs = BACKOFF_MS_FIRST;
+  #moves = 0;
+
+  constructor(cluster: Cluster, rule: RetryRule) {
+    this.#cluster = cluster;
+    this.#rule = rule;
+    this.#node = cluster.preferred;
+    this.#deadline = performance.now() + cluster.retryForMs;
+  }
+
+  get url(): string {
+    return this.#cluster.urls[this.#node] as string;
+  }
+
+  /** Returns the milliseconds to wait before the next attempt, or throws the error. */
+  failed(error: ChrononError): number {
+    const now = performance.now();
+    const nodes = this.#cluster.urls.length;
+    this.maybeApplied ||= error.maybeApplied && this.#rule.method !== "GET";
+    error.maybeApplied = this.maybeApplied;
+    this.#notBefore.set(this.#node, now + (error.retryAfterMs ?? 0));
+    if (error instanceof TlsError) this.#untrusted.add(this.#node);
+    else if (error.retry === "never") throw error;
+    if (error.retry !== "later") this.#move();
+    let pause = Math.max(0, (this.#notBefore.get(this.#node) ?? now) - now);
+    if (error.retry === "later" || this.#moves % nodes === 0) {
+      pause += (this.#backoffMs * (1 + Math.random())) / 2;
+      this.#backoffMs = Math.min(this.#backoffMs * 2, BACKOFF_MS_MAX);
+    }
+    const isUnsafe = this.maybeApplied && this.#rule.repeatable === false;
+    const isLate = now + pause >= this.#deadline;
+    if (isUnsafe || isLate || this.#untrusted.size === nodes || this.#rule.isAbandoned?.()) throw error;
+    return pause;
+  }
+
+  #move(): void {
+    const following = (this.#node + 1) % this.#cluster.urls.length;
+    if (this.#cluster.preferred === this.#node) this.#cluster.preferred = following;
+    this.#node = following;
+    this.#moves += 1;
+  }
+}

@@ -1,0 +1,50 @@
+/** Builds models from JSON: names in camel case, times as `Date`, and payloads as they were published. */
+
+import { BINARY, contentType, type Fields } from "./encode.js";
+
+/** The parameter with which a node returns the exact bytes of each payload. */
+export const UNPARSED = { encoding: "text" };
+
+const TIMES = new Set("due expires accepted at time died start end next lease_expires".split(" "));
+/** The fields whose keys belong to the user. */
+const VERBATIM = new Set(["meta", "filter"]);
+const CONTENT = new Set(["encoding", "payload", "payload_base64"]);
+
+export function decode<T>(body: unknown): T {
+  return convert("", body) as T;
+}
+
+function convert(name: string, value: unknown): unknown {
+  if (typeof value === "string") return TIMES.has(name) ? new Date(value) : value;
+  if (typeof value !== "object" || value === null || VERBATIM.has(name)) return value;
+  if (Array.isArray(value)) return value.map((item) => convert(name, item));
+  const model: Fields = {};
+  for (const [key, field] of Object.entries(value)) {
+    if (CONTENT.has(key)) continue;
+    model[key.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase())] = convert(key, field);
+  }
+  return (value as Fields).encoding ? Object.assign(model, content(value as Fields)) : model;
+}
+
+function content(row: Fields): { payload: unknown; data: Uint8Array } {
+  if (row.encoding === "base64") {
+    const data = new Uint8Array(Buffer.from(row.payload_base64 as string, "base64"));
+    return { payload: data, data };
+  }
+  const text = row.payload as string;
+  const data = new TextEncoder().encode(text);
+  const type = contentType((row.meta ?? {}) as Record<string, string>) ?? "";
+  if (type === BINARY) return { payload: data, data };
+  const value = type === "application/json" || type.endsWith("+json") ? parseJson(text) : undefined;
+  // As on the server, a JSON string and text that is not JSON stay as they are.
+  return { payload: value === undefined || typeof value === "string" ? text : value, data };
+}
+
+/** Returns undefined for text that is not JSON. */
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,159 @@
+/** Sends requests to the nodes. */
+
+import { ChrononError } from "../errors.js";
+import { Attempts, type Cluster, type RetryRule } from "./attempts.js";
+import { decode, parseJson, UNPARSED } from "./decode.js";
+import { type Fields, stringify } from "./encode.js";
+import { fromResponse, fromTransport } from "./problems.js";
+import { sleep, Watchdog } from "./timers.js";
+
+export interface ClientOptions {
+  /** The HTTP addresses of the nodes. The default is `CHRONON_URL`, or else "http://127.0.0.1:8080". */
+  urls?: string | readonly string[];
+  /** A token or JWT, or a function that returns the current one. The default is `CHRONON_TOKEN`. */
+  token?: string | (() => string | Promise<string>);
+  /** The time to wait for one node. The default is 10,000. */
+  timeoutMs?: number;
+  /** The time during which a call starts further attempts. The default is 30,000. */
+  retryForMs?: number;
+  /** Replaces the built-in `fetch`, for example to present a client certificate. */
+  fetch?: (url: string, init: RequestInit) => Promise<Response>;
+}
+
+export interface Call extends RetryRule {
+  path: string;
+  body?: Fields | string;
+  query?: Fields;
+  signal?: AbortSignal;
+  /** The code that a retry gets if an earlier attempt has taken effect. */
+  doneIfRepeated?: string;
+  /** The time for which a node may hold the request on purpose. */
+  waitMs?: number;
+  timeoutMsMax?: number;
+  /** Inspects a successful answer. It may change `body` and throw, to have that sent next. */
+  review?: (answer: unknown) => void;
+}
+
+const OPTIONS = ["urls", "token", "timeoutMs", "retryForMs", "fetch"];
+
+export class Transport implements Cluster {
+  readonly urls: readonly string[];
+  readonly timeoutMs: number;
+  readonly retryForMs: number;
+  preferred = 0;
+  readonly #token: ClientOptions["token"];
+  readonly #fetch: ClientOptions["fetch"];
+
+  constructor(options: ClientOptions) {
+    // A misspelt `urls` would silently send events to the default address.
+    if (typeof options !== "object" || Object.keys(options).some((name) => !OPTIONS.includes(name))) {
+      throw new TypeError(`the client takes an object with the options ${OPTIONS.join(", ")}`);
+    }
+    const urls = options.urls ?? (process.env.CHRONON_URL || "http://127.0.0.1:8080");
+    this.urls = (typeof urls === "string" ? urls.split(",") : urls).map(baseUrl);
+    this.timeoutMs = options.timeoutMs ?? 10_000;
+    this.retryForMs = options.retryForMs ?? 30_000;
+    if (this.urls.length === 0) throw new TypeError("give the URL of at least one node");
+    if (!(this.timeoutMs > 0 && this.retryForMs >= 0)) {
+      throw new RangeError("timeoutMs must be positive, and retryForMs must not be negative");
+    }
+    this.#token = options.token ?? process.env.CHRONON_TOKEN;
+    this.#fetch = options.fetch;
+  }
+
+  /** Returns the answer as a model. */
+  async call<T>(call: Call): Promise<T> {
+    return decode<T>(await this.send(call));
+  }
+
+  /** Returns the answer as the node has written it. */
+  async send(call: Call): Promise<unknown> {
+    // Serialize once, so that every attempt has the same body.
+    if (typeof call.body === "object") call.body = stringify(call.body);
+    const attempts = new Attempts(this, call);
+    for (;;) {
+      try {
+        const answer = await this.#attempt(attempts.url, call);
+        call.review?.(answer);
+        return answer;
+      } catch (error) {
+        call.signal?.throwIfAborted();
+        if (!(error instanceof ChrononError)) throw error;
+        if (attempts.maybeApplied && error.code === call.doneIfRepeated) return undefined;
+        await sleep(attempts.failed(error), call.signal);
+      }
+    }
+  }
+
+  async *pages<T>(path: string, rows: string, query: Fields = {}): AsyncGenerator<T, void> {
+    let page: unknown;
+    do {
+      const answer = (await this.send({
+        method: "GET",
+        path,
+        query: { ...query, ...UNPARSED, page },
+      })) as Fields;
+      yield* decode<T[]>(answer[rows]);
+      page = answer.next_page;
+    } while (page);
+  }
+
+  /** Sends one request, and starts the watchdog. The caller reads the body. */
+  async open(url: string, call: Call, watchdog: Watchdog): Promise<Response> {
+    const headers: Record<string, string> = {
+      "user-agent": "chronon-typescript",
+      "content-type": "application/json",
+    };
+    const token = typeof this.#token === "function" ? await this.#token() : this.#token;
+    if (token) {
+      if (!/^[!-~]+$/.test(token))
+        throw new TypeError("the token has a blank, a line break or a character outside ASCII");
+      headers.authorization = `Bearer ${token}`;
+    }
+    const query = Object.entries(call.query ?? {})
+      .filter(([, value]) => value !== undefined)
+      .map(([name, value]) => `${name}=${encodeURIComponent(value as string)}`)
+      .join("&");
+    const init = {
+      method: call.method,
+      headers,
+      body: call.body as string | undefined,
+      signal: watchdog.signal,
+    };
+    watchdog.set(Math.min(this.timeoutMs, call.timeoutMsMax ?? Infinity) + (call.waitMs ?? 0));
+    const target = `${url}${call.path}${query && "?"}${query}`;
+    return overNetwork(url, (this.#fetch ?? fetch)(target, { ...init, redirect: "manual" }));
+  }
+
+  async #attempt(url: string, call: Call): Promise<unknown> {
+    const watchdog = new Watchdog(call.signal);
+    try {
+      const response = await this.open(url, call, watchdog);
+      const text = await overNetwork(url, response.text());
+      if (response.status === 204) return undefined;
+      const answer = response.ok ? parseJson(text) : undefined;
+      if (answer === undefined) throw fromResponse(url, response, text);
+      return answer;
+    } finally {
+      watchdog.dispose();
+    }
+  }
+}
+
+/** Reports the failure of a network operation as an error of this client. */
+export async function overNetwork<T>(url: string, operation: Promise<T>): Promise<T> {
+  try {
+    return await operation;
+  } catch (error) {
+    throw fromTransport(url, error);
+  }
+}
+
+function baseUrl(text: string): string {
+  if (text.includes("@")) throw new TypeError("a node's URL must not have credentials; give a token");
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (!url || !["http:", "https:"].includes(url.protocol) || url.search || url.hash) {
+    throw new TypeError(`"${text}" is not the URL of a node; write it like "http://127.0.0.1:8080"`);
+  }
+  return url.href.replace(/\/+$/, "");
+}

@@ -1,0 +1,88 @@
+/** Errors. An argument that the client itself refuses throws a `TypeError` or a `RangeError`. */
+
+import type { Receipt } from "./models.js";
+
+/** A call has failed. Match on the subclass or on `code`, because the message may change. */
+export class ChrononError extends Error {
+  override name = "ChrononError";
+  /** The server's code, or `connection`, `timeout`, `tls`, `bad_response` or `batch`. */
+  code: string;
+  /** The HTTP status, if a node has answered. */
+  status?: number;
+  /** The field at fault, under its name in the HTTP API. */
+  field?: string;
+  retry: "never" | "later" | "elsewhere" = "never";
+  /** The wait that the node has asked for. */
+  retryAfterMs?: number;
+  /** True if an attempt of this call may have taken effect. */
+  maybeApplied = false;
+  /** The id of a failed publish. Publishing again with this id is safe. */
+  eventId?: string;
+
+  constructor(message: string, code: string, options?: { cause?: unknown }) {
+    super(message, options);
+    this.code = code;
+  }
+}
+
+/** The request is malformed or too large. */
+export class InvalidRequestError extends ChrononError {
+  override name = "InvalidRequestError";
+}
+
+/** The token is missing, unknown, expired or revoked. */
+export class AuthenticationError extends ChrononError {
+  override name = "AuthenticationError";
+}
+
+/** The caller lacks a right. */
+export class PermissionDeniedError extends ChrononError {
+  override name = "PermissionDeniedError";
+}
+
+/** The topic, event, group, endpoint, schedule or dead letter does not exist. */
+export class NotFoundError extends ChrononError {
+  override name = "NotFoundError";
+}
+
+/** The request contradicts the current state. */
+export class ConflictError extends ChrononError {
+  override name = "ConflictError";
+}
+
+/** The event has fallen due or was cancelled, so it cannot be changed. */
+export class NotScheduledError extends ConflictError {
+  override name = "NotScheduledError";
+}
+
+/** The delivery is already settled, or its lease has ended. */
+export class LeaseLostError extends ConflictError {
+  override name = "LeaseLostError";
+}
+
+/** A quota or a topic's limit was still exceeded at the last retry. */
+export class RateLimitError extends ChrononError {
+  override name = "RateLimitError";
+}
+
+/** No node completed the call in time. See `maybeApplied`. */
+export class UnavailableError extends ChrononError {
+  override name = "UnavailableError";
+}
+
+/** The client does not trust the certificate of any node. */
+export class TlsError extends ChrononError {
+  override name = "TlsError";
+}
+
+/** Some events of a batch were not confirmed. The others are stored. */
+export class BatchError extends ChrononError {
+  override name = "BatchError";
+  /** One entry for each event, in order. An error has the `eventId`. */
+  results: (Receipt | ChrononError)[] = [];
+}
+
+/** A webhook request is not authentic, or is too old. */
+export class SignatureError extends Error {
+  override name = "SignatureError";
+}

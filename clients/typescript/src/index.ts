@@ -1,0 +1,11 @@
+/** Client for Chronon, a replicated database of scheduled events. */
+
+export { Chronon } from "./client.js";
+export type { ConsumeOptions, Consumer, Handler } from "./consumer/consumer.js";
+export type { Delivery, FailOptions } from "./consumer/delivery.js";
+export type { ClientOptions } from "./core/transport.js";
+export * from "./errors.js";
+export type * from "./models.js";
+export type * from "./options.js";
+export type { Tail, TailOptions } from "./tail.js";
+export * from "./webhooks.js";

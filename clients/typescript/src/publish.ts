@@ -1,0 +1,117 @@
+/** Publishes events under ids from the client, so that a retry stores nothing twice. */
+
+import { randomUUID } from "node:crypto";
+
+import { decode } from "./core/decode.js";
+import { content, type Fields, stringify } from "./core/encode.js";
+import { fromProblem, type Problem } from "./core/problems.js";
+import type { Call, Transport } from "./core/transport.js";
+import { BatchError, ChrononError } from "./errors.js";
+import type { Receipt } from "./models.js";
+import type { NewEvent } from "./options.js";
+
+interface Entry {
+  id: string;
+  isIdGenerated: boolean;
+  json: string;
+  result?: Receipt | ChrononError;
+}
+
+// Both are well below a node's limits, so that a request is answered within the timeout.
+const REQUEST_EVENTS_MAX = 1000;
+const REQUEST_BYTES_MAX = 2 << 20;
+
+export async function publishOne(
+  transport: Transport,
+  path: string,
+  fields: Fields,
+  signal?: AbortSignal,
+): Promise<Receipt> {
+  const event = entry(fields);
+  try {
+    return receipt(await transport.send({ method: "POST", path, body: event.json, signal }), event);
+  } catch (error) {
+    if (error instanceof ChrononError) error.eventId = event.id;
+    throw error;
+  }
+}
+
+export async function publishBatch(
+  transport: Transport,
+  path: string,
+  events: Iterable<NewEvent>,
+  signal?: AbortSignal,
+): Promise<Receipt[]> {
+  const entries = Array.from(events, (event) => {
+    if (typeof event !== "object") throw new TypeError("a batch takes objects such as { payload, id }");
+    const { payload, ...options } = event;
+    return entry(content(payload, options));
+  });
+  try {
+    for (const chunk of chunks(entries)) await sendChunk(transport, { method: "POST", path, signal }, chunk);
+  } catch (error) {
+    if (!(error instanceof ChrononError)) throw error;
+    if (!error.maybeApplied && entries.every(({ result }) => !result)) throw error;
+    for (const each of entries) each.result ??= forEvent(error, each.id);
+  }
+  const results = entries.flatMap(({ result }) => result ?? []);
+  const failures = results.filter((result) => result instanceof ChrononError);
+  if (!failures[0]) return results as Receipt[];
+  const summary = `${failures.length} of ${results.length} events were not confirmed`;
+  const message = `${summary}; the first is "${failures[0].eventId}": ${failures[0].message}`;
+  throw Object.assign(new BatchError(message, "batch"), { results, maybeApplied: true });
+}
+
+/** Sends some events, and retries only those that need it. */
+async function sendChunk(transport: Transport, call: Call, pending: Entry[]): Promise<void> {
+  const body = () => `{"events":[${pending.map(({ json }) => json).join(",")}]}`;
+  call.body = body();
+  call.review = (answer) => {
+    const { results } = answer as { results: { problem?: Problem }[] };
+    let transient: ChrononError | undefined;
+    for (const [index, each] of pending.entries()) {
+      const result = results[index];
+      if (!result) throw new ChrononError("the answer to a batch has too few results", "bad_response");
+      const error = result.problem && fromProblem(result.problem);
+      if (!error) each.result = receipt(result, each);
+      else if (error.retry === "never") each.result = forEvent(error, each.id);
+      else if (!transient?.maybeApplied) transient = error;
+    }
+    if (!transient) return;
+    pending = pending.filter(({ result }) => !result);
+    call.body = body();
+    throw transient;
+  };
+  await transport.send(call);
+}
+
+function* chunks(entries: Entry[]): Generator<Entry[]> {
+  let chunk: Entry[] = [];
+  let size = 0;
+  for (const each of entries) {
+    const bytes = Buffer.byteLength(each.json);
+    if (chunk.length === REQUEST_EVENTS_MAX || (chunk.length > 0 && size + bytes > REQUEST_BYTES_MAX)) {
+      yield chunk;
+      [chunk, size] = [[], 0];
+    }
+    chunk.push(each);
+    size += bytes;
+  }
+  if (chunk.length > 0) yield chunk;
+}
+
+function entry(fields: Fields): Entry {
+  const id = (fields.id as string | null | undefined) ?? randomUUID();
+  return { id, isIdGenerated: id !== fields.id, json: stringify({ ...fields, id }) };
+}
+
+function receipt(answer: unknown, { isIdGenerated }: Entry): Receipt {
+  const decoded = decode<Receipt>(answer);
+  // Only an earlier attempt of this call can have used a generated id.
+  return isIdGenerated && decoded.status === "duplicate" ? { ...decoded, status: "accepted" } : decoded;
+}
+
+function forEvent(error: ChrononError, eventId: string): ChrononError {
+  const Class = error.constructor as typeof ChrononError;
+  return Object.assign(new Class(error.message, error.code, { cause: error.cause }), error, { eventId });
+}

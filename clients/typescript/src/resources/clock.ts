@@ -1,0 +1,18 @@
+import { encode, path } from "../core/encode.js";
+import type { Span } from "../options.js";
+import { Resource } from "./resource.js";
+
+/** Reads the cluster's time, and advances it on a development node. */
+export class Clock extends Resource {
+  /** Returns the cluster's time. */
+  async now(): Promise<Date> {
+    return (await this.transport.call<{ time: Date }>({ method: "GET", path: path("clock") })).time;
+  }
+
+  /** Moves the time of a `--dev` node forward. Returns it once all that falls due has happened. */
+  async advance(by: Span): Promise<Date> {
+    const body = encode({ advance: by });
+    const call = { method: "POST", path: path("dev", "clock"), body, repeatable: false, waitMs: Infinity };
+    return (await this.transport.call<{ time: Date }>(call)).time;
+  }
+}

@@ -1,0 +1,47 @@
+import { encode, path } from "../core/encode.js";
+import type { Group } from "../models.js";
+import type { GroupChanges } from "../options.js";
+import { Resource } from "./resource.js";
+
+/** Manages consumer groups. `consume` creates them. */
+export class Groups extends Resource {
+  /** Returns a group with its options and its lag. */
+  async get(topic: string, name: string): Promise<Group> {
+    return this.transport.call({ method: "GET", path: route(topic, name) });
+  }
+
+  /** Returns the groups of a topic. */
+  async list(topic: string): Promise<Group[]> {
+    return (await this.transport.call<{ groups: Group[] }>({ method: "GET", path: route(topic) })).groups;
+  }
+
+  /** Changes the given options, and keeps the others. */
+  async update(topic: string, name: string, changes: GroupChanges): Promise<void> {
+    await this.transport.send({ method: "PATCH", path: route(topic, name), body: encode(changes) });
+  }
+
+  /** Stops the deliveries to a group. An endpoint is paused through its `group`. */
+  async pause(topic: string, name: string): Promise<void> {
+    await this.transport.send({ method: "POST", path: route(topic, name, "pause") });
+  }
+
+  /** Ends a pause. */
+  async resume(topic: string, name: string): Promise<void> {
+    await this.transport.send({ method: "POST", path: route(topic, name, "resume") });
+  }
+
+  /** Deletes a group and its dead letters. A group with members needs `force`. */
+  async delete(topic: string, name: string, options: { force?: boolean } = {}): Promise<void> {
+    const query = encode(options);
+    await this.transport.send({
+      method: "DELETE",
+      path: route(topic, name),
+      query,
+      doneIfRepeated: "not_found",
+    });
+  }
+}
+
+function route(topic: string, ...rest: string[]): string {
+  return path("topics", topic, "groups", ...rest);
+}

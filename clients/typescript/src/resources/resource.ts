@@ -1,0 +1,6 @@
+import type { Transport } from "../core/transport.js";
+
+/** A family of calls of the client. */
+export class Resource {
+  constructor(protected readonly transport: Transport) {}
+}

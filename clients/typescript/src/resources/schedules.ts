@@ -1,0 +1,62 @@
+import { content, encode, path } from "../core/encode.js";
+import type { Backfill, Schedule } from "../models.js";
+import type { ScheduleOptions, Time } from "../options.js";
+import { Resource } from "./resource.js";
+
+/** Manages recurring schedules. */
+export class Schedules extends Resource {
+  /** Declares a schedule, by `cron` in `zone` or `every` span. Declaring it again changes nothing. */
+  async set<T>(topic: string, name: string, payload: T, options: ScheduleOptions): Promise<Schedule> {
+    if (!options) throw new TypeError("give the payload, and then options with `cron` or `every`");
+    return this.transport.call({ method: "PUT", path: route(topic, name), body: content(payload, options) });
+  }
+
+  /** Returns a schedule with its next times. */
+  async get(topic: string, name: string): Promise<Schedule> {
+    return this.transport.call({ method: "GET", path: route(topic, name) });
+  }
+
+  /** Returns the schedules of a topic. */
+  async list(topic: string): Promise<Schedule[]> {
+    return (await this.transport.call<{ schedules: Schedule[] }>({ method: "GET", path: route(topic) }))
+      .schedules;
+  }
+
+  /** Stops the occurrences until `resume`. */
+  async pause(topic: string, name: string): Promise<Schedule> {
+    return this.transport.call({ method: "POST", path: route(topic, name, "pause") });
+  }
+
+  /** Ends a pause. */
+  async resume(topic: string, name: string): Promise<Schedule> {
+    return this.transport.call({ method: "POST", path: route(topic, name, "resume") });
+  }
+
+  /** Publishes an occurrence now. Returns false if this instant already has one. */
+  async trigger(topic: string, name: string): Promise<boolean> {
+    const call = { method: "POST", path: route(topic, name, "trigger"), repeatable: false };
+    return (await this.transport.call<{ accepted: boolean }>(call)).accepted;
+  }
+
+  /** Publishes the occurrences of a past period, including both of its ends. */
+  async backfill(
+    topic: string,
+    name: string,
+    period: { from: Time; to: Time; zone?: string },
+  ): Promise<Backfill> {
+    return this.transport.call({
+      method: "POST",
+      path: route(topic, name, "backfill"),
+      body: encode(period),
+    });
+  }
+
+  /** Deletes a schedule and its planned occurrences. */
+  async delete(topic: string, name: string): Promise<void> {
+    await this.transport.send({ method: "DELETE", path: route(topic, name), doneIfRepeated: "not_found" });
+  }
+}
+
+function route(topic: string, ...rest: string[]): string {
+  return path("topics", topic, "schedules", ...rest);
+}

@@ -1,0 +1,141 @@
+/** Follows a topic by server-sent events, and resumes on another node after a failure. */
+
+import { Attempts } from "./core/attempts.js";
+import { decode, UNPARSED } from "./core/decode.js";
+import { encode, path } from "./core/encode.js";
+import { fromProblem, fromResponse, fromTransport, type Problem } from "./core/problems.js";
+import { sleep, Watchdog } from "./core/timers.js";
+import { type Call, overNetwork, type Transport } from "./core/transport.js";
+import { ChrononError } from "./errors.js";
+import type { StoredEvent } from "./models.js";
+import type { Time } from "./options.js";
+
+export interface TailOptions {
+  /** "latest" (the default), "earliest" or a time. */
+  from?: Time;
+  /** The `cursor` of an earlier tail. */
+  after?: string;
+  /** Ends the tail, as `close` does. */
+  signal?: AbortSignal;
+}
+
+/** A node sends a comment after 15 s of silence. */
+const SILENCE_MS_MAX = 20_000;
+/** A shorter connection counts as a failed attempt, unless it has brought an event. */
+const HEALTHY_MS_MIN = 1000;
+
+/** The events of a topic, for `for await`. Leaving the loop closes the tail. */
+export class Tail<T = unknown> implements AsyncIterable<StoredEvent<T>> {
+  /** The position after the last event, for the option `after`. */
+  cursor: string | undefined;
+  private readonly closing = new AbortController();
+  private readonly items: AsyncGenerator<StoredEvent<T> | "ready", void>;
+  private readonly abort = () => this.closing.abort();
+
+  private constructor(transport: Transport, topic: string, options: TailOptions) {
+    this.cursor = options.after;
+    const call = {
+      method: "GET",
+      path: path("topics", topic, "tail"),
+      query: { ...encode(options), ...UNPARSED },
+    };
+    this.items = this.follow(transport, call, options.signal);
+  }
+
+  /** @internal */
+  static async open<T>(transport: Transport, topic: string, options: TailOptions): Promise<Tail<T>> {
+    options.signal?.throwIfAborted();
+    const tail = new Tail<T>(transport, topic, options);
+    await tail.items.next();
+    return tail;
+  }
+
+  /** Disconnects, and ends a loop that waits for an event. */
+  async close(): Promise<void> {
+    this.abort();
+    await this.items.return();
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<StoredEvent<T>, void> {
+    for await (const item of this.items) if (item !== "ready") yield item;
+  }
+
+  private async *follow(
+    transport: Transport,
+    call: Call,
+    outer?: AbortSignal,
+  ): AsyncGenerator<StoredEvent<T> | "ready", void> {
+    const { signal } = this.closing;
+    let attempts = new Attempts(transport, call);
+    outer?.addEventListener("abort", this.abort);
+    try {
+      while (!signal.aborted) {
+        let healthyFrom = Infinity;
+        try {
+          const resumed = { ...call, query: { ...call.query, after: this.cursor } };
+          for await (const { event, id, data } of frames(transport, attempts.url, resumed, signal)) {
+            if (event === "end" || signal.aborted) return;
+            if (event === "problem") throw fromProblem(JSON.parse(data ?? "") as Problem);
+            this.cursor = id ?? this.cursor;
+            if (event === "ready") {
+              healthyFrom = performance.now() + HEALTHY_MS_MIN;
+              yield "ready";
+            } else if (event === undefined && data !== undefined) {
+              healthyFrom = 0;
+              yield decode<StoredEvent<T>>(JSON.parse(data));
+            }
+          }
+        } catch (error) {
+          if (signal.aborted) return;
+          if (!(error instanceof ChrononError)) throw error;
+          if (performance.now() >= healthyFrom) attempts = new Attempts(transport, call);
+          await sleep(attempts.failed(error), signal);
+        }
+      }
+    } finally {
+      outer?.removeEventListener("abort", this.abort);
+      this.abort();
+    }
+  }
+}
+
+/** Yields the fields of each server-sent event of one connection, and throws when that ends. */
+async function* frames(
+  transport: Transport,
+  url: string,
+  call: Call,
+  signal: AbortSignal,
+): AsyncGenerator<Record<string, string | undefined>, never> {
+  const watchdog = new Watchdog(signal);
+  try {
+    const response = await transport.open(url, call, watchdog);
+    if (
+      !response.ok ||
+      !response.body ||
+      !response.headers.get("content-type")?.includes("text/event-stream")
+    ) {
+      throw fromResponse(url, response, await overNetwork(url, response.text()));
+    }
+    const reader = (response.body as ReadableStream<Uint8Array>).getReader();
+    const decoder = new TextDecoder();
+    let rest = "";
+    for (;;) {
+      watchdog.set(transport.timeoutMs + SILENCE_MS_MAX);
+      const { done, value } = await overNetwork(url, reader.read());
+      // The time that the program spends on an event is not silence.
+      watchdog.set(Infinity);
+      if (done) throw fromTransport(url, new Error("the stream was closed"));
+      const blocks = (rest + decoder.decode(value, { stream: true })).split("\n\n");
+      rest = blocks.pop() ?? "";
+      for (const block of blocks) yield Object.fromEntries(block.split("\n").map(field));
+    }
+  } finally {
+    watchdog.abort();
+    watchdog.dispose();
+  }
+}
+
+function field(line: string): [string, string] {
+  const colon = line.indexOf(": ");
+  return colon < 0 ? [line, ""] : [line.slice(0, colon), line.slice(colon + 2)];
+}
