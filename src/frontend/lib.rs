@@ -5,6 +5,7 @@
 //! This crate is internal and has no stable API. Use `chronon::gateway` and `chronon::server::http`
 //! instead.
 
+pub mod backup_file;
 pub mod grpc;
 pub mod http;
 pub mod raft;

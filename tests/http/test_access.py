@@ -82,6 +82,8 @@ ROWS = {
     "transferLeader": ("not admin", {"to": 1}),
     "addNode": ("not admin", {"address": "127.0.0.1:1"}),
     "removeNode": ("not admin", None),
+    "backUp": ("not admin", None),
+    "restore": ("not admin", None),
     "getClock": (FILTERED, None),
     "advanceClock": ("not admin", {"advance": "1s"}),
     "getMe": (FILTERED, None),

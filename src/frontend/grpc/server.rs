@@ -70,6 +70,8 @@ pub fn start_with(
         Driver::new(config.clone(), nodes, Arc::clone(&poster), status.clone(), metrics.clone())?;
     let streamed_kib = Arc::new(Semaphore::new(config.buffers.publishes >> 10));
     let (requests, http_calls) = (Budget::new(config.buffers.requests), watch::Sender::new(()));
+    let schema = Schema::new(&[proto::DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET]);
+    let schema = Arc::new(schema.map_err(io::Error::other)?);
     let gateway = Arc::new(Gateway {
         broker: broker.clone(),
         config,
@@ -79,6 +81,7 @@ pub fn start_with(
         poster,
         streamed_kib,
         requests,
+        schema: Arc::clone(&schema),
         http_calls,
     });
     let (shared, http_calls) = (Arc::clone(&gateway), gateway.http_calls.clone());
@@ -92,8 +95,6 @@ pub fn start_with(
     let reflection = described().build_v1().map_err(io::Error::other)?;
     // Older tools use the v1alpha reflection API.
     let reflection_before = described().build_v1alpha().map_err(io::Error::other)?;
-    let schema = Schema::new(&[proto::DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET]);
-    let schema = schema.map_err(io::Error::other)?;
     let (close, closing) = watch::channel(false);
     let serve = async move {
         let listening = Listening::new(listener, "gRPC", room.grpc)?;

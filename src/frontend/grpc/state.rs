@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, watch};
 
-use super::transport::Budget;
+use super::transport::{Budget, Schema};
 use chronon_broker::config::Config;
 use chronon_server::broker::BrokerHandle;
 use chronon_server::disk::usage::DiskUsage;
@@ -39,6 +39,8 @@ pub(crate) struct Gateway {
     pub(super) streamed_kib: Arc<Semaphore>,
     /// The memory for requests that are being read or handled.
     pub(crate) requests: Budget,
+    /// The shapes of the requests.
+    pub(crate) schema: Arc<Schema>,
     /// Each open request of the HTTP API holds a receiver.
     pub(crate) http_calls: watch::Sender<()>,
 }

@@ -262,7 +262,12 @@ fn serve(
         let schema = Schema::new(&[DESCRIPTORS]).map_err(io::Error::other)?;
         let service = RaftServiceServer::new(Service::new(Arc::clone(&state), caller));
         let routes = Routes::new(service.max_decoding_message_size(REQUEST_BYTES_MAX));
-        io::Result::Ok(Transport::new(routes, schema, Budget::new(REQUESTS_BYTES_MAX), closes.clone()))
+        io::Result::Ok(Transport::new(
+            routes,
+            Arc::new(schema),
+            Budget::new(REQUESTS_BYTES_MAX),
+            closes.clone(),
+        ))
     };
     listener.set_nonblocking(true)?;
     let serving = async move {

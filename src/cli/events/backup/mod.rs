@@ -1,23 +1,13 @@
 //! `chronon cluster backup` and `restore`: write topics to a file, and read them back.
-//!
-//! ```text
-//! "chronon backup 1\n"   (length, record) ...   0   blake3 of everything before
-//! ```
-//!
-//! A record is a `BackupRecord`; lengths are u32, little endian. A restore verifies the entire file
-//! before it sends anything to the cluster.
 
 mod encryption;
 
-use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::io::{BufRead as _, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
-use chronon_core::types::Hasher;
+use anyhow::{Context as _, bail};
 use clap::Args;
-use prost::Message as _;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,11 +15,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::output::Answer;
 use crate::output::{counted, progress};
+use chronon_frontend::backup_file::{Decoder, Encoder, FileError, Latest, Restoring, decode};
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::cluster_service_client::ClusterServiceClient;
-use chronon_wire::proto::ext::{
-    BackedUpEvent, BackupEnd, BackupRecord, BackupRequest, PauseTopicRequest, RestoreResponse,
-};
+use chronon_wire::proto::ext::{BackupRecord, BackupRequest, RestoreResponse};
 use encryption::{Decrypting, Encrypting, Key};
 
 #[derive(Args, Debug)]
@@ -93,7 +82,7 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
         let mut records = cluster.call(request, start).await?;
         let (mut count, mut events) = (0, Latest::default());
         while let Some(record) = records.message().await.map_err(to_error)? {
-            file.record(&record.encode_to_vec()).with_context(cannot)?;
+            file.record(&record).with_context(cannot)?;
             events.note(&record);
             count += 1;
             if let Some(What::End(_)) = record.what {
@@ -113,47 +102,21 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
 pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
     let cannot = || format!("cannot restore {}", args.file.display());
     let mut latest = Latest::default();
-    let note = |record: BackupRecord| {
-        latest.note(&record);
-        Ok(())
-    };
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
-    read(&args.file, key.as_ref(), note).with_context(cannot)?;
+    read(&args.file, key.as_ref(), |record| latest.note(&record)).with_context(cannot)?;
     let (path, paused) = (args.file.clone(), args.paused);
     let RestoreResponse { topics, events, expired, names } = block_on(async {
         let channel = connect(&args.server).await?.channel().await?;
         let (sender, records) = mpsc::channel(RECORDS_AHEAD);
         let reading = tokio::task::spawn_blocking(move || {
             let progress = progress("events restored");
-            let (mut number, mut added) = (0, 0);
+            let mut restoring = Restoring::new(latest, paused);
             read(&path, key.as_ref(), |record| {
-                let pause = match &record.what {
-                    Some(What::Topic(topic)) if paused => Some(topic.topic.clone()),
-                    _ => None,
-                };
-                if let Some(What::Event(_)) = record.what {
-                    number += 1;
-                    if !latest.is_latest(&record, number) {
-                        added -= 1;
-                        return Ok(());
-                    }
-                    progress.inc(1);
+                for record in restoring.records(record) {
+                    progress.inc(matches!(record.what, Some(What::Event(_))).into());
+                    // The send fails only if the call has ended, and then the call returns the error.
+                    let _is_taken = sender.blocking_send(record);
                 }
-                let record = match record.what {
-                    Some(What::End(end)) => {
-                        let records = end.records.saturating_add_signed(added);
-                        What::End(BackupEnd { records }).into()
-                    }
-                    _ => record,
-                };
-                // The send fails only if the call has ended, and then the call returns the error.
-                let _is_taken = sender.blocking_send(record);
-                if let Some(topic) = pause {
-                    added += 1;
-                    let _is_taken =
-                        sender.blocking_send(What::PausedTopic(PauseTopicRequest { topic }).into());
-                }
-                Ok(())
             })
         });
         let answer = ClusterServiceClient::new(channel).restore(ReceiverStream::new(records)).await;
@@ -174,40 +137,10 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
     })
 }
 
-/// Tracks the latest record of each event. An event that falls due during the backup is written
-/// again with its new state. Event records are numbered from 1.
-#[derive(Default)]
-struct Latest {
-    number: u64,
-    /// The number of the latest record, by partition and offset.
-    of: HashMap<(i32, i64), u64>,
-}
-
-impl Latest {
-    fn note(&mut self, record: &BackupRecord) {
-        if let Some(What::Event(event)) = &record.what {
-            self.number += 1;
-            self.of.insert(position(event), self.number);
-        }
-    }
-
-    fn is_latest(&self, record: &BackupRecord, number: u64) -> bool {
-        !matches!(&record.what, Some(What::Event(event)) if self.of.get(&position(event)) != Some(&number))
-    }
-
-    fn count(&self) -> u64 {
-        self.of.len() as u64
-    }
-}
-
-fn position(backed_up: &BackedUpEvent) -> (i32, i64) {
-    backed_up.event.as_ref().map_or((0, 0), |event| (event.partition_id, event.offset))
-}
-
 /// A backup file that is being written.
 struct BackupWriter {
     file: BufWriter<File>,
-    hasher: Hasher,
+    encoder: Encoder,
     encrypting: Option<Encrypting>,
 }
 
@@ -217,34 +150,24 @@ impl BackupWriter {
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
         let mut file = BufWriter::new(file);
         let encrypting = key.map(|key| Encrypting::start(key, &mut file)).transpose()?;
-        let mut written = Self { file, hasher: Hasher::default(), encrypting };
-        written.put(MAGIC)?;
-        Ok(written)
+        Ok(Self { file, encoder: Encoder::default(), encrypting })
     }
 
-    fn record(&mut self, record: &[u8]) -> std::io::Result<()> {
-        self.put(&u32::try_from(record.len()).unwrap_or(u32::MAX).to_le_bytes())?;
-        self.put(record)
+    fn record(&mut self, record: &BackupRecord) -> std::io::Result<()> {
+        let bytes = self.encoder.encode(record);
+        match &mut self.encrypting {
+            Some(encrypting) => encrypting.write(&bytes, &mut self.file),
+            None => self.file.write_all(&bytes),
+        }
     }
 
-    /// Writes the end marker and the checksum, and syncs the file.
+    /// Syncs the file after its last record.
     fn end(&mut self) -> std::io::Result<()> {
-        self.put(&0_u32.to_le_bytes())?;
-        let checksum = self.hasher.finish();
-        self.put(checksum.as_bytes())?;
         if let Some(encrypting) = self.encrypting.take() {
             encrypting.finish(&mut self.file)?;
         }
         self.file.flush()?;
         self.file.get_ref().sync_all()
-    }
-
-    fn put(&mut self, bytes: &[u8]) -> std::io::Result<()> {
-        self.hasher.update(bytes);
-        match &mut self.encrypting {
-            Some(encrypting) => encrypting.write(bytes, &mut self.file),
-            None => self.file.write_all(bytes),
-        }
     }
 }
 
@@ -259,81 +182,19 @@ fn open(path: &Path, key: Option<&Key>) -> anyhow::Result<Box<dyn Read>> {
         (true, None) => bail!("the backup is encrypted; give its key with --key-file"),
         (true, Some(key)) => {
             file.consume(encryption::MAGIC.len());
-            Ok(Box::new(Decrypting::start(key, file).context(TRUNCATED)?))
+            Ok(Box::new(Decrypting::start(key, file).context(FileError::Truncated)?))
         }
     }
 }
 
 /// Passes each record of a backup file to `take`, then verifies the checksum.
-fn read(
-    path: &Path,
-    key: Option<&Key>,
-    mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    let mut file = open(path, key)?;
-    let mut hasher = Hasher::default();
-    let mut next = |bytes: &mut [u8]| {
-        match file.read_exact(bytes) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => bail!(TRUNCATED),
-            read => read?,
-        }
-        hasher.update(bytes);
-        anyhow::Ok(hasher.finish())
-    };
-    let mut magic = [0; MAGIC.len()];
-    match next(&mut magic) {
-        Ok(_) if magic == *MAGIC => {}
-        Err(error) if error.is::<std::io::Error>() => return Err(error),
-        _ => bail!("the file is not a Chronon backup, or has an unsupported version"),
+fn read(path: &Path, key: Option<&Key>, mut take: impl FnMut(BackupRecord)) -> anyhow::Result<()> {
+    let mut decoder = Decoder::open(open(path, key)?)?;
+    while let Some(record) = decoder.next_encoded()? {
+        take(decode(&record)?);
     }
-    loop {
-        let mut length = [0; 4];
-        let before = next(&mut length)?;
-        let length = u32::from_le_bytes(length) as usize;
-        if length == 0 {
-            let mut hash = [0; 32];
-            next(&mut hash)?;
-            ensure!(
-                hash == *before.as_bytes(),
-                "the file is corrupt: its checksum does not match; use another copy of the backup"
-            );
-            return Ok(());
-        }
-        ensure!(
-            length <= ANSWER_BYTES_MAX,
-            "the file is corrupt: a record claims to have {length} bytes; use another copy of the backup"
-        );
-        let mut record = vec![0; length];
-        next(&mut record)?;
-        let record = BackupRecord::decode(&record[..]);
-        take(
-            record
-                .context("the file is corrupt: a record cannot be decoded; use another copy of the backup")?,
-        )?;
-    }
+    Ok(())
 }
 
-const MAGIC: &[u8; 17] = b"chronon backup 1\n";
-const TRUNCATED: &str = "the file is truncated; use a complete copy of the backup";
 /// The number of records that may be read ahead of the upload.
 const RECORDS_AHEAD: usize = 64;
-
-#[cfg(test)]
-mod tests {
-    use super::{BackedUpEvent, BackupRecord, Latest, What};
-    use chronon_wire::proto::cronos_db::Event;
-
-    #[test]
-    fn the_last_record_of_an_event_counts() {
-        let event_at = |partition_id, offset| {
-            let event = Some(Event { partition_id, offset, ..Event::default() });
-            BackupRecord::from(What::Event(BackedUpEvent { event, ..BackedUpEvent::default() }))
-        };
-        let records = [event_at(1, 7), event_at(1, 8), event_at(2, 7), event_at(1, 7)];
-        let mut latest = Latest::default();
-        records.iter().for_each(|record| latest.note(record));
-        let kept: Vec<bool> =
-            (1..).zip(&records).map(|(number, record)| latest.is_latest(record, number)).collect();
-        assert_eq!((kept, latest.count()), (vec![false, true, true, true], 3));
-    }
-}

@@ -83,6 +83,9 @@ pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> 
     let path = args.file.as_deref().context("give a payload or --file")?;
     let name = if path == STDIN { "standard input".to_owned() } else { path.display().to_string() };
     warn_of_overridden_meta(target.meta);
+    if args.dry_run && !(target.server.server.is_empty() && target.server.context.is_none()) {
+        warn(format_args!("--dry-run contacts no server, so it checks neither rights nor known ids"));
+    }
     let reading =
         Reading::new(target.topic, target.zone.find(true)?, args.date_order, target.meta, SystemTime::now());
     let (input, bar) = open(path).with_context(|| format!("cannot read {name}"))?;

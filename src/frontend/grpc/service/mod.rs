@@ -1,7 +1,7 @@
 //! The gRPC services. Each method decodes its request, calls the broker and encodes the reply.
 
 mod acks;
-mod admin;
+pub(crate) mod admin;
 mod chronosdb;
 mod clock;
 mod convert;

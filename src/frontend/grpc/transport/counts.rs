@@ -117,6 +117,11 @@ impl Schema {
         self.methods.get(path).copied()
     }
 
+    /// Like [`Self::count`], for the method with this path.
+    pub(crate) fn count_request(&self, path: &str, request: &[u8]) -> Result<usize, Status> {
+        self.count(self.method(path).expect("the caller names a method of the schema"), request)
+    }
+
     /// Checks one request against the limits, and returns the number of its elements.
     pub(super) fn count(&self, method: Method, request: &[u8]) -> Result<usize, Status> {
         let mut total = 0;

@@ -54,12 +54,11 @@ pub(crate) struct Transport {
 impl Transport {
     pub(crate) fn new(
         routes: Routes,
-        schema: Schema,
+        schema: Arc<Schema>,
         budget: Budget,
         closing: watch::Receiver<bool>,
     ) -> Arc<Self> {
-        let (routes, schema) = (routes.prepare(), Arc::new(schema));
-        Arc::new(Self { routes, schema, budget, closing })
+        Arc::new(Self { routes: routes.prepare(), schema, budget, closing })
     }
 
     /// Serves connections until the server closes, and then waits for their open calls.

@@ -12,18 +12,23 @@ use tokio::time::{Instant, timeout_at};
 
 use super::decode::json;
 use super::problem::{Code, Problem};
+use super::route::Route;
 use crate::grpc::transport::Charge;
 
-/// Reads a JSON body, and charges the memory that decoding it will need. `unread` becomes `None`
+/// Reads a body, and charges the memory that decoding it will need. `unread` becomes `None`
 /// once the body has been read to its end.
 pub(super) async fn read(
     headers: &HeaderMap,
     unread: &mut Option<Body>,
-    bytes_max: usize,
+    route: &Route,
     charge: &Charge,
 ) -> Result<Vec<u8>, Problem> {
     let Some(body) = unread else { return Ok(Vec::new()) };
-    check_format(headers)?;
+    check_encoding(headers)?;
+    if !route.is_upload {
+        check_type(headers)?;
+    }
+    let bytes_max = route.body_bytes_max;
     let too_long =
         || Problem::new(Code::TooLarge, format!("the body of this request may have {bytes_max} bytes"));
     let charge = |bytes| charge.set(bytes).map_err(|full| Problem::new(Code::Overloaded, full.message()));
@@ -51,25 +56,28 @@ pub(super) async fn read(
         bytes.extend_from_slice(data);
     }
     *unread = None;
-    charge(bytes.capacity() + bytes.len() + json::measure(&bytes)? * VALUE_BYTES)?;
+    let values = if route.is_upload { 0 } else { json::measure(&bytes)? };
+    charge(bytes.capacity() + bytes.len() + values * VALUE_BYTES)?;
     Ok(bytes)
 }
 
+fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
+    let encoding = headers.get(header::CONTENT_ENCODING).filter(|encoding| *encoding != "identity");
+    let Some(encoding) = encoding else { return Ok(()) };
+    let why = format!("the content encoding {encoding:?} is not supported; send the body uncompressed");
+    Err(Problem::new(Code::UnsupportedMediaType, why))
+}
+
 /// Accepts JSON, and the types that `curl -d` and `fetch` send for a string unless told otherwise.
-fn check_format(headers: &HeaderMap) -> Result<(), Problem> {
-    let refuse = |why: String| Err(Problem::new(Code::UnsupportedMediaType, why));
-    if let Some(encoding) = headers.get(header::CONTENT_ENCODING).filter(|encoding| *encoding != "identity") {
-        return refuse(format!(
-            "the content encoding {encoding:?} is not supported; send the body uncompressed"
-        ));
-    }
+fn check_type(headers: &HeaderMap) -> Result<(), Problem> {
     let Some(value) = headers.get(header::CONTENT_TYPE) else { return Ok(()) };
     let essence = value.to_str().unwrap_or_default().split(';').next().unwrap_or_default();
     let essence = essence.trim().to_ascii_lowercase();
     if essence.ends_with("+json") || READ_AS_JSON.contains(&essence.as_str()) {
         return Ok(());
     }
-    refuse(format!("the content type {value:?} is not supported; send a JSON object as application/json"))
+    let why = format!("the content type {value:?} is not supported; send a JSON object as application/json");
+    Err(Problem::new(Code::UnsupportedMediaType, why))
 }
 
 fn too_slow() -> Problem {

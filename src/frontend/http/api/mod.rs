@@ -152,9 +152,8 @@ impl Api {
         let cx = Context::new(Arc::clone(gateway), (credential, caller), parameters, &head.headers, open);
         // The decoded request lives until the handler answers, and so does its charge.
         let charge = gateway.requests.open();
-        let json = body::read(&head.headers, body, route.body_bytes_max, &charge).await?;
-        let answer = route.start(cx, head.uri.query().unwrap_or_default(), &json)?;
-        drop(json);
+        let body = body::read(&head.headers, body, route, &charge).await?;
+        let answer = route.start(cx, head.uri.query().unwrap_or_default(), body)?;
         if route.is_job {
             answer.await
         } else {

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::decode::path;
 use super::problem::{self, Problem};
-use super::reply::{JSON, Schemas, described};
+use super::reply::{FILE, JSON, Schemas, described, file_schema};
 use super::route::{Route, Signature};
 
 pub(super) fn document(routes: &[Route]) -> Value {
@@ -60,6 +60,10 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
     });
     if let Some((schema, reference)) = body {
         operation["requestBody"] = json!({ "required": schema.get("required").is_some(), "content": { JSON: { "schema": reference } } });
+    }
+    if route.is_upload {
+        operation["requestBody"] =
+            json!({ "required": true, "content": { FILE: { "schema": file_schema() } } });
     }
     operation
 }

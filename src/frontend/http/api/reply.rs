@@ -115,6 +115,10 @@ pub(super) fn described(description: &str, media_type: &str, schema: Value) -> V
     json!({ "description": description, "content": { media_type: { "schema": schema } } })
 }
 
+pub(super) fn file_schema() -> Value {
+    json!({ "type": "string", "format": "binary" })
+}
+
 fn encode(cx: &Context, status: StatusCode, value: &impl Serialize) -> Response {
     let mut json = serde_json::to_vec(value).expect("the keys of a reply are strings");
     json.push(b'\n');
@@ -122,4 +126,5 @@ fn encode(cx: &Context, status: StatusCode, value: &impl Serialize) -> Response 
     response(status, JSON, cx.charged(json).into())
 }
 
+pub(super) const FILE: &str = "application/octet-stream";
 pub(super) const JSON: &str = "application/json";

@@ -26,6 +26,8 @@ pub(super) struct Route {
     pub body_bytes_max: usize,
     /// True if the answer may take any time.
     pub is_job: bool,
+    /// True if the body is a file, and not JSON.
+    pub is_upload: bool,
     pub describe: fn(&mut Schemas) -> Signature,
     handler: Handler,
 }
@@ -44,7 +46,7 @@ pub(super) struct Signature {
 pub(super) struct Nothing {}
 
 type Answer = BoxFuture<'static, Result<Response, Problem>>;
-type Handler = Box<dyn Fn(Context, &str, &[u8]) -> Result<Answer, Problem> + Send + Sync>;
+type Handler = Box<dyn Fn(Context, &str, Vec<u8>) -> Result<Answer, Problem> + Send + Sync>;
 
 impl Route {
     pub(super) fn new<Q, B, R, F>(
@@ -59,10 +61,46 @@ impl Route {
         R: Reply,
         F: Future<Output = Result<R, Problem>> + Send + 'static,
     {
-        let handler = move |cx: Context, query: &str, body: &[u8]| -> Result<Answer, Problem> {
-            let reply = handler(cx.clone(), query::decode(query)?, json::decode(body)?);
-            Ok(Box::pin(async move { Ok(reply.await?.respond(&cx)) }))
+        let handler = move |cx: Context, query: &str, body: Vec<u8>| {
+            Ok(answer(handler(cx.clone(), query::decode(query)?, json::decode(&body)?), cx))
         };
+        let describe = |schemas: &mut Schemas| Signature {
+            query: schemas.inline::<Q>(),
+            body: (B::name() != Nothing::name()).then(|| (schemas.inline::<B>(), schemas.refer::<B>())),
+            responses: R::describe(schemas),
+        };
+        Self::of([name, operation_id, summary], describe, Box::new(handler))
+    }
+
+    /// Like [`Self::new`], for a handler that takes a file.
+    pub(super) fn upload<Q, R, F>(
+        name: &'static str,
+        operation_id: &'static str,
+        summary: &'static str,
+        handler: fn(Context, Q, Vec<u8>) -> F,
+    ) -> Self
+    where
+        Q: DeserializeOwned + ToSchema + 'static,
+        R: Reply,
+        F: Future<Output = Result<R, Problem>> + Send + 'static,
+    {
+        let handler = move |cx: Context, query: &str, file: Vec<u8>| {
+            Ok(answer(handler(cx.clone(), query::decode(query)?, file), cx))
+        };
+        let describe = |schemas: &mut Schemas| Signature {
+            query: schemas.inline::<Q>(),
+            body: None,
+            responses: R::describe(schemas),
+        };
+        let route = Self::of([name, operation_id, summary], describe, Box::new(handler));
+        Self { is_upload: true, ..route.with_payloads() }
+    }
+
+    fn of(
+        [name, operation_id, summary]: [&'static str; 3],
+        describe: fn(&mut Schemas) -> Signature,
+        handler: Handler,
+    ) -> Self {
         Self {
             name,
             operation_id,
@@ -71,12 +109,9 @@ impl Route {
             class: CallClass::Other,
             body_bytes_max: BODY_BYTES_MAX,
             is_job: false,
-            describe: |schemas| Signature {
-                query: schemas.inline::<Q>(),
-                body: (B::name() != Nothing::name()).then(|| (schemas.inline::<B>(), schemas.refer::<B>())),
-                responses: R::describe(schemas),
-            },
-            handler: Box::new(handler),
+            is_upload: false,
+            describe,
+            handler,
         }
     }
 
@@ -102,9 +137,13 @@ impl Route {
     }
 
     /// Decodes a request, and returns the future of its answer.
-    pub(super) fn start(&self, cx: Context, query: &str, body: &[u8]) -> Result<Answer, Problem> {
+    pub(super) fn start(&self, cx: Context, query: &str, body: Vec<u8>) -> Result<Answer, Problem> {
         (self.handler)(cx, query, body)
     }
+}
+
+fn answer<R: Reply>(reply: impl Future<Output = Result<R, Problem>> + Send + 'static, cx: Context) -> Answer {
+    Box::pin(async move { Ok(reply.await?.respond(&cx)) })
 }
 
 /// Returns the route of a request, with the parameters of its path.

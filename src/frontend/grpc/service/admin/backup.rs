@@ -33,7 +33,7 @@ impl Api {
         let (mut progress, mut records, mut bytes) = (RestoreProgress::default(), Vec::new(), 0);
         for count in 0.. {
             // Restore the records so far when enough have come, or no further one is ready.
-            let ready = if bytes < BATCH_BYTES { incoming.next().now_or_never() } else { None };
+            let ready = if bytes < records::BATCH_BYTES { incoming.next().now_or_never() } else { None };
             if ready.is_none() && !records.is_empty() {
                 progress = self.ask(Restore { progress, records: std::mem::take(&mut records) }).await?;
                 bytes = 0;
@@ -52,7 +52,7 @@ impl Api {
                     "the backup is damaged: it should have {records} records, but has {count}"
                 ))),
                 Ok(what) => {
-                    bytes += what.encoded_len() + RECORD_BYTES;
+                    bytes += what.encoded_len() + records::DECODED_BYTES;
                     records.extend(records::read(what).map_err(|error| status(&error))?);
                     continue;
                 }
@@ -80,8 +80,3 @@ fn unknown(count: u64) -> Status {
          wrote the backup, or a newer one"
     ))
 }
-
-/// The size of the records in one call of the broker, unless a single one is larger.
-const BATCH_BYTES: usize = 1 << 20;
-/// The memory of a decoded record beside its encoded size.
-const RECORD_BYTES: usize = 256;

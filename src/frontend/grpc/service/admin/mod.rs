@@ -5,4 +5,4 @@ mod backup;
 pub(super) mod backup_statuses;
 pub(super) mod cluster;
 mod consensus;
-pub(super) mod records;
+pub(crate) mod records;

@@ -18,7 +18,7 @@ use chronon_wire::proto::ext::{
     SetEndpointRequest, SetRecurringRequest,
 };
 
-pub(super) fn write(record: BackupRecord) -> What {
+pub(crate) fn write(record: BackupRecord) -> What {
     match record {
         BackupRecord::Topic { topic, partitions, key_hash } => {
             let dedup_window_ms = if key_hash == KeyHash::Fnv1a { FNV_MARK } else { 0 };
@@ -75,7 +75,7 @@ pub(super) fn write(record: BackupRecord) -> What {
 }
 
 /// Reverses [`write`]. Returns `None` for the record that ends a backup.
-pub(super) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
+pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
     Ok(Some(match what {
         What::Topic(CreateTopicRequest { topic, partitions, dedup_window_ms, .. }) => {
             let key_hash = if dedup_window_ms == FNV_MARK { KeyHash::Fnv1a } else { KeyHash::Blake3 };
@@ -140,3 +140,7 @@ fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
 /// Marks a topic whose keys are hashed with FNV-1a. It stands in a limit field that restores ignore,
 /// because the real limits follow in the next record.
 const FNV_MARK: i64 = -1;
+/// The size of the records in one call of a restore, unless a single one is larger.
+pub(crate) const BATCH_BYTES: usize = 1 << 20;
+/// The memory of a decoded record beside its encoded size.
+pub(crate) const DECODED_BYTES: usize = 256;

@@ -1,6 +1,7 @@
 //! The handlers, by subject. Each file lists its routes.
 
 mod access;
+mod backup;
 mod clock;
 mod cluster;
 mod dead_letters;
@@ -32,6 +33,7 @@ pub(super) fn all() -> Vec<Route> {
         ("endpoints", endpoints::routes()),
         ("cluster", cluster::routes()),
         ("cluster", clock::routes()),
+        ("cluster", backup::routes()),
         ("access", access::routes()),
     ];
     subjects

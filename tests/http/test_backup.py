@@ -1,0 +1,35 @@
+"""Backups over HTTP, and their exchange with the command line."""
+
+import tempfile
+import unittest
+from pathlib import Path
+
+from nodes import Node, chronon
+
+
+class Backup(unittest.TestCase):
+    def test_a_download_is_the_file_of_the_command_line_and_restores_only_when_whole(self):
+        source, target = Node(self.addCleanup), Node(self.addCleanup)
+        for topic in "ab":
+            events = [{"id": f"e{n}", "in": "1h", "payload": "x" * 4000} for n in range(300)]
+            source.api.post(f"/v1/topics/{topic}/batch", {"events": events})
+        self.assertEqual(source.api.get("/v1/backup?topic=absent", 404)["code"], "not_found")
+        download = source.api.exchange("GET", "/v1/backup?topic=a")
+        self.assertEqual((download.status, download.headers["content-type"]), (200, "application/octet-stream"))
+        file = download.body
+
+        changed = file[:-100] + bytes([file[-100] ^ 1]) + file[-99:]
+        for bad, why in [(file[:-1], "truncated"), (changed, "corrupt"), (b"{}", "not a Chronon backup")]:
+            self.assertIn(why, target.api.post("/v1/restore", bad, 400)["detail"])
+        self.assertEqual(target.api.get("/v1/topics")["topics"], [])
+
+        with tempfile.TemporaryDirectory() as folder:
+            a, b = Path(folder, "a"), Path(folder, "b")
+            a.write_bytes(file)
+            self.assertIn("300 events", chronon("cluster", "restore", a, "--server", target.grpc))
+            chronon("cluster", "backup", b, "--topic", "b", "--server", source.grpc)
+            restored = target.api.post("/v1/restore?paused=true", b.read_bytes())
+        self.assertEqual((restored["topics"], restored["events"]), (1, 300))
+        for topic in "ab":
+            self.assertEqual(target.api.get(f"/v1/topics/{topic}/events/e299")["payload"], "x" * 4000)
+            self.assertEqual(target.api.get(f"/v1/topics/{topic}")["paused"], topic == "b")
