@@ -65,7 +65,8 @@ class Files(nodes.SharedNodeTest):
         self.assertEqual(process.returncode, 0)
 
     def test_a_dry_run_publishes_nothing(self):
-        status, answer, _ = self.load(SHEET, "--dry-run")
+        status, answer, log = self.load(SHEET, "--dry-run")
+        self.assertIn("--dry-run contacts no server", log)
         self.assertEqual((status, answer["valid"], answer["preview"][1]["line"]), (0, 2, 7))
         self.api.get(self.topic, 404)
 
