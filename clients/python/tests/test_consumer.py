@@ -93,6 +93,24 @@ def test_a_consumer_takes_several_topics_or_a_prefix(client, topic):
             assert sorted(each.topic for each in deliveries) == names
 
 
+def test_a_prefix_from_latest_reads_a_new_topic_from_its_first_event(client, node, topic):
+    client.publish(f"{topic}.a", id="old")
+    node.advance("1s")
+
+    def consume():
+        return client.consume(f"{topic}.*", "g", start="latest", lease="1m", until_idle=True)
+
+    with consume() as deliveries:
+        assert list(deliveries) == []
+        client.publish(f"{topic}.b", id="first")
+        assert wait_for(lambda: [each.id for each in deliveries]) == ["first"]
+    # Another member has another start time, and joins the group where it is.
+    client.publish(f"{topic}.b", id="second")
+    node.advance("1s")
+    with consume() as deliveries:
+        assert wait_for(lambda: [each.id for each in deliveries]) == ["second"]
+
+
 def test_a_consumer_outlasts_an_outage(client, topic, proxy, proxied, caplog):
     client.publish(topic, id="a")
     proxy.reply(503, problem(503, "unavailable", "elsewhere", retry_after_ms=600_000))

@@ -46,14 +46,15 @@ def test_a_parsed_body_and_an_empty_secret_are_programming_errors():
             verify_webhook(BODY, HEADERS, secrets)
 
 
-def test_a_request_of_a_node_verifies_and_decodes(node, client, topic, receiver):
+def test_a_request_of_an_advanced_node_verifies_and_decodes(node, client, topic, receiver):
     secrets = [generate_secret(), generate_secret()]
     client.endpoints.set(topic, "e", f"{receiver.url}/in", secrets=secrets)
     meta = {"OrderId": "7", "ship to": "Köln", "rate": "100% sure", "id": "1", "Id": "2"}
+    node.advance("1h")
     receipt = client.publish(topic, b"\xff", id="größe", key="k", meta=meta)
     request = wait_for(lambda: receiver.requests)[0]
     for secret in secrets:
-        webhook = verify_webhook(request.body, request.headers, secret, now=node.now())
+        webhook = verify_webhook(request.body, request.headers, secret)
         assert (webhook.topic, webhook.event_id, webhook.key, webhook.attempt) == (topic, "größe", "k", 1)
         assert (webhook.body, webhook.due) == (b"\xff", receipt.due)
         assert webhook.meta == meta | {"content-type": "application/octet-stream"}
@@ -70,3 +71,18 @@ def test_one_call_schedules_a_webhook(node, client, receiver):
     assert client.webhook(f"{receiver.url}/in", id="r", every="1h", count=2).status == "recurring"
     node.advance("5h")
     assert len(receiver.requests) == 3
+
+
+def test_a_webhook_is_replaced_or_debounced(node, client, receiver):
+    def schedule(body, **options):
+        receipt = client.webhook(f"{receiver.url}/in", body, id="replaced", delay="1h", **options)
+        return receipt.status, receipt.replaced
+
+    assert schedule("a") == ("accepted", 0)
+    assert schedule("b", replace=True) == ("accepted", 1)
+    node.advance("1h")
+    assert schedule("c", debounce=True) == ("accepted", 0)
+    assert schedule("d", debounce=True) == ("accepted", 1)
+    node.advance("1h")
+    wait_for(lambda: len(receiver.requests) >= 2)
+    assert [request.body for request in receiver.requests] == [b"b", b"d"]

@@ -39,12 +39,8 @@ export class Chronon {
 
   /** Publishes a string, bytes or a JSON value that is due now, `in` a span, or `at` a time. */
   async publish<T>(topic: string, payload?: T, options: PublishOptions = {}): Promise<Receipt> {
-    return publishOne(
-      this.transport,
-      path("topics", topic, "events"),
-      content(payload, options),
-      options.signal,
-    );
+    const { signal } = options;
+    return publishOne(this.transport, path("topics", topic, "events"), content(payload, options), { signal });
   }
 
   /**
@@ -68,7 +64,11 @@ export class Chronon {
     if (options.id === undefined && ("cron" in fields || "every" in fields)) {
       throw new TypeError("a recurring webhook needs an id, or each run of the program would add one");
     }
-    return publishOne(this.transport, path("webhooks"), fields, options.signal);
+    const { id, replace, debounce, signal } = options;
+    if ((replace || debounce) && !id) {
+      throw new TypeError("replace and debounce need an id, which names the webhook to replace");
+    }
+    return publishOne(this.transport, path("webhooks"), fields, { signal, repeatable: !debounce });
   }
 
   /** Returns a member of a consumer group. A topic that ends in `*` is a prefix. */

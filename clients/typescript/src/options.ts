@@ -76,9 +76,23 @@ export type ReplaceOptions = ContentOptions &
 
 export type ScheduleOptions = ContentOptions & Recurrence;
 
+interface Replacing {
+  id: string;
+  /** Take the place of the scheduled webhook of this id. If it has fallen due, the status is "duplicate". */
+  replace?: boolean;
+  /** Replace, even if the last webhook has fallen due. An attempt that may have worked is not retried. */
+  debounce?: boolean;
+}
+
+interface NotReplacing {
+  replace?: never;
+  debounce?: never;
+}
+
 /** A recurring webhook needs an id, or each run of the program would add one. */
 export type WebhookOptions = Abortable & { headers?: Record<string, string>; ttl?: Span } & (
-    (Named & Timing & { cron?: never; every?: never }) | (Recurrence & { id: string; in?: never; at?: never })
+    | (((Named & NotReplacing) | Replacing) & Timing & { cron?: never; every?: never })
+    | (Recurrence & NotReplacing & { id: string; in?: never; at?: never })
   );
 
 export interface EventLookup {

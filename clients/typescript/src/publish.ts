@@ -25,11 +25,11 @@ export async function publishOne(
   transport: Transport,
   path: string,
   fields: Fields,
-  signal?: AbortSignal,
+  options: Pick<Call, "signal" | "repeatable">,
 ): Promise<Receipt> {
   const event = entry(fields);
   try {
-    return receipt(await transport.send({ method: "POST", path, body: event.json, signal }), event);
+    return receipt(await transport.send({ method: "POST", path, body: event.json, ...options }), event);
   } catch (error) {
     if (error instanceof ChrononError) error.eventId = event.id;
     throw error;

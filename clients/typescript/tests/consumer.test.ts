@@ -110,6 +110,22 @@ test("a consumer takes several topics or a prefix", async () => {
   }
 });
 
+test("a prefix from latest reads a new topic from its first event", async () => {
+  await client.publish("late.a", "", { id: "old" });
+  await node.advance("1s");
+  const consume = () => client.consume("late.*", "g", { from: "latest", lease: "1m", untilIdle: true });
+  const nextIds = (consumer: AsyncIterable<Delivery>) =>
+    waitFor(async () => (await collect(consumer)).map(({ id }) => id).join());
+  const consumer = consume();
+  assert.deepEqual(await collect(consumer), []);
+  await client.publish("late.b", "", { id: "first" });
+  assert.equal(await nextIds(consumer), "first");
+  // Another member has another start time, and joins the group where it is.
+  await client.publish("late.b", "", { id: "second" });
+  await node.advance("1s");
+  assert.equal(await nextIds(consume()), "second");
+});
+
 test("a consumer outlasts an outage, but not a refusal", async (t) => {
   const [topic, proxy] = [await topicWith("a"), await faultyProxy(t, node.url)];
   proxy.reply(503, problem(503, "unavailable", "elsewhere", 600_000));

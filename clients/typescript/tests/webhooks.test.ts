@@ -51,15 +51,16 @@ test("a parsed body and an empty secret are programming errors", () => {
     assert.throws(() => verifyWebhook(BODY, HEADERS, secrets), TypeError);
 });
 
-test("a request of a node verifies and decodes", async (t) => {
+test("a request of an advanced node verifies and decodes", async (t) => {
   const [topic, { url, requests }] = [await newTopic(client), await receiver(t)];
   const secrets = [generateSecret(), generateSecret()];
   await client.endpoints.set(topic, "e", `${url}/in`, { secrets });
   const meta = { OrderId: "7", "ship to": "Köln", rate: "100% sure", id: "1", Id: "2" };
+  await node.advance("1h");
   const { due } = await client.publish(topic, "hi", { id: "größe", key: "k", meta });
   const { body, headers } = await waitFor(() => requests[0]);
   for (const secret of secrets) {
-    const webhook = verifyWebhook(body, headers, secret, { now: await node.now() });
+    const webhook = verifyWebhook(body, headers, secret);
     assert.deepEqual(
       [webhook.topic, webhook.eventId, webhook.key, webhook.attempt],
       [topic, "größe", "k", 1],
@@ -85,4 +86,23 @@ test("one call schedules a webhook", async (t) => {
   );
   await node.advance("5h");
   assert.equal(requests.length, 3);
+});
+
+test("a webhook is replaced or debounced", async (t) => {
+  const { url, requests } = await receiver(t);
+  const schedule = async (body: string, options: { replace?: boolean; debounce?: boolean } = {}) => {
+    const receipt = await client.webhook(`${url}/in`, body, { id: "replaced", in: "1h", ...options });
+    return [receipt.status, receipt.replaced];
+  };
+  assert.deepEqual(await schedule("a"), ["accepted", 0]);
+  assert.deepEqual(await schedule("b", { replace: true }), ["accepted", 1]);
+  await node.advance("1h");
+  assert.deepEqual(await schedule("c", { debounce: true }), ["accepted", 0]);
+  assert.deepEqual(await schedule("d", { debounce: true }), ["accepted", 1]);
+  await node.advance("1h");
+  await waitFor(() => requests.length >= 2);
+  assert.deepEqual(
+    requests.map(({ body }) => body.toString()),
+    ["b", "d"],
+  );
 });

@@ -45,6 +45,7 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
   private readonly route: string;
   private readonly body: Fields;
   private readonly renewer: Renewer<T>;
+  private needsStartTime: boolean;
   private wasStopped = false;
 
   /** @internal */
@@ -62,6 +63,7 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
       this.route = path("groups", group, "claim");
       this.body.topics = [topics].flat();
     }
+    this.needsStartTime = options.from === "latest" && [topics].flat().some((topic) => topic.endsWith("*"));
     this.renewer = new Renewer(transport, (error, delivery) => this.report(error, delivery));
   }
 
@@ -125,9 +127,10 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
 
   private async claim(count: number): Promise<Lease<T>[]> {
     const waitMs = this.options.untilIdle ? 0 : POLL_MS;
-    const body = { ...this.body, count, wait: `${waitMs}ms` };
     let answer: unknown;
     try {
+      if (this.needsStartTime) await this.fixStartTime();
+      const body = { ...this.body, count, wait: `${waitMs}ms` };
       const isAbandoned = () => this.isStopped();
       answer = await this.transport.send({ method: "POST", path: this.route, body, waitMs, isAbandoned });
     } catch (error) {
@@ -145,6 +148,14 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     }
     this.renewer.hold(leases);
     return leases;
+  }
+
+  /** Replaces "latest", which would skip the first events of a topic that is created later. */
+  private async fixStartTime(): Promise<void> {
+    const call = { method: "GET", path: path("clock"), isAbandoned: () => this.isStopped() };
+    const { time } = (await this.transport.send(call)) as { time: string };
+    this.body.options = { ...(this.body.options as Fields), from: time };
+    this.needsStartTime = false;
   }
 
   private async handle(handler: Handler<T>, lease: Lease<T>): Promise<void> {

@@ -39,8 +39,9 @@ export class Renewer<T> {
 
   async #renew(): Promise<void> {
     const now = performance.now();
+    const held = this.#renewable();
     // Those that are nearly due share the request.
-    const due = this.#renewable().filter((lease) => lease.renewAt <= now + lease.periodMs / 2);
+    const due = held.filter((lease) => lease.renewAt <= now + lease.periodMs / 2);
     for (const lease of due) lease.renewAt = now + lease.periodMs;
     this.#isRenewing = true;
     try {
@@ -53,6 +54,8 @@ export class Renewer<T> {
         },
         // Leave a frozen node while there is time to renew on another.
         timeoutMsMax: Math.max(TIMEOUT_MS_MIN, Math.min(...due.map(({ periodMs }) => periodMs))),
+        // No other renewal starts while this one retries.
+        retryForMsMax: Math.min(...held.map(({ periodMs }) => periodMs)),
         review: (answer) =>
           this.#review(due, (answer as { results: { problem?: Problem | null }[] }).results),
         isAbandoned: () => !due.some((lease) => lease.needsRenewal),

@@ -17,6 +17,7 @@ export interface RetryRule {
   method: string;
   /** False if a second attempt could repeat the effect of the first. */
   repeatable?: boolean;
+  retryForMsMax?: number;
   isAbandoned?: () => boolean;
 }
 
@@ -39,7 +40,7 @@ export class Attempts {
     this.#cluster = cluster;
     this.#rule = rule;
     this.#node = cluster.preferred;
-    this.#deadline = performance.now() + cluster.retryForMs;
+    this.#deadline = performance.now() + Math.min(cluster.retryForMs, rule.retryForMsMax ?? Infinity);
   }
 
   get url(): string {

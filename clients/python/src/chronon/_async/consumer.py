@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from inspect import isawaitable
 from typing import Self
 
+from .._core.cluster import log
 from .._core.decoding import decode
 from .._core.delivery import BaseDelivery, fail, settle
 from .._core.subscription import OUTAGE_PAUSE_SECONDS, Subscription, check_concurrency, log_failure
@@ -155,7 +156,11 @@ class AsyncConsumer:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._wake.wait(), self._subscription.next_renewal_in())
             self._wake.clear()
-            await self._transport.run(self._subscription.renew())
+            try:
+                await self._transport.run(self._subscription.renew())
+            except Exception:  # noqa: BLE001
+                # The token function may raise anything, and may work at the next renewal.
+                log.exception("cannot renew leases")
 
 
 def _reap(running: set[asyncio.Task[None]]) -> None:

@@ -112,7 +112,7 @@ class Attempts:
         self.maybe_applied = False
         self._cluster, self._request = cluster, request
         self._node = cluster.preferred
-        self._deadline = time.monotonic() + cluster.retry_for
+        self._deadline = time.monotonic() + min(cluster.retry_for, request.retry_for_max)
         self._backoff = BACKOFF_SECONDS_FIRST
         self._moves = 0
         self._untrusted: set[int] = set()

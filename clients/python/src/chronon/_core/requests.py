@@ -24,6 +24,7 @@ class Request:
     wait: float | None = 0
     """The seconds for which a node may hold the request on purpose. None has no limit."""
     timeout_max: float = float("inf")
+    retry_for_max: float = float("inf")
     review: Callable[[Any], None] | None = None
     """Inspects a successful answer. It may change `body` and raise, to have that sent next."""
     is_abandoned: Callable[[], bool] = lambda: False

@@ -57,20 +57,24 @@ class Subscription:
         self.until_idle: bool = given.pop("until_idle", False)
         self.is_stopped = False
         worker = given.pop("worker", None)
-        self._body = UNPARSED | present({"worker": worker, "options": group_options(**given)})
+        self._body: Fields = UNPARSED | present({"worker": worker, "options": group_options(**given)})
         if isinstance(topics, str) and not topics.endswith("*"):
             self._path = path("topics", topics, "groups", group, "claim")
         else:
             self._path = path("groups", group, "claim")
             self._body["topics"] = strings(topics)
+        has_prefix = any(topic.endswith("*") for topic in strings(topics))
+        self._needs_start_time = has_prefix and given.get("start") == "latest"
         self._held: dict[str, BaseDelivery] = {}
         self._lock = threading.Lock()
 
     def claim(self, count: int) -> Operation[list[Fields] | None]:
         """Returns the rows of up to `count` deliveries, or None while the cluster is unavailable."""
         wait = 0 if self.until_idle else POLL_SECONDS
-        body = self._body | {"count": count, "wait": f"{wait}s"}
         try:
+            if self._needs_start_time:
+                yield from self._fix_start_time()
+            body = self._body | {"count": count, "wait": f"{wait}s"}
             answer = yield Request("POST", self._path, body, wait=wait, is_abandoned=lambda: self.is_stopped)
         except ChrononError as error:
             if error.retry == "never" or self.until_idle:
@@ -90,9 +94,9 @@ class Subscription:
         return None if soonest is None else max(0, soonest - time.monotonic())
 
     def renew(self) -> Operation[None]:
-        now = time.monotonic()
+        now, held = time.monotonic(), self._renewable()
         # Those that are nearly due share the request.
-        due = [each for each in self._renewable() if each._lease.renew_at <= now + _renewal_period(each) / 2]
+        due = [each for each in held if each._lease.renew_at <= now + _renewal_period(each) / 2]
         if not due:
             return
         for delivery in due:
@@ -115,6 +119,8 @@ class Subscription:
             {"settlements": [{"action": "renew", "delivery_id": each.delivery_id} for each in due]},
             # Leave a frozen node while there is time to renew on another.
             timeout_max=max(RENEWAL_TIMEOUT_SECONDS_MIN, min(map(_renewal_period, due))),
+            # No other renewal starts while this one retries.
+            retry_for_max=min(map(_renewal_period, held)),
             review=review,
             is_abandoned=lambda: all(each._lease.is_settled for each in due),
         )
@@ -143,6 +149,12 @@ class Subscription:
     def release(self, delivery: BaseDelivery) -> Operation[None]:
         """Gives back a delivery that has arrived after the consumer was stopped."""
         return self.finish(delivery, GeneratorExit())
+
+    def _fix_start_time(self) -> Operation[None]:
+        """Replaces "latest", which would skip the first events of a topic that is created later."""
+        clock = yield Request("GET", path("clock"), is_abandoned=lambda: self.is_stopped)
+        self._body["options"]["from"] = clock["time"]
+        self._needs_start_time = False
 
     def _drop(self, delivery: BaseDelivery) -> None:
         with self._lock:

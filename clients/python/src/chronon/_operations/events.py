@@ -54,17 +54,26 @@ def webhook(
     jitter: Span | None = None,
     catch_up: CatchUp | None = None,
     grace: Span | None = None,
+    replace: bool = False,
+    debounce: bool = False,
 ) -> Operation[Receipt]:
     """Has the cluster post `body` to `url`, once or repeatedly. It needs no topic or endpoint.
 
     The `topic` and `id` of the receipt name the event, or with `cron` or `every`, the schedule.
+
+    With `replace` it takes the place of the scheduled webhook of this `id`; if the last one has fallen
+    due, the status is "duplicate". With `debounce` it is scheduled even then, so the client does not
+    retry once an attempt may have taken effect. Neither goes with `cron` or `every`.
     """
+    if id is None and (replace or debounce):
+        raise ValueError("replace= and debounce= need id=, which names the webhook to replace")
     if id is None and (cron is not None or every is not None):
         raise ValueError("a recurring webhook needs id=, or each run of the program would add one")
     fields = values.present({"url": url, "headers": headers, "ttl": values.span("ttl", ttl)})
     fields |= values.payload("body", body) | values.timing(delay, at, zone)
     fields |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
-    return _submit(path("webhooks"), fields, id)
+    fields |= values.present({"replace": replace or None, "debounce": debounce or None})
+    return _submit(path("webhooks"), fields, id, repeatable=not debounce)
 
 
 def get(topic: str, id: str, *, partition_key: str | None = None) -> Operation[EventDetail]:
@@ -147,10 +156,10 @@ def receipt(answer: Fields, is_id_generated: bool) -> Receipt:
     return decoded
 
 
-def _submit(route: str, body: Fields, id: str | None) -> Operation[Receipt]:
+def _submit(route: str, body: Fields, id: str | None, *, repeatable: bool = True) -> Operation[Receipt]:
     body["id"] = new_id() if id is None else id
     try:
-        return receipt((yield Request("POST", route, body)), id is None)
+        return receipt((yield Request("POST", route, body, repeatable=repeatable)), id is None)
     except ChrononError as error:
         error.event_id = body["id"]
         raise

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from typing import Self
 
+from .._core.cluster import log
 from .._core.decoding import decode
 from .._core.delivery import BaseDelivery, fail, settle
 from .._core.subscription import OUTAGE_PAUSE_SECONDS, Subscription, check_concurrency, log_failure
@@ -153,4 +154,8 @@ class Consumer:
         while self._is_active:
             self._wake.wait(self._subscription.next_renewal_in())
             self._wake.clear()
-            self._transport.run(self._subscription.renew())
+            try:
+                self._transport.run(self._subscription.renew())
+            except Exception:  # noqa: BLE001
+                # The token function may raise anything, and may work at the next renewal.
+                log.exception("cannot renew leases")
