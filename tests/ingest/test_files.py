@@ -1,6 +1,7 @@
 """`chronon publish --file`."""
 
 import nodes
+from api_client import escaped
 from support import counts, event, folder, run, start
 
 SHEET = (
@@ -69,6 +70,24 @@ class Files(nodes.SharedNodeTest):
         self.assertIn("--dry-run contacts no server", log)
         self.assertEqual((status, answer["valid"], answer["preview"][1]["line"]), (0, 2, 7))
         self.api.get(self.topic, 404)
+
+    def test_past_rows_need_a_flag_once_the_topic_has_forgotten_ids(self):
+        self.node = nodes.Node(self.addCleanup)
+        api, content = self.node.api, "id,at,payload\nold,2020-01-05,x\nnew,2099-01-05,x\n"
+        self.assertEqual(self.load(content)[:2], (0, counts(accepted=2)))
+        self.assertEqual(self.load(content)[:2], (0, counts(duplicates=2)))
+        [delivery] = api.post(f"{self.topic}/groups/g/claim", {"wait": "15s"})["deliveries"]
+        api.post(f"/v1/deliveries/{escaped(delivery['delivery_id'])}/ack", None, 204)
+        api.post("/v1/dev/clock", {"advance": "8d"})
+        status, answer, log = self.load(content)
+        self.assertEqual((status, answer), (1, counts(duplicates=1, refused=1)))
+        self.assertIn("line 2: `at` has passed", log)
+        self.assertEqual(self.load(content, "--past", "skip")[1], counts(duplicates=1) | {"skipped": 1})
+        self.assertEqual(self.load(content, "--past", "publish")[1], counts(accepted=1, duplicates=1))
+
+    def test_a_row_that_ends_before_its_delay_is_refused(self):
+        status, _, log = self.load("id,payload,in\na,hello\n")
+        self.assertEqual((status, "ends before the column `in`" in log), (1, True))
 
     def test_an_empty_file_gets_a_warning(self):
         status, answer, log = self.load("")

@@ -123,7 +123,9 @@ impl Table {
                 self.columns.len()
             ));
         }
-        let is_needed = |column: &Option<Column>| matches!(column, Some(Column::At | Column::Payload));
+        let is_needed = |column: &Option<Column>| {
+            matches!(column, Some(Column::At | Column::In | Column::Payload | Column::Base64))
+        };
         if let Some((name, _)) = self.columns.iter().skip(cells.len()).find(|(_, column)| is_needed(column)) {
             return Err(format!("the row ends before the column {}", quoted(name)));
         }

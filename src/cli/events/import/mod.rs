@@ -14,6 +14,7 @@ mod dates;
 mod encoding;
 mod json_lines;
 mod lines;
+mod past;
 mod row;
 mod rows;
 mod source;
@@ -39,7 +40,8 @@ use chronon_client::events::Events;
 use dates::DateOrder;
 use encoding::Encoding;
 use lines::Lines;
-use row::Reading;
+use past::Past;
+use row::{Event, Reading};
 use rows::Rows;
 pub(crate) use source::{SourceVerb, source};
 use summary::Summary;
@@ -48,7 +50,7 @@ use summary::Summary;
 #[derive(Args, Debug)]
 pub(super) struct ImportArgs {
     /// Import the events of a CSV or JSON Lines file with the columns id, at and payload; `-` is
-    /// standard input. Running it again adds nothing twice.
+    /// standard input. Running it again adds nothing twice, while the topic remembers the ids.
     #[arg(long, value_name = "FILE", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     file: Option<PathBuf>,
     /// Check the file and show its first events, without contacting a node.
@@ -57,6 +59,10 @@ pub(super) struct ImportArgs {
     /// The order of day and month in dates such as 01/02/2027 [default: refuse ambiguous dates].
     #[arg(long, value_name = "ORDER", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     date_order: Option<DateOrder>,
+    /// The rows whose `at` has passed: publish them as due at once, or skip them [default: publish, but
+    /// refuse them once the topic has forgotten ids].
+    #[arg(long, value_name = "ACTION", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
+    past: Option<Past>,
     /// The encoding of the file [default: UTF-8, or UTF-16 if the file starts like it].
     #[arg(long, ignore_case = true, requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     encoding: Option<Encoding>,
@@ -76,6 +82,8 @@ struct Import<'a> {
     reading: Reading<'a>,
     summary: Summary,
     bar: ProgressBar,
+    /// `None` until the user or the first such row decides.
+    past: Option<Past>,
 }
 
 /// Imports the file. If a row is refused, prints the summary and ends the process with status 1.
@@ -92,12 +100,13 @@ pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> 
     let lines = Lines::new(Box::new(bar.wrap_read(input)), args.encoding);
     let mut rows = lines.and_then(Rows::new).with_context(|| name.clone())?;
     bar.suspend(|| rows.notes().iter().for_each(|line| warn(format_args!("{name}: {line}"))));
-    let mut import = Import { name, reading, summary: Summary::new(args.dry_run), bar };
+    let mut import = Import { name, reading, summary: Summary::new(args.dry_run), bar, past: args.past };
+    import.summary.skipped = (args.past == Some(Past::Skip)).then_some(0);
     let result = block_on(async {
         let events = if args.dry_run { None } else { Some(connect(target.server).await?) };
         import.run(&mut rows, events.as_ref()).await
     });
-    let Import { name, reading, summary, bar } = import;
+    let Import { name, reading, summary, bar, .. } = import;
     bar.finish_and_clear();
     if result.is_err() && summary.stored() > 0 {
         note(format_args!(
@@ -128,12 +137,16 @@ impl Import<'_> {
             let mut failure = None;
             match next {
                 Ok(Some((line, row))) => match row.and_then(|row| self.reading.event(row)) {
-                    Ok(event) => {
-                        self.summary.read(line, &event);
-                        if events.is_some() {
-                            batch.push(line, event);
+                    Ok(event) => match self.treatment(&event, events).await? {
+                        Past::Refuse => self.refuse(line, past::REFUSED),
+                        Past::Skip => *self.summary.skipped.get_or_insert(0) += 1,
+                        Past::Publish => {
+                            self.summary.read(line, &event);
+                            if events.is_some() {
+                                batch.push(line, event);
+                            }
                         }
-                    }
+                    },
                     Err(why) => self.refuse(line, &why),
                 },
                 Ok(None) => {}
@@ -152,6 +165,13 @@ impl Import<'_> {
                 return failure.map_or(Ok(()), Err);
             }
         }
+    }
+
+    async fn treatment(&mut self, event: &Event, events: Option<&Events>) -> anyhow::Result<Past> {
+        if let Some(events) = events.filter(|_| event.is_past && self.past.is_none()) {
+            self.past = Some(past::choose(events, self.reading.topic, &event.message.message_id).await?);
+        }
+        Ok(self.past.filter(|_| event.is_past).unwrap_or(Past::Publish))
     }
 
     fn refuse(&mut self, line: u64, why: &str) {

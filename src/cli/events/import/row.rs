@@ -46,6 +46,8 @@ pub(super) struct Event {
     pub message: pb::Event,
     /// The due time by this machine's clock, or `None` if it has come.
     pub due: Option<SystemTime>,
+    /// True if the row has a time, and that has passed.
+    pub is_past: bool,
 }
 
 /// The settings that apply to all rows.
@@ -157,7 +159,8 @@ impl<'a> Reading<'a> {
         let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due).ttl(ttl);
         let mut message = event.into_message().map_err(|why| why.to_string())?;
         message.meta.extend(meta);
-        Ok(Event { message, due: Some(due_at).filter(|at| *at > self.now) })
+        let is_past = matches!(due, Due::At(at) if at <= self.now);
+        Ok(Event { message, due: Some(due_at).filter(|at| *at > self.now), is_past })
     }
 
     /// Returns the flags that were given although no row so far has needed them.

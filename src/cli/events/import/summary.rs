@@ -15,6 +15,8 @@ pub(super) struct Summary {
     accepted: u64,
     duplicates: u64,
     pub refused: u64,
+    /// The rows that `--past skip` has left out. `None` without that option.
+    pub skipped: Option<u64>,
     /// The valid rows whose time has come, or that have none.
     due_now: u64,
     /// The first and the last of the other due times, in milliseconds since 1970.
@@ -36,7 +38,7 @@ impl Summary {
         Self { preview: is_dry_run.then(Vec::new), ..Self::default() }
     }
 
-    pub(super) fn read(&mut self, line: u64, Event { message, due }: &Event) {
+    pub(super) fn read(&mut self, line: u64, Event { message, due, .. }: &Event) {
         self.valid += 1;
         let due_ms = due.map(millis);
         match due_ms {
@@ -62,7 +64,7 @@ impl Summary {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.valid + self.refused == 0
+        self.valid + self.refused + self.skipped.unwrap_or(0) == 0
     }
 
     pub(super) fn stored(&self) -> u64 {
@@ -70,6 +72,15 @@ impl Summary {
     }
 
     pub(super) fn answer(&self) -> Answer {
+        let mut answer = self.counts();
+        if let Some(skipped) = self.skipped {
+            answer.text = format!("{}; {skipped} skipped", answer.text);
+            answer.json["skipped"] = skipped.into();
+        }
+        answer
+    }
+
+    fn counts(&self) -> Answer {
         let Self { valid, accepted, duplicates, refused, due_now, range, .. } = *self;
         let Some(preview) = &self.preview else {
             let text =
