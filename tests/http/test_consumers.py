@@ -102,3 +102,16 @@ class Consumers(SharedNodeTest):
             for delivery in streamed:
                 self.settle(delivery, "ack")
         self.assertEqual({delivery["topic"] for delivery in streamed}, topics)
+
+    def test_a_pattern_from_latest_gets_the_first_event_of_a_later_topic(self):
+        wanted = {"topics": [f"{self.name}-*"], "options": {"from": "latest"}}
+        self.assertIn("start at a time", self.api.post("/v1/groups/g/claim", wanted, 400)["detail"])
+        with self.api.stream("/v1/groups/g/subscribe", wanted) as events:
+            self.api.post(f"/v1/topics/{self.name}-new/events", {"id": "first"}, 201)
+            self.assertEqual(next(events)[2]["id"], "first")
+
+    def test_a_lease_is_no_longer_than_a_worker_may_be_silent(self):
+        self.publish("x")
+        wanted = {"wait": "15s", "options": {"lease": "6h"}}
+        [delivery] = self.api.post(f"{self.topic}/groups/g/claim", wanted)["deliveries"]
+        self.assertEqual(delivery["lease_ms"], 3_600_000)

@@ -30,6 +30,25 @@ class Webhooks(SharedNodeTest):
         [attempt] = until(lambda: self.api.get(f"{topic}/events/hook")["attempts"])
         self.assertEqual((attempt["outcome"], attempt["status"]), ("succeeded", 200))
 
+    def test_a_webhook_is_replaced_only_by_a_webhook(self):
+        first = {"url": f"{self.receiver.url}/old", "id": "w", "in": "1h"}
+        topic = f"/v1/topics/{self.api.post('/v1/webhooks', first, 201)['topic']}"
+        self.assertIn("holds webhooks", self.api.put(f"{topic}/events/w", {"payload": "x"}, 400)["detail"])
+        self.assertIn("holds webhooks", self.api.put(f"{topic}/schedules/w", {"every": "1h"}, 400)["detail"])
+        second = {"url": f"{self.receiver.url}/new", "id": "w", "headers": {"X-Key": "k"}, "replace": True}
+        self.api.post("/v1/webhooks", second | {"every": "1h"}, 400)
+        self.assertEqual(self.api.post("/v1/webhooks", second, 201)["replaced"], 1)
+        path, headers, _ = self.receiver.next()
+        self.assertEqual((path, headers["x-key"]), ("/new", "k"))
+        self.assertEqual(self.api.post("/v1/webhooks", second)["status"], "duplicate")
+        self.api.post("/v1/webhooks", second | {"debounce": True}, 201)
+        self.assertEqual(self.receiver.next()[0], "/new")
+
+    def test_a_full_origin_asks_for_a_retry(self):
+        later = {"url": f"{self.receiver.url}/in", "in": "1h"}
+        self.api.patch(f"/v1/topics/{self.api.post('/v1/webhooks', later, 201)['topic']}", {"max_pending": 1})
+        self.assertEqual(self.api.post("/v1/webhooks", later, 429)["code"], "topic_full")
+
     def test_the_group_of_an_origin_cannot_be_deleted(self):
         topic = "/v1/topics/" + self.api.post("/v1/webhooks", {"url": self.receiver.url}, 201)["topic"]
         self.receiver.next()
@@ -93,6 +112,14 @@ class Clock(unittest.TestCase):
         api.post(f"{topic}/schedules/s/resume")
         planned = until(lambda: api.get(f"{topic}/events")["events"])
         self.assertEqual(datetime.fromisoformat(planned[0]["due"]), due)
+
+    def test_an_edit_of_a_schedule_continues_its_count(self):
+        api, schedule = Node(self.addCleanup).api, "/v1/topics/t/schedules/s"
+        wanted = {"every": "1d", "count": 3, "start": "2099-01-01"}
+        times = api.put(schedule, wanted)["next"]
+        ahead = datetime.fromisoformat(times[0]) - datetime.fromisoformat(api.get("/v1/clock")["time"])
+        api.post("/v1/dev/clock", {"advance": f"{int(ahead.total_seconds()) + 3600}s"})
+        self.assertEqual(api.put(schedule, wanted | {"payload": "corrected"})["next"], times[1:])
 
     def test_an_advance_fires_what_falls_due_in_order_and_the_allow_list_applies(self):
         receiver = Receiver(self.addCleanup)

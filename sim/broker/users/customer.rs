@@ -130,8 +130,8 @@ fn webhook(number: u64, turn: &mut Turn<'_>) -> ScheduleWebhook {
         headers: vec![Header::new("Authorization", format!("{SECRET}{number}"))],
         id: format!("call-{number}"),
         timing: WebhookTiming::Once(Due::At(turn.wall_ms + turn.draw.below(2000) as i64)),
-        expires: None,
         is_allowed: true,
+        ..ScheduleWebhook::default()
     }
 }
 

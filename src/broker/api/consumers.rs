@@ -333,3 +333,6 @@ static DEFAULT_OPTIONS: GroupOptions = GroupOptions {
     rest_max: Nanos::from_secs(60),
     filter: Vec::new(),
 };
+
+/// The longest time for which a worker that claims may be silent, whatever its group's ack timeout.
+pub const WORKER_LEASE_MAX: Nanos = Nanos::from_secs(3600);

@@ -4,7 +4,7 @@ use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{Due, Expires, NAME_BYTES_MAX};
 use chronon_core::types::Blob;
 
-use super::{Header, Receipt, Refused, Schedule, ScheduleOptions};
+use super::{Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
 
 /// Schedules a POST to a URL, once or repeatedly. It becomes an event or a schedule of the topic of
 /// the URL's origin, which is created with its endpoint on first use.
@@ -20,9 +20,20 @@ pub struct ScheduleWebhook {
     pub id: String,
     pub timing: WebhookTiming,
     pub expires: Option<Expires>,
+    pub if_known: IfKnown,
     /// True if the node's allow-list has the URL. The driver overwrites it, so a front end leaves
     /// it false.
     pub is_allowed: bool,
+}
+
+/// The effect of a single webhook whose id is known.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum IfKnown {
+    #[default]
+    Duplicate,
+    /// As in a [`ReplaceEvent`](super::ReplaceEvent).
+    Replace { rearms: bool },
 }
 
 /// The times at which a webhook is posted.
@@ -53,8 +64,8 @@ pub struct ScheduledWebhook {
 #[derive(Clone, Debug, Encode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub enum WebhookOutcome {
-    /// The event was accepted or is a duplicate. A refusal is an error of the call.
-    Once(Receipt),
+    /// The receipt may be a refusal.
+    Once(Replaced),
     Recurring(Schedule),
 }
 
@@ -74,6 +85,20 @@ impl ScheduleWebhook {
     pub(crate) fn bytes(&self) -> usize {
         let headers: usize = self.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
         self.url.len() + self.id.len() + self.body.as_slice().len() + headers
+    }
+}
+
+impl KnownTopic {
+    /// Refuses a call that would overwrite a webhook with an event that lacks its URL and headers.
+    pub(crate) fn check_holds_no_webhooks(&self) -> Result<(), Refused> {
+        if self.topic.endpoints.iter().all(|endpoint| endpoint.origin().is_none()) {
+            return Ok(());
+        }
+        Err(Refused::Invalid(format!(
+            "topic {} holds webhooks, which have a URL and headers; to change one, schedule the webhook again \
+             with its id, and with `replace` unless it recurs",
+            self.name
+        )))
     }
 }
 

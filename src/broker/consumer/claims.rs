@@ -9,14 +9,16 @@ use std::time::Duration;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{
     CLAIM_MAX, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions,
-    Settlement,
+    Settlement, Start,
 };
 use chronon_core::types::Nanos;
 
 use super::joining::{Join, member_id, resolve_options};
 use super::settler::{settle, settlement};
 use super::topic_set;
-use crate::api::{CallId, Claim, ClaimTopics, Delivered, Membership, Refused, delivery_bytes};
+use crate::api::{
+    CallId, Claim, ClaimTopics, Delivered, Membership, Refused, WORKER_LEASE_MAX, delivery_bytes,
+};
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
@@ -56,6 +58,9 @@ pub(crate) fn claim_topics(
     request: &ClaimTopics,
 ) -> Step<Vec<Delivered>> {
     let ClaimTopics { topics, group, options, worker, count, wait } = request.clone();
+    if options.start == Some(Start::Latest) && topic_set::has_pattern(&topics) {
+        return Err(Refused::Invalid(LATEST_WITH_PATTERN.to_owned()).into());
+    }
     let request = Claim { topic: String::new(), group, options, worker, count, wait };
     check(&request)?;
     let deadline = cx.now()? + wait;
@@ -289,11 +294,12 @@ fn check(claim: &Claim) -> Result<(), Refused> {
 
 /// Returns a worker's membership lease: somewhat longer than the ack timeout, and at most an hour.
 fn lease(ack_timeout: Nanos) -> Nanos {
-    Nanos::from_nanos(ack_timeout.as_nanos().saturating_add(LEASE_MARGIN.as_nanos())).min(LEASE_MAX)
+    Nanos::from_nanos(ack_timeout.as_nanos().saturating_add(LEASE_MARGIN.as_nanos())).min(WORKER_LEASE_MAX)
 }
 
+const LATEST_WITH_PATTERN: &str = "a claim with a pattern cannot start at `latest`, because it would miss \
+    the first events of a new topic; start at a time, and give the same one in every claim";
 const LEASE_MARGIN: Nanos = Nanos::from_secs(15);
-const LEASE_MAX: Nanos = Nanos::from_secs(3600);
 /// The number of groups whose ack timeout is cached.
 const ACK_TIMEOUTS_MAX: usize = 10_000;
 /// The longest wait of a claim.

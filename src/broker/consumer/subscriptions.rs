@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{CREDITS_MAX, Disposition, EventsView, GrantId, MemberId, Settled};
+use chronon_core::events::{CREDITS_MAX, Disposition, EventsView, GrantId, MemberId, Settled, Start};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
@@ -18,8 +18,8 @@ use super::settler::{Ended, Settler};
 use super::topic_set;
 use super::window::Window;
 use crate::api::{
-    CallId, Delivered, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe,
-    SubscribeTopics, delivery_bytes,
+    CallId, Delivered, GroupRequest, Item, Membership, Refused, Response, SetCredits, Settle, Settlements,
+    Subscribe, SubscribeTopics, delivery_bytes,
 };
 use crate::io::Effect;
 use crate::report::Report;
@@ -604,6 +604,10 @@ fn await_matches(
     member: MemberId,
     joined: &BTreeSet<u32>,
 ) -> Step<Vec<Join>> {
+    // All events of a new topic are later than the subscription, also those from before the join.
+    let start =
+        request.options.start.map(|start| if start == Start::Latest { Start::Earliest } else { start });
+    let options = GroupRequest { start, ..request.options.clone() };
     let (_, joins) = cx.collect(None, |cx, searched, joins| {
         cx.sleep(cx.config().timeouts.reconcile / 2)?;
         let (version, found) = cx.once(|shared| {
@@ -615,7 +619,7 @@ fn await_matches(
             });
             (version, new.cloned().collect::<Vec<_>>())
         })?;
-        match topic_set::joins(cx, &found, (&request.group, &request.options), member).catch()? {
+        match topic_set::joins(cx, &found, (&request.group, &options), member).catch()? {
             Ok(found) => {
                 joins.extend(found);
                 *searched = version;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use chronon_core::events::{
     BATCH_MAX, Due, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError, Expires,
-    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, Published, Stored,
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published, Stored,
 };
 
 use super::page::Found;
 use crate::api::{
-    CallId, CancelEvents, GetScheduled, Partition, Receipt, Refused, ReplaceEvent, Replaced,
+    CallId, CancelEvents, GetScheduled, KnownTopic, Partition, Receipt, Refused, ReplaceEvent, Replaced,
     RescheduleEvents, Rescheduled, StoredEvent, error_text, routing_key,
 };
 use crate::task::{Catch, Context, Next, Step};
@@ -71,7 +71,18 @@ pub(crate) fn replace(
     ReplaceEvent { topic, event, rearms }: &ReplaceEvent,
 ) -> Step<Replaced> {
     let known = topics::get(cx, topic)?;
-    let (partition, name) = (cx.placement().partition_of(&known, routing_key(event)), &event.name);
+    known.check_holds_no_webhooks()?;
+    replace_in(cx, &known, event, *rearms)
+}
+
+pub(super) fn replace_in(
+    cx: &mut Context<'_>,
+    known: &Arc<KnownTopic>,
+    event: &NewEvent,
+    rearms: bool,
+) -> Step<Replaced> {
+    let topic = &known.name;
+    let (partition, name) = (cx.placement().partition_of(known, routing_key(event)), &event.name);
     let named = find(cx, topic, name)?;
     let with_scheduled = named.partitions_with_scheduled();
     if name.partition_key.is_empty()
@@ -90,7 +101,7 @@ pub(crate) fn replace(
     let (published, mut count) = match topics::extended(
         cx,
         &partition,
-        &ExtendedCommand::Replace { topic: topic.clone(), event, rearms: *rearms },
+        &ExtendedCommand::Replace { topic: topic.clone(), event, rearms },
     )? {
         Some(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled.len()),
         Some(other) => return Err(Refused::unexpected(&other).into()),

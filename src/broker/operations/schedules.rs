@@ -7,7 +7,7 @@ use chronon_core::events::{
 
 use crate::api::{
     Backfill, Backfilled, DeleteSchedule, ListSchedules, Partition, PauseSchedule, Receipt, Refused,
-    Schedule, ScheduleOptions, SetSchedule, TriggerSchedule, error_text,
+    Schedule, ScheduleOptions, SetSchedule, TriggerSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
 };
 use crate::controllers::occurrence;
 use crate::private_meta::OPTIONS_KEY;
@@ -18,6 +18,13 @@ use crate::units::usize_of;
 use crate::{recurrence, topics};
 
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
+    if request.topic.starts_with(WEBHOOK_TOPIC_PREFIX) {
+        topics::get(cx, &request.topic)?.check_holds_no_webhooks()?;
+    }
+    set_in_any_topic(cx, request)
+}
+
+pub(super) fn set_in_any_topic(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
     let SetSchedule { topic, name, .. } = request;
     if request.event.meta.iter().any(|(key, _)| key == OPTIONS_KEY) {
         return Err(Refused::Invalid(format!("the meta key {OPTIONS_KEY:?} is reserved; use another")).into());
@@ -141,15 +148,24 @@ fn declare(
     let mut event = NewEvent { due: Due::At(1), allow_duplicate: false, ..event.clone() };
     event.name.message_id.clone_from(name);
     let before = find(cx, &partition, name)?;
-    if let Some(before) = &before
-        && recurrence::is_same(&before.rule, &rule)
-        && is_declared(cx.event(partition.group, before.made)?, &event, options)
-    {
-        return describe(cx, &partition, before);
+    let mut counted_after = None;
+    if let Some(before) = before.as_ref().filter(|before| recurrence::is_same(&before.rule, &rule)) {
+        let stored = cx.event(partition.group, before.made)?;
+        counted_after = Terms::of(&stored).ok().and_then(|terms| terms.counted_after(options));
+        if is_declared(stored, &event, options) {
+            return describe(cx, &partition, before);
+        }
     }
     if *options != ScheduleOptions::default() {
         let zone = cx.zone(recurrence::zone_name(&rule))?;
-        let terms = cx.once(|shared| Terms::resolve(*options, &rule, &zone, shared.scheduler.wall_ms()))?;
+        let terms = cx.once(|shared| {
+            Terms::resolve(
+                *options,
+                &rule,
+                &zone,
+                counted_after.unwrap_or_else(|| shared.scheduler.wall_ms()),
+            )
+        })?;
         event = terms.map_err(Refused::Invalid)?.stored_in(event);
     }
     let (of, schedule) = (topic.clone(), name.clone());

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::ORIGIN_SCHEME;
-use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX, NewEvent, Published};
+use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX, NewEvent};
 
-use super::{access, endpoints, schedules};
+use super::{access, endpoints, ids, schedules};
 use crate::api::{
-    Header, KnownTopic, Refused, ScheduleWebhook, ScheduledWebhook, SetEndpoint, SetSchedule,
-    WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WebhookOutcome, WebhookTiming, WebhookUrl,
-    error_text,
+    Header, IfKnown, KnownTopic, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
+    SetSchedule, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WebhookOutcome, WebhookTiming,
+    WebhookUrl,
 };
 use crate::task::{Context, Step};
 use crate::units::usize_of;
@@ -38,18 +38,22 @@ pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<
     let outcome = match request.timing.clone() {
         WebhookTiming::Once(due) => {
             let topic = prepare(cx, &url)?;
-            let partition = cx.placement().partition_of(&topic, &id);
-            let receipt =
-                topics::publish_all(cx, &partition, vec![NewEvent { due, ..event }])?.swap_remove(0);
-            if let Published::Refused(why) = &receipt.published {
-                return Err(Refused::Invalid(error_text::of_refusal(why)).into());
-            }
-            WebhookOutcome::Once(receipt)
+            let event = NewEvent { due, ..event };
+            WebhookOutcome::Once(match request.if_known {
+                IfKnown::Replace { rearms } => ids::replace_in(cx, &topic, &event, rearms)?,
+                IfKnown::Duplicate => {
+                    let partition = cx.placement().partition_of(&topic, &id);
+                    Replaced {
+                        receipt: topics::publish_all(cx, &partition, vec![event])?.swap_remove(0),
+                        count: 0,
+                    }
+                }
+            })
         }
         WebhookTiming::Recurring { cron, zone, every_ms, options } => {
             let (topic, name) = (url.topic.clone(), id.clone());
             prepare(cx, &url)?;
-            WebhookOutcome::Recurring(schedules::set(
+            WebhookOutcome::Recurring(schedules::set_in_any_topic(
                 cx,
                 &SetSchedule { topic, name, cron, zone, every_ms, event, options },
             )?)
@@ -68,6 +72,11 @@ fn check(request: &ScheduleWebhook, url: &WebhookUrl) -> Result<(), Refused> {
         )
     } else if request.id.len() > usize_of(MESSAGE_ID_BYTES_MAX) {
         format!("id has {} bytes; the limit is {MESSAGE_ID_BYTES_MAX}", request.id.len())
+    } else if request.if_known != IfKnown::Duplicate && request.id.is_empty() {
+        "a replacement needs the id of the webhook that it replaces".to_owned()
+    } else if request.if_known != IfKnown::Duplicate && !matches!(request.timing, WebhookTiming::Once(_)) {
+        "only a single webhook can replace or debounce; a recurring one always replaces the schedule of its id"
+            .to_owned()
     } else if bytes > BODY_BYTES_MAX {
         format!("the body has {bytes} bytes; the limit is {BODY_BYTES_MAX}")
     } else {

@@ -78,6 +78,12 @@ impl Terms {
         Ok(Self { options, from_ms, to_ms: end_ms.into_iter().chain(counted_to).min() })
     }
 
+    /// Returns the time after which the count began, if a declaration with `options` continues it.
+    pub(crate) fn counted_after(&self, options: &ScheduleOptions) -> Option<i64> {
+        let is_same = (options.start_ms, options.count) == (self.options.start_ms, self.options.count);
+        self.from_ms.filter(|_| is_same && options.count.is_some()).map(|from_ms| from_ms - 1)
+    }
+
     /// Reads the terms from a schedule's template.
     pub(crate) fn of(template: &NewEvent) -> Result<Self, String> {
         let Some((_, text)) = template.meta.iter().find(|(key, _)| key == OPTIONS_KEY) else {

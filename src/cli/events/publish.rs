@@ -64,7 +64,7 @@ pub(crate) struct PublishArgs {
     replace: bool,
     /// With --replace: publish even if the last event of this --id has already become due. Repeated
     /// calls then debounce.
-    #[arg(long, requires = "replace")]
+    #[arg(long, requires = "replace", conflicts_with_all = ["cron", "every"])]
     rearm: bool,
     /// The ordering key. Ordered consumer groups get events with the same key one at a time.
     #[arg(long, default_value = "", hide_default_value = true)]

@@ -148,6 +148,27 @@ impl Gateways {
         }
     }
 
+    /// Sends a request once. After a transient failure, the next call goes to another gateway.
+    pub(super) async fn call_once<Q, T, F>(
+        &self,
+        question: Q,
+        ask: impl FnOnce(Channel, Q) -> F,
+    ) -> Result<T, EventsError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let (start, connected) = (Instant::now(), self.connect().await?);
+        let words = match timeout(self.0.patience, ask(connected.channel, question)).await {
+            Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            Ok(Err(status)) if is_transient(&status) => status.message().to_owned(),
+            Ok(Err(status)) => return Err(EventsError::of(&status)),
+            Err(_) => "the node did not answer".to_owned(),
+        };
+        self.fail_over_from(connected.place);
+        let last = format!("{words}; the call is not safe to repeat, and may have taken effect");
+        Err(EventsError::TimedOut { after: start.elapsed(), last })
+    }
+
     /// Returns an error if every gateway has failed with a permanent TLS error.
     pub(super) fn refusal(&self) -> Option<EventsError> {
         let refusals = self.0.gateways.iter().map(|gateway| Some((gateway.address(), gateway.refusal()?)));

@@ -26,7 +26,7 @@ impl Events {
     }
 
     /// Like [`Events::replace`], but the event is published even if the last one of its id has become
-    /// due. A retry after a lost answer may then cause a second delivery.
+    /// due. The call is not repeated after a failure, because that could cause a second delivery.
     ///
     /// # Errors
     /// As for [`Events::replace`].
@@ -37,7 +37,8 @@ impl Events {
     async fn replace_or_rearm(&self, event: NewEvent, rearm: bool) -> Result<Replaced, EventsError> {
         let request = ext::ReplaceRequest { event: Some(event.into_message()?), rearm };
         let ask = |channel, request| async move { EventIdServiceClient::new(channel).replace(request).await };
-        let answer = self.call(request, ask).await?;
+        let answer =
+            if rearm { self.call_once(request, ask).await? } else { self.call(request, ask).await? };
         Ok(Replaced {
             published: Published::of(answer.result.unwrap_or_default())?,
             cancelled: answer.replaced,

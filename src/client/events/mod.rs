@@ -219,6 +219,21 @@ impl Events {
     {
         self.0.call(question, ask).await
     }
+
+    /// Like [`Events::call`], for a call that is not safe to repeat. It is sent at most once.
+    ///
+    /// # Errors
+    /// [`EventsError::TimedOut`] if its outcome is unknown.
+    pub async fn call_once<Q, T, F>(
+        &self,
+        question: Q,
+        ask: impl FnOnce(Channel, Q) -> F,
+    ) -> Result<T, EventsError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.0.call_once(question, ask).await
+    }
 }
 
 fn client(channel: Channel) -> EventServiceClient<Channel> {

@@ -48,9 +48,16 @@ pub(crate) struct WebhookArgs {
     #[arg(long = "header", value_name = "HEADER")]
     headers: Vec<HeaderArg>,
     /// The message id, or the name of the recurring schedule. A known id is a duplicate and is not
-    /// posted again [default: random].
+    /// posted again; a known name changes its schedule [default: random].
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
+    /// Replace the scheduled webhook with this --id.
+    #[arg(long, requires = "id", conflicts_with_all = ["cron", "every"])]
+    replace: bool,
+    /// With --replace: post even if the last webhook of this --id has already become due. Repeated
+    /// calls then debounce.
+    #[arg(long, requires = "replace", conflicts_with_all = ["cron", "every"])]
+    rearm: bool,
     /// Post after this delay, as in 10s, "2h 30m" or 1mo.
     #[arg(long = "in", value_name = "SPAN")]
     after: Option<Span>,
@@ -58,10 +65,10 @@ pub(crate) struct WebhookArgs {
     #[arg(long, value_name = "TIME")]
     at: Option<Time>,
     /// Post on a cron schedule (minute, hour, day, month, weekday).
-    #[arg(long, value_name = "EXPR")]
+    #[arg(long, value_name = "EXPR", requires = "id")]
     cron: Option<String>,
     /// Post at this interval, as in 15m.
-    #[arg(long, value_name = "SPAN")]
+    #[arg(long, value_name = "SPAN", requires = "id")]
     every: Option<Span>,
     #[command(flatten)]
     zone: ZoneArgs,
@@ -90,6 +97,8 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
         id: args.id.clone().map_or_else(draw_name, Ok)?,
         timing: None,
         ttl_ms: ttl_ms.unsigned_abs(),
+        replace: args.replace,
+        rearm: args.rearm,
     };
     if is_recurring {
         let every_ms = args
@@ -117,11 +126,17 @@ pub(crate) fn webhook(args: &WebhookArgs) -> anyhow::Result<Answer> {
         }
         let ask =
             |channel, request| async move { WebhookServiceClient::new(channel).schedule(request).await };
-        answer(events.call(request, ask).await?)
+        answer(if args.rearm {
+            events.call_once(request, ask).await?
+        } else {
+            events.call(request, ask).await?
+        })
     })
 }
 
-fn answer(ext::ScheduledWebhook { topic, id, outcome }: ext::ScheduledWebhook) -> anyhow::Result<Answer> {
+fn answer(
+    ext::ScheduledWebhook { topic, id, outcome, replaced }: ext::ScheduledWebhook,
+) -> anyhow::Result<Answer> {
     let published = match outcome.context("the node's answer has no outcome")? {
         Outcome::Published(published) => published,
         Outcome::Schedule(schedule) => {
@@ -141,6 +156,7 @@ fn answer(ext::ScheduledWebhook { topic, id, outcome }: ext::ScheduledWebhook) -
     };
     let json = json!({
         "topic": topic, "id": id, "status": if is_new { "accepted" } else { "duplicate" }, "due": published.schedule_ts,
+        "replaced": replaced,
     });
     Ok(Answer::line(format!("{id} {state}; follow it with `chronon event show {topic} {id}`"), json))
 }

@@ -1,15 +1,15 @@
 //! `WebhookService`: schedules single webhooks, and manages endpoints with custom headers.
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::{Due, Expires};
+use chronon_core::events::{Due, Expires, Published};
 use chronon_core::types::Blob;
 use tonic::{Request, Response, Status};
 
 use super::{Api, convert, effects, given, recurring, status};
 use crate::grpc::timestamps::{check_millis, now_ms};
 use chronon_broker::api::{
-    Header, ListEndpoints, Refused, ScheduleWebhook, ScheduledWebhook, SetEndpoint, WebhookOutcome,
-    WebhookTiming,
+    Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
+    WebhookOutcome, WebhookTiming, error_text,
 };
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::schedule_webhook_request::Timing;
@@ -24,11 +24,16 @@ impl WebhookService for Api {
     ) -> Result<Response<ext::ScheduledWebhook>, Status> {
         let call = read(request.into_inner()).map_err(|error| status(&error))?;
         let ScheduledWebhook { topic, id, outcome } = self.ask(call).await?;
-        let outcome = match outcome {
-            WebhookOutcome::Once(receipt) => Outcome::Published(convert::response(receipt)),
-            WebhookOutcome::Recurring(schedule) => Outcome::Schedule(recurring::to_detail(schedule)),
+        let (outcome, replaced) = match outcome {
+            WebhookOutcome::Once(Replaced { receipt, count }) => {
+                if let Published::Refused(why) = &receipt.published {
+                    return Err(status(&Refused::Invalid(error_text::of_refusal(why))));
+                }
+                (Outcome::Published(convert::response(receipt)), u32::try_from(count).unwrap_or(u32::MAX))
+            }
+            WebhookOutcome::Recurring(schedule) => (Outcome::Schedule(recurring::to_detail(schedule)), 0),
         };
-        Ok(Response::new(ext::ScheduledWebhook { topic, id, outcome: Some(outcome) }))
+        Ok(Response::new(ext::ScheduledWebhook { topic, id, outcome: Some(outcome), replaced }))
     }
 
     async fn set_endpoint(
@@ -54,7 +59,11 @@ impl WebhookService for Api {
 }
 
 fn read(request: ext::ScheduleWebhookRequest) -> Result<ScheduleWebhook, Refused> {
-    let ext::ScheduleWebhookRequest { url, body, headers, id, timing, ttl_ms } = request;
+    let ext::ScheduleWebhookRequest { url, body, headers, id, timing, ttl_ms, replace, rearm } = request;
+    if rearm && !replace {
+        return Err(Refused::Invalid("rearm needs replace".to_owned()));
+    }
+    let if_known = if replace { IfKnown::Replace { rearms: rearm } } else { IfKnown::Duplicate };
     let timing = match timing {
         None => WebhookTiming::default(),
         Some(Timing::DelayMs(delay)) => WebhookTiming::Once(Due::In(delay)),
@@ -67,7 +76,7 @@ fn read(request: ext::ScheduleWebhookRequest) -> Result<ScheduleWebhook, Refused
         }
     };
     let (headers, expires) = (read_headers(headers), (ttl_ms > 0).then_some(Expires::After(ttl_ms)));
-    Ok(ScheduleWebhook { url, body: Blob(body), headers, id, timing, expires, is_allowed: false })
+    Ok(ScheduleWebhook { url, body: Blob(body), headers, id, timing, expires, if_known, is_allowed: false })
 }
 
 fn read_headers(headers: Vec<ext::HttpHeader>) -> Vec<Header> {

@@ -158,6 +158,10 @@ input! {
         pub body_base64: Option<String>,
         /// Headers of the request. No response shows them.
         pub headers: Option<BTreeMap<String, String>>,
+        /// True to cancel the scheduled webhook of this `id`, and store this one.
+        pub replace: Option<bool>,
+        /// Like `replace`, and also if the last one has fallen due. A retry can then post twice.
+        pub debounce: Option<bool>,
     } timing recurrence
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronon_core::events::{CLAIM_MAX, CREDITS_MAX};
+use chronon_core::types::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -17,7 +18,9 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
-use chronon_broker::api::{Call, Claim, ClaimTopics, Delivered, Item, StoredEvent, SubscribeTopics};
+use chronon_broker::api::{
+    Call, Claim, ClaimTopics, Delivered, Item, StoredEvent, SubscribeTopics, WORKER_LEASE_MAX,
+};
 use chronon_broker::drain::{CallClass, ServingState};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -85,7 +88,7 @@ struct Delivery {
     group: String,
     /// The number of this attempt, from 1.
     attempt: u32,
-    /// The length of the lease. A renewal starts it again.
+    /// The length of the lease, at most an hour. A renewal starts it again.
     lease_ms: Count,
     lease_expires: DateTime,
     /// A number that grows with each attempt.
@@ -176,6 +179,9 @@ impl ClaimInput {
 impl Delivery {
     fn of(delivered: Delivered, encoding: Encoding) -> Self {
         let Delivered { partition, membership, delivery, ack_timeout, accepted, event } = delivered;
+        // A worker that is silent for longer leaves its group, and loses its deliveries.
+        let lease = ack_timeout.min(WORKER_LEASE_MAX);
+        let cut = ack_timeout.as_nanos() - lease.as_nanos();
         Self {
             event: Event::of(
                 StoredEvent { partition, offset: delivery.offset, due_ms: delivery.due_ms, event },
@@ -184,8 +190,8 @@ impl Delivery {
             delivery_id: delivery_id(&membership, delivery.grant, delivery.attempt),
             group: membership.group.clone(),
             attempt: delivery.attempt,
-            lease_ms: Count(span_ms(ack_timeout)),
-            lease_expires: DateTime::of(delivery.until),
+            lease_ms: Count(span_ms(lease)),
+            lease_expires: DateTime::of(Timestamp::from_nanos(delivery.until.as_nanos().saturating_sub(cut))),
             fencing_token: Uint64(delivery.grant.op.get()),
             accepted: DateTime::of(accepted),
             seq: Uint64(delivery.grant.seq),

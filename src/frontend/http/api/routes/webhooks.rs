@@ -14,7 +14,7 @@ use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Stored;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{Header, ScheduleWebhook, WebhookOutcome, WebhookTiming};
+use chronon_broker::api::{Header, IfKnown, Replaced, ScheduleWebhook, WebhookOutcome, WebhookTiming};
 
 pub(super) fn routes() -> Vec<Route> {
     let summary = "Post to a URL later; the receipt's topic and id name the event or schedule";
@@ -41,11 +41,18 @@ async fn schedule(cx: Context, _: Nothing, input: WebhookInput) -> Result<Stored
     if is_json && !headers.iter().any(|header| header.name.eq_ignore_ascii_case(CONTENT_TYPE)) {
         headers.push(Header::new(CONTENT_TYPE, JSON));
     }
+    let rearms = input.debounce == Some(true);
+    let if_known =
+        if rearms || input.replace == Some(true) { IfKnown::Replace { rearms } } else { IfKnown::Duplicate };
     let (url, id, body) = (input.url, input.id.unwrap_or_default(), Blob::from(body));
-    let done =
-        cx.call(ScheduleWebhook { url, body, headers, id, timing, expires, is_allowed: false }).await?;
+    let done = cx
+        .call(ScheduleWebhook { url, body, headers, id, timing, expires, if_known, is_allowed: false })
+        .await?;
     match done.outcome {
-        WebhookOutcome::Once(receipt) => counted(&cx, started, Receipt::of(done.topic, done.id, receipt)),
+        WebhookOutcome::Once(Replaced { receipt, count }) => {
+            let receipt = counted(&cx, started, Receipt::of(done.topic, done.id, receipt))?;
+            Ok(Receipt { replaced: u32::try_from(count).unwrap_or(u32::MAX), ..receipt })
+        }
         WebhookOutcome::Recurring(schedule) => Ok(Receipt::of_schedule(schedule)),
     }
     .map(Receipt::stored)
