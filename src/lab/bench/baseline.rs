@@ -6,11 +6,20 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use serde::Serialize;
 
-use super::closed_loop::Figure;
+/// The throughput and latency that the program has printed.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct Baseline {
+    pub(super) per_second: f64,
+    pub(super) p50_ms: f64,
+    pub(super) p99_ms: f64,
+    /// `None` unless the program prints its maximum.
+    pub(super) max_ms: Option<f64>,
+}
 
 /// Runs the four processes and reads the figure that the client prints.
-pub(super) fn measure(program: &Path, folder: &Path, window: u32, seconds: u64) -> anyhow::Result<Figure> {
+pub(super) fn measure(program: &Path, folder: &Path, window: u32, seconds: u64) -> anyhow::Result<Baseline> {
     let named = || format!("baseline program {}", program.display());
     let first = crate::local_cluster::adjacent_ports(3).with_context(named)?;
     let server = |role: &str, port: u16| {
@@ -29,16 +38,15 @@ pub(super) fn measure(program: &Path, folder: &Path, window: u32, seconds: u64) 
         .with_context(|| format!("baseline program {}: cannot parse its output {:?}", named(), line.trim()))
 }
 
-/// Parses a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.
-fn parse(line: &str) -> Option<Figure> {
+/// Parses a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`, which may end in `max 2.1 ms`.
+fn parse(line: &str) -> Option<Baseline> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let per_second = words.iter().find_map(|word| word.strip_suffix("/s"))?.parse().ok()?;
     let after = |name: &str| -> Option<f64> {
         let place = words.iter().position(|word| *word == name)?;
         words.get(place + 1)?.parse().ok()
     };
-    let p99_ms = after("p99")?;
-    Some(Figure { per_second, p50_ms: after("p50")?, p99_ms, max_ms: p99_ms })
+    Some(Baseline { per_second, p50_ms: after("p50")?, p99_ms: after("p99")?, max_ms: after("max") })
 }
 
 /// A child process that is killed on drop.
@@ -52,6 +60,8 @@ impl Drop for Server {
     }
 }
 
+/// The number of writes in flight, for benchmarks that have no window of their own.
+pub(super) const WINDOW: u32 = 256;
 /// Time for the servers to preallocate their files and connect to each other.
 const START_WAIT: Duration = Duration::from_millis(1500);
 
@@ -64,5 +74,11 @@ mod tests {
         let figure = parse("w=16     40123/s p50 0.38 ms p99 0.81 ms\n").unwrap();
         assert_eq!((figure.per_second, figure.p50_ms, figure.p99_ms), (40123.0, 0.38, 0.81));
         assert!(parse("nothing of the kind").is_none());
+    }
+
+    #[test]
+    fn a_maximum_is_reported_only_if_it_was_printed() {
+        assert_eq!(parse("w=1 9/s p50 1 ms p99 2 ms").unwrap().max_ms, None);
+        assert_eq!(parse("w=1 9/s p50 1 ms p99 2 ms max 3 ms").unwrap().max_ms, Some(3.0));
     }
 }

@@ -33,6 +33,7 @@ use serde_json::json;
 
 use crate::consensus::ConsensusArgs;
 use crate::report::Report;
+use baseline::Baseline;
 use closed_loop::Figure;
 use host_load::{HostLoad, Watch};
 
@@ -85,7 +86,7 @@ struct Row {
     window: u32,
     chronon: Figure,
     reads: Figure,
-    yardstick: Option<Figure>,
+    yardstick: Option<Baseline>,
 }
 
 pub fn run(verb: &BenchVerb) -> anyhow::Result<Report> {

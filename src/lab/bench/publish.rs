@@ -21,13 +21,14 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
+use super::baseline::{self, Baseline};
 use super::closed_loop::Figure;
 use super::flush_rate::shared_wait_p99_ms;
 use super::host_load::{HostLoad, Watch};
 use super::http_batches::HttpBatches;
 use super::member::Member;
 use super::paced::Publisher;
-use super::{Folder, READY_WAIT, baseline};
+use super::{Folder, READY_WAIT};
 use crate::consensus::ConsensusArgs;
 use crate::local_cluster::LocalCluster;
 use crate::report::Report;
@@ -83,6 +84,17 @@ struct Measured {
     tenth: Figure,
 }
 
+/// The measurements without Chronon, with which the rows are compared.
+struct Limits {
+    baseline: Option<Baseline>,
+    /// The baseline's number of writes in flight.
+    window: u32,
+    /// The p99 of a raw flush.
+    flush_p99_ms: f64,
+    /// The p99 wait for durability with three raw writers.
+    shared_ms: f64,
+}
+
 pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
     let watch = Watch::begin(&folder.0)?;
@@ -100,11 +112,8 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     cluster.format_all()?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;
-    let yardstick = match &args.yardstick {
-        Some(path) => {
-            let what = format!("yardstick, {} in flight", args.window);
-            Some(Row { what, figure: baseline::measure(path, &folder.0, args.window, args.seconds)? })
-        }
+    let baseline = match &args.yardstick {
+        Some(path) => Some(baseline::measure(path, &folder.0, args.window, args.seconds)?),
         None => None,
     };
     let servers: Vec<String> =
@@ -122,10 +131,8 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     let recorded_bytes = args.record.then(|| recorded_bytes(&cluster, &recording)).transpose()?;
     drop(cluster);
     let machine = watch.end(&folder.0)?;
-    let baseline = yardstick.as_ref().map(|row| row.figure);
-    let rows: Vec<Row> = yardstick.into_iter().chain(rows).collect();
-    let mut report = shown(&rows, tenth.p99_ms / flush.p99_ms(), shared_ms, machine);
-    report.json["baseline"] = json!(baseline);
+    let limits = Limits { baseline, window: args.window, flush_p99_ms: flush.p99_ms(), shared_ms };
+    let mut report = shown(&rows, tenth.p99_ms, &limits, machine);
     if let Some(bytes) = recorded_bytes {
         report.text += &format!("\nrecorded: {} MiB", bytes >> 20);
         report.json["recorded_bytes"] = json!(bytes);
@@ -348,35 +355,58 @@ pub(super) fn event(number: u64) -> pb::Event {
     }
 }
 
-/// Builds the report. `to_flush` is the p99 at a tenth of the peak rate, divided by the p99 of a
-/// raw flush. `shared_ms` is the p99 wait with three raw writers.
-fn shown(rows: &[Row], to_flush: f64, shared_ms: f64, machine: HostLoad) -> Report {
+/// Builds the report. `tenth_p99_ms` is the p99 of a publish at a tenth of the peak rate.
+fn shown(rows: &[Row], tenth_p99_ms: f64, limits: &Limits, machine: HostLoad) -> Report {
+    let Limits { baseline, window, flush_p99_ms, shared_ms } = *limits;
+    let rate = |per_second: f64| format!("{per_second:.0}");
+    let decimal = |value: f64| format!("{value:.2}");
     let mut table = Table::new();
     table.load_style(NOTHING);
-    table.set_header(["", "events/s", "p50 ms", "p99 ms", "max ms"]);
-    for Row { what, figure } in rows {
-        let ms = |ms: f64| format!("{ms:.2}");
-        let (per_second, p50) = (format!("{:.0}", figure.per_second), ms(figure.p50_ms));
-        // The JSON label keeps the old word, because scripts select rows by it.
+    let mut header = vec!["", "events/s", "p50 ms", "p99 ms", "max ms"];
+    header.extend(baseline.map(|_| "of baseline"));
+    table.set_header(header);
+    let mut json_rows = Vec::new();
+    if let Some(figure) = baseline {
         table.add_row([
-            what.replace("yardstick", "baseline"),
-            per_second,
-            p50,
-            ms(figure.p99_ms),
-            ms(figure.max_ms),
+            format!("baseline, {window} in flight"),
+            rate(figure.per_second),
+            decimal(figure.p50_ms),
+            decimal(figure.p99_ms),
+            figure.max_ms.map_or_else(|| "-".to_owned(), decimal),
+            decimal(1.0),
         ]);
+        // The JSON label keeps the old word, because scripts select rows by it.
+        let what = format!("yardstick, {window} in flight");
+        json_rows.push(json!({ "what": what, "figure": figure, "ratio": 1.0 }));
     }
+    for Row { what, figure } in rows {
+        let ratio = baseline.map(|baseline| figure.per_second / baseline.per_second);
+        let mut cells = vec![what.clone(), rate(figure.per_second)];
+        cells.extend([figure.p50_ms, figure.p99_ms, figure.max_ms].map(decimal));
+        cells.extend(ratio.map(decimal));
+        table.add_row(cells);
+        json_rows.push(json!({ "what": what, "figure": figure, "ratio": ratio }));
+    }
+    let to_flush = tenth_p99_ms / flush_p99_ms;
+    let to_baseline = baseline.map(|baseline| tenth_p99_ms / baseline.p99_ms);
+    let compared = to_baseline
+        .map(|ratio| format!("It is {ratio:.1} times the p99 of the baseline.\n"))
+        .unwrap_or_default();
     let text = format!(
         "Three local nodes, events of {PAYLOAD_BYTES} bytes, durable on a quorum before each reply.\n{table}\n\
          \"at a tenth of that\": single publishes at a fixed rate, a tenth of the peak rate in the row above.\n\
          \"delivered and acknowledged\": one consumer group receives the events; its latency is that of an acknowledgement.\n\
          The p99 publish latency at a tenth of the peak rate is {to_flush:.1} times the p99 of a raw flush (a 4 KiB write and fdatasync, without Chronon).\n\
+         {compared}\
          Disk baseline: while three threads write and fdatasync at once, as the three nodes do, the p99 wait for durability is {shared_ms:.2} ms.\n{machine}"
     );
-    let rows: Vec<serde_json::Value> =
-        rows.iter().map(|Row { what, figure }| json!({ "what": what, "figure": figure })).collect();
     let json = json!({
-        "rows": rows, "p99_at_a_tenth_to_flush": to_flush, "three_writers_wait_p99_ms": shared_ms, "machine": machine,
+        "rows": json_rows,
+        "baseline": baseline,
+        "p99_at_a_tenth_to_flush": to_flush,
+        "p99_at_a_tenth_to_baseline": to_baseline,
+        "three_writers_wait_p99_ms": shared_ms,
+        "machine": machine,
     });
     Report { text, json }
 }

@@ -13,6 +13,7 @@ use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use serde_json::json;
 
+use super::baseline::{self, Baseline};
 use super::closed_loop::Figure;
 use super::host_load::Watch;
 use super::{Folder, Report};
@@ -45,6 +46,10 @@ pub struct TimersArgs {
     dir: PathBuf,
     #[command(flatten)]
     pub(super) consensus: ConsensusArgs,
+    /// A program to compare the lateness with, as for `chronon bench cluster`; it gets 256 writes
+    /// in flight.
+    #[arg(long, alias = "yardstick", value_name = "PATH")]
+    baseline: Option<PathBuf>,
 }
 
 pub fn run(args: &TimersArgs) -> anyhow::Result<Report> {
@@ -55,13 +60,27 @@ pub fn run(args: &TimersArgs) -> anyhow::Result<Report> {
     // can stall for 200 ms.
     let watch = Watch::begin(&folder.0)?;
     let fired = nodes::measure(args, &folder.0)?;
+    let baseline = match &args.baseline {
+        Some(path) => Some(baseline::measure(path, &folder.0, baseline::WINDOW, args.seconds)?),
+        None => None,
+    };
     let machine = watch.end(&folder.0)?;
     eprintln!("measuring {} timers in one replica's full state ...", args.timers);
     let applied = applied::measure(args.timers)?;
     drop(kept);
-    let text = format!("{}\n\n{}\n{machine}", in_replica(args, &alone, &applied), in_nodes(args, &fired));
+    let to_baseline = baseline.map(|baseline| fired.lateness.p99_ms / baseline.p99_ms);
+    let compared = baseline.zip(to_baseline).map(|(Baseline { p99_ms, .. }, ratio)| {
+        format!("The p99 delivery lateness is {ratio:.1} times the p99 of the baseline, {p99_ms:.2} ms.\n")
+    });
+    let text = format!(
+        "{}\n\n{}\n{}{machine}",
+        in_replica(args, &alone, &applied),
+        in_nodes(args, &fired),
+        compared.unwrap_or_default()
+    );
     let json = json!({ "alone": alone.json(), "applied": applied.json(), "nodes": fired,
                        "message_id_bytes": id_bytes(&alone, &applied),
+                       "baseline": baseline, "lateness_p99_to_baseline": to_baseline,
                        "machine": machine });
     Ok(Report { text, json })
 }
