@@ -21,6 +21,7 @@ mod reads;
 mod snapshot;
 mod spans;
 mod timers;
+mod topics;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -126,7 +126,8 @@ async fn measure(args: &ProtectionArgs, kind: Kind, flood: &Arc<Flood>) -> anyho
     }
     let channels = target.channels(token.as_deref()).await?;
     let figure =
-        in_batches(&channels, (BATCH, BATCHES), Duration::from_secs(args.seconds), &Arc::default()).await?;
+        in_batches(&channels, TOPIC, (BATCH, BATCHES), Duration::from_secs(args.seconds), &Arc::default())
+            .await?;
     if let Some(ended) = flooding.try_join_next() {
         ended?.context("the flooding tenant has failed")?;
     }

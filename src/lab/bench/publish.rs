@@ -28,7 +28,7 @@ use super::host_load::{HostLoad, Watch};
 use super::http_batches::HttpBatches;
 use super::member::Member;
 use super::paced::Publisher;
-use super::{Folder, READY_WAIT};
+use super::{Folder, READY_WAIT, topics};
 use crate::consensus::ConsensusArgs;
 use crate::local_cluster::LocalCluster;
 use crate::report::Report;
@@ -36,7 +36,6 @@ use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::event_stream_client::EventStreamClient;
-use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
 /// Measure durable publishes and deliveries per second on three local nodes.
 #[derive(Args, Debug)]
@@ -67,7 +66,7 @@ pub struct PublishArgs {
     /// afterwards.
     #[arg(long)]
     record: bool,
-    /// Also measure batches through the HTTP API, after the other rows.
+    /// Also measure batches through the HTTP API.
     #[arg(long)]
     http: bool,
 }
@@ -116,18 +115,18 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
         Some(path) => Some(baseline::measure(path, &folder.0, args.window, args.seconds)?),
         None => None,
     };
-    let servers: Vec<String> =
-        (0..cluster.size()).map(|index| format!("http://{}", cluster.grpc_address(index))).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let Measured { mut rows, tenth } = runtime.block_on(measure(args, &servers)).with_context(|| {
-        format!("the benchmark failed; its temporary cluster was in {}", folder.0.display())
-    })?;
+    let failed = || format!("the benchmark failed; its temporary cluster was in {}", folder.0.display());
+    let Measured { mut rows, tenth } = runtime.block_on(measure(args, &cluster)).with_context(failed)?;
     if args.http {
         eprintln!("measuring events published in batches over HTTP ...");
         let addresses: Vec<_> = (0..cluster.size()).map(|index| cluster.http_address(index)).collect();
         let figure = runtime.block_on(over_http(&addresses, args))?;
         rows.push(Row { what: "the same batches over HTTP".to_owned(), figure });
     }
+    eprintln!("measuring events published in batches to one partition ...");
+    let figure = runtime.block_on(to_one_partition(args, &cluster)).with_context(failed)?;
+    rows.push(Row { what: "the same batches to one partition".to_owned(), figure });
     let recorded_bytes = args.record.then(|| recorded_bytes(&cluster, &recording)).transpose()?;
     drop(cluster);
     let machine = watch.end(&folder.0)?;
@@ -155,21 +154,16 @@ fn recorded_bytes(cluster: &LocalCluster, recording: &Path) -> anyhow::Result<u6
     sizes.with_context(|| format!("cannot list {}", recording.display()))
 }
 
-async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measured> {
-    let mut channels = Vec::new();
-    for server in servers {
-        channels.push(Channel::from_shared(server.clone())?.connect().await?);
-    }
-    let mut topics = TopicServiceClient::new(channels[0].clone());
-    let request = ext::CreateTopicRequest { topic: TOPIC.to_owned(), ..ext::CreateTopicRequest::default() };
-    topics.create_topic(request).await?;
+async fn measure(args: &PublishArgs, cluster: &LocalCluster) -> anyhow::Result<Measured> {
+    let channels = topics::connect(cluster).await?;
+    topics::create(&channels[0], TOPIC, 0).await?;
     let (span, names) = (Duration::from_secs(args.seconds), Arc::new(AtomicU64::new(0)));
     eprintln!("measuring events published one by one ...");
     let one_by_one = one_by_one(&channels, args.window, span, &names).await?;
     eprintln!("measuring publish latency at a tenth of the rate just reached ...");
     let tenth = at_a_tenth(&channels[0], one_by_one.per_second / 10.0, span).await?;
     eprintln!("measuring events published in batches ...");
-    let in_batches = in_batches(&channels, (args.batch, args.batches), span, &names).await?;
+    let in_batches = in_batches(&channels, TOPIC, (args.batch, args.batches), span, &names).await?;
     eprintln!("measuring delivery to one consumer group ...");
     let delivered = deliveries(&channels, names.load(Ordering::Relaxed), span).await?;
     let rows = vec![
@@ -187,10 +181,8 @@ async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measu
 /// Publishes at a fixed rate over one stream. Uses a separate topic, so that these events are not
 /// part of the delivery measurement.
 async fn at_a_tenth(channel: &Channel, a_second: f64, span: Duration) -> anyhow::Result<Figure> {
-    let mut topics = TopicServiceClient::new(channel.clone());
-    let request = ext::CreateTopicRequest { topic: PACED.to_owned(), ..ext::CreateTopicRequest::default() };
-    topics.create_topic(request).await?;
-    let event = |number| pb::Event { topic: PACED.to_owned(), ..event(number) };
+    topics::create(channel, PACED, 0).await?;
+    let event = |number| event_of(PACED, number);
     let publisher = Publisher::start(channel.clone(), a_second.max(1.0) as u32, event)?;
     tokio::time::sleep(span).await;
     let figure =
@@ -246,6 +238,7 @@ async fn one_by_one(
 /// Publishes batches of `batch` events in a closed loop, with `batches` of them in flight.
 pub(super) async fn in_batches(
     channels: &[Channel],
+    topic: &'static str,
     (batch, batches): (u32, u32),
     span: Duration,
     names: &Arc<AtomicU64>,
@@ -258,7 +251,7 @@ pub(super) async fn in_batches(
             let mut latencies = Histogram::<u64>::new(3)?;
             while began.elapsed() < span {
                 let first = names.fetch_add(size, Ordering::Relaxed);
-                let events = (first..first + size).map(event).collect();
+                let events = (first..first + size).map(|number| event_of(topic, number)).collect();
                 let asked_at = Instant::now();
                 let request = pb::PublishBatchRequest { events, allow_duplicate: false };
                 let answer = client.publish_batch(request).await?.into_inner();
@@ -272,6 +265,14 @@ pub(super) async fn in_batches(
         })
     });
     gather(lanes.collect(), began).await
+}
+
+/// Like [`in_batches`], to a new topic that has one partition.
+async fn to_one_partition(args: &PublishArgs, cluster: &LocalCluster) -> anyhow::Result<Figure> {
+    let channels = topics::connect(cluster).await?;
+    topics::create(&channels[0], ONE_PARTITION, 1).await?;
+    let span = Duration::from_secs(args.seconds);
+    in_batches(&channels, ONE_PARTITION, (args.batch, args.batches), span, &Arc::default()).await
 }
 
 /// Like [`in_batches`], through the HTTP API.
@@ -346,9 +347,13 @@ fn check(result: Option<&pb::PublishResponse>) -> anyhow::Result<()> {
 }
 
 pub(super) fn event(number: u64) -> pb::Event {
+    event_of(TOPIC, number)
+}
+
+fn event_of(topic: &str, number: u64) -> pb::Event {
     pb::Event {
         message_id: format!("bench-{number}"),
-        topic: TOPIC.to_owned(),
+        topic: topic.to_owned(),
         schedule_ts: 1,
         payload: Bytes::from_static(&[7; PAYLOAD_BYTES]),
         ..pb::Event::default()
@@ -413,6 +418,7 @@ fn shown(rows: &[Row], tenth_p99_ms: f64, limits: &Limits, machine: HostLoad) ->
 
 pub(super) const TOPIC: &str = "bench";
 const PACED: &str = "bench-paced";
+const ONE_PARTITION: &str = "bench-one-partition";
 const PAYLOAD_BYTES: usize = 256;
 /// The interval at which an idle member checks whether all events are done.
 const PAUSE: Duration = Duration::from_millis(50);

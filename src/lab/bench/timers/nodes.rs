@@ -17,9 +17,9 @@ use super::super::READY_WAIT;
 use super::super::closed_loop::Figure;
 use super::super::member::Member;
 use super::super::paced::Publisher;
+use super::super::topics::fill;
 use super::TimersArgs;
 use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
@@ -116,33 +116,7 @@ async fn schedule(
     count: u64,
     due_ms: impl Fn(u64) -> u64 + Copy + Send + 'static,
 ) -> anyhow::Result<()> {
-    let next = Arc::new(AtomicU64::new(0));
-    let lanes: Vec<JoinHandle<anyhow::Result<()>>> = (0..LANES)
-        .zip(channels.iter().cycle())
-        .map(|(_, channel)| {
-            let (mut client, next) = (EventServiceClient::new(channel.clone()), Arc::clone(&next));
-            tokio::spawn(async move {
-                loop {
-                    let first = next.fetch_add(BATCH, Ordering::Relaxed);
-                    if first >= count {
-                        return Ok(());
-                    }
-                    let numbers = first..(first + BATCH).min(count);
-                    let size = numbers.end - numbers.start;
-                    let events =
-                        numbers.map(|number| event(topic, &format!("{topic}-{number}"), due_ms(number)));
-                    let events = events.collect();
-                    let request = pb::PublishBatchRequest { events, allow_duplicate: false };
-                    let answer = client.publish_batch(request).await?.into_inner();
-                    anyhow::ensure!(u64::try_from(answer.published_count)? == size, "{}", answer.error);
-                }
-            })
-        })
-        .collect();
-    for lane in lanes {
-        lane.await??;
-    }
-    Ok(())
+    fill(channels, count, move |number| event(topic, &format!("{topic}-{number}"), due_ms(number))).await
 }
 
 /// The members of one consumer group, one per node. They acknowledge every delivery.
@@ -244,9 +218,6 @@ const WARM_UP: &str = "warm-up";
 const WARM_UP_EVENTS: u64 = 50_000;
 const FIRES: &str = "fires";
 const BURST: &str = "burst";
-const BATCH: u64 = 1000;
-/// The number of batches in flight.
-const LANES: usize = 6;
 const LEAD_MS: u64 = 3000;
 const PAUSE: Duration = Duration::from_millis(20);
 /// The longest wait for the last delivery.
