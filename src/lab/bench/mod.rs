@@ -4,6 +4,7 @@
 //! and reads on three local nodes. The throughput benchmarks also time plain disk writes in the
 //! same run, as a baseline.
 
+mod backlog;
 mod baseline;
 mod closed_loop;
 mod effects;
@@ -18,6 +19,7 @@ mod paced;
 mod protection;
 mod publish;
 mod reads;
+mod resident;
 mod snapshot;
 mod spans;
 mod timers;

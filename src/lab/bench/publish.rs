@@ -21,6 +21,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
+use super::backlog::{self, EVENTS_MAX};
 use super::baseline::{self, Baseline};
 use super::closed_loop::Figure;
 use super::flush_rate::shared_wait_p99_ms;
@@ -69,6 +70,17 @@ pub struct PublishArgs {
     /// Also measure batches through the HTTP API.
     #[arg(long)]
     http: bool,
+    /// Also measure the replay of this many events of one partition from the archive, in a new
+    /// cluster.
+    #[arg(long, value_name = "EVENTS", value_parser = clap::value_parser!(u64).range(1..=EVENTS_MAX))]
+    replay: Option<u64>,
+    /// Also measure a node's resident memory with this many pending events, and with as many ready
+    /// events, each in a new cluster.
+    #[arg(long, value_name = "EVENTS", value_parser = clap::value_parser!(u64).range(1..=EVENTS_MAX))]
+    memory: Option<u64>,
+    /// Idle time before --memory is measured, in which the nodes return freed memory to the system.
+    #[arg(long, value_name = "SPAN", default_value = "15s", value_parser = crate::bench::spans::fixed_span)]
+    memory_idle: Duration,
 }
 
 /// One row of the table.
@@ -136,7 +148,21 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
         report.text += &format!("\nrecorded: {} MiB", bytes >> 20);
         report.json["recorded_bytes"] = json!(bytes);
     }
+    if let Some(events) = args.replay {
+        let replay = backlog::replay::run(args.consensus, &folder.0, events, baseline);
+        append(&mut report, "replay", replay.with_context(failed)?);
+    }
+    if let Some(events) = args.memory {
+        let memory = backlog::memory::run(args.consensus, &folder.0, events, args.memory_idle);
+        append(&mut report, "memory", memory.with_context(failed)?);
+    }
     Ok(report)
+}
+
+/// Adds `section` to the end of the text, and to the JSON under `key`.
+fn append(report: &mut Report, key: &str, section: Report) {
+    report.text += &format!("\n\n{}", section.text);
+    report.json[key] = section.json;
 }
 
 /// Returns the size of the recording. Fails if a node has stopped recording, because its figures

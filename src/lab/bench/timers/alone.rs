@@ -7,8 +7,8 @@ use chronon_core::events::Timers;
 use chronon_core::types::Timestamp;
 use serde_json::{Value, json};
 
+use super::super::resident::Resident;
 use super::drawn::{Drawn, NOW_MS, YEAR_MS};
-use super::memory::Resident;
 
 /// The results, with `pending` timers in the index.
 #[derive(Debug)]

@@ -22,8 +22,8 @@ use chronon_core::types::{
 };
 use serde_json::{Value, json};
 
+use super::super::resident::Resident;
 use super::drawn::{Drawn, NOW_MS, YEAR_MS};
-use super::memory::Resident;
 
 /// The results, with `pending` timers in the state.
 #[derive(Debug)]

@@ -3,7 +3,6 @@
 mod alone;
 mod applied;
 mod drawn;
-mod memory;
 mod nodes;
 
 use std::path::PathBuf;

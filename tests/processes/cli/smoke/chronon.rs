@@ -160,7 +160,9 @@ const WITHOUT_A_NODE: &[Step] = &[
     run("crash-test test --rounds 1 --disk sync", "/disks/0/acknowledged", "sync"),
     run("bench snapshot --accounts 2 --transfers 1000", "/alone/p50_us", ""),
     run("bench cluster --seconds 1 --windows 1", "/rows/0/chronon", "writes/s"),
-    run("bench publish --seconds 1 --window 1 --batch 1 --batches 1 --http", "/rows/5/figure", "partition"),
+    run("bench publish --seconds 1 --window 1 --batch 1 --batches 1 --http --memory 10 --memory-idle 100ms", "/rows/5/figure", "10 pending"),
+    // This bench fills the journals of three nodes, whatever its flags say.
+    run("bench publish --seconds 1 --window 1 --batch 1 --batches 1 --replay 10", "/replay/per_second", "10 events").long(),
     run("bench protection --seconds 1 --rounds 1 --quota 1", "/flooded_ratio", "median").long(),
     // This bench waits for a quarter of a minute, and gives up on a busy machine.
     run("bench timers --timers 8 --seconds 1 --rate 10 --burst 1 --publishes 1", "/nodes", "").long(),
