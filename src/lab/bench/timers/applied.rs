@@ -128,7 +128,7 @@ impl Applied {
     pub(super) fn words(&self) -> String {
         format!(
             "memory for a scheduled event with its message id: {:.0} bytes resident; a snapshot of all events: {:.1} MB, \
-             written in {:.2} s, restored in {:.2} s",
+             written in {:.2} s, restored in {:.2} s, during which a node does nothing else",
             self.bytes_each(),
             self.snapshot_bytes as f64 / 1e6,
             self.written_in.as_secs_f64(),
@@ -149,6 +149,8 @@ impl Applied {
             "snapshot_bytes": self.snapshot_bytes,
             "snapshot_written_s": self.written_in.as_secs_f64(),
             "snapshot_restored_s": self.restored_in.as_secs_f64(),
+            // `Executor::restore` is one call, so the whole restore is its longest step.
+            "restore_step_max_s": self.restored_in.as_secs_f64(),
         })
     }
 }
