@@ -32,4 +32,4 @@ class Backup(unittest.TestCase):
         self.assertEqual((restored["topics"], restored["events"]), (1, 300))
         for topic in "ab":
             self.assertEqual(target.api.get(f"/v1/topics/{topic}/events/e299")["payload"], "x" * 4000)
-            self.assertEqual(target.api.get(f"/v1/topics/{topic}")["paused"], topic == "b")
+            self.assertEqual(target.api.get(f"/v1/topics/{topic}")["settings"]["paused"], topic == "b")
