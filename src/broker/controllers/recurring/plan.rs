@@ -10,7 +10,7 @@ use crate::api::{CatchUp, Partition, Refused};
 use crate::recurrence::{Series, Terms};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Context, Step, Value};
-use crate::units::usize_of;
+use crate::units::{millis, usize_of};
 use crate::{recurrence, topics};
 
 /// Continues a schedule's plan where it ends.
@@ -30,6 +30,7 @@ pub(crate) fn extend(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringV
     }
     let due_ms = |at: &i64| terms.due_ms((&schedule.topic, &schedule.name), *at);
     let after_ms = start_of_plan(cx, schedule, terms)?;
+    let after_ms = start_of_count(cx, group, schedule, terms)?.map_or(after_ms, |start| start.min(after_ms));
     let mut instants = instants(cx, (schedule, terms), after_ms, AT_ONCE)?;
     // A refused occurrence is never planned again. One that is due needs no room.
     if let Some(room) = room(cx, &partition)? {
@@ -58,6 +59,25 @@ fn start_of_plan(cx: &mut Context<'_>, schedule: &RecurringView, terms: Terms) -
     }
     let next = evaluate(cx, schedule, terms, |series| series.due_after(until_ms, 1))?;
     Ok(next.first().map_or(until_ms, |(at, _)| until_ms.min(at - 1)))
+}
+
+/// Returns the time from which a count runs, if this is the first plan after a declaration whose commit
+/// has overtaken an instant. That instant counts, so it must occur.
+fn start_of_count(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    schedule: &RecurringView,
+    terms: Terms,
+) -> Step<Option<i64>> {
+    // An edit or a restore continues an older count. If that is this young, its ids are still known.
+    let is_recent = |after_ms: &i64| (1..=COMMIT_MS_MAX).contains(&(schedule.until_ms - after_ms));
+    let after_ms = terms.counted_after(&terms.options).filter(is_recent);
+    let Some(after_ms) = after_ms.filter(|_| schedule.revision == schedule.made.op) else { return Ok(None) };
+    if instants(cx, (schedule, terms), after_ms, 1)?.first().is_none_or(|at| *at > schedule.until_ms) {
+        return Ok(None);
+    }
+    let (declared, _) = cx.next_event(group, schedule.made)?;
+    Ok((millis(declared) == schedule.until_ms).then_some(after_ms))
 }
 
 /// Returns the number of further events that a partition can schedule, if it exists.
@@ -138,3 +158,6 @@ pub(super) fn instant_of(name: &EventName) -> Option<i64> {
     let (_, label) = name.message_id.rsplit_once('@')?;
     label.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
 }
+
+/// The longest time that a declaration is expected to take.
+const COMMIT_MS_MAX: i64 = 60_000;
