@@ -6,10 +6,12 @@ use chronon_broker::api::{
     CatchUp, Delivered, Fate, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, WebhookTiming,
 };
 use chronon_broker::io::{Post, PostOutcome};
-use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventStatus};
+use chronon_core::codec;
+use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventStatus, EventsCommand};
+use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, GroupId};
 
-use super::super::names::{FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, SECRET};
+use super::super::names::{FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC, SECRET};
 use super::findings::Findings;
 use super::log_times::LogTimes;
 use crate::config::BrokerSetup;
@@ -24,6 +26,10 @@ pub(crate) struct Customer {
     schedules: BTreeMap<(String, String), Schedule>,
     /// The times of each group's log entries.
     entries: BTreeSet<(GroupId, i64)>,
+    /// The sequence numbers of the finished webhooks that compaction was told to remove.
+    evicted: BTreeSet<u64>,
+    /// The finished webhooks whose fates had no history.
+    without_history: BTreeSet<String>,
     is_fixed_posted: bool,
     healed_ms: i64,
 }
@@ -60,8 +66,16 @@ impl Customer {
     }
 
     pub(super) fn logged(&mut self, group: GroupId, entry: &Entry) {
-        if self.is_present {
-            self.entries.insert((group, (entry.header().timestamp().as_nanos() / MILLISECOND) as i64));
+        if !self.is_present {
+            return;
+        }
+        self.entries.insert((group, (entry.header().timestamp().as_nanos() / MILLISECOND) as i64));
+        for command in commands(entry.payload()).map_while(Result::ok) {
+            if let Ok(EventsCommand::Carry { topic, ended, .. }) = codec::decode(command.body.as_slice())
+                && topic == LIVE_TOPIC
+            {
+                self.evicted.extend(ended);
+            }
         }
     }
 
@@ -171,7 +185,13 @@ impl Customer {
                         described.events.len()
                     )
                 });
-                described.events.iter().for_each(|fate| webhook.told(fate, findings));
+                for fate in &described.events {
+                    // An event's history goes with it, so each eviction in the log excuses one webhook.
+                    let is_gone = fate.report.attempts.is_empty()
+                        && fate.report.statuses.event == EventStatus::Processed;
+                    self.without_history.extend(is_gone.then(|| webhook.call.id.clone()));
+                    webhook.told(fate, is_gone && self.without_history.len() <= self.evicted.len(), findings);
+                }
             }
             _ => {}
         }
@@ -210,10 +230,14 @@ impl Customer {
         let secrets = post.headers.iter().filter(|(_, value)| value.contains(SECRET)).count();
         let is_as_asked = post.target == url && header("Authorization") == secret && secrets == 1;
         findings.check("WebhookAsAsked", is_as_asked, || {
-            format!("expected {id} to be posted to {url} with its own header, but got {post:?}")
+            let target = &post.target;
+            format!("expected event {id} to go to {url} with its own secret, but it went to {target} with {secrets}")
         });
         findings.check("PayloadIntact", post.body == body, || {
-            format!("expected the post of {id} to have its body, but got {post:?}")
+            format!(
+                "expected the post of event {id} to have its body, but it has {} other bytes",
+                post.body.len()
+            )
         });
     }
 
@@ -281,7 +305,7 @@ impl Customer {
 
 impl Webhook {
     /// Compares a fate with the posts that the receiver saw.
-    fn told(&mut self, Fate { report, .. }: &Fate, findings: &mut Findings) {
+    fn told(&mut self, Fate { report, .. }: &Fate, is_evicted: bool, findings: &mut Findings) {
         let (id, status) = (&self.call.id, report.statuses.event);
         let attempts = report.attempts.first().map_or(&[][..], Vec::as_slice);
         let is_seen = |attempt: &DeliveryAttempt| {
@@ -295,6 +319,7 @@ impl Webhook {
         let is_in_order =
             attempts.windows(2).all(|pair| pair[0].at <= pair[1].at && pair[1].number - pair[0].number <= 1);
         let ends_right = match (status, attempts.last()) {
+            _ if is_evicted => self.posts.iter().any(|(_, status)| *status == Some(200)),
             (EventStatus::Processed, last) => {
                 last.is_some_and(|last| last.outcome == AttemptOutcome::Succeeded)
             }
