@@ -260,13 +260,16 @@ impl SessionPool {
         self.link = None;
         self.busy_since = None;
         let now = Instant::now();
+        let is_first_redirect = to.is_some() && self.redirected_since.is_none();
         // A node that is cut off from its peers keeps naming its last leader, which may be itself.
         let is_stale = now - *self.redirected_since.get_or_insert(now) > self.config.attempt_timeout;
         let named = to.filter(|_| !is_stale).and_then(|node| self.nodes.get(&node).copied());
         self.address = named.unwrap_or_else(|| self.next_in_turn());
         // Try each address without delay. After a full round, pause to let the cluster recover.
+        // Two nodes may name each other, so only the first redirect in a row skips that pause.
         self.failovers += 1;
-        self.hold_until = if self.failovers > self.config.addresses.len() { now + PAUSE } else { now };
+        let pauses = self.failovers > self.config.addresses.len() && !(is_first_redirect && named.is_some());
+        self.hold_until = if pauses { now + PAUSE } else { now };
         for work in self.sessions.iter_mut().filter_map(|session| session.work.as_mut()) {
             work.state = WorkState::Due(now);
         }

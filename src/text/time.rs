@@ -95,6 +95,9 @@ impl FromStr for Time {
         if is_digits(text) {
             return Err(refuse("a bare number can be a date, seconds or milliseconds"));
         }
+        if !text.as_bytes().windows(4).any(|year| year.iter().all(u8::is_ascii_digit)) {
+            return Err(refuse("it needs a date with a year of four digits"));
+        }
         let utc = UTC_SUFFIXES.iter().find_map(|suffix| text.strip_suffix(suffix));
         // `Etc/UTC` is a zone name, not a suffix.
         let utc = utc.filter(|rest| !rest.ends_with('/'));

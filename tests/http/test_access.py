@@ -26,7 +26,7 @@ ROWS = {
     "scheduleWebhook": ("not publish", {"url": "http://127.0.0.1:1/"}),
     "publish": ("not publish", None),
     "publishBatch": ("not publish", {"events": [{}]}),
-    "replaceEvent": ("not publish", None),
+    "replaceEvent": ("not publish", {"in": "1s"}),
     "moveEvent": ("not publish", {"in": "1s"}),
     "cancelEvent": ("not publish", None),
     "listEvents": ("not read", None),

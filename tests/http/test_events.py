@@ -32,7 +32,8 @@ class Events(SharedNodeTest):
     def test_a_replacement_cancels_the_scheduled_event_and_only_a_debounce_fires_again(self):
         event = f"{self.topic}/events/a"
         self.assertEqual(self.api.put(event, {"payload": "old", "in": "1h"}, 201)["replaced"], 0)
-        self.assertEqual(self.api.put(event, {"payload": "new"}, 201)["replaced"], 1)
+        self.assertEqual(self.api.put(event, {"payload": "new"}, 400)["field"], "at")
+        self.assertEqual(self.api.put(event, {"payload": "new", "in": "0s"}, 201)["replaced"], 1)
         until(lambda: self.api.get(event)["state"] == "ready")
         self.assertEqual(self.api.get(event)["payload"], "new")
         self.assertEqual(self.api.put(event, {"in": "1h"})["status"], "duplicate")

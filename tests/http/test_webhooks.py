@@ -33,10 +33,12 @@ class Webhooks(SharedNodeTest):
     def test_a_webhook_is_replaced_only_by_a_webhook(self):
         first = {"url": f"{self.receiver.url}/old", "id": "w", "in": "1h"}
         topic = f"/v1/topics/{self.api.post('/v1/webhooks', first, 201)['topic']}"
-        self.assertIn("holds webhooks", self.api.put(f"{topic}/events/w", {"payload": "x"}, 400)["detail"])
+        self.assertIn("holds webhooks", self.api.put(f"{topic}/events/w", {"in": "2h"}, 400)["detail"])
         self.assertIn("holds webhooks", self.api.put(f"{topic}/schedules/w", {"every": "1h"}, 400)["detail"])
         second = {"url": f"{self.receiver.url}/new", "id": "w", "headers": {"X-Key": "k"}, "replace": True}
         self.api.post("/v1/webhooks", second | {"every": "1h"}, 400)
+        self.assertIn("does not keep the old time", self.api.post("/v1/webhooks", second, 400)["detail"])
+        second |= {"in": "0s"}
         self.assertEqual(self.api.post("/v1/webhooks", second, 201)["replaced"], 1)
         path, headers, _ = self.receiver.next()
         self.assertEqual((path, headers["x-key"]), ("/new", "k"))

@@ -85,6 +85,15 @@ class Files(nodes.SharedNodeTest):
         self.assertEqual(self.load(content, "--past", "skip")[1], counts(duplicates=1) | {"skipped": 1})
         self.assertEqual(self.load(content, "--past", "publish")[1], counts(accepted=1, duplicates=1))
 
+    def test_a_time_is_never_read_from_only_some_of_its_columns_or_in_two_orders(self):
+        self.assertIn("merge it into `at`", self.load("id,at,Time,payload\na,2099-01-05,09:00,x\n")[2])
+        content = "id,at,Time Zone\na,13/01/2099 09:00,Asia/Tokyo\nb,01/14/2099 09:00,UTC\nc,2020-01-05,\n"
+        _, answer, log = self.load(content)
+        self.assertEqual(answer, counts(accepted=2, refused=1))
+        self.assertEqual(self.event("a")["due"], "2099-01-13T00:00:00.000Z")
+        self.assertIn("line 3: `at`: `01/14/2099 09:00` has day and month in another order", log)
+        self.assertIn("1 row had a past time or none", log)
+
     def test_a_row_that_ends_before_its_delay_is_refused(self):
         status, _, log = self.load("id,payload,in\na,hello\n")
         self.assertEqual((status, "ends before the column `in`" in log), (1, True))

@@ -168,7 +168,10 @@ pub(super) fn known(cx: &mut Context<'_>, topic: &str, event: &EventName) -> Ste
             "{unknown}; one is scheduled under partition key {key:?}: pass it as partition_key (--partition-key)"
         ),
         None if event.partition_key.is_empty() => {
-            format!("{unknown}; if it was published with a partition_key, pass that too (--partition-key)")
+            format!(
+                "{unknown}; a recurring schedule has calls of its own, and an event that was published with a \
+                 partition_key needs that too (--partition-key)"
+            )
         }
         None => unknown,
     })

@@ -72,6 +72,7 @@ fn a_refusal_names_the_cause() {
         ("2027-01-05 09:00 PM", None, "is not a time"),
         ("2027-01-05 09:00 PST", None, "is not a time"),
         ("2027-01-05 09 30", None, "is not a time"),
+        ("09:00", None, "it needs a date"),
         ("01/05/2027", None, "is not a time"),
         ("", None, "is not a time"),
     ] {

@@ -81,6 +81,14 @@ impl Table {
                 );
             }
         }
+        let is_part_of_time = |name: &str| PARTS_OF_TIME.iter().any(|part| name.eq_ignore_ascii_case(part));
+        if let Some((name, _)) = columns.iter().find(|(name, _)| is_part_of_time(name)) {
+            bail!(
+                "line {number}: the column {} would not count towards the due time; merge it into `at`, or start \
+                 its name with `meta.`",
+                quoted(name)
+            );
+        }
         Ok(Self { reader, columns, is_padded: names[1..width].iter().all(|name| name.starts_with(' ')) })
     }
 
@@ -195,3 +203,5 @@ const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// The number of lines with text that may precede the header.
 const TITLE_LINES_MAX: usize = 20;
 const COLUMNS_MAX: usize = 256;
+/// Names of columns that suggest that `at` has only a part of the time.
+const PARTS_OF_TIME: [&str; 3] = ["time", "date", "hour"];

@@ -17,11 +17,13 @@ pub(super) enum DateOrder {
 pub(super) struct Dates {
     order: Option<DateOrder>,
     is_order_used: bool,
+    /// True if the first date that could be read in only one way had its day first.
+    was_day_first: Option<bool>,
 }
 
 impl Dates {
     pub(super) fn new(order: Option<DateOrder>) -> Self {
-        Self { order, is_order_used: false }
+        Self { order, is_order_used: false, was_day_first: None }
     }
 
     pub(super) fn is_order_unused(&self) -> bool {
@@ -80,6 +82,11 @@ impl Dates {
                 ));
             }
         };
+        if first != second && *self.was_day_first.get_or_insert(is_day_first) != is_day_first {
+            return Err(format!(
+                "`{text}` has day and month in another order than an earlier row; correct one"
+            ));
+        }
         Ok(Some(if is_day_first { (year, second, first) } else { (year, first, second) }))
     }
 }

@@ -33,7 +33,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::pairs::warn_of_overridden_meta;
 use super::{ServerArgs, block_on, connect};
-use crate::output::{Answer, Format, note, print_and_exit, progress, warn};
+use crate::output::{Answer, Format, counted, note, print_and_exit, progress, warn};
 use crate::times::ZoneArgs;
 use batch::Batch;
 use chronon_client::events::Events;
@@ -60,7 +60,7 @@ pub(super) struct ImportArgs {
     #[arg(long, value_name = "ORDER", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     date_order: Option<DateOrder>,
     /// The rows whose `at` has passed: publish them as due at once, or skip them [default: publish, but
-    /// refuse them once the topic has forgotten ids].
+    /// refuse them if the topic may have forgotten ids].
     #[arg(long, value_name = "ACTION", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     past: Option<Past>,
     /// The encoding of the file [default: UTF-8, or UTF-16 if the file starts like it].
@@ -117,6 +117,9 @@ pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> 
     result?;
     if summary.is_empty() {
         warn(format_args!("{name} has no rows"));
+    }
+    if let Some(count) = summary.early_rows() {
+        warn(format_args!("{} had a past time or none, which means at once", counted(count, "row")));
     }
     for flag in reading.unused_flags().filter(|_| summary.refused == 0) {
         warn(format_args!("{flag} had no effect: no row depends on it"));

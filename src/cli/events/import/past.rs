@@ -39,5 +39,5 @@ pub(super) async fn choose(events: &Events, topic: &str, id: &str) -> Result<Pas
     Ok(if is_old { Past::Refuse } else { Past::Publish })
 }
 
-pub(super) const REFUSED: &str = "`at` has passed, and the topic no longer knows all its ids, so this row \
+pub(super) const REFUSED: &str = "`at` has passed, and the topic may have forgotten ids, so this row \
     may have been delivered before; give --past skip or --past publish";

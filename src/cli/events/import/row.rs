@@ -69,7 +69,7 @@ impl Column {
             "id" => Self::Id,
             "at" => Self::At,
             "in" => Self::In,
-            "zone" => Self::Zone,
+            "zone" | "timezone" | "time_zone" | "tz" => Self::Zone,
             "payload" => Self::Payload,
             "payload_base64" => Self::Base64,
             "key" => Self::Key,

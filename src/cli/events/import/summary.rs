@@ -63,6 +63,11 @@ impl Summary {
         }
     }
 
+    /// Returns the number of rows that were due at once, if others were not.
+    pub(super) fn early_rows(&self) -> Option<u64> {
+        self.range.map(|_| self.due_now).filter(|count| *count > 0 && self.accepted > 0)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.valid + self.refused + self.skipped.unwrap_or(0) == 0
     }

@@ -51,8 +51,8 @@ pub(crate) struct WebhookArgs {
     /// posted again; a known name changes its schedule [default: random].
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
-    /// Replace the scheduled webhook with this --id.
-    #[arg(long, requires = "id", conflicts_with_all = ["cron", "every"])]
+    /// Replace the scheduled webhook with this --id. It needs --in or --at.
+    #[arg(long, requires_all = ["id", "when"], conflicts_with_all = ["cron", "every"])]
     replace: bool,
     /// With --replace: post even if the last webhook of this --id has already become due. Repeated
     /// calls then debounce.

@@ -46,6 +46,8 @@ def time(name: str, value: Time | None, zone: str | None = None) -> str | None:
 def timing(delay: Span | None, at: Time | None, zone: str | None) -> Fields:
     if delay is not None and at is not None:
         raise ValueError("give either delay= or at=, and not both")
+    if not isinstance(zone, str | None):
+        raise TypeError(f'zone must be a name such as "Europe/Berlin", not a {type(zone).__name__}')
     return present({"in": span("delay", delay), "at": time("at", at, zone), "zone": zone})
 
 

@@ -165,6 +165,15 @@ input! {
     } timing recurrence
 }
 
+/// Refuses a replacement without a time, whose sender probably expects the old time to stay.
+pub(crate) fn check_replacement(timing: &Timing<'_>) -> Result<(), Problem> {
+    if timing.after.is_none() && timing.at.is_none() {
+        let why = "a replacement does not keep the old time; give `at` or `in`, which may be \"0s\"";
+        return Err(Problem::invalid("at", why));
+    }
+    Ok(())
+}
+
 /// Gives an event its due time and its time to live.
 pub(crate) fn timed(
     event: NewEvent,

@@ -151,7 +151,8 @@ impl From<FileError> for Problem {
 }
 
 const RESTORE_METHOD: &str = "/cronos_db.ext.v1.ClusterService/Restore";
-const ADVICE: &str = "; an encrypted backup needs `chronon cluster restore`";
+const ADVICE: &str =
+    "; send it with `curl --data-binary`. An encrypted backup needs `chronon cluster restore`";
 const WRONG_ITEM: &str = "the broker sent an answer of another kind of call";
 const UNKNOWN_RECORD: &str =
     "the backup has a record of an unknown kind; restore it with the version that wrote it, or a newer one";

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use crate::http::api::context::Context;
 use crate::http::api::model::content::Ids;
 use crate::http::api::model::event::{Acceptance, Receipt};
-use crate::http::api::model::inputs::{EventInput, PublishInput, ReplaceInput, timed};
+use crate::http::api::model::inputs::{EventInput, PublishInput, ReplaceInput, check_replacement, timed};
 use crate::http::api::model::recurrence::{Repetition, occurrence_expires};
 use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::{Code, Problem};
@@ -77,6 +77,9 @@ async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Sto
 
 async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Stored<Receipt>, Problem> {
     let (topic, id, started) = (cx.topic(), cx.path("id"), Instant::now());
+    if input.debounce != Some(true) {
+        check_replacement(&input.timing())?;
+    }
     let event =
         timed(input.take_content(id.clone())?, input.timing(), input.ttl, &mut Calendar::new(cx.now()))?;
     let done =

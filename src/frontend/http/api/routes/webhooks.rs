@@ -8,7 +8,7 @@ use super::publish::counted;
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{CONTENT_TYPE, JSON, payload_bytes};
 use crate::http::api::model::event::Receipt;
-use crate::http::api::model::inputs::WebhookInput;
+use crate::http::api::model::inputs::{WebhookInput, check_replacement};
 use crate::http::api::model::recurrence::{Repetition, occurrence_expires};
 use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::Problem;
@@ -28,6 +28,9 @@ async fn schedule(cx: Context, _: Nothing, input: WebhookInput) -> Result<Stored
             (WebhookTiming::Recurring { cron, zone, every_ms, options }, occurrence_expires(input.ttl)?)
         }
         None => {
+            if input.replace == Some(true) && input.debounce != Some(true) {
+                check_replacement(&input.timing())?;
+            }
             let due = calendar.due(input.timing())?;
             (WebhookTiming::Once(due), calendar.expires(due, input.ttl)?)
         }
