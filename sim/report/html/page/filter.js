@@ -54,7 +54,9 @@ class Filter {
     this.families = facts.kinds.map((kind) => FAMILIES.findIndex((family) => family.kinds.includes(kind)));
     this.kinds = this.families.map((family) => FAMILIES[family]?.shown ?? true);
     this.lanes = facts.lanes.map(() => true);
-    this.group = facts.failure?.group ?? facts.groups[0].id;
+    // The brokers' invariants name no group.
+    const events = facts.failure?.breaks ? facts.groups.find(({ kind }) => kind === "events") : undefined;
+    this.group = facts.failure?.group ?? (events ?? facts.groups[0]).id;
     this.op = 0;
     // What the run ended with is looked for first, whatever it is.
     if (facts.failure && run.steps) this.showFamily(this.families[run.step_kind[run.steps - 1]]);

@@ -147,12 +147,14 @@ class Lanes {
   drawBand(pen, band, x, y, width, height) {
     const [what, view] = [this.run.facts.bands[this.run.band_what[band]], this.run.band_view[band]];
     const colour = this.views[view % VIEW_COLOURS];
+    const isRaft = this.run.facts.groups.some(({ id, consensus }) => id === this.run.band_group[band] && consensus === "raft");
+    const name = `${isRaft ? "term" : "view"} ${viewName(view)}`;
     const texts = {
-      primary: `leads view ${viewName(view)}`,
-      backup: `follows view ${viewName(view)}`,
-      learner: `learns in view ${viewName(view)}`,
+      primary: `leads ${name}`,
+      backup: `follows ${name}`,
+      learner: `learns in ${name}`,
       outside: "is not a member",
-      "view-change": `changes to view ${viewName(view)}`,
+      "view-change": isRaft ? `has no leader in ${name}` : `changes to ${name}`,
       down: "is down",
       recovering: "is recovering",
       halted: "has halted",

@@ -62,7 +62,7 @@ function tellWhy(run, door, select) {
 }
 
 /** How a run ends that breaks no promise. */
-const ENDS = { panic: "panicked", halt: "halted", spins: "looped without time advancing" };
+const ENDS = { panic: "panicked", halt: "halted", spins: "looped without time advancing", unexpected: "missed an expectation" };
 
 /** A text in which a click on an op shows what became of it. */
 function withOps(text, follow) {
