@@ -11,7 +11,7 @@
 //! | `search/shrink/candidates.rs`: `resets` | Its removal from a failing run |
 //! | `search/edit.rs` | Its adjustment when a node, group or client is removed, if it names one |
 
-use std::num::NonZeroU64;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::ops::{Deref, DerefMut};
 
 use chronon_core::types::Protocols;
@@ -20,7 +20,7 @@ use super::staged::draw_staged;
 use super::{BrokerSetup, Habits, TopicModel, WorldConfig};
 use crate::faults::staged::StagedFault;
 use crate::random::{Purpose, Randomness};
-use crate::time::SECOND;
+use crate::time::{MICROSECOND, SECOND};
 
 /// The complete description of one run. Dereferences to its [`WorldConfig`].
 ///
@@ -42,6 +42,14 @@ pub struct Setup {
     pub consensus: Protocols,
     /// Number of applied entries after which a Raft group takes a snapshot.
     pub snapshot_threshold: Option<NonZeroU64>,
+    /// True if the peers of a killed process see its connections close.
+    pub close_on_kill: bool,
+    /// Mean time between spurious resets of connections between nodes, or 0 for none.
+    pub reset_every_ns: u64,
+    /// Number of writes a second beyond which a node's disk stalls.
+    pub disk_writes_max: Option<NonZeroU32>,
+    /// The gap that nodes keep between small flushes even if their disks never stall.
+    pub flush_gap_ns: u64,
 }
 
 impl Setup {
@@ -62,6 +70,15 @@ impl Setup {
         let mut setup = Self::from(world);
         setup.staged = draw_staged(&randomness, &setup.world);
         setup.habits = Habits::draw(&mut draw(HABITS));
+        let mut connections = draw(CONNECTIONS);
+        setup.close_on_kill = connections.coin();
+        setup.reset_every_ns = *connections.pick(&[0, 0, SECOND, 5 * SECOND]);
+        let mut pacing = draw(PACING);
+        if pacing.below(8) == 0 {
+            setup.disk_writes_max = NonZeroU32::new(*pacing.pick(&[250, 500, 2_000]));
+            // The clients of a seed are too slow for a node to detect the limit, so most get a gap.
+            setup.flush_gap_ns = *pacing.pick(&[0, 500, 2_000, 2_000]) * MICROSECOND;
+        }
         if setup.has_kind("events") {
             setup.topics = TopicModel::draw(&mut draw(TOPICS));
             let mut draw = draw(EVENTS);
@@ -109,6 +126,10 @@ impl From<WorldConfig> for Setup {
             topics: TopicModel::default(),
             consensus: Protocols::default(),
             snapshot_threshold: None,
+            close_on_kill: false,
+            reset_every_ns: 0,
+            disk_writes_max: None,
+            flush_gap_ns: 0,
         }
     }
 }
@@ -145,3 +166,7 @@ const HABITS: u64 = 100;
 const TOPICS: u64 = 101;
 /// Draw key for the further settings of the event workload.
 const EVENTS: u64 = 102;
+/// Draw key for the closes and resets of connections.
+const CONNECTIONS: u64 = 155;
+/// Draw key for the disks' limit on writes and the gap between flushes.
+const PACING: u64 = 123;

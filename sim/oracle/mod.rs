@@ -31,7 +31,9 @@ use bytes::Bytes;
 use chronon_core::engine::{DiskDone, DiskOp, FileId};
 use chronon_core::kernel::{Attempt, AttemptResult, Command, DeadPage};
 use chronon_core::node::{Answer, Effect, Freshness, GroupStatus, Input, Limits, NodeStatus, Timeouts};
-use chronon_core::types::{Blob, Entry, GroupId, GroupInit, Membership, NodeId, Now, Op, Protocols, View};
+use chronon_core::types::{
+    Blob, Entry, GroupId, GroupInit, Membership, Monotonic, NodeId, Now, Op, Protocols, View,
+};
 use serde::{Deserialize, Serialize};
 
 pub use consensus::abdication::AbdicateQuiet;
@@ -520,6 +522,11 @@ pub trait Oracle: Send {
         let _ = (node, is_held);
     }
 
+    /// Records that `node` is told, at `now` on its own clock, that its connection to `peer` has closed.
+    fn observe_close(&mut self, node: NodeId, peer: NodeId, now: Monotonic) {
+        let _ = (node, peer, now);
+    }
+
     /// Returns true if the oracle receives observations of this kind. The default is all but
     /// [`Kind::Lost`].
     fn wants(&self, kind: Kind) -> bool {
@@ -612,6 +619,10 @@ impl OracleSet {
 
     pub(crate) fn see_archive_hold(&mut self, node: NodeId, is_held: bool) {
         self.oracles.iter_mut().for_each(|oracle| oracle.observe_archive_hold(node, is_held));
+    }
+
+    pub(crate) fn see_close(&mut self, node: NodeId, peer: NodeId, now: Monotonic) {
+        self.oracles.iter_mut().for_each(|oracle| oracle.observe_close(node, peer, now));
     }
 
     pub(crate) fn see_kill(&mut self, node: NodeId) {

@@ -174,6 +174,9 @@ impl<'a, A: ChrApplication> Player<'a, A> {
                 self.node = Some(node.with_snapshot_threshold(entries));
             }
             Record::HoldArchives(is_held) if let Some(node) = &mut self.node => node.hold_archives(is_held),
+            Record::ConnectionClosed(now, peer) if let Some(node) = &mut self.node => {
+                node.connection_closed(now, peer);
+            }
             Record::NodeInput(now, NodeInput(input)) if self.node.is_some() => {
                 if let Input::Message { from, .. } = &input {
                     self.report.peers.insert(*from);

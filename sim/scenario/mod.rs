@@ -46,6 +46,7 @@ mod shape;
 mod staged;
 mod value;
 
+use std::num::NonZeroU32;
 use std::ops::Range;
 use std::path::Path;
 
@@ -105,6 +106,10 @@ impl Scenario {
         config.disks_lost_max = file.disks_lost_max.map_or(config.disks_lost_max, Count::get);
         config.heal_ns = file.heal.map_or(config.heal_ns, |heal| heal.0);
         file.cluster.apply(&mut config)?;
+        config.close_on_kill = file.cluster.close_on_kill;
+        config.reset_every_ns = file.cluster.reset_every.map_or(0, |every| every.0);
+        config.disk_writes_max = file.cluster.disk_writes_max.and_then(|most| NonZeroU32::new(most.get()));
+        config.flush_gap_ns = file.cluster.flush_gap.map_or(0, |gap| gap.0);
         config.operations_min = file.operations_min.unwrap_or(config.operations_min);
         let cluster = file.cluster.id.map_or(config.groups[0].cluster, |id| ClusterId::new(u128::from(id)));
         config.groups = groups(&file.group, kinds, &nodes, cluster)?;

@@ -97,9 +97,13 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> f
     put(f, "disk_barrier", disk.barrier_ns, u.barrier_ns, span)?;
     // `disk_allocate` defaults to `disk_barrier`.
     put(f, "disk_allocate", disk.allocate_ns, disk.barrier_ns, span)?;
+    put(f, "disk_writes_max", config.disk_writes_max.map_or(0, u32::from), 0, plain)?;
+    put(f, "flush_gap", config.flush_gap_ns, usual.flush_gap_ns, span)?;
     put(f, "delay", config.net.delay_ns, usual.net.delay_ns, span)?;
     put(f, "loss", config.net.loss_ppm, usual.net.loss_ppm, share)?;
     put(f, "duplicate", config.net.duplicate_ppm, usual.net.duplicate_ppm, share)?;
+    put(f, "close_on_kill", config.close_on_kill, usual.close_on_kill, plain)?;
+    put(f, "reset_every", config.reset_every_ns, usual.reset_every_ns, span)?;
     put(f, "drift_ppm", config.clocks.drift_ppm, usual.clocks.drift_ppm, plain)?;
     put(f, "wall_offset", config.clocks.offset_ns, usual.clocks.offset_ns, span)?;
     write_node(f, config, usual)

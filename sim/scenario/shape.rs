@@ -77,9 +77,14 @@ pub(super) struct ClusterShape {
     disk_barrier: Option<Ns>,
     /// Defaults to `disk_barrier`.
     disk_allocate: Option<Ns>,
+    pub(super) disk_writes_max: Option<Count>,
+    pub(super) flush_gap: Option<Ns>,
     delay: Option<Ns>,
     loss: Option<Share>,
     duplicate: Option<Share>,
+    #[serde(default)]
+    pub(super) close_on_kill: bool,
+    pub(super) reset_every: Option<Timer>,
     drift_ppm: Option<Drift>,
     wall_offset: Option<Ns>,
     segment_bytes: Option<u64>,

@@ -70,9 +70,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.agenda.put(first, item);
     }
 
-    /// Delivers a message, unless its link was cut in the meantime. Also drops it if the receiver
-    /// has since been downgraded below the message's protocol version.
+    /// Delivers a message, unless its link was cut or closed in the meantime. Also drops it if the
+    /// receiver has since been downgraded below the message's protocol version.
     pub(super) fn message_arrives(&mut self, from: usize, to: usize, packet: Packet) {
+        if self.machines[from].closed_at.is_some_and(|at| at <= self.now) {
+            return;
+        }
         let (from, receiver) = (self.nodes[from], self.nodes[to]);
         if self.net.is_cut(Endpoint::Node(from), Endpoint::Node(receiver)) {
             return;

@@ -6,11 +6,11 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
-use chronon_core::types::{GroupId, NodeId, Op};
+use chronon_core::types::{GroupId, Nanos, NodeId, Op};
 
-use crate::config::{Setup, WorldConfig};
+use crate::config::Setup;
 use crate::env::clock::SimClock;
-use crate::env::disk::{DiskImage, SimDisk};
+use crate::env::disk::{DiskImage, SimDisk, WriteLimit};
 use crate::faults::plan::{Aim, Misread};
 use crate::panics::GUARD;
 use crate::random::{Purpose, Randomness};
@@ -26,6 +26,7 @@ pub(super) struct Machine<A: ChrApplication> {
     /// Number of boots so far.
     pub(super) boot: u64,
     pub(super) disk: SimDisk,
+    write_limit: Option<WriteLimit>,
     pub(super) clock: SimClock,
     /// The numbers of the corrupt flushes.
     pub(super) rotted: BTreeSet<u64>,
@@ -40,6 +41,8 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) stalled_until: WorldTime,
     /// The operations that became due during the stall, in order.
     pub(super) stalled: Vec<DiskOpId>,
+    /// The time from which the messages of a killed process no longer arrive, until the next boot.
+    pub(super) closed_at: Option<WorldTime>,
     paused: bool,
     held: Vec<Input>,
     /// The latest protocol version that the installed build supports.
@@ -102,7 +105,7 @@ pub(super) struct Process<A: ChrApplication> {
 const HELD_MAX: usize = 10_000;
 
 impl<A: ChrApplication> Machine<A> {
-    pub(super) fn new(config: &WorldConfig, node: NodeId, randomness: Randomness) -> Self {
+    pub(super) fn new(config: &Setup, node: NodeId, randomness: Randomness) -> Self {
         let mut draw = randomness.draw(Purpose::Clock, node.get(), &[]);
         let (drift_max, offset_max) = (u64::from(config.clocks.drift_ppm), config.clocks.offset_ns);
         let drift = draw.between(0, 2 * drift_max) as i64 - drift_max as i64;
@@ -113,6 +116,7 @@ impl<A: ChrApplication> Machine<A> {
             process: None,
             boot: 0,
             disk: SimDisk::new(node.get(), config.disk, randomness),
+            write_limit: config.disk_writes_max.map(WriteLimit::new),
             clock,
             rotted: BTreeSet::new(),
             before_reuse: BTreeMap::new(),
@@ -120,6 +124,7 @@ impl<A: ChrApplication> Machine<A> {
             timeouts: Vec::new(),
             stalled_until: WorldTime::ZERO,
             stalled: Vec::new(),
+            closed_at: None,
             paused: false,
             held: Vec::new(),
             speaks: config.protocol,
@@ -233,6 +238,13 @@ impl<A: ChrApplication> Machine<A> {
         self.misreads_in = None;
     }
 
+    /// Submits a disk operation. Returns the time at which it is due, unless the disk stalls.
+    pub(super) fn submit(&mut self, now: WorldTime, op: DiskOp) -> WorldTime {
+        let is_write = matches!(op, DiskOp::Write { .. } | DiskOp::Put { .. });
+        let start = self.write_limit.as_mut().filter(|_| is_write).map_or(now, |limit| limit.admit(now));
+        self.disk.submit(start, op)
+    }
+
     /// Completes a disk operation, applying any fault that it triggers.
     pub(super) fn complete(&mut self, id: DiskOpId) -> Option<DiskDone> {
         let op = self.disk.operation(id)?;
@@ -288,7 +300,7 @@ pub(super) fn concerned(input: &Input) -> Option<GroupId> {
 impl<A: ChrApplication> Process<A> {
     pub(super) fn new(config: &Setup, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
         let node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
-        let mut node = node.guarded(GUARD);
+        let mut node = node.guarded(GUARD).with_flush_gap_min(Nanos::from_nanos(config.flush_gap_ns));
         if let Some(entries) = config.snapshot_threshold {
             node = node.with_snapshot_threshold(entries);
         }

@@ -142,6 +142,10 @@ enum Item {
     Disk { machine: usize, boot: u64, id: DiskOpId },
     /// A message between nodes arrives.
     Message { from: usize, to: usize, packet: Packet },
+    /// A process learns that its connection to another node has closed.
+    Close { from: usize, to: usize, boot: u64 },
+    /// Connections between nodes are reset without a cause.
+    Reset,
     /// A client's request arrives.
     Request { session: usize, to: usize, route: Route, request: Box<Request> },
     /// A reply arrives at a client.
@@ -481,6 +485,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if self.brokers.is_some() {
             self.put_broker_event(0, BrokerEvent::Tick);
         }
+        self.schedule_reset();
         self.expect_faults();
         self.agenda.put(WorldTime::from_nanos(config.faults_ns), Item::Heal);
         Ok(())
@@ -509,6 +514,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Item::Timeout { machine } => self.timeout(machine),
             Item::Disk { machine, boot, id } => self.disk_due(machine, boot, id),
             Item::Message { from, to, packet } => self.message_arrives(from, to, packet),
+            Item::Close { from, to, boot } => self.close_arrives(from, to, boot),
+            Item::Reset => self.reset_connections(),
             Item::Request { session, to, route, request } => {
                 self.request_arrives(session, to, route, *request)
             }

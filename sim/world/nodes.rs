@@ -30,6 +30,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return;
         }
         machine.boot += 1;
+        machine.closed_at = None;
         corruption::cure(&mut machine.disk);
         let (node, boot) = (machine.node, machine.boot);
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot]).bytes32();
@@ -162,7 +163,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.oracles.see(self.now, &Observed::DiskSubmitted { node, op: &op });
                 machine.note_overwritten(&op);
                 let (dies, kind) = (machine.dies_at_this_disk_op(&op), DiskOpKind::of(&op));
-                let due = machine.disk.submit(self.now, op);
+                let due = machine.submit(self.now, op);
                 self.agenda.put(due, Item::Disk { machine: index, boot, id });
                 self.tally.disk_ops += 1;
                 if let Some(down_ns) = dies {
@@ -193,7 +194,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::Halt(reason) if let Some(down_ns) = self.machines[index].stops_for() => {
                 let (node, line) = (self.machines[index].node, format_args!("{reason}"));
                 self.trace.note(self.now, Entity::Node(node), "halt", [node.get(), 1], line);
-                self.crash(index, down_ns);
+                self.crash_process(index, down_ns);
             }
             Effect::Halt(HaltReason::Storage { what }) if self.may_halt(index, &what) => {
                 let (node, line) = (self.machines[index].node, format_args!("{what}"));
@@ -214,7 +215,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Reads the process's deadline after a boot or a step, and schedules its timeout.
-    fn schedule_timeout(&mut self, index: usize) {
+    pub(super) fn schedule_timeout(&mut self, index: usize) {
         self.machines[index].ask_when_due();
         self.put_timeout(index);
     }

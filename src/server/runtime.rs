@@ -46,7 +46,7 @@ use crate::net::peer_resolver::Place;
 use crate::net::peers::{LocalNode, Peers};
 use crate::net::raft_carrier::RaftPort;
 use crate::net::tls::{NodeTls, TlsMode};
-use crate::platform::BOOT_CLOCK;
+use crate::platform::{BOOT_CLOCK, wait_precisely};
 use crate::recorder::Track;
 use crate::status_cell::StatusCell;
 use crate::status_log;
@@ -308,6 +308,9 @@ impl<A: ChrApplication> Runtime<A> {
         self.disk.kick();
         let now = Instant::now();
         self.peers.flush(now);
+        for peer in self.peers.take_closed() {
+            self.track.connection_closed(&mut self.node, self.clock.now().monotonic, peer);
+        }
         self.broker.reply(&mut self.broker_replies);
         self.clients.flush();
         let token = &mut self.next_token;
@@ -338,7 +341,11 @@ impl<A: ChrApplication> Runtime<A> {
 
     /// Waits for readiness or the next deadline.
     fn wait(&mut self) -> Result<(), RuntimeError> {
-        let timeout = self.timeout();
+        let mut timeout = self.timeout();
+        if self.node.flush_gap().as_nanos() > 0 {
+            // A gap is often shorter than a millisecond.
+            timeout = timeout.map(|timeout| wait_precisely(self.poll.registry(), timeout));
+        }
         let mut events = std::mem::replace(&mut self.events, Events::with_capacity(0));
         match self.poll.poll(&mut events, timeout) {
             Ok(()) => {}
@@ -539,6 +546,7 @@ impl<A: ChrApplication> Runtime<A> {
         self.status.set_pinned_archives(pinned.collect());
         status_log::log_changes(&self.status.get(), &report);
         self.metrics.seen(&report);
+        self.metrics.paced(Duration::from_nanos(self.node.flush_gap().as_nanos()));
         self.status.set(report, self.consensus_report());
     }
 }

@@ -16,6 +16,7 @@
 mod buffers;
 mod image;
 mod leftovers;
+mod limit;
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -29,6 +30,7 @@ pub use image::DiskImage;
 use image::file_words;
 pub(crate) use image::without_zeros;
 pub use leftovers::Leftovers;
+pub(crate) use limit::WriteLimit;
 
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MICROSECOND, WorldTime};

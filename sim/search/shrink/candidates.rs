@@ -120,6 +120,8 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with_brokers(config, |own| own.customer = false),
         |config| with(config, |own, _| own.forks.clear()),
         |config| with(config, |own, _| own.snapshot_threshold = None),
+        |config| with(config, |own, _| own.close_on_kill = false),
+        |config| with(config, |own, _| own.reset_every_ns = 0),
         |config| with(config, |own, usual| own.net = usual.net),
         |config| with(config, |own, _| own.net.loss_ppm = 0),
         |config| with(config, |own, _| own.net.duplicate_ppm = 0),
@@ -139,6 +141,8 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         },
         |config| with(config, |own, usual| own.clocks = usual.clocks),
         |config| with(config, |own, usual| own.disk = usual.disk),
+        |config| with(config, |own, _| own.disk_writes_max = None),
+        |config| with(config, |own, _| own.flush_gap_ns = 0),
         |config| {
             with(config, |own, usual| (own.world.engine, own.world.limits) = (usual.engine, usual.limits))
         },

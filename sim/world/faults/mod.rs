@@ -1,6 +1,7 @@
 //! Injects the faults of the plan into the world, and ends them when their time is up.
 
 pub(super) mod archive_corruption;
+mod connections;
 pub(super) mod corruption;
 pub(super) mod corruption_points;
 pub(super) mod crash_points;
@@ -51,7 +52,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     fn begin_fault(&mut self, index: usize, what: &FaultKind) -> Injection {
         match what {
             FaultKind::Crash { node, down_ns } => {
-                if !self.crash(self.machine_of(*node), *down_ns) {
+                if !self.crash_process(self.machine_of(*node), *down_ns) {
                     return Injection::Skipped(format!(
                         "no process runs on node {node}, so the fault was not injected"
                     ));
@@ -190,7 +191,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return;
         }
         self.machines[index].speaks = protocol;
-        self.crash(index, down_ns);
+        self.crash_process(index, down_ns);
     }
 
     /// Crashes a machine's process and schedules its restart. Returns false if no process was
@@ -213,6 +214,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let disk = machine.disk.abandon_operations();
         self.oracles.see_kill(machine.node);
         self.note_crash(index, &disk, down_ns);
+        self.close_connections(index);
     }
 
     /// Reports the end of a process whose successor will read `disk`.

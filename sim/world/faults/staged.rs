@@ -221,7 +221,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.trace.note(self.now, Entity::World, "strike", [fault as u64, node.get()], line);
         let end = match strike {
             Strike::Crash => {
-                self.crash(machine, for_ns);
+                self.crash_process(machine, for_ns);
                 return;
             }
             Strike::PowerLoss => {

@@ -4,6 +4,7 @@ mod activation;
 mod execution;
 mod keyed;
 mod limits;
+mod pacing;
 mod staged;
 mod timers;
 

@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::node::{self, NodeConfig};
-use chronon_core::types::{ClusterId, NodeId, Now, Wall};
+use chronon_core::types::{ClusterId, Monotonic, NodeId, Now, Wall};
 
 use super::encodings::{BrokerInput, NodeInput};
 use crate::config::Config;
@@ -39,6 +39,8 @@ pub enum RecordOf<N, B> {
     /// The [`super::EffectDigest`] after the step of the preceding input.
     Effects(u64),
     End(Ending),
+    /// A call of [`node::Node::connection_closed`].
+    ConnectionClosed(Monotonic, NodeId),
 }
 
 /// The first record of a file: the process that wrote it.

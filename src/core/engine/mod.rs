@@ -214,6 +214,11 @@ impl Engine {
         self.running().is_some_and(|running| running.journal.wants_flush(&running.writer))
     }
 
+    /// Returns the size of the records that wait for a flush.
+    pub(crate) fn staged_bytes(&self) -> usize {
+        self.running().map_or(0, |running| running.writer.staged_bytes())
+    }
+
     /// Returns the number of staged bytes needed to start a flush now: 0 while the disk is idle,
     /// and `None` if no flush can start.
     pub fn flush_threshold(&self) -> Option<usize> {
@@ -325,6 +330,11 @@ impl Engine {
     /// Returns the snapshot being received, with the indexes of up to `most` missing chunks.
     pub fn incoming(&self, most: usize) -> Option<(GroupId, SnapshotName, Vec<u32>)> {
         self.running().and_then(|running| running.incoming(most))
+    }
+
+    /// Returns the snapshot being received, with its content up to the first missing chunk.
+    pub(crate) fn incoming_prefix(&self) -> Option<(GroupId, SnapshotName, &[u8])> {
+        self.running()?.incoming_prefix()
     }
 
     /// Accepts a snapshot chunk from a peer and returns true if it was new.

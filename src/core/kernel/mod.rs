@@ -18,6 +18,7 @@ mod rows;
 mod sessions;
 mod side_effect;
 mod snapshot;
+mod snapshot_reader;
 #[cfg(test)]
 mod tests;
 
@@ -38,4 +39,5 @@ pub use side_effect::{
     ATTEMPTS_MAX, AttemptResult, Place, QUEUE_BYTES_MAX, Report, Retry, SIDE_EFFECT_ANSWER_BYTES_MAX,
     SIDE_EFFECT_BYTES_MAX, SideEffect, SideEffectError, SideEffectId, SideEffectOutcome, WORKER_PREFIX,
 };
-pub use snapshot::{SnapshotError, SnapshotWriter};
+pub use snapshot::SnapshotWriter;
+pub use snapshot_reader::{SnapshotError, SnapshotReader};

@@ -1,4 +1,4 @@
-//! Writes and restores a group's snapshot: the executor's entire replicated state at one op.
+//! Writes a group's snapshot: the executor's entire replicated state at one op.
 //!
 //! ```text
 //! head      length u32, encoded SnapshotHead
@@ -8,64 +8,34 @@
 //! slices    length u32, application slice; repeated to the end
 //! ```
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::codec::{self, ByteReader, ByteWriter, CodecError, Truncated};
+use crate::codec::{self, ByteWriter};
 use crate::kernel::application::{ChrApplication, Cursor, Schema};
 use crate::kernel::dead::Rank;
 use crate::kernel::executor::Executor;
 use crate::kernel::halt::EventPlace;
 use crate::kernel::side_effect::Place;
-use crate::types::{ClientId, EntryHeader, GroupInit, Hash, Membership, Op, u64_of, usize_of};
+use crate::types::{ClientId, EntryHeader, Hash, Membership, Op, u64_of};
 
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-struct SnapshotHead {
+pub(super) struct SnapshotHead {
     /// The active schema.
-    schema: Schema,
+    pub schema: Schema,
     /// The header of the last entry applied.
-    last: EntryHeader,
-    digest: Hash,
+    pub last: EntryHeader,
+    pub digest: Hash,
     /// The group's members at that entry.
-    membership: Membership,
-    sessions: u64,
-    intents: u64,
-    dead: u64,
+    pub membership: Membership,
+    pub sessions: u64,
+    pub intents: u64,
+    pub dead: u64,
     /// Number of dead letters dropped because the queue was full.
-    dropped: u64,
+    pub dropped: u64,
     /// The skipped events, in log order.
-    skipped: Vec<EventPlace>,
-}
-
-/// The reason that a snapshot cannot be restored. Its checksum was valid, so an incompatible build
-/// wrote it.
-#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum SnapshotError {
-    /// The snapshot is truncated.
-    #[error("the snapshot ends early")]
-    Truncated,
-    /// The head, a session or a side effect does not decode.
-    #[error("the snapshot is not readable: {0}")]
-    Codec(#[from] CodecError),
-    /// The application rejected one of its slices.
-    #[error("the application refuses a slice of {bytes} bytes: {reason:02x?}")]
-    Slice {
-        /// Length of the slice.
-        bytes: usize,
-        /// The application's error, encoded.
-        reason: Vec<u8>,
-    },
-    /// The snapshot has a newer schema than this build supports.
-    #[error("{0}")]
-    Schema(String),
-}
-
-impl From<Truncated> for SnapshotError {
-    fn from(_: Truncated) -> Self {
-        Self::Truncated
-    }
+    pub skipped: Vec<EventPlace>,
 }
 
 impl<A: ChrApplication> Executor<A> {
@@ -82,51 +52,6 @@ impl<A: ChrApplication> Executor<A> {
             self.applied
         );
         SnapshotWriter { frozen: self.clone(), last, next: Part::Head, slice: Vec::new() }
-    }
-
-    /// Restores an executor from a snapshot. Also returns the header of the last applied entry.
-    ///
-    /// # Errors
-    /// [`SnapshotError`] if an incompatible build wrote the snapshot.
-    pub fn restore(
-        application: A,
-        init: GroupInit,
-        snapshot: &[u8],
-    ) -> Result<(Self, EntryHeader), SnapshotError> {
-        let mut reader = ByteReader::new(snapshot);
-        let head: SnapshotHead = codec::decode(take_piece(&mut reader)?)?;
-        let schema = head.schema;
-        if schema > A::SCHEMA {
-            let known = A::SCHEMA;
-            return Err(SnapshotError::Schema(alloc::format!(
-                "the snapshot has schema {schema}; this build knows {known}"
-            )));
-        }
-        let mut executor = Self::new(application, init);
-        for _ in 0..head.sessions {
-            executor.sessions.restore(take_piece(&mut reader)?)?;
-        }
-        for _ in 0..head.intents {
-            executor.outbox.restore(take_piece(&mut reader)?)?;
-        }
-        let dead = executor.outbox.dead_mut();
-        for _ in 0..head.dead {
-            dead.restore(take_piece(&mut reader)?)?;
-        }
-        dead.restore_dropped(head.dropped);
-        while !reader.rest().is_empty() {
-            let slice = take_piece(&mut reader)?;
-            let restored = executor.application.restore(&mut executor.state, schema, slice);
-            restored.map_err(|error| SnapshotError::Slice {
-                bytes: slice.len(),
-                reason: codec::encode(&error),
-            })?;
-        }
-        executor.membership = head.membership;
-        executor.schema = schema;
-        (executor.applied, executor.digest) = (head.last.op(), head.digest);
-        executor.skipped = head.skipped.into_iter().collect();
-        Ok((executor, head.last))
     }
 }
 
@@ -216,9 +141,4 @@ fn put_piece(writer: &mut ByteWriter, piece: &[u8]) {
         panic!("a snapshot slice must be smaller than 4 GiB; aim for 64 KiB");
     };
     writer.u32(length).put(piece);
-}
-
-fn take_piece<'a>(reader: &mut ByteReader<'a>) -> Result<&'a [u8], Truncated> {
-    let length = reader.u32()?;
-    reader.take(usize_of(u64::from(length)))
 }

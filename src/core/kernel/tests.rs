@@ -273,6 +273,14 @@ fn a_snapshot_holds_pending_side_effects_and_their_failure_counts() {
         outbox.above(Op::GENESIS).map(|at| (at, outbox.get(at).cloned())).collect::<Vec<_>>()
     };
     assert_eq!(pending(&restored), pending(&before));
+
+    let (whole, mut reader) = (snapshot.as_slice(), super::SnapshotReader::new(Emitter, init()));
+    for end in 0..whole.len() {
+        reader = reader.advance(&whole[..end], 1).expect("a prefix may end anywhere");
+    }
+    assert_eq!(reader.clone().finish(&whole[..whole.len() - 1]).err(), Some(super::SnapshotError::Truncated));
+    let (in_slices, at) = reader.finish(whole).expect("the same snapshot");
+    assert_eq!((at, in_slices.digest(), pending(&in_slices)), (last, before.digest(), pending(&before)));
     assert_eq!(restored.outbox().get(place(2, 1)).map(|intent| intent.failures), Some(1));
     let dead = |executor: &Executor<Emitter>| {
         let all = executor.outbox().dead();

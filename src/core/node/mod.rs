@@ -5,6 +5,7 @@
 //! entries and flushing the journal. For these the node sets its deadline to the current time, and
 //! does both at the next [`Input::Timeout`]. A driver that delivers all pending inputs before a due
 //! timeout gets one flush for all of them. Any other order gives the same answers, only later.
+//! On a disk that limits operations a second, the pacer postpones that deadline.
 
 mod admin;
 mod boot_handshake;
@@ -40,7 +41,9 @@ pub use io::{
     QueryAnswer, Reply, Request, Route, Work, WorkAnswer, WorkerRequest,
 };
 pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
+use storage::pacer::Pacer;
 pub use storage::reclaiming::PinnedArchive;
+use storage::restoring::Restoring;
 pub use storage::writing_snapshot::SNAPSHOT_PIECE_BYTES_MAX;
 use storage::writing_snapshot::WritingSnapshot;
 use transfer::chunk::ChunkFetch;
@@ -56,8 +59,8 @@ use crate::engine::{
 };
 use crate::kernel::{ChrApplication, Guard, Halt, Pace};
 use crate::types::{
-    Entry, GroupId, GroupInit, Incarnation, Mark, Marks, Membership, Monotonic, NoMarks, NodeId, Now, Op,
-    Prng, Protocol, Timestamp,
+    Entry, GroupId, GroupInit, Incarnation, Mark, Marks, Membership, Monotonic, Nanos, NoMarks, NodeId, Now,
+    Op, Prng, Protocol, Timestamp,
 };
 
 /// The former name of [`AdminOp`].
@@ -73,6 +76,7 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     config: NodeConfig,
     application: A,
     engine: Engine,
+    pacer: Pacer,
     prng: Prng,
     guard: Guard,
     lifecycle: Lifecycle<A>,
@@ -107,6 +111,7 @@ struct Running<A: ChrApplication> {
     writing: Option<WritingSnapshot<A>>,
     /// The snapshot that is being fetched.
     transfer: Option<Transfer>,
+    restoring: Option<Restoring<A>>,
     /// The group whose snapshot transfer started last, while groups take turns after one transfer
     /// yielded.
     last_in_round: Option<GroupId>,
@@ -159,6 +164,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             config,
             application,
             engine,
+            pacer: Pacer::default(),
             prng: Prng::from_key(entropy),
             guard: Guard::NONE,
             lifecycle: Lifecycle::NotStarted,
@@ -186,6 +192,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     #[must_use]
     pub fn with_snapshot_threshold(mut self, entries: NonZeroU64) -> Self {
         self.snapshot_threshold = Some(entries);
+        self
+    }
+
+    /// Makes the node pace its flushes even on a disk that never stalls, with at least `gap`
+    /// between the starts of small ones. A gap above 2 ms counts as 2 ms.
+    #[must_use]
+    pub fn with_flush_gap_min(mut self, gap: Nanos) -> Self {
+        self.pacer = Pacer::with_gap_min(gap);
         self
     }
 
@@ -249,6 +263,18 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
+    /// Reports that the other side has closed or reset the connection to `peer`. If that node is a
+    /// primary and is not heard again within two heartbeat intervals, this node asks for an election.
+    ///
+    /// Call it after delivering the connection's messages. It has no effects, but may bring
+    /// [`Node::deadline`] forward. A driver need not report closes, and may report false ones.
+    pub fn connection_closed(&mut self, now: Monotonic, peer: NodeId) {
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
+        for group in &mut running.groups {
+            group.replica.on_connection_closed(now, peer, &self.config.timeouts);
+        }
+    }
+
     /// Returns the time at which `step(Input::Timeout)` is due. The driver must not deliver it
     /// early, but may be arbitrarily late.
     pub fn deadline(&self) -> Option<Monotonic> {
@@ -258,7 +284,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Lifecycle::Running(running) if self.wants_to_pump(running) => Some(self.now.monotonic),
             Lifecycle::Running(running) => {
                 let writing = running.writing.as_ref().map(WritingSnapshot::due);
-                let mut due = Monotonic::sooner(self.engine.deadline(), writing);
+                let mut due = Monotonic::sooner(self.flush_deadline(running), writing);
                 for group in &running.groups {
                     due = Monotonic::sooner(due, group.replica.deadline());
                     due = Monotonic::sooner(due, self.wakeup_deadline(running, group));
@@ -269,6 +295,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 Monotonic::sooner(due, Some(running.next_heartbeat))
             }
         }
+    }
+
+    /// Returns the least time between the starts of small flushes, as of the last step. It is zero
+    /// unless the disk appears to limit operations a second.
+    pub fn flush_gap(&self) -> Nanos {
+        self.pacer.gap(self.now.monotonic)
     }
 
     /// Returns the recorder of coverage marks.
@@ -439,8 +471,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if matches!(self.lifecycle, Lifecycle::Halted(_)) {
             return;
         }
+        let flush_started = self.engine.owed_since();
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         let event = self.engine.on_done(self.now.monotonic, done, out);
+        if let (Ok(Some(EngineEvent::Durable(_))), Some(started)) = (&event, flush_started) {
+            self.pacer.completed(self.now.monotonic, started);
+        }
         self.emit_disk_ops(effects);
         match event {
             Ok(Some(EngineEvent::Written)) => return,
@@ -543,6 +579,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Returns true if an entry could be prepared or a flush started right now.
     fn wants_to_pump(&self, running: &Running<A>) -> bool {
+        self.could_flush(running, self.pacer.threshold(self.now.monotonic))
+    }
+
+    /// Returns true if the engine could start a flush of at least `bytes_min` bytes, from staged
+    /// records or from a group's queue.
+    fn could_flush(&self, running: &Running<A>, bytes_min: usize) -> bool {
         let limits = &self.config.limits;
         let time = |group: &Group<A>| self.time_of(running, group);
         let proposes = |bytes| {
@@ -551,7 +593,18 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 .iter()
                 .any(|group| group.queued_bytes() >= bytes && group.wants_to_propose(limits, time))
         };
-        self.engine.wants_flush() || self.engine.flush_threshold().is_some_and(proposes)
+        (self.engine.wants_flush() && self.engine.staged_bytes() >= bytes_min)
+            || self.engine.flush_threshold().map(|bytes| bytes.max(bytes_min)).is_some_and(proposes)
+    }
+
+    /// Returns the time of the next flush that needs no further input: one that the pacer holds, or
+    /// else the barrier mark.
+    fn flush_deadline(&self, running: &Running<A>) -> Option<Monotonic> {
+        match self.pacer.holds_until(self.now.monotonic) {
+            Some(until) if self.could_flush(running, 0) => Some(until),
+            Some(until) => self.engine.deadline().map(|due| due.max(until)),
+            None => self.engine.deadline(),
+        }
     }
 
     /// Prepares entries from the queued commands and flushes the staged records.
@@ -559,15 +612,22 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// While a flush is in flight and no other may start, requests wait and join the next flush. If
     /// one group has queued enough for a long flush, that flush starts anyway and includes the
     /// other groups' requests. Otherwise a busy group could keep the disk occupied and starve them.
+    /// Requests wait in the same way during the pacer's gap.
     fn pump(&mut self, effects: &mut Effects) {
         let is_long_flush_due =
             || matches!(&self.lifecycle, Lifecycle::Running(running) if self.wants_to_pump(running));
+        if self.pacer.holds_until(self.now.monotonic).is_some() && !is_long_flush_due() {
+            return;
+        }
         if self.engine.flush_threshold().is_some_and(|bytes| bytes == 0 || is_long_flush_due()) {
             let pace = pace(&self.config);
             self.for_each_group(effects, |group, ctx| group.propose(ctx, pace));
         }
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         self.engine.flush(self.now.monotonic, out);
+        if !self.disk_ops.is_empty() {
+            self.pacer.started(self.now.monotonic);
+        }
         self.emit_disk_ops(effects);
     }
 

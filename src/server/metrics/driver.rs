@@ -9,8 +9,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
-use super::Labels;
 use super::ages::Ages;
+use super::{Labels, Seconds};
 use chronon_wire::status::StatusReport;
 
 /// The metrics of a node's runtime. Clones share their state.
@@ -19,6 +19,7 @@ pub struct DriverMetrics {
     /// Counters driven by the core's coverage marks.
     pub marks: Counted,
     flush: Histogram,
+    flush_gap: Seconds,
     /// The ages of unfinished side effects.
     pub(super) ages: Ages,
 }
@@ -40,7 +41,7 @@ impl Default for DriverMetrics {
     fn default() -> Self {
         // From 0.1 ms to 3.3 s.
         let flush = Histogram::new(exponential_buckets(0.000_1, 2.0, 16));
-        Self { marks: Counted::default(), flush, ages: Ages::default() }
+        Self { marks: Counted::default(), flush, flush_gap: Seconds::default(), ages: Ages::default() }
     }
 }
 
@@ -48,12 +49,19 @@ impl DriverMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
         let help = "Time from submitting writes to the disk until they were durable";
         to.register_with_unit("flush", help, Unit::Seconds, self.flush.clone());
+        let help = "Least time between small flushes; 0 unless the disk limits operations a second";
+        to.register_with_unit("flush_gap", help, Unit::Seconds, self.flush_gap.clone());
         self.marks.register(to);
     }
 
     /// Records the time from submitting writes until they were durable.
     pub fn flushed(&self, after: Duration) {
         self.flush.observe(after.as_secs_f64());
+    }
+
+    /// Records the gap that the node keeps between flushes.
+    pub(crate) fn paced(&self, gap: Duration) {
+        self.flush_gap.set(gap.as_secs_f64());
     }
 
     /// Records the node's current status.

@@ -45,6 +45,8 @@ pub(crate) struct Connection {
     written: usize,
     readable: bool,
     writable: bool,
+    /// True once an event has shown that no more input will arrive.
+    is_read_closed: bool,
 }
 
 impl Connection {
@@ -85,6 +87,7 @@ impl Connection {
             written: 0,
             readable: connected,
             writable: connected,
+            is_read_closed: false,
         }
     }
 
@@ -105,8 +108,15 @@ impl Connection {
         self.readable
     }
 
+    /// Returns true if the other side has closed the connection and all input has been read.
+    /// [`Connection::receive`] misses a close that arrives together with data.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.is_read_closed && !self.readable
+    }
+
     /// Handles a readiness event.
     pub(crate) fn ready(&mut self, event: &mio::event::Event) {
+        self.is_read_closed |= event.is_read_closed();
         self.readable |= event.is_readable() || event.is_read_closed() || event.is_error();
         if event.is_writable() && !self.writable {
             self.writable = true;

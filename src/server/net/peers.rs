@@ -74,6 +74,8 @@ struct Link {
     refusal: Option<String>,
     /// True if the next dial is without TLS, because the last one found a peer without it.
     falls_back: bool,
+    /// True if the other side has closed the link while it was up, until the node is told.
+    was_closed: bool,
     messages: VecDeque<Message>,
     packer: Packer,
 }
@@ -301,6 +303,11 @@ impl Peers {
         }
     }
 
+    /// Returns the peers that have closed or reset their link since the last call.
+    pub(crate) fn take_closed(&mut self) -> impl Iterator<Item = NodeId> {
+        self.links.iter_mut().filter_map(|(peer, link)| std::mem::take(&mut link.was_closed).then_some(*peer))
+    }
+
     /// Reads the unidentified connections, and promotes each with a valid hello to a link.
     fn identify(&mut self, scratch: &mut [u8], now: Instant) {
         let mut index = 0;
@@ -394,6 +401,7 @@ impl Link {
             outage_logged: false,
             refusal: None,
             falls_back: false,
+            was_closed: false,
             messages: VecDeque::new(),
             packer: Packer::new(ProtocolVersion::LATEST, MESSAGES),
         }
@@ -558,7 +566,9 @@ impl Link {
                 kind => return Err(ConnectionError::Kind { kind }.into()),
             }
         }
-        Ok(received?)
+        let received =
+            if connection.has_ended() { received.and(Err(ConnectionError::Closed)) } else { received };
+        Ok(received.inspect_err(|error| self.was_closed |= is_close(error))?)
     }
 
     fn flush(&mut self) -> Result<(), ConnectionError> {
@@ -580,10 +590,16 @@ impl Link {
                     }
                 }
                 packer.finish(&mut connection.outgoing);
-                connection.flush()
+                connection.flush().inspect_err(|error| self.was_closed |= is_close(error))
             }
         }
     }
+}
+
+/// Returns true if a read or a write failed because the other side closed or reset the connection.
+fn is_close(error: &ConnectionError) -> bool {
+    is_hangup(error)
+        || matches!(error, ConnectionError::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
 }
 
 const NO_NODE_CERTIFICATE: &str = "this node requires TLS because of `grpc_client_ca`, but has no certificate for \

@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::event::{EventfdFlags, eventfd};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::fs::OFlags;
 use rustix::time::ClockId;
 
@@ -43,6 +43,19 @@ impl Signal {
 impl AsFd for Signal {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
+    }
+}
+
+/// Waits for a short `timeout` or an event of `selector`, because epoll rounds its timeout up to a
+/// millisecond. Returns the timeout with which the caller must then poll the selector.
+pub(crate) fn wait_precisely(selector: &impl AsFd, timeout: Duration) -> Duration {
+    const SHORT: Duration = Duration::from_millis(2);
+    match Timespec::try_from(timeout) {
+        Ok(precise) if !timeout.is_zero() && timeout <= SHORT => {
+            let waited = poll(&mut [PollFd::new(selector, PollFlags::IN)], Some(&precise));
+            waited.map_or(timeout, |_| Duration::ZERO)
+        }
+        _ => timeout,
     }
 }
 

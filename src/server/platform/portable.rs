@@ -102,3 +102,8 @@ pub(crate) const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 
 /// The value of `OPEN_MAX` on macOS.
 const OPEN_MAX: u64 = 10_240;
+
+/// Returns `timeout` without waiting, because kqueue does not round its timeout.
+pub(crate) fn wait_precisely(_selector: &impl AsFd, timeout: Duration) -> Duration {
+    timeout
+}

@@ -60,6 +60,23 @@ macro_rules! contract {
             }
 
             #[test]
+            fn a_precise_wait_lasts_its_timeout_and_loses_no_event() {
+                let (signal, mut queue) = (Signal::new().unwrap(), Poll::new().unwrap());
+                let descriptor = signal.as_fd().as_raw_fd();
+                queue.registry().register(&mut SourceFd(&descriptor), Token(0), Interest::READABLE).unwrap();
+                let (timeout, began) = (Duration::from_micros(300), std::time::Instant::now());
+                let mut has_event = || {
+                    let mut events = Events::with_capacity(1);
+                    let left = wait_precisely(queue.registry(), timeout);
+                    queue.poll(&mut events, Some(left)).unwrap();
+                    !events.is_empty()
+                };
+                assert!(!has_event() && began.elapsed() >= timeout);
+                signal.raise();
+                assert!(has_event());
+            }
+
+            #[test]
             fn a_flushed_write_is_read_back() {
                 let folder = tempfile::tempdir().unwrap();
                 let path = folder.path().join("segment");

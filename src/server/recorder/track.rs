@@ -9,7 +9,7 @@ use chronon_broker::io::{Effect, Input};
 use chronon_broker::recording::{EffectDigest, Machine, NodeInput, RecordRef};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{self, Node, NodeConfig};
-use chronon_core::types::{Marks, Now};
+use chronon_core::types::{Marks, Monotonic, NodeId, Now};
 
 use super::queues::Queues;
 
@@ -85,6 +85,17 @@ impl Track {
             self.push(&RecordRef::HoldArchives(is_held));
         }
         node.hold_archives(is_held);
+    }
+
+    /// Calls [`Node::connection_closed`] and records it.
+    pub(crate) fn connection_closed<A: ChrApplication, M: Marks>(
+        &self,
+        node: &mut Node<A, M>,
+        now: Monotonic,
+        peer: NodeId,
+    ) {
+        self.push(&RecordRef::ConnectionClosed(now, peer));
+        node.connection_closed(now, peer);
     }
 
     /// Calls [`Node::with_snapshot_threshold`] and records it.

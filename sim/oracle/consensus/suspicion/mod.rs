@@ -3,16 +3,18 @@
 //! A backup asks for a view change only after its primary was silent for `primary_silence`, and it
 //! does ask soon after that. A primary steps down, and a replica gives up a view change, only after
 //! their own timeouts. Only recent requests add up to a quorum. A detector that fires early breaks
-//! no safety rule, but it interrupts a healthy group.
+//! no safety rule, but it interrupts a healthy group. A closed connection shortens the silence: see
+//! `closes.rs`.
 //!
 //! All times are read from the monotonic clock of the replica in question.
 
+mod closes;
 mod raft;
 
 use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::DiskOutcome;
 use chronon_core::node::{Effect, GroupStatus, Heartbeat, Input, Message, Phase, Role, Timeouts};
-use chronon_core::types::{BootId, GroupId, Incarnation, NodeId, Op, Protocol, Protocols, View};
+use chronon_core::types::{BootId, GroupId, Incarnation, Monotonic, NodeId, Op, Protocol, Protocols, View};
 
 use crate::oracle::decode::messages::Act;
 use crate::oracle::small_map::SmallMap;
@@ -45,6 +47,7 @@ struct Process {
     replicas: SmallMap<GroupId, Replica>,
     /// The last StartViewChange for a later view from each peer, with its time of arrival.
     requests: SmallMap<(GroupId, NodeId), (View, u64)>,
+    closes: closes::Closes,
     raft: raft::Evidence,
 }
 
@@ -81,6 +84,10 @@ struct Replica {
     led_by: Option<NodeId>,
     /// The time of the primary's last message about this group.
     told_at: Option<u64>,
+    /// The sender of that message.
+    told_by: Option<NodeId>,
+    /// The time by which it must ask for a view change, because the connection to `led_by` has closed.
+    suspects_by: Option<u64>,
     /// The time of the last heartbeat from `led_by`. It stops counting once that node no longer leads.
     beat_at: Option<u64>,
     /// The time at which this process entered the view, and its applied op at that time.
@@ -140,6 +147,10 @@ impl Oracle for Suspicion {
         self.protocols = protocols.clone();
     }
 
+    fn observe_close(&mut self, node: NodeId, peer: NodeId, now: Monotonic) {
+        self.close(node, peer, now.as_nanos());
+    }
+
     fn wants(&self, kind: Kind) -> bool {
         !matches!(kind, Kind::Disk | Kind::Lost)
     }
@@ -170,7 +181,7 @@ impl Suspicion {
                     (replica.acknowledged, replica.acted_at) = (Some(*to), now);
                 }
                 Act::Suspected { view } if view > replica.status.view => {
-                    replica.acted_at = now;
+                    (replica.acted_at, replica.suspects_by) = (now, None);
                     if self.is_timeout {
                         replica.check_view_change_lasted(now, &self.timeouts)?;
                     }
@@ -179,10 +190,11 @@ impl Suspicion {
                         continue;
                     };
                     self.compared += 1;
-                    if now - at < silence {
+                    if now - at < silence && !process.closes.excuse(replica, now, &self.timeouts) {
                         let what = format!(
                             "expected a backup to ask for a view change only after {silence} ns without its \
-                             primary, but it asked {} ns after hearing from it",
+                             primary, or after a closed connection and two missed heartbeats, but it asked {} ns \
+                             after hearing from it",
                             now - at
                         );
                         return Err(Violation::new("SuspicionTimely", what).of(*group));
@@ -222,7 +234,11 @@ impl Suspicion {
             }
             process.replicas.insert(status.group, replica);
         }
-        if self.is_timeout { process.check_none_oblivious(silence) } else { Ok(()) }
+        if !self.is_timeout {
+            return Ok(());
+        }
+        process.check_closes_heeded()?;
+        process.check_none_oblivious(silence)
     }
 }
 
@@ -250,6 +266,7 @@ impl Process {
             return;
         }
         self.peers.or_default(from).heard_at = self.now;
+        self.hear_after_close(from);
         match message {
             Message::Heartbeat(beat) if beat.boot.is_known() => {
                 *latest = beat.boot.incarnation.max(*latest);
@@ -257,7 +274,7 @@ impl Process {
             }
             Message::Group { group, body } if let Act::Proposed { view, .. } = Act::of(body) => {
                 if let Some(replica) = self.replicas.get_mut(*group).filter(|own| own.follows(view)) {
-                    replica.told_at = Some(self.now);
+                    (replica.told_at, replica.told_by) = (Some(self.now), Some(from));
                 }
             }
             Message::Group { group, body: VsrMessage::StartViewChange { view } }
@@ -285,7 +302,7 @@ impl Process {
         for (group, replica) in self.replicas.iter_mut() {
             let said = beat.groups.iter().find(|said| said.group == group);
             if said.is_some_and(|said| said.leads && replica.follows(said.view)) {
-                (replica.led_by, replica.told_at) = (Some(from), Some(self.now));
+                (replica.led_by, replica.told_by, replica.told_at) = (Some(from), Some(from), Some(self.now));
             } else if replica.led_by == Some(from) && (said.is_some() || has_restarted) {
                 (replica.led_by, replica.beat_at) = (None, None);
             } else if replica.led_by == Some(from) && is_latest {
@@ -348,6 +365,8 @@ impl Replica {
                 acknowledged: None,
                 led_by: None,
                 told_at: None,
+                told_by: None,
+                suspects_by: None,
                 beat_at: None,
                 entered: None,
                 acted_at: now,
@@ -360,6 +379,7 @@ impl Replica {
         Self {
             status: *status,
             acted_at: if status.role == before.status.role { before.acted_at } else { now },
+            suspects_by: before.suspects_by.filter(|_| status.role == Role::Backup),
             progressed_at: if has_progressed { now } else { before.progressed_at },
             ..before
         }

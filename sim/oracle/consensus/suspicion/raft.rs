@@ -74,6 +74,7 @@ impl Suspicion {
             Role::Backup => {
                 replica.acknowledged.is_some_and(|leader| leader != challenger)
                     && replica.told_at.max(replica.beat_at).is_some_and(|at| process.now - at < silence)
+                    && !process.closes.excuse(replica, process.now, &self.timeouts)
             }
             _ => false,
         };

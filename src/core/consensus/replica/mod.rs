@@ -14,6 +14,7 @@ mod appending;
 mod applying;
 mod backfill;
 mod catch_up;
+mod closed_connection;
 mod epochs;
 mod floor;
 mod forced_reconfiguration;
@@ -36,6 +37,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use closed_connection::Closed;
 pub use epochs::NotNow;
 use epochs::PeerAhead;
 pub use forced_reconfiguration::NoOutliving;
@@ -90,6 +92,7 @@ pub struct Replica {
     /// Staged records that are not durable yet, in order.
     writes: VecDeque<Write>,
     timers: Timers,
+    closed: Option<Closed>,
     /// Number of repair requests, used to rotate through the peers.
     attempts: usize,
     /// The peer that last supplied missing entries. It gets the next repair request.
@@ -207,6 +210,8 @@ struct Timers {
     progress: Option<Monotonic>,
     /// Deadline for retransmitting unanswered requests.
     resend: Option<Monotonic>,
+    /// Deadline for hearing the primary after its connection has closed.
+    closed: Option<Monotonic>,
 }
 
 impl Replica {
@@ -399,6 +404,9 @@ impl Replica {
             self.timers.progress = None;
             self.on_progress_timeout(ctx);
         }
+        if self.timers.closed.take_if(|at| *at <= now).is_some() {
+            self.on_close_timeout(ctx);
+        }
         if self.timers.resend.is_some_and(|at| at <= now) {
             self.timers.resend = None;
             match self.protocol {
@@ -413,6 +421,7 @@ impl Replica {
     /// Returns the time at which [`Replica::on_timeout`] is due.
     pub fn deadline(&self) -> Option<Monotonic> {
         let timers = Monotonic::sooner(self.timers.progress, self.timers.resend);
+        let timers = Monotonic::sooner(timers, self.timers.closed);
         Monotonic::sooner(timers, Monotonic::sooner(self.read_deadline(), self.hand_over_deadline()))
     }
 

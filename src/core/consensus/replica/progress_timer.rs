@@ -19,10 +19,7 @@ impl Replica {
             }
             Status::Backup(backup) => {
                 if now.since(self.last_heard(backup, ctx)) >= ctx.timeouts.primary_silence {
-                    match self.protocol {
-                        Protocol::Vsr => self.start_view_change(ctx),
-                        Protocol::Raft => self.start_pre_vote(ctx),
-                    }
+                    self.suspect_primary(ctx);
                 }
             }
             Status::ViewChange(_) => self.start_view_change(ctx),
@@ -56,9 +53,23 @@ impl Replica {
         };
     }
 
+    /// Asks the other voters to replace the primary.
+    pub(super) fn suspect_primary(&mut self, ctx: &mut StepContext<'_>) {
+        match self.protocol {
+            Protocol::Vsr => self.start_view_change(ctx),
+            Protocol::Raft => self.start_pre_vote(ctx),
+        }
+    }
+
+    /// Returns true if this backup has no reason to suspect its primary.
+    pub(super) fn hears_primary(&self, backup: &Backup, ctx: &StepContext<'_>) -> bool {
+        ctx.now.monotonic.since(self.last_heard(backup, ctx)) < ctx.timeouts.primary_silence
+            && !self.is_primary_gone(backup, ctx)
+    }
+
     /// Returns the time at which the primary was last heard. Any heartbeat from its node counts
     /// while it is known to lead.
-    pub(super) fn last_heard(&self, backup: &Backup, ctx: &StepContext<'_>) -> Monotonic {
+    fn last_heard(&self, backup: &Backup, ctx: &StepContext<'_>) -> Monotonic {
         let pair = ctx.heard.get(&self.primary()).copied().filter(|_| backup.led).unwrap_or_default();
         pair.max(backup.last_message_at)
     }

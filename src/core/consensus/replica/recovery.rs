@@ -90,6 +90,7 @@ impl Replica {
             last_heartbeat: None,
             writes: VecDeque::new(),
             timers: Timers::default(),
+            closed: None,
             attempts: 0,
             helper: None,
             covered_by: None,

@@ -17,6 +17,11 @@ impl Running {
         Some((group, name, incoming.wanted(most)))
     }
 
+    pub(in crate::engine) fn incoming_prefix(&self) -> Option<(GroupId, SnapshotName, &[u8])> {
+        let incoming = self.snapshots.incoming().filter(|of| !of.is_abandoned() && !of.is_over())?;
+        Some((incoming.meta().group, incoming.meta().name, incoming.prefix()))
+    }
+
     /// Accepts a chunk from a peer, starting a transfer if there is none. Returns true if the chunk
     /// was new.
     pub(in crate::engine) fn take_chunk(&mut self, chunk: SnapshotChunk) -> bool {

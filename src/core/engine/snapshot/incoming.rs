@@ -8,21 +8,20 @@
 //! already holds.
 
 use alloc::collections::VecDeque;
-use alloc::vec;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut};
+use crate::engine::snapshot::assembly::Assembly;
 use crate::engine::snapshot::file::SnapshotMeta;
-use crate::types::{Blob, Mark, u64_of, usize_of};
+use crate::types::{Blob, Mark, u64_of};
 
 /// An incoming snapshot transfer. A node runs one at a time.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct IncomingSnapshot {
     meta: SnapshotMeta,
-    /// The payloads of the received chunks.
-    payloads: Vec<Option<Bytes>>,
+    assembly: Assembly,
     /// Received chunks that wait to be written.
     unwritten: VecDeque<(u32, Blob)>,
     step: Step,
@@ -48,8 +47,8 @@ enum Step {
 impl IncomingSnapshot {
     /// Starts a transfer. The manifest must list it before its file is allocated.
     pub(in crate::engine) fn new(meta: SnapshotMeta) -> Self {
-        let payloads = vec![None; usize_of(u64::from(meta.name.chunks()))];
-        Self { meta, payloads, unwritten: VecDeque::new(), step: Step::Naming, is_abandoned: false }
+        let assembly = Assembly::default();
+        Self { meta, assembly, unwritten: VecDeque::new(), step: Step::Naming, is_abandoned: false }
     }
 
     /// Resumes a transfer after a restart, with the `payloads` found in its file. For `None`, the
@@ -66,7 +65,9 @@ impl IncomingSnapshot {
                 if payloads.iter().any(Option::is_some) {
                     out.marks.hit(Mark::TransferResumed);
                 }
-                (resumed.payloads, resumed.step) = (payloads, Step::Idle);
+                let found = (0..).zip(payloads).filter_map(|(index, payload)| Some((index, payload?)));
+                found.for_each(|(index, payload)| resumed.assembly.put(&meta.name, index, payload));
+                resumed.step = Step::Idle;
             }
             None => resumed.make_file(ids(), out),
         }
@@ -100,24 +101,25 @@ impl IncomingSnapshot {
 
     /// Returns the indexes of up to `most` missing chunks, lowest first.
     pub(in crate::engine) fn wanted(&self, most: usize) -> Vec<u32> {
-        let missing = (0_u32..).zip(&self.payloads).filter(|(_, payload)| payload.is_none());
-        missing.map(|(index, _)| index).take(most).collect()
+        self.assembly.missing(&self.meta.name).take(most).collect()
+    }
+
+    /// Returns the content up to the first missing chunk. Only its chunks are verified so far.
+    pub(in crate::engine) fn prefix(&self) -> &[u8] {
+        self.content().map_or(self.assembly.prefix(), Bytes::as_ref)
     }
 
     /// Accepts a chunk. Returns true if it is valid and was missing.
     pub(in crate::engine) fn take(&mut self, index: u32, chunk: Blob) -> bool {
         let length = u64_of(chunk.as_slice().len());
         let SnapshotMeta { group, name, .. } = self.meta;
-        let Some(slot) = self.payloads.get_mut(usize_of(u64::from(index))) else { return false };
-        if slot.is_some() || length != u64::from(name.length(index)) {
+        if index >= name.chunks() || self.assembly.has(index) || length != u64::from(name.length(index)) {
             return false;
         }
-        *slot = name.open(group, index, &chunk.0);
-        let is_taken = slot.is_some();
-        if is_taken {
-            self.unwritten.push_back((index, chunk));
-        }
-        is_taken
+        let Some(payload) = name.open(group, index, &chunk.0) else { return false };
+        self.assembly.put(&name, index, payload);
+        self.unwritten.push_back((index, chunk));
+        true
     }
 
     /// Abandons the transfer. It ends once no disk operation is in flight.
@@ -139,9 +141,7 @@ impl IncomingSnapshot {
         match self.step {
             Step::Making(id) | Step::Writing(id) if id == done.id => self.step = Step::Idle,
             Step::Barrier(id) if id == done.id => {
-                let payloads = self.payloads.iter().flatten().cloned().collect();
-                let body = self.meta.name.join(payloads);
-                self.step = body.map_or(Step::Over, Step::Complete);
+                self.step = self.assembly.finish(&self.meta.name).map_or(Step::Over, Step::Complete);
             }
             _ => return false,
         }
@@ -161,7 +161,7 @@ impl IncomingSnapshot {
             let offset = self.meta.name.offset(index);
             out.push(DiskOp::Write { id, file: self.meta.file(), offset, data: data.into() });
             self.step = Step::Writing(id);
-        } else if self.payloads.iter().all(Option::is_some) {
+        } else if self.assembly.missing(&self.meta.name).next().is_none() {
             let id = ids();
             out.push(DiskOp::Barrier { id });
             self.step = Step::Barrier(id);

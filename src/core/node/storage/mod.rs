@@ -2,7 +2,9 @@
 
 pub(super) mod archives;
 pub(super) mod journal_length;
+pub(super) mod pacer;
 pub(super) mod reclaiming;
 pub(super) mod recovery;
+pub(super) mod restoring;
 pub(super) mod snapshots;
 pub(super) mod writing_snapshot;

@@ -61,6 +61,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             waiting,
             writing: None,
             transfer: None,
+            restoring: None,
             last_in_round: None,
             fetch: None,
             fetches: 0,
@@ -86,13 +87,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     ) -> Result<Group<A>, String> {
         let named = |error: &dyn ToString| format!("group {}: {}", init.group, error.to_string());
         let protocol = self.stored_protocol(&init);
-        let application = self.application.clone();
         let (executor, last) = match snapshot {
             Some(bytes) => {
                 self.marks.hit(Mark::SnapshotRestored);
-                Executor::restore(application, init.clone(), &bytes).map_err(|error| named(&error))?
+                self.finish_restore(init.clone(), &bytes).map_err(|error| named(&error))?
             }
-            None => (Executor::new(application, init.clone()), init.genesis_under(protocol)),
+            None => (Executor::new(self.application.clone(), init.clone()), init.genesis_under(protocol)),
         };
         let executor = executor.guarded(self.guard);
         let base = (last, executor.membership().clone());

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::writing_snapshot::WritingSnapshot;
 use crate::engine::{DiskOut, SnapshotChunk};
-use crate::kernel::{ChrApplication, Executor};
+use crate::kernel::ChrApplication;
 use crate::node::transfer::snapshot::{CHUNKS_AT_ONCE, RequestSnapshot, Transfer};
 use crate::node::{Effects, HaltReason, Lifecycle, Message, Node, Running};
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Monotonic, NodeId, Op};
@@ -104,6 +104,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if !is_wanted {
             return;
         }
+        // The engine may have given up an earlier transfer of the same snapshot.
+        if self.engine.incoming_prefix().is_none() {
+            running.restoring = None;
+        }
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         let coming = self.engine.incoming(0);
         let is_another = coming.is_some_and(|(group, name, _)| (group, name) != (chunk.group, chunk.name));
@@ -117,6 +121,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         };
         let is_over = *result.as_ref().unwrap_or(&false) && transfer.on_data(self.now.monotonic);
         self.emit_disk_ops(effects);
+        if matches!(result, Ok(true)) {
+            self.continue_restore();
+        }
         match result {
             Err(error) => self.halt_on_engine_error(error, effects),
             Ok(_) if is_over || begins_anew => self.ask_for_snapshot(effects),
@@ -139,7 +146,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Some(group) = self.group_mut(id) else { return };
         group.lost_snapshot = None;
         let init = group.replica.init().clone();
-        match Executor::restore(self.application.clone(), init, &body) {
+        match self.finish_restore(init, &body) {
             Ok((executor, last)) => {
                 let executor = executor.guarded(self.guard);
                 self.with_group(id, effects, |group, ctx| group.install(ctx, executor, last));
@@ -190,7 +197,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     fn end_transfer(&mut self, effects: &mut Effects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
-        running.transfer = None;
+        (running.transfer, running.restoring) = (None, None);
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         let result = self.engine.forsake_incoming(out);
         self.emit_disk_ops(effects);

@@ -12,7 +12,7 @@ use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{DiskDone, DiskOp, DiskOutcome, Identity, format};
 use crate::kernel::{COMMAND_OVERHEAD_BYTES, Command};
 use crate::node::{Effect, GroupStatus, Input, Node, Request, Route};
-use crate::types::{Archiving, ClientId, GroupId, GroupInit, Monotonic, Now, Op, Wall};
+use crate::types::{Archiving, ClientId, GroupId, GroupInit, Monotonic, Nanos, Now, Op, Wall};
 
 const BUSY: GroupId = GroupId::new(1);
 const QUIET: GroupId = GroupId::new(2);
@@ -111,6 +111,20 @@ fn commands_wait_behind_a_flush_until_all_groups_fill_a_long_one() {
     assert_eq!(prepared_after(BUSY, MANY - 1), [1, 0]);
     assert_eq!(prepared_after(BUSY, 1), [2, 1]);
     assert_eq!(lone.held.iter().filter(|op| matches!(op, DiskOp::Barrier { .. })).count(), 2);
+}
+
+#[test]
+fn a_gap_holds_a_few_commands_until_it_ends_but_not_many() {
+    let mut lone = Lone::leading();
+    lone.node = lone.node.with_flush_gap_min(Nanos::from_millis(2));
+    let before = lone.status(QUIET).head.get();
+    let mut prepared_after = |clients| {
+        lone.register(QUIET, clients);
+        lone.run(1, |_| true);
+        lone.status(QUIET).head.get() - before
+    };
+    let many = (8 << 10) / COMMAND_OVERHEAD_BYTES + 1;
+    assert_eq!([1, 1, 0, many].map(&mut prepared_after), [1, 1, 2, 3]);
 }
 
 #[test]

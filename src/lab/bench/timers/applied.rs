@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use bytes::Bytes;
 use chronon_core::codec::{self, ByteWriter};
+use chronon_core::engine::EngineConfig;
 use chronon_core::events::{
     ALARMS_MAX, BATCH_MAX, Due, EventName, Events, EventsCommand, EventsQuery, EventsView, NewEvent,
     TopicConfig,
 };
-use chronon_core::kernel::{Batch, Command, Executed, Executor, Outcome};
+use chronon_core::kernel::{Batch, Command, Executed, Executor, Outcome, SnapshotReader};
 use chronon_core::node::SNAPSHOT_PIECE_BYTES_MAX;
 use chronon_core::types::{
     Blob, ClientId, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, NodeId,
@@ -39,6 +40,7 @@ pub(super) struct Applied {
     snapshot_bytes: usize,
     written_in: Duration,
     restored_in: Duration,
+    restore_step_max: Duration,
 }
 
 /// A group's executor, with the session of its only client.
@@ -63,7 +65,7 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     }
     let publish = group.taken();
     let resident_bytes = Resident::now()?.since(before);
-    let (body, written_in, restored_in) = group.saved_and_restored()?;
+    let (body, written_in, restore_steps) = group.saved_and_restored()?;
     // Each event is changed at most once: even numbers are cancelled, odd ones rescheduled.
     let changed = CHANGED_MAX.min(timers / 4);
     let mut order = drawn.scattered(timers / 2);
@@ -106,7 +108,8 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
         resident_bytes,
         snapshot_bytes: body,
         written_in,
-        restored_in,
+        restored_in: restore_steps.iter().sum(),
+        restore_step_max: restore_steps.into_iter().max().unwrap_or_default(),
     })
 }
 
@@ -128,11 +131,12 @@ impl Applied {
     pub(super) fn words(&self) -> String {
         format!(
             "memory for a scheduled event with its message id: {:.0} bytes resident; a snapshot of all events: {:.1} MB, \
-             written in {:.2} s, restored in {:.2} s, during which a node does nothing else",
+             written in {:.2} s, restored in {:.2} s, in steps of up to {:.1} ms",
             self.bytes_each(),
             self.snapshot_bytes as f64 / 1e6,
             self.written_in.as_secs_f64(),
             self.restored_in.as_secs_f64(),
+            self.restore_step_max.as_secs_f64() * 1e3,
         )
     }
 
@@ -149,8 +153,7 @@ impl Applied {
             "snapshot_bytes": self.snapshot_bytes,
             "snapshot_written_s": self.written_in.as_secs_f64(),
             "snapshot_restored_s": self.restored_in.as_secs_f64(),
-            // `Executor::restore` is one call, so the whole restore is its longest step.
-            "restore_step_max_s": self.restored_in.as_secs_f64(),
+            "restore_step_max_s": self.restore_step_max.as_secs_f64(),
         })
     }
 }
@@ -228,23 +231,30 @@ impl Group {
         }
     }
 
-    /// Returns the size of a snapshot, the time to write it, and the time to restore it.
-    fn saved_and_restored(&self) -> anyhow::Result<(usize, Duration, Duration)> {
+    /// Returns the size of a snapshot, the time to write it, and the times of the steps that restore
+    /// it, one for each chunk of a transfer.
+    fn saved_and_restored(&self) -> anyhow::Result<(usize, Duration, Vec<Duration>)> {
         let mut body = ByteWriter::default();
         let began = Instant::now();
         let mut writer = self.executor.snapshot(self.last);
         while writer.go_on(SNAPSHOT_PIECE_BYTES_MAX, &mut body) {}
         let written_in = began.elapsed();
         drop(writer);
+        let (mut reader, mut steps) = (SnapshotReader::new(Events, self.executor.init().clone()), Vec::new());
+        let failed = "cannot restore the snapshot that was just written";
+        for end in (0..body.as_slice().len()).step_by(EngineConfig::default().snapshot_chunk_bytes as usize) {
+            let began = Instant::now();
+            reader = reader.advance(&body.as_slice()[..end], usize::MAX).context(failed)?;
+            steps.push(began.elapsed());
+        }
         let began = Instant::now();
-        let restored = Executor::restore(Events, self.executor.init().clone(), body.as_slice());
-        let (restored, _) = restored.context("cannot restore the snapshot that was just written")?;
-        let restored_in = began.elapsed();
+        let (restored, _) = reader.finish(body.as_slice()).context(failed)?;
+        steps.push(began.elapsed());
         anyhow::ensure!(
             restored.state() == self.executor.state(),
             "the state restored from the benchmark's snapshot differs from the original"
         );
-        Ok((body.as_slice().len(), written_in, restored_in))
+        Ok((body.as_slice().len(), written_in, steps))
     }
 }
 

@@ -101,7 +101,7 @@ impl Replica {
     pub(in crate::consensus::replica) fn count_votes(&mut self, ctx: &mut StepContext<'_>) {
         let Status::Election(Election::Candidate { votes, .. }) = &self.status else { return };
         let is_hopeful = |voter: usize| {
-            votes.get(&voter).copied().unwrap_or_else(|| ctx.is_alive(self.members.node(voter)))
+            votes.get(&voter).copied().unwrap_or_else(|| self.may_answer(self.members.node(voter), ctx))
         };
         match self.count(|voter| votes.get(&voter).copied()) {
             Tally::Won => self.win(ctx),

@@ -74,13 +74,11 @@ impl Replica {
         stays
     }
 
-    /// Returns true on the leader, and on a follower that has heard it within the election timeout.
+    /// Returns true on the leader, and on a follower that does not suspect it.
     pub(super) fn hears_leader(&self, ctx: &StepContext<'_>) -> bool {
         match &self.status {
             Status::Primary(_) => true,
-            Status::Backup(backup) => {
-                ctx.now.monotonic.since(self.last_heard(backup, ctx)) < ctx.timeouts.primary_silence
-            }
+            Status::Backup(backup) => self.hears_primary(backup, ctx),
             Status::Election(_) | Status::ViewChange(_) | Status::Outside => false,
         }
     }

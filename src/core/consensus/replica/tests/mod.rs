@@ -1,6 +1,7 @@
 //! Tests that feed inputs to a single replica and check its outputs. The simulator tests complete
 //! clusters.
 
+mod closed_connection;
 mod members;
 mod raft;
 mod reads;

@@ -20,7 +20,7 @@ fn genesis() -> EntryHeader {
     init(3).genesis_under(Protocol::Raft)
 }
 
-fn start(node: u64, log: &RecoveredLog) -> Harness {
+pub(super) fn start(node: u64, log: &RecoveredLog) -> Harness {
     let mut harness = Harness::recovered(node, &RecoveredLog::default(), Ordinal::new(100));
     let base = (genesis(), founding());
     harness.replica =
@@ -58,7 +58,7 @@ fn vote(term: u64, granted: bool) -> RaftMessage {
     RaftMessage::VoteReply { term: View::new(term), granted }
 }
 
-fn opened(sent: &[(u64, VsrMessage)]) -> Vec<RaftMessage> {
+pub(super) fn opened(sent: &[(u64, VsrMessage)]) -> Vec<RaftMessage> {
     sent.iter().filter_map(|(_, message)| RaftMessage::open(message)).collect()
 }
 

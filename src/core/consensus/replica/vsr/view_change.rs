@@ -38,8 +38,7 @@ impl Replica {
         if self.view_change_requests[me].view <= self.view {
             return;
         }
-        let spoken = matches!(&self.status, Status::Backup(backup)
-            if ctx.now.monotonic.since(self.last_heard(backup, ctx)) < ctx.timeouts.primary_silence);
+        let spoken = matches!(&self.status, Status::Backup(backup) if self.hears_primary(backup, ctx));
         if spoken {
             ctx.marks.hit(Mark::WishTakenBack);
             self.view_change_requests[me] = ViewChangeRequest::default();

@@ -1,0 +1,254 @@
+//! Flush pacing: keeps the journal below a disk's limit on operations a second.
+//!
+//! Such a disk grants a budget per period, and stalls all writers once it is spent. Its stalls
+//! therefore come in a regular series, with many quick flushes between them. The mean interval
+//! between the flushes of a series is the one that the disk can sustain, whoever else uses it. The
+//! pacer then keeps a slightly longer *gap* between the starts of flushes.
+//!
+//! * Without such a series the gap is zero.
+//! * The gap never exceeds [`GAP_MAX`], and fades to zero within [`FADE`] of the last series.
+//! * If stalls persist at a much lower rate of flushes, they have another cause. The pacer then
+//!   drops the gap, and ignores stalls for [`BACKOFF`].
+//! * A flush of [`UNPACED_BYTES`] never waits, so the gap does not limit throughput.
+
+use crate::types::{Monotonic, Nanos};
+
+/// A flush that takes at least this long is a stall.
+const STALL: Nanos = Nanos::from_millis(5);
+/// A stall counts only after this many quick flushes, which a slow disk does not have.
+const QUICK_FLUSHES_MIN: u64 = 8;
+/// The longest time between two stalls of a series.
+const PERIOD_MAX: Nanos = Nanos::from_millis(250);
+/// Number of stalls that complete a series, after the one that begins it.
+const SERIES_STALLS: u64 = 6;
+/// The stalls must take at least the duration of their series divided by this.
+const STALLED_SHARE: u64 = 16;
+/// The gap exceeds the sustained interval by that interval divided by this.
+const MARGIN_SHARE: u64 = 4;
+const GAP_MAX: Nanos = Nanos::from_millis(2);
+const FADE: Nanos = Nanos::from_secs(30);
+const BACKOFF: Nanos = Nanos::from_secs(30);
+/// A flush of this size already batches well.
+const UNPACED_BYTES: usize = 8 << 10;
+
+/// Derives the gap between flushes from their latencies.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::node) struct Pacer {
+    mode: Mode,
+    series: Option<Series>,
+    /// The gap that applies even without stalls.
+    gap_min: Nanos,
+    /// The end of the gap after the last flush.
+    gap_ends: Monotonic,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Mode {
+    #[default]
+    Off,
+    /// The gap fades from `gap` to zero at `until`. A further series may raise it to `ceiling`.
+    Pacing { gap: Nanos, ceiling: Nanos, until: Monotonic },
+    /// Pacing did not help.
+    BackingOff { until: Monotonic },
+}
+
+/// The flushes since a stall. Both ends are completions of stalls, so it spans whole periods.
+#[derive(Clone, Copy, Debug, Default)]
+struct Series {
+    began: Monotonic,
+    last_stall: Monotonic,
+    flushes: u64,
+    /// Number of quick flushes since the last slow one.
+    quick: u64,
+    stalls: u64,
+    stalled_ns: u64,
+    /// The longest time between two stalls.
+    period_max: Nanos,
+}
+
+impl Pacer {
+    /// Creates a pacer whose gap is at least `gap_min`, up to [`GAP_MAX`].
+    pub(in crate::node) fn with_gap_min(gap_min: Nanos) -> Self {
+        Self { gap_min: gap_min.min(GAP_MAX), ..Self::default() }
+    }
+
+    /// Returns the least time between the starts of two small flushes.
+    pub(in crate::node) fn gap(&self, now: Monotonic) -> Nanos {
+        let Mode::Pacing { gap, until, .. } = self.mode else { return self.gap_min };
+        let left = until.since(now).min(FADE);
+        Nanos::from_nanos(gap.as_nanos() * left.as_nanos() / FADE.as_nanos()).max(self.gap_min)
+    }
+
+    /// Returns the end of the gap, if `now` is within one.
+    pub(in crate::node) fn holds_until(&self, now: Monotonic) -> Option<Monotonic> {
+        (now < self.gap_ends).then_some(self.gap_ends)
+    }
+
+    /// Returns the number of bytes that a flush needs to start at `now`.
+    pub(in crate::node) fn threshold(&self, now: Monotonic) -> usize {
+        self.holds_until(now).map_or(0, |_| UNPACED_BYTES)
+    }
+
+    /// Records the start of a flush.
+    pub(in crate::node) fn started(&mut self, now: Monotonic) {
+        self.gap_ends = now.after(self.gap(now));
+    }
+
+    /// Records the completion of a flush that began at `started`.
+    pub(in crate::node) fn completed(&mut self, now: Monotonic, started: Monotonic) {
+        let took = now.since(started);
+        let Some(series) = self.series.as_mut().filter(|series| now.since(series.last_stall) <= PERIOD_MAX)
+        else {
+            self.series = (took >= STALL).then(|| Series::beginning(now));
+            return;
+        };
+        series.add(now, took);
+        if series.stalls == SERIES_STALLS {
+            let (lasted_ns, series) = (now.since(series.began).as_nanos(), *series);
+            self.series = Some(Series::beginning(now));
+            // Random stalls rarely all come within 4/3 of their mean distance.
+            let is_regular = 3 * series.period_max.as_nanos() <= 4 * lasted_ns / SERIES_STALLS;
+            if is_regular && series.stalled_ns >= lasted_ns / STALLED_SHARE {
+                self.limit_found(now, lasted_ns / series.flushes);
+            }
+        }
+    }
+
+    /// Handles a series in which the disk sustained one flush every `interval_ns`.
+    fn limit_found(&mut self, now: Monotonic, interval_ns: u64) {
+        let gap = Nanos::from_nanos(interval_ns + interval_ns / MARGIN_SHARE);
+        let pacing = |ceiling| Mode::Pacing { gap, ceiling, until: now.after(FADE) };
+        self.mode = match self.mode {
+            Mode::BackingOff { until } if now < until => return,
+            Mode::Pacing { ceiling, until, .. } if now < until && gap <= ceiling => pacing(ceiling),
+            Mode::Pacing { until, .. } if now < until => Mode::BackingOff { until: now.after(BACKOFF) },
+            _ if gap <= GAP_MAX => pacing(Nanos::from_nanos(2 * interval_ns).min(GAP_MAX)),
+            _ => Mode::Off,
+        };
+    }
+}
+
+impl Series {
+    fn beginning(now: Monotonic) -> Self {
+        Self { began: now, last_stall: now, ..Self::default() }
+    }
+
+    fn add(&mut self, now: Monotonic, took: Nanos) {
+        self.flushes += 1;
+        if took < STALL {
+            self.quick += 1;
+        } else if core::mem::take(&mut self.quick) >= QUICK_FLUSHES_MIN {
+            self.period_max = self.period_max.max(now.since(self.last_stall));
+            self.last_stall = now;
+            self.stalls += 1;
+            self.stalled_ns += took.as_nanos();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::{FADE, GAP_MAX, Pacer, STALL, UNPACED_BYTES};
+    use crate::types::{Monotonic, Nanos, u64_of};
+
+    const US: u64 = 1_000;
+    const MS: u64 = 1_000_000;
+    const SECOND: u64 = 1_000_000_000;
+
+    #[derive(Debug, Default)]
+    struct Outcome {
+        flushes: u64,
+        stalled_ns: u64,
+        /// The time that flushes waited for the end of a gap.
+        held_ns: u64,
+        gap_max: Nanos,
+        /// The first writer's pacer at the end.
+        pacer: Pacer,
+    }
+
+    fn at(ns: u64) -> Monotonic {
+        Monotonic::from_nanos(ns)
+    }
+
+    /// Runs writers that always have a small flush ready. `disk` maps its start to its completion.
+    fn run(writers: usize, for_ns: u64, mut disk: impl FnMut(u64) -> u64) -> Outcome {
+        let (mut writers, mut outcome) = (vec![(0, Pacer::default()); writers], Outcome::default());
+        while let Some((next, pacer)) =
+            writers.iter_mut().filter(|(next, _)| *next < for_ns).min_by_key(|(next, _)| *next)
+        {
+            let (start, end) = (*next, disk(*next));
+            pacer.started(at(start));
+            pacer.completed(at(end), at(start));
+            *next = pacer.holds_until(at(end)).map_or(end, Monotonic::as_nanos);
+            outcome.flushes += 1;
+            outcome.stalled_ns += if end - start >= STALL.as_nanos() { end - start } else { 0 };
+            outcome.held_ns += *next - end;
+            outcome.gap_max = outcome.gap_max.max(pacer.gap(at(end)));
+        }
+        Outcome { pacer: writers[0].1, ..outcome }
+    }
+
+    /// Returns a disk whose token bucket is refilled to `tokens` every `period_ns`.
+    fn limited(tokens: u64, period_ns: u64) -> impl FnMut(u64) -> u64 {
+        let mut next_token = 0;
+        move |now| {
+            let token = next_token.max(now / period_ns * tokens);
+            next_token = token + 1;
+            now.max(token / tokens * period_ns) + 200 * US + token * 7_919 % 100 * US
+        }
+    }
+
+    #[test]
+    fn writers_stay_just_below_a_limit_that_they_may_share() {
+        for (writers, tokens, period_ns) in [(1, 200, 100 * MS), (3, 900, 100 * MS), (5, 100, 20 * MS)] {
+            let for_ns = 120 * SECOND;
+            let outcome = run(writers, for_ns, limited(tokens, period_ns));
+            // Without pacing, each writer stalls for at least a fifth of the time.
+            assert!(outcome.stalled_ns / u64_of(writers) < for_ns / 50, "{outcome:?}");
+            assert!(outcome.flushes > for_ns / period_ns * tokens * 4 / 5, "{outcome:?}");
+        }
+    }
+
+    #[test]
+    fn a_disk_that_is_fast_or_slow_or_stalls_irregularly_gets_no_gap() {
+        let disks: [fn(u64) -> u64; 6] = [
+            |now| now + 200 * US,
+            |now| now + 8 * MS,
+            |now| now + if now % (100 * MS) < 3 * MS { 20 * MS } else { 3 * MS },
+            |now| now + if now == SECOND { 3 * SECOND } else { 200 * US },
+            |now| now + if now % SECOND < 100 * MS { 20 * MS } else { 200 * US },
+            |now| now + if [0, 40, 80].contains(&(now / MS % 250)) { 20 * MS } else { 200 * US },
+        ];
+        for disk in disks {
+            assert_eq!(run(1, 20 * SECOND, disk).gap_max, Nanos::default());
+        }
+    }
+
+    #[test]
+    fn the_gap_is_dropped_if_it_does_not_prevent_the_stalls() {
+        for quick_ns in [100 * US, 500 * US, 1_200 * US] {
+            let noisy = |now: u64| now + if now % (100 * MS) < 3 * MS { 20 * MS } else { quick_ns };
+            let outcome = run(1, 120 * SECOND, noisy);
+            assert!(outcome.held_ns > 0 && outcome.held_ns < 6 * SECOND, "{outcome:?}");
+            assert!(outcome.gap_max <= GAP_MAX, "{outcome:?}");
+        }
+    }
+
+    #[test]
+    fn the_gap_fades_without_any_flush() {
+        let pacer = run(1, 2 * SECOND, limited(200, 100 * MS)).pacer;
+        assert!(pacer.gap(at(2 * SECOND)) > Nanos::from_nanos(500 * US));
+        assert_eq!(pacer.gap(at(2 * SECOND).after(FADE)), Nanos::default());
+    }
+
+    #[test]
+    fn the_gap_holds_only_a_small_flush_that_closely_follows_another() {
+        let mut pacer = Pacer::with_gap_min(Nanos::from_secs(1));
+        assert_eq!(pacer.threshold(at(SECOND)), 0);
+        pacer.started(at(SECOND));
+        assert_eq!(pacer.threshold(at(SECOND + MS)), UNPACED_BYTES);
+        assert_eq!(pacer.threshold(at(SECOND).after(GAP_MAX)), 0);
+    }
+}
