@@ -165,7 +165,7 @@ impl Partition {
             Fate::Ready { seq } | Fate::Expired { seq } => {
                 let ready = self.backlog.get(seq);
                 let state =
-                    |group: &Group, ready| (group.head.name.clone(), delivery_state(group, seq, ready));
+                    |group: &Group, ready| (group.head.name.clone(), delivery_state(group, seq, &ready));
                 let states = ready
                     .into_iter()
                     .flat_map(|ready| self.present().map(move |(_, group)| state(group, ready)));
@@ -232,7 +232,7 @@ impl Partition {
             KeptFrom::Time(at) => self.backlog.since(at),
         };
         let mut found = self.backlog.from(seq);
-        let row = |(seq, ready)| kept_seen(seq, ready, group);
+        let row = |(seq, ready)| kept_seen(seq, &ready, group);
         let rows = found.by_ref().take(ROWS_MAX).map(row).collect();
         EventsView::Kept { rows, is_end: found.next().is_none() }
     }
@@ -240,9 +240,9 @@ impl Partition {
     fn endings(&self, from: u64) -> EventsView {
         let groups: Vec<&Group> = self.present().map(|(_, group)| group).collect();
         let mut found = self.backlog.from(from);
-        let row = |(seq, ready): (u64, &Ready)| {
+        let row = |(seq, ready): (u64, Ready)| {
             let endings = groups.iter().filter_map(|group| {
-                let dead = match delivery_state(group, seq, ready) {
+                let dead = match delivery_state(group, seq, &ready) {
                     DeliveryState::FailedTerminal(letter) => Some(letter),
                     DeliveryState::Processed
                     | DeliveryState::Skipped
@@ -254,7 +254,7 @@ impl Partition {
                 };
                 Some(Ending { group: group.head.name.clone(), dead })
             });
-            (kept_seen(seq, ready, None), endings.collect())
+            (kept_seen(seq, &ready, None), endings.collect())
         };
         let rows = found.by_ref().take(ENDINGS_MAX.div_ceil(groups.len().max(1))).map(row).collect();
         EventsView::Endings { rows, is_end: found.next().is_none() }

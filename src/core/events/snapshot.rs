@@ -166,7 +166,7 @@ fn rows_of(partition: &Partition, after: RowKey) -> impl Iterator<Item = ((u32, 
     let in_ready = after < RowKey::Source(0, None);
     let last_ready = if let RowKey::Ready(seq) = after { Some(seq) } else { None };
     let ready = in_ready.then(|| partition.backlog.saved(last_ready)).into_iter().flatten();
-    let ready = ready.map(move |(seq, ready)| ((number, RowKey::Ready(seq)), Row::Ready(seq, *ready)));
+    let ready = ready.map(move |(seq, ready)| ((number, RowKey::Ready(seq)), Row::Ready(seq, ready)));
     let in_sources = after < RowKey::Group(0, GroupRowKey::Head);
     let sources = in_sources.then(|| rows_of_sources(partition, after)).into_iter().flatten();
     let (group, place) =

@@ -87,7 +87,7 @@ impl Partition {
             Fate::Scheduled { .. } | Fate::Settled | Fate::Cancelled | Fate::Unprocessed(_) => None,
         };
         let deliveries = retained.into_iter().flat_map(|(seq, ready)| {
-            self.present().map(move |(_, group)| delivery_status(group, seq, ready))
+            self.present().map(move |(_, group)| delivery_status(group, seq, &ready))
         });
         let statuses = Statuses { event: self.status(named.fate), deliveries: deliveries.collect() };
         let count = ATTEMPTS_MAX / statuses.deliveries.len().max(1);
@@ -105,7 +105,7 @@ impl Partition {
         let groups = groups.filter_map(|name| self.groups.get(&self.group_named(name).ok()?));
         Statuses {
             event: self.status(named.map_or(Fate::Ready { seq }, |named| named.fate)),
-            deliveries: groups.map(|group| delivery_status(group, seq, ready)).collect(),
+            deliveries: groups.map(|group| delivery_status(group, seq, &ready)).collect(),
         }
     }
 

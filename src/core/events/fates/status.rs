@@ -14,7 +14,7 @@ impl Partition {
         match fate {
             Fate::Scheduled { .. } => EventStatus::Scheduled,
             Fate::Ready { seq } => {
-                self.backlog.get(seq).map_or(EventStatus::Ready, |ready| self.status_of_ready(seq, ready))
+                self.backlog.get(seq).map_or(EventStatus::Ready, |ready| self.status_of_ready(seq, &ready))
             }
             Fate::Settled => EventStatus::Processed,
             Fate::Cancelled => EventStatus::Cancelled,
@@ -66,7 +66,7 @@ impl Partition {
     /// releases the event.
     pub(in crate::events) fn keep_acknowledgement(&mut self, number: u32, seq: u64) {
         let (Some(group), Some(ready)) = (self.groups.get(&number), self.backlog.get(seq)) else { return };
-        if !self.tracks_fates || !has_acknowledged(group, seq, ready) {
+        if !self.tracks_fates || !has_acknowledged(group, seq, &ready) {
             return;
         }
         self.acknowledged_earlier.insert(seq);

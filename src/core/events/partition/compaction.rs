@@ -75,7 +75,7 @@ impl Partition {
         let ready = self.backlog.saved(seq);
         let ready = ready.map(|(seq, ready)| {
             let Ready { record, ended, .. } = ready;
-            (Holder::Ready { seq }, record.stored, record.bytes, *ended)
+            (Holder::Ready { seq }, record.stored, record.bytes, ended)
         });
         recurring.chain(scheduled).chain(ready)
     }

@@ -16,7 +16,7 @@ impl Partition {
     /// Expires an event for every group that has not settled it. With `letters_too`, also drops its
     /// dead letters.
     pub(in crate::events) fn expire_for_all(&mut self, seq: u64, letters_too: bool, agenda: &mut Agenda) {
-        let Some(ready) = self.backlog.get(seq).copied().filter(|ready| !ready.expired || letters_too) else {
+        let Some(ready) = self.backlog.get(seq).filter(|ready| !ready.expired || letters_too) else {
             return;
         };
         let (topic, key) = (self.number, ready.record.key);

@@ -76,7 +76,7 @@ impl Partition {
 
     /// Counts the groups that must settle an event before it ends.
     pub(in crate::events) fn groups_that_hold(&self, seq: u64) -> u32 {
-        self.backlog.get(seq).map_or(0, |ready| groups_that_hold(&self.groups, seq, ready))
+        self.backlog.get(seq).map_or(0, |ready| groups_that_hold(&self.groups, seq, &ready))
     }
 
     /// Removes every reference to an event that has left the backlog.

@@ -3,14 +3,15 @@
 //! An event stays until every consumer group has settled it; it has then *ended*. The most recent
 //! ended events are retained for groups that are created later.
 
-use core::ops::Bound;
+mod ready_map;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, PersistentMap};
+use crate::collections::IntervalSet;
 use crate::events::api::command::Stored;
 use crate::events::bounds::Bounds;
 use crate::events::schedule::{Due, Record};
-use crate::types::{Timestamp, u64_of};
+use crate::types::Timestamp;
+use ready_map::ReadyMap;
 
 /// An event that is ready.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
@@ -43,7 +44,7 @@ impl Ready {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Backlog {
     next_seq: u64,
-    events: PersistentMap<u64, Ready>,
+    events: ReadyMap,
     /// The sequence numbers of ended events.
     ended: IntervalSet,
     /// The total bytes of payloads and meta.
@@ -63,16 +64,16 @@ impl Backlog {
 
     /// Returns the sequence number of the oldest retained event, or the next one if there is none.
     pub(in crate::events) fn first_seq(&self) -> u64 {
-        self.events.first().map_or(self.next_seq, |(seq, _)| *seq)
+        self.events.first().map_or(self.next_seq, |(seq, _)| seq)
     }
 
-    pub(in crate::events) fn get(&self, seq: u64) -> Option<&Ready> {
-        self.events.get(&seq)
+    pub(in crate::events) fn get(&self, seq: u64) -> Option<Ready> {
+        self.events.get(seq)
     }
 
     /// Counts all retained events.
     pub(in crate::events) fn kept(&self) -> u64 {
-        u64_of(self.events.len())
+        self.events.len()
     }
 
     pub(in crate::events) fn bytes(&self) -> u64 {
@@ -80,14 +81,14 @@ impl Backlog {
     }
 
     /// Returns the oldest ended event.
-    pub(in crate::events) fn first_ended(&self) -> Option<(u64, &Ready)> {
+    pub(in crate::events) fn first_ended(&self) -> Option<(u64, Ready)> {
         let seq = self.ended.first()?;
-        Some((seq, self.events.get(&seq)?))
+        Some((seq, self.events.get(seq)?))
     }
 
     /// Returns the oldest event.
-    pub(in crate::events) fn first(&self) -> Option<(u64, &Ready)> {
-        self.events.first().map(|(seq, ready)| (*seq, ready))
+    pub(in crate::events) fn first(&self) -> Option<(u64, Ready)> {
+        self.events.first()
     }
 
     /// Returns the sequence number of the first event that became ready at or after `at`.
@@ -116,17 +117,15 @@ impl Backlog {
     /// Marks an event as expired, which settles it for `groups` more groups. The caller has removed
     /// its alarm.
     pub(in crate::events) fn expire(&mut self, seq: u64, groups: u32) {
-        if let Some(ready) = self.events.get_mut(&seq) {
+        self.events.update(seq, |ready| {
             (ready.expires, ready.expired) = (None, true);
             ready.settled_by += groups;
-        }
+        });
     }
 
     /// Records that an event's expiry alarm has fired.
     pub(in crate::events) fn clear_expiry(&mut self, seq: u64) {
-        if let Some(ready) = self.events.get_mut(&seq) {
-            ready.expires = None;
-        }
+        self.events.update(seq, |ready| ready.expires = None);
     }
 
     /// Counts one group's settlement. The event ends once the count reaches the result of
@@ -135,20 +134,20 @@ impl Backlog {
     /// # Panics
     /// If the event is no longer retained, which means that a group settled it twice.
     pub(in crate::events) fn settle(&mut self, seq: u64, holders: impl Fn(u64, &Ready) -> u32) {
-        let Some(ready) = self.events.get_mut(&seq) else {
-            panic!("event {seq} of the ready sequence was settled by all before");
-        };
-        let groups = holders(seq, ready);
-        ready.settled_by += 1;
-        if ready.ends_with(groups) {
+        let ends = self.events.update(seq, |ready| {
+            let groups = holders(seq, ready);
+            ready.settled_by += 1;
+            ready.ends_with(groups)
+        });
+        let Some(ends) = ends else { panic!("event {seq} of the ready sequence was settled by all before") };
+        if ends {
             self.ended.insert(seq);
         }
     }
 
     /// Marks an event as ended if `groups` groups have settled it.
     pub(in crate::events) fn end_settled_by(&mut self, seq: u64, groups: u32) {
-        let Some(ready) = self.events.get_mut(&seq) else { return };
-        if ready.ends_with(groups) {
+        if self.events.update(seq, |ready| ready.ends_with(groups)) == Some(true) {
             self.ended.insert(seq);
         }
     }
@@ -157,7 +156,7 @@ impl Backlog {
     /// `groups` have settled it. If no group remains, it ends only if `alone` is set or it has
     /// expired.
     pub(in crate::events) fn release(&mut self, seq: u64, had_settled: bool, groups: u32, alone: bool) {
-        let Some(ready) = self.events.get_mut(&seq) else { return };
+        let Some(mut ready) = self.events.get(seq) else { return };
         if had_settled && !ready.expired {
             ready.settled_by -= 1;
         }
@@ -167,7 +166,7 @@ impl Backlog {
         } else if !has_ended && ready.ended {
             self.ended.remove(seq);
         }
-        ready.ended = has_ended;
+        self.events.update(seq, |stored| *stored = Ready { ended: has_ended, ..ready });
     }
 
     /// Removes the oldest ended event if it exceeds the bounds. An event that newer groups still
@@ -182,47 +181,47 @@ impl Backlog {
             if !bounds.evicts(seq, ready.at, self.ended.len(), self.bytes) {
                 return None;
             }
-            let goes = ready.settled_by >= holders(seq, ready);
+            let goes = ready.settled_by >= holders(seq, &ready);
             self.ended.remove(seq);
             if goes {
-                let ready = self.events.remove(&seq)?;
+                let ready = self.events.remove(seq)?;
                 self.bytes -= u64::from(ready.record.bytes);
                 return Some((seq, ready));
             }
-            self.events.get_mut(&seq)?.ended = false;
+            self.events.update(seq, |ready| ready.ended = false)?;
         }
     }
 
     /// Removes an ended event, unless fewer than `holders` groups have settled it.
     pub(in crate::events) fn drop_ended(&mut self, seq: u64, holders: u32) -> Option<Ready> {
-        let ready = self.events.get(&seq).filter(|ready| ready.ended && ready.settled_by >= holders)?;
+        let ready = self.events.get(seq).filter(|ready| ready.ended && ready.settled_by >= holders)?;
         self.bytes -= u64::from(ready.record.bytes);
         self.ended.remove(seq);
-        self.events.remove(&seq)
+        self.events.remove(seq)
     }
 
     /// Points an event at a new copy of its payload. Returns the old location.
     pub(in crate::events) fn relocate(&mut self, seq: u64, stored: Stored) -> Option<Stored> {
-        self.events.get_mut(&seq).map(|ready| core::mem::replace(&mut ready.record.stored, stored))
+        self.events.update(seq, |ready| core::mem::replace(&mut ready.record.stored, stored))
     }
 
     /// Removes the oldest event of a deleted topic.
     pub(in crate::events) fn forget_oldest(&mut self) -> Option<(u64, Ready)> {
-        let (seq, ready) = self.events.pop_first()?;
+        let (seq, ready) = self.events.first()?;
+        self.events.remove(seq);
         self.ended.remove(seq);
         self.bytes -= u64::from(ready.record.bytes);
         Some((seq, ready))
     }
 
     /// Returns the events from `seq` on, in order.
-    pub(in crate::events) fn from(&self, seq: u64) -> impl Iterator<Item = (u64, &Ready)> {
-        self.events.range(Bound::Included(&seq)).map(|(seq, ready)| (*seq, ready))
+    pub(in crate::events) fn from(&self, seq: u64) -> impl Iterator<Item = (u64, Ready)> {
+        self.events.from(seq)
     }
 
     /// Returns the events after `after`, in order.
-    pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, &Ready)> {
-        let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        self.events.range(from).map(|(seq, ready)| (*seq, ready))
+    pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, Ready)> {
+        self.events.from(after.map_or(0, |after| after.saturating_add(1)))
     }
 
     /// Restores the next sequence number from a snapshot, before the events.
