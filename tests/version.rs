@@ -20,7 +20,7 @@ fn the_version_names_the_commit_and_the_settings() {
     assert_eq!(lines[4], "allocator: mimalloc, purge_delay=10000, allow_thp=2");
 }
 
-/// mimalloc reads the variables by name, so this also checks the option numbers in `src/main.rs`.
+/// mimalloc reads the variables by name, so this also checks the option numbers in `src/allocator.rs`.
 #[test]
 fn variables_override_the_allocator_settings() {
     let lines = version("--version", &[("MIMALLOC_PURGE_DELAY", "77"), ("MIMALLOC_ALLOW_THP", "1")]);
