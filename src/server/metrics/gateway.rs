@@ -15,6 +15,8 @@ use super::{Labels, Seconds, signed};
 #[derive(Clone, Debug)]
 pub struct GatewayMetrics {
     published: Family<Labels, Counter>,
+    /// The counter of `published` that nearly every event uses. Looking it up would allocate.
+    accepted: Counter,
     publish: Histogram,
     deliveries: Counter,
     redeliveries: Counter,
@@ -100,8 +102,11 @@ impl Default for GatewayMetrics {
         {
             drop(handshakes_failed.get_or_create(&failure.labels()));
         }
+        let published = Family::<Labels, Counter>::default();
+        let accepted = published.get_or_create(&vec![("status", ACCEPTED.to_owned())]).clone();
         Self {
-            published: Family::default(),
+            published,
+            accepted,
             publish: Histogram::new(publish),
             deliveries: Counter::default(),
             redeliveries: Counter::default(),
@@ -311,7 +316,11 @@ impl GatewayMetrics {
 
     /// Counts published events and records the latency of their request.
     pub fn published(&self, status: &str, events: u64, after: Duration) {
-        self.published.get_or_create(&vec![("status", status.to_owned())]).inc_by(events);
+        if status == ACCEPTED {
+            self.accepted.inc_by(events);
+        } else {
+            self.published.get_or_create(&vec![("status", status.to_owned())]).inc_by(events);
+        }
         self.publish.observe(after.as_secs_f64());
     }
 
@@ -341,3 +350,4 @@ fn group_labels(topic: &str, group: &str) -> Labels {
 
 /// Maximum number of endpoints with a series.
 const SERIES_MAX: usize = 1000;
+const ACCEPTED: &str = "accepted";

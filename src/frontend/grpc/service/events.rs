@@ -19,25 +19,21 @@ use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_server::EventService;
 
 impl Api {
-    /// Publishes one event. An invalid event is reported in the response, and other failures as a
-    /// gRPC status.
-    pub(super) async fn publish_one(
+    /// Sends one event to the broker at once, and returns a future of its response. An invalid event
+    /// is reported in the response, and other failures as a gRPC status.
+    pub(super) fn publish_one(
         &self,
         event: Result<(String, NewEvent), Refused>,
         when_full: WhenFull,
-    ) -> Result<pb::PublishResponse, Status> {
-        let asked_at = Instant::now();
-        let receipt = match event {
-            Ok((topic, event)) => self.begin(Publish { topic, event, when_full }).reply().await,
-            Err(invalid) => Err(invalid),
-        };
-        let answer = match receipt {
-            Ok(receipt) => convert::response(receipt),
-            Err(Refused::Invalid(why)) => convert::invalid(why),
-            Err(other) => return Err(status(&other)),
-        };
-        self.0.metrics.published(status_word(answer.status()), 1, asked_at.elapsed());
-        Ok(answer)
+    ) -> impl Future<Output = Result<pb::PublishResponse, Status>> + use<> {
+        let pending = event.map(|(topic, event)| self.begin(Publish { topic, event, when_full }));
+        async move {
+            match async { pending?.reply().await }.await {
+                Ok(receipt) => Ok(convert::response(receipt)),
+                Err(Refused::Invalid(why)) => Ok(convert::invalid(why)),
+                Err(other) => Err(status(&other)),
+            }
+        }
     }
 
     /// Publishes the valid events of a batch.
@@ -78,7 +74,10 @@ impl EventService for Api {
     ) -> Result<Response<pb::PublishResponse>, Status> {
         let pb::PublishRequest { event, allow_duplicate } = request.into_inner();
         let event = convert::published(event, allow_duplicate, now_ms()).and_then(with_payload);
-        self.publish_one(event, WhenFull::Refuse).await.map(Response::new)
+        let asked_at = Instant::now();
+        let answer = self.publish_one(event, WhenFull::Refuse).await?;
+        self.0.metrics.published(status_word(answer.status()), 1, asked_at.elapsed());
+        Ok(Response::new(answer))
     }
 
     async fn publish_batch(

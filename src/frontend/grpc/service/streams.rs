@@ -1,85 +1,138 @@
 //! The `EventStream` service, which publishes many events concurrently over one gRPC stream.
+//!
+//! Events that arrive together form a burst. It has one task and takes its memory at once, but each
+//! event is answered as soon as its own partition has committed it.
 
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Instant;
 
+use futures_util::stream::{FuturesUnordered, TryReadyChunksError};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
-use tokio::sync::{Semaphore, mpsc};
-use tokio_stream::Stream;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::{Api, RETRY_AFTER, convert};
+use super::events::status_word;
+use super::{Answers, Api, RETRY_AFTER, convert};
 use crate::grpc::timestamps::now_ms;
 use chronon_broker::api::WhenFull;
 use chronon_broker::drain::ServingState;
+use chronon_wire::proto::cronos_db::PublishResponse;
 use chronon_wire::proto::ext::event_stream_server::EventStream;
 use chronon_wire::proto::ext::{StreamedEvent, StreamedResult};
 
+/// Answers that are ready together, and the places of their burst. The places bound the queue, since
+/// they return only when the client takes the answers.
+type Ready = (Vec<Result<StreamedResult, Status>>, Option<Arc<OwnedSemaphorePermit>>);
+
+/// The parts of one stream that its bursts share.
+#[derive(Clone)]
+struct Publishing {
+    api: Api,
+    room: Arc<Semaphore>,
+    answers: mpsc::UnboundedSender<Ready>,
+    /// The first refusal by access control, which ends the stream.
+    refuse: mpsc::Sender<Status>,
+}
+
 #[tonic::async_trait]
 impl EventStream for Api {
-    type PublishStreamStream = Pin<Box<dyn Stream<Item = Result<StreamedResult, Status>> + Send>>;
+    type PublishStreamStream = Answers<StreamedResult>;
 
     async fn publish_stream(
         &self,
         request: Request<Streaming<StreamedEvent>>,
     ) -> Result<Response<Self::PublishStreamStream>, Status> {
-        let mut requests = request.into_inner();
-        let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX as usize);
-        let api = self.for_stream();
-        let (refuse, mut refusals) = mpsc::channel(1);
+        let ((answers, ready), (refuse, refusals)) = (mpsc::unbounded_channel(), mpsc::channel(1));
         let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
-        tokio::spawn(async move {
-            let mut credential_ends = pin!(api.credential_ends());
-            let error = loop {
-                let request = tokio::select! {
-                    request = requests.message() => request,
-                    why = api.0.broker.until(|state| *state != ServingState::Open) => Err(Status::unavailable(why)),
-                    error = &mut credential_ends => Err(error),
-                    Some(error) = refusals.recv() => Err(error),
-                };
-                let request = match request {
-                    Ok(Some(request)) => request,
-                    Ok(None) => break None,
-                    Err(error) => break Some(error),
-                };
-                let places = u32::try_from(request.encoded_len() / PLACE_BYTES + 1).unwrap_or(u32::MAX);
-                let kib = u32::try_from(request.encoded_len().div_ceil(1024)).unwrap_or(u32::MAX);
-                let StreamedEvent { id, event, allow_duplicate } = request;
-                let permit = Arc::clone(&room).acquire_many_owned(places.min(IN_FLIGHT_MAX)).await;
-                let Ok(permit) = permit else { return };
-                let kib = kib.min(u32::try_from(api.0.config.buffers.publishes >> 10).unwrap_or(u32::MAX));
-                let Ok(memory) = Arc::clone(&api.0.streamed_kib).acquire_many_owned(kib).await else {
-                    return;
-                };
-                let (api, sender, refuse) = (api.clone(), sender.clone(), refuse.clone());
-                tokio::spawn(async move {
-                    let event = convert::published(event, allow_duplicate, now_ms());
-                    let published = api.publish_one(event, WhenFull::Wait).await;
-                    drop(memory);
-                    // One invalid event must not end the stream.
-                    let published = published.or_else(|status| match status.code() {
-                        Code::NotFound | Code::InvalidArgument => {
-                            Ok(convert::invalid(status.message().to_owned()))
-                        }
-                        _ => Err(status),
-                    });
-                    match published.map(|result| StreamedResult { id, result: Some(result) }) {
-                        // The accepted events are answered first. Otherwise a client would send them
-                        // again, and spend its whole quota on duplicates.
-                        Err(error) if is_access_refusal(&error) => _ = refuse.try_send(error),
-                        answer => _ = sender.send(answer).await,
-                    }
-                    drop(permit);
-                });
+        let publishing = Publishing { api: self.for_stream(), room, answers, refuse };
+        tokio::spawn(publishing.run(request.into_inner(), refusals));
+        let answers =
+            UnboundedReceiverStream::new(ready).flat_map(|(answers, _places)| stream::iter(answers));
+        Ok(Response::new(answers.boxed()))
+    }
+}
+
+impl Publishing {
+    async fn run(self, requests: Streaming<StreamedEvent>, mut refusals: mpsc::Receiver<Status>) {
+        let mut bursts = requests.try_ready_chunks(BURST_EVENTS_MAX);
+        let mut credential_ends = pin!(self.api.credential_ends());
+        let mut closes = pin!(self.api.0.broker.until(|state| *state != ServingState::Open));
+        let error = loop {
+            let burst = tokio::select! {
+                biased;
+                why = &mut closes => break Some(Status::unavailable(why)),
+                error = &mut credential_ends => break Some(error),
+                Some(error) = refusals.recv() => break Some(error),
+                burst = bursts.next() => burst,
             };
-            // The error ends the stream, so the events before it are answered first.
-            let _all_answered = room.acquire_many(IN_FLIGHT_MAX).await;
-            if let Some(error) = error.or_else(|| refusals.try_recv().ok()) {
-                let _nobody_listens = sender.send(Err(error)).await;
+            match burst {
+                Some(Ok(events)) => self.begin(events).await,
+                Some(Err(TryReadyChunksError(events, error))) => {
+                    self.begin(events).await;
+                    break Some(error);
+                }
+                None => break None,
             }
+        };
+        // The error ends the stream, so the events before it are answered first.
+        let _all_answered = self.room.acquire_many(IN_FLIGHT_MAX).await;
+        if let Some(error) = error.or_else(|| refusals.try_recv().ok()) {
+            let _nobody_listens = self.answers.send((vec![Err(error)], None));
+        }
+    }
+
+    /// Waits until a burst has room, and sends its events to the broker in their order.
+    async fn begin(&self, events: Vec<StreamedEvent>) {
+        let gateway = &self.api.0;
+        let bytes: usize = events.iter().map(StreamedEvent::encoded_len).sum();
+        let permits = |count: usize, max: usize| u32::try_from(count.min(max)).unwrap_or(u32::MAX);
+        let places = permits(events.len() + bytes / PLACE_BYTES, IN_FLIGHT_MAX as usize);
+        let kib = permits(events.len() + (bytes >> 10), gateway.config.buffers.publishes >> 10);
+        let places = Arc::clone(&self.room).acquire_many_owned(places).await.expect(NEVER_CLOSED);
+        let memory = Arc::clone(&gateway.streamed_kib).acquire_many_owned(kib).await.expect(NEVER_CLOSED);
+        let (asked_at, now_ms) = (Instant::now(), now_ms());
+        let publish = |StreamedEvent { id, event, allow_duplicate }| {
+            let event = convert::published(event, allow_duplicate, now_ms);
+            self.api.publish_one(event, WhenFull::Wait).map(move |result| (id, result))
+        };
+        let pending: FuturesUnordered<_> = events.into_iter().map(publish).collect();
+        let (this, places) = (self.clone(), Arc::new(places));
+        tokio::spawn(async move {
+            let mut ready = pending.ready_chunks(BURST_EVENTS_MAX);
+            while let Some(results) = ready.next().await {
+                let answers =
+                    results.into_iter().filter_map(|result| this.answer(result, asked_at)).collect();
+                let _nobody_listens = this.answers.send((answers, Some(Arc::clone(&places))));
+            }
+            drop(memory);
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+
+    fn answer(
+        &self,
+        (id, result): (u64, Result<PublishResponse, Status>),
+        asked_at: Instant,
+    ) -> Option<Result<StreamedResult, Status>> {
+        match result {
+            Ok(result) => {
+                self.api.0.metrics.published(status_word(result.status()), 1, asked_at.elapsed());
+                Some(Ok(StreamedResult { id, result: Some(result) }))
+            }
+            // One invalid event must not end the stream.
+            Err(error) if error.code() == Code::NotFound => {
+                Some(Ok(StreamedResult { id, result: Some(convert::invalid(error.message().to_owned())) }))
+            }
+            // The accepted events are answered first. Otherwise a client would send them again, and
+            // spend its whole quota on duplicates.
+            Err(error) if is_access_refusal(&error) => {
+                let _one_is_enough = self.refuse.try_send(error);
+                None
+            }
+            Err(error) => Some(Err(error)),
+        }
     }
 }
 
@@ -90,5 +143,7 @@ fn is_access_refusal(error: &Status) -> bool {
 
 /// Maximum number of unanswered events per stream, beyond which the client waits.
 const IN_FLIGHT_MAX: u32 = 4096;
-/// A large event counts once per this many bytes, so that a stream holds at most 64 MiB.
+const BURST_EVENTS_MAX: usize = 128;
+/// Events take a further place for this many bytes, so that a stream holds at most 64 MiB.
 const PLACE_BYTES: usize = 16 << 10;
+const NEVER_CLOSED: &str = "nothing closes the semaphore";
