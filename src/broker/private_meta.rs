@@ -49,7 +49,7 @@ pub(crate) fn take_headers(event: &mut NewEvent) -> Vec<Header> {
 pub(crate) fn hide_in_item(item: &mut Item) {
     match item {
         Item::Deliveries(all) => all.iter_mut().for_each(|one| hide(&mut one.event)),
-        Item::Replayed { event, .. } => hide(&mut event.event),
+        Item::Replayed(all) => all.iter_mut().for_each(|(_, one)| hide(&mut one.event)),
         Item::Synced { events, .. } => events.iter_mut().for_each(|one| hide(&mut one.event)),
         Item::Opened | Item::Fate(_) | Item::Redriven(_) | Item::MembershipStep(_) | Item::Record(_) => {}
     }

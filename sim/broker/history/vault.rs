@@ -162,10 +162,11 @@ impl Vault {
     }
 
     fn check_replay(&self, items: &[Item], findings: &mut Findings) {
-        let events = items.iter().filter_map(|item| match item {
-            Item::Replayed { event, .. } => Some(&**event),
-            _ => None,
+        let events = items.iter().flat_map(|item| match item {
+            Item::Replayed(events) => events.as_slice(),
+            _ => &[],
         });
+        let events = events.map(|(_, event)| event);
         let shown: Vec<_> =
             events.filter(|of| is_published(&of.event)).map(|of| (&of.event, of.due_ms)).collect();
         // The writer publishes these events with a due time long ago.

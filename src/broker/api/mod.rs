@@ -217,8 +217,8 @@ pub enum Item {
     Deliveries(Vec<Delivered>),
     /// The fate of a watched event, or `None` once the event is forgotten.
     Fate(Option<Box<Fate>>),
-    /// An event of a [`Replay`] or a [`Tail`], with its position in the ready sequence.
-    Replayed { seq: u64, event: Box<StoredEvent> },
+    /// Events of a [`Replay`] or a [`Tail`], each with its position in the ready sequence.
+    Replayed(Vec<(u64, StoredEvent)>),
     /// A page of a [`SyncPartition`], and the position at which the next one starts.
     Synced { events: Vec<StoredEvent>, next_seq: u64 },
     /// The progress of a [`RedriveMatching`].

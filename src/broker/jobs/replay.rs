@@ -7,10 +7,13 @@ use std::time::Duration;
 use chronon_core::events::{EventsQuery, EventsView, KeptFrom, KeptView};
 use chronon_core::types::Timestamp;
 
-use crate::api::{CallId, Item, Partition, Refused, Replay, SyncPartition, Tail};
+use crate::api::{
+    CallId, Item, Partition, Refused, Replay, StoredEvent, SyncPartition, Tail, delivery_bytes,
+};
 use crate::operations::page::{Found, PageSize};
 use crate::task::{Context, Next, Step};
 use crate::topics;
+use crate::units::{u64_of, usize_of};
 
 /// The read position in one partition.
 #[derive(Clone)]
@@ -33,22 +36,25 @@ pub(crate) fn replay(cx: &mut Context<'_>, call: CallId, request: &Replay) -> St
             return Ok(Next::Done);
         }
         cursors.iter_mut().try_for_each(|cursor| cursor.refill(cx))?;
-        let heads = cursors.iter_mut().filter_map(|cursor| Some((cursor.rows().first()?.clone(), cursor)));
-        let Some((row, cursor)) = heads.min_by_key(|(row, _)| row.at) else { return Ok(Next::Done) };
-        if request.until.is_some_and(|until| row.at >= until) {
+        let Some((cursor, run)) = next_run(cursors) else { return Ok(Next::Done) };
+        let rows = &cursor.rows()[..run.min(usize_of(request.count - *sent))];
+        let at = rows[0].at;
+        let is_wanted = |row: &KeptView| {
+            request.until.is_none_or(|until| row.at < until)
+                && (request.nanos_per_second == 0 || row.at == at)
+        };
+        let rows = &rows[..rows.partition_point(is_wanted)];
+        if rows.is_empty() {
             return Ok(Next::Done);
         }
-        let between = last.replace(row.at).map_or(0, |last| row.at.since(last).as_nanos());
+        let between = last.replace(at).map_or(0, |last| at.since(last).as_nanos());
         let pause = u128::from(between) * u128::from(request.nanos_per_second) / 1_000_000_000;
         if pause > 0 {
             cx.sleep(Duration::from_nanos(u64::try_from(pause).unwrap_or(u64::MAX)))?;
         }
-        cx.emit(call, |cx| {
-            let (event, bytes) = found(&cursor.partition, &row).read(cx)?;
-            Ok((Item::Replayed { seq: row.seq, event: Box::new(event) }, bytes))
-        })?;
-        cursor.advance(1);
-        *sent += 1;
+        let count = send_some(cx, call, &cursor.partition, rows)?;
+        cursor.advance(count);
+        *sent += u64_of(count);
         Ok(Next::Again)
     })?;
     Ok(())
@@ -84,19 +90,15 @@ pub(crate) fn tail(cx: &mut Context<'_>, call: CallId, request: &Tail) -> Step<(
                 .for_each(|cursor| cursor.page = None);
         }
         cursors.iter_mut().try_for_each(|cursor| cursor.refill(cx))?;
-        let heads = cursors.iter_mut().filter_map(|cursor| Some((cursor.rows().first()?.clone(), cursor)));
-        let Some((row, cursor)) = heads.min_by_key(|(row, _)| row.at) else {
+        let Some((cursor, run)) = next_run(cursors) else {
             cx.sleep(TAIL_INTERVAL)?;
             if topics::existing(cx, &request.topic)?.topic.number != topic.topic.number {
                 return Err(gone().into());
             }
             return Ok(Next::Again);
         };
-        cx.emit(call, |cx| {
-            let (event, bytes) = found(&cursor.partition, &row).read(cx)?;
-            Ok((Item::Replayed { seq: row.seq, event: Box::new(event) }, bytes))
-        })?;
-        cursor.advance(1);
+        let count = send_some(cx, call, &cursor.partition, &cursor.rows()[..run])?;
+        cursor.advance(count);
         Ok(Next::Again)
     })?;
     Ok(())
@@ -175,11 +177,45 @@ impl Cursor {
     }
 }
 
+/// Returns the cursor with the earliest row, and the number of its rows that no other cursor precedes.
+fn next_run(cursors: &mut [Cursor]) -> Option<(&mut Cursor, usize)> {
+    let heads = || cursors.iter().enumerate().filter_map(|(index, of)| Some((of.rows().first()?.at, index)));
+    let (_, first) = heads().min()?;
+    let rival = heads().filter(|(_, index)| *index != first).min();
+    let run = cursors[first].rows().partition_point(|row| rival.is_none_or(|rival| (row.at, first) < rival));
+    Some((&mut cursors[first], run))
+}
+
+/// Streams the first row's event, and those that follow while they are cached and have room. Returns
+/// their number.
+fn send_some(cx: &mut Context<'_>, call: CallId, partition: &Partition, rows: &[KeptView]) -> Step<usize> {
+    cx.await_window(call)?;
+    let first = found(partition, &rows[0]).read_for(cx, call)?;
+    cx.once(|shared| {
+        let (mut events, mut item_bytes) = (vec![(rows[0].seq, first)], 0);
+        for &KeptView { seq, offset, due_ms, stored, .. } in &rows[1..] {
+            let Some((_, event)) = shared.payloads.get(partition.group, stored) else { break };
+            let bytes = delivery_bytes(&partition.topic.name, &event);
+            item_bytes += bytes;
+            let responses = &mut shared.responses;
+            if item_bytes > ITEM_BYTES || !responses.has_window(call) || !responses.try_reserve(call, bytes) {
+                break;
+            }
+            events.push((seq, StoredEvent { partition: partition.clone(), offset, due_ms, event }));
+        }
+        let count = events.len();
+        shared.responses.send(&mut shared.scheduler, call, Item::Replayed(events));
+        count
+    })
+}
+
 fn found<'a>(partition: &'a Partition, row: &KeptView) -> Found<'a> {
     Found { partition, offset: row.offset, due_ms: row.due_ms, stored: row.stored }
 }
 
 /// No long poll reports new ready events without a consumer group.
 const TAIL_INTERVAL: Duration = Duration::from_millis(200);
+/// The bytes that an item takes beside its first event. Several items fit a stream's window.
+const ITEM_BYTES: usize = 64 << 10;
 /// The maximum of payload bytes in a page of a sync. A single event may be larger.
 const PAGE_BYTES: usize = 1 << 20;

@@ -1,6 +1,7 @@
 //! `EventService.Replay`, which streams a topic's retained events.
 
 use chronon_core::events::KeptFrom;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tonic::Status;
 
 use super::convert::{self, at_ms, signed};
@@ -13,10 +14,13 @@ impl Api {
     pub(super) async fn begin_replay(&self, wanted: ReplayRequest) -> Result<Answers<ReplayEvent>, Status> {
         let wanted = if self.0.config.policy.numbers_from_zero { as_chronosdb_reads(wanted) } else { wanted };
         let replay = decode(wanted, now_ms()).map_err(|error| status(&error))?;
-        Ok(answers(self.open(replay).await?, |item| {
-            let Item::Replayed { seq, event } = item else { return None };
-            Some(ReplayEvent { event: Some(convert::event(*event)), replay_offset: signed(seq) })
-        }))
+        let pages = answers(self.open(replay).await?, |item| {
+            let Item::Replayed(events) = item else { return None };
+            Some(stream::iter(events).map(|(seq, event)| {
+                Ok(ReplayEvent { event: Some(convert::event(event)), replay_offset: signed(seq) })
+            }))
+        });
+        Ok(pages.try_flatten().boxed())
     }
 }
 

@@ -105,9 +105,11 @@ async fn tail(cx: Context, query: TailQuery, _: Nothing) -> Result<Events<Listed
     let items = cx.open(Tail { topic: cx.topic(), since: cursor.since, next_seqs }).await?;
     let (first_id, encoding) = (cursor.to_string(), query.encoding.unwrap_or_default());
     let events = Events::new(items, move |item, chunk| {
-        let Item::Replayed { seq, event } = item else { return None };
-        cursor.next_seqs.insert(event.partition.id, seq + 1);
-        chunk.push(Some(&cursor.to_string()), &ListedEvent::of(*event, Some(seq), encoding));
+        let Item::Replayed(events) = item else { return None };
+        for (seq, event) in events {
+            cursor.next_seqs.insert(event.partition.id, seq + 1);
+            chunk.push(Some(&cursor.to_string()), &ListedEvent::of(event, Some(seq), encoding));
+        }
         Some(())
     });
     Ok(events.starting_at(first_id))
@@ -148,8 +150,10 @@ async fn replay(cx: Context, query: ReplayQuery, _: Nothing) -> Result<Events<Li
     };
     let encoding = query.encoding.unwrap_or_default();
     Ok(Events::new(cx.open(call).await?, move |item, chunk| {
-        let Item::Replayed { seq, event } = item else { return None };
-        chunk.push(None, &ListedEvent::of(*event, Some(seq), encoding));
+        let Item::Replayed(events) = item else { return None };
+        for (seq, event) in events {
+            chunk.push(None, &ListedEvent::of(event, Some(seq), encoding));
+        }
         Some(())
     }))
 }
