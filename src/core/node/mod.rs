@@ -624,9 +624,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             self.for_each_group(effects, |group, ctx| group.propose(ctx, pace));
         }
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
+        let bytes = self.engine.staged_bytes();
         self.engine.flush(self.now.monotonic, out);
         if !self.disk_ops.is_empty() {
-            self.pacer.started(self.now.monotonic);
+            self.pacer.started(self.now.monotonic, bytes);
         }
         self.emit_disk_ops(effects);
     }

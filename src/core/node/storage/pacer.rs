@@ -9,7 +9,8 @@
 //! * The gap never exceeds [`GAP_MAX`], and fades to zero within [`FADE`] of the last series.
 //! * If stalls persist at a much lower rate of flushes, they have another cause. The pacer then
 //!   drops the gap, and ignores stalls for [`BACKOFF`].
-//! * A flush of [`UNPACED_BYTES`] never waits, so the gap does not limit throughput.
+//! * A flush of [`UNPACED_BYTES`] never waits, so the gap does not limit throughput. A series of
+//!   mostly such flushes says nothing about the gap, and is ignored.
 
 use crate::types::{Monotonic, Nanos};
 
@@ -25,6 +26,9 @@ const SERIES_STALLS: u64 = 6;
 const STALLED_SHARE: u64 = 16;
 /// The gap exceeds the sustained interval by that interval divided by this.
 const MARGIN_SHARE: u64 = 4;
+/// The gap may grow to this many times the first interval. It grows while other writers, which have
+/// not found the limit yet, take the share that this one leaves.
+const GROWTH_MAX: u64 = 4;
 const GAP_MAX: Nanos = Nanos::from_millis(2);
 const FADE: Nanos = Nanos::from_secs(30);
 const BACKOFF: Nanos = Nanos::from_secs(30);
@@ -58,6 +62,8 @@ struct Series {
     began: Monotonic,
     last_stall: Monotonic,
     flushes: u64,
+    /// Number of flushes of at least [`UNPACED_BYTES`].
+    unpaced: u64,
     /// Number of quick flushes since the last slow one.
     quick: u64,
     stalls: u64,
@@ -89,8 +95,11 @@ impl Pacer {
         self.holds_until(now).map_or(0, |_| UNPACED_BYTES)
     }
 
-    /// Records the start of a flush.
-    pub(in crate::node) fn started(&mut self, now: Monotonic) {
+    /// Records the start of a flush of `bytes`.
+    pub(in crate::node) fn started(&mut self, now: Monotonic, bytes: usize) {
+        if let Some(series) = &mut self.series {
+            series.unpaced += u64::from(bytes >= UNPACED_BYTES);
+        }
         self.gap_ends = now.after(self.gap(now));
     }
 
@@ -106,9 +115,11 @@ impl Pacer {
         if series.stalls == SERIES_STALLS {
             let (lasted_ns, series) = (now.since(series.began).as_nanos(), *series);
             self.series = Some(Series::beginning(now));
-            // Random stalls rarely all come within 4/3 of their mean distance.
-            let is_regular = 3 * series.period_max.as_nanos() <= 4 * lasted_ns / SERIES_STALLS;
-            if is_regular && series.stalled_ns >= lasted_ns / STALLED_SHARE {
+            // Random stalls seldom all come within 7/4 of their mean distance. A limit's do, even if
+            // one period has no stall or two have a second one.
+            let is_regular = 4 * series.period_max.as_nanos() <= 7 * lasted_ns / SERIES_STALLS;
+            let is_costly = series.stalled_ns >= lasted_ns / STALLED_SHARE;
+            if is_regular && is_costly && 2 * series.unpaced < series.flushes {
                 self.limit_found(now, lasted_ns / series.flushes);
             }
         }
@@ -122,7 +133,7 @@ impl Pacer {
             Mode::BackingOff { until } if now < until => return,
             Mode::Pacing { ceiling, until, .. } if now < until && gap <= ceiling => pacing(ceiling),
             Mode::Pacing { until, .. } if now < until => Mode::BackingOff { until: now.after(BACKOFF) },
-            _ if gap <= GAP_MAX => pacing(Nanos::from_nanos(2 * interval_ns).min(GAP_MAX)),
+            _ if gap <= GAP_MAX => pacing(Nanos::from_nanos(GROWTH_MAX * interval_ns).min(GAP_MAX)),
             _ => Mode::Off,
         };
     }
@@ -179,7 +190,7 @@ mod tests {
             writers.iter_mut().filter(|(next, _)| *next < for_ns).min_by_key(|(next, _)| *next)
         {
             let (start, end) = (*next, disk(*next));
-            pacer.started(at(start));
+            pacer.started(at(start), 0);
             pacer.completed(at(end), at(start));
             *next = pacer.holds_until(at(end)).map_or(end, Monotonic::as_nanos);
             outcome.flushes += 1;
@@ -231,8 +242,22 @@ mod tests {
         for quick_ns in [100 * US, 500 * US, 1_200 * US] {
             let noisy = |now: u64| now + if now % (100 * MS) < 3 * MS { 20 * MS } else { quick_ns };
             let outcome = run(1, 120 * SECOND, noisy);
-            assert!(outcome.held_ns > 0 && outcome.held_ns < 6 * SECOND, "{outcome:?}");
+            assert!(outcome.held_ns > 0 && outcome.held_ns < 12 * SECOND, "{outcome:?}");
             assert!(outcome.gap_max <= GAP_MAX, "{outcome:?}");
+        }
+    }
+
+    #[test]
+    fn stalls_under_large_flushes_cause_no_gap_and_no_backoff() {
+        let (mut pacer, mut disk, mut now) = (Pacer::default(), limited(200, 100 * MS), 0);
+        for (until, bytes, is_paced) in [(10 * SECOND, UNPACED_BYTES, false), (12 * SECOND, 0, true)] {
+            while now < until {
+                let start = pacer.holds_until(at(now)).map_or(now, Monotonic::as_nanos);
+                now = disk(start);
+                pacer.started(at(start), bytes);
+                pacer.completed(at(now), at(start));
+            }
+            assert_eq!(pacer.gap(at(now)) > Nanos::default(), is_paced);
         }
     }
 
@@ -247,7 +272,7 @@ mod tests {
     fn the_gap_holds_only_a_small_flush_that_closely_follows_another() {
         let mut pacer = Pacer::with_gap_min(Nanos::from_secs(1));
         assert_eq!(pacer.threshold(at(SECOND)), 0);
-        pacer.started(at(SECOND));
+        pacer.started(at(SECOND), 0);
         assert_eq!(pacer.threshold(at(SECOND + MS)), UNPACED_BYTES);
         assert_eq!(pacer.threshold(at(SECOND).after(GAP_MAX)), 0);
     }
