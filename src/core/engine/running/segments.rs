@@ -15,6 +15,9 @@ use crate::types::{GroupId, Mark, Marks, Op, Ordinal};
 const ORPHAN_SLOTS_MAX: u32 = 8;
 /// Target number of sealed segments after an allocation has run out of space.
 const SCARCE_SEALED_TARGET: u32 = 2;
+/// A nearly idle node keeps a journal of its snapshots' size divided by this. The journal's entries
+/// are also in memory, and such a node has time for more snapshots.
+const CALM_SHARE: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingSpare {
@@ -183,7 +186,8 @@ impl Running {
         if !self.calm.is_on() {
             return 0;
         }
-        let oldest = self.journal.sealed().iter().take(self.sealed_beyond(self.segments_a_snapshot()));
+        let kept = self.segments_a_snapshot() / CALM_SHARE;
+        let oldest = self.journal.sealed().iter().take(self.sealed_beyond(kept));
         oldest.take_while(|segment| segment.meta.slot != self.journal.open_slot()).count()
     }
 
