@@ -172,8 +172,8 @@ impl Host {
     }
 
     fn see_post(&mut self, at: u64, id: PostId, post: &Post, findings: &mut Findings) {
-        let group = post.token.split(':').next().unwrap_or_default();
-        self.posts.insert(id, (group.to_owned(), post.body.len() + EVENT_BYTES_MIN));
+        let partition = post.key.split(':').next().unwrap_or_default();
+        self.posts.insert(id, (partition.to_owned(), post.body.len() + EVENT_BYTES_MIN));
         let (posts, max) = (self.posts.len(), self.posts_max);
         findings.check("BuffersBounded", posts <= max, || {
             format!("expected at most {max} posts in flight, but there are {posts}")
@@ -187,7 +187,7 @@ impl Host {
         self.posted_at.push_back(at);
         if at > self.changed_at + RESTART_NS + SECOND {
             let ((concurrency, rate), count) = (self.hook, self.posted_at.len() as u32);
-            let open = self.posts.values().filter(|(of, _)| of == group).count() as u32;
+            let open = self.posts.values().filter(|(of, _)| of == partition).count() as u32;
             let (bytes, max) =
                 (self.posts.values().map(|(_, bytes)| bytes).sum::<usize>(), self.post_bytes_max);
             findings.check("BuffersBounded", posts == 1 || bytes <= max, || {

@@ -19,6 +19,9 @@ pub struct BrokerSetup {
     /// The seed of the brokers' limits, buffers and timeouts, and of the options of topics and
     /// consumers. Zero gives the brokers their shipped defaults.
     pub tuning: u32,
+    /// The partitions of the main topics, which may exceed the `events` groups. With zero, the tuning
+    /// gives each topic one partition, or one in each group.
+    pub partitions: u32,
     /// The mean time between two random publishes. Zero disables them.
     pub publish_every_ns: u64,
     /// Events that are published at fixed times, ascending.
@@ -90,8 +93,9 @@ impl BrokerSetup {
             world.plan.retain(|fault| keeps_data(&fault.what));
         }
         let schedules = (0..draw.below(3)).map(|_| draw_cron(&mut draw)).collect();
-        Some(Self {
+        let mut setup = Self {
             groups,
+            partitions: 0,
             tuning: if draw.below(5) == 0 { 0 } else { draw.between(1, 999_999) as u32 },
             publish_every_ns: draw.between(400, 2000) * MILLISECOND,
             publishes: Vec::new(),
@@ -114,7 +118,13 @@ impl BrokerSetup {
             access: draw.below(6) == 0,
             // Nodes of an older build refuse the customer's features.
             customer: draw.below(4) == 0 && world.protocol == ProtocolVersion::LATEST,
-        })
+        };
+        // They also refuse more partitions than groups.
+        if draw.below(3) == 0 && world.protocol == ProtocolVersion::LATEST {
+            setup.partitions = setup.groups.len() as u32 + draw.below(4) as u32;
+            world.limits.queue_requests_max = world.limits.queue_requests_max.max(64 * setup.partitions);
+        }
+        Some(setup)
     }
 
     /// Returns true if the operator removes a node from a cluster of this size.

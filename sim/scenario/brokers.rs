@@ -17,6 +17,7 @@ pub(super) struct BrokerShape {
     groups: Spanned<Vec<u32>>,
     #[serde(default)]
     tuning: u32,
+    partitions: Option<Number<0, 1000>>,
     publish_every: Option<Ns>,
     #[serde(default)]
     publish: Vec<PublishShape>,
@@ -88,6 +89,7 @@ impl BrokerShape {
         let setup = BrokerSetup {
             groups: self.groups(world)?,
             tuning: self.tuning,
+            partitions: self.partitions.map_or(0, Number::get),
             publish_every_ns: span(self.publish_every),
             publishes,
             schedules: self.schedules.iter().map(schedule).collect::<Result<_, _>>()?,
@@ -147,6 +149,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     } = *setup;
     let numbers = [
         ("tuning", tuning),
+        ("partitions", setup.partitions),
         ("fast", fast),
         ("slow", slow),
         ("stuck", stuck),

@@ -587,6 +587,7 @@ const SHARED_KEYS: &[Description] = &[
 const BROKER: &[Description] = &[
     ("groups", "[2, 3]", "", "the brokers' `catalog` group and `events` groups, which clients do not use"),
     ("tuning", "number", "0", "seed of the brokers' limits, buffers and timeouts; 0 is the shipped defaults"),
+    ("partitions", "count", "0", "partitions of the main topics; 0 gives each one, or one in each group"),
     ("publish_every", "span", "\"0s\"", "mean time between random publishes; zero disables them"),
     ("publish", "[{ at, delay }]", "[]", "events that are published at fixed times"),
     ("schedules", "[{ cron, zone }]", "[]", "recurring schedules, whose topic has one subscriber"),

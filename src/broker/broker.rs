@@ -227,6 +227,7 @@ impl Broker {
                 }
                 Owner::Guard => self.guard.resume(shared, waiter, outcome),
                 Owner::Controllers => self.controllers.resume(shared, waiter, outcome),
+                Owner::Gather => unreachable!("the scheduler collects these answers"),
             }
         }
     }

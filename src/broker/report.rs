@@ -108,7 +108,7 @@ pub struct GroupSurvey {
     pub group: GroupId,
     /// The time of the group's next timer.
     pub next_alarm: Option<Timestamp>,
-    /// The partitions, by topic.
+    /// The partitions, by their names in the group. [`topic_of`](crate::api::topic_of) gives the topic.
     pub partitions: Arc<Vec<(String, PartitionView)>>,
 }
 

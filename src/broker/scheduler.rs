@@ -3,7 +3,7 @@
 //! A task waits for one thing at a time. Each wait has its own [`Waiter`], so a task can register
 //! with several sources, and every outcome after the first is ignored.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ pub(crate) struct Scheduler {
     pub effects: Vec<Effect>,
     pub ready: VecDeque<(Waiter, Outcome)>,
     timers: BTreeSet<(Duration, Waiter)>,
+    gathers: BTreeMap<u64, Gather>,
     entropy: [u8; 32],
     last_number: u64,
 }
@@ -38,6 +39,18 @@ pub(crate) struct Waiter {
     /// The number of the task's earlier waits.
     pub turn: u64,
 }
+
+/// The wait of a task for several commands or queries.
+#[derive(Clone, Debug)]
+struct Gather {
+    waiter: Waiter,
+    count: usize,
+    /// The answers so far, by index.
+    answers: BTreeMap<u64, Answered>,
+}
+
+/// The op and the application's answer for a command or query.
+pub(crate) type Answered = Result<(Op, Blob), Failure>;
 
 /// The part of the broker that owns a task.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
@@ -53,6 +66,8 @@ pub(crate) enum Owner {
     Forwarder,
     Controllers,
     Guard,
+    /// Not a task: one part of a [`Scheduler::gather`].
+    Gather,
 }
 
 /// The end of a wait.
@@ -60,8 +75,9 @@ pub(crate) enum Owner {
 pub(crate) enum Outcome {
     /// The task starts, its timer has fired, or the condition that it waits for may hold.
     Woken,
-    /// The op and the application's answer for a command or query.
-    Answered(Result<(Op, Blob), Failure>),
+    Answered(Answered),
+    /// The answers to several commands or queries, in their order.
+    Gathered(Vec<Answered>),
     Entries(Result<Arc<Vec<Entry>>, Failure>),
     Statuses(Statuses),
     Admin(Result<Answer, String>),
@@ -87,8 +103,8 @@ pub(crate) enum Failure {
 impl Scheduler {
     pub(crate) fn new(entropy: [u8; 32]) -> Self {
         let (now, wall) = (Duration::ZERO, Duration::ZERO);
-        let (effects, ready, timers) = Default::default();
-        Self { now, wall, ahead: Duration::ZERO, effects, ready, timers, entropy, last_number: 0 }
+        let (effects, ready, timers, gathers) = Default::default();
+        Self { now, wall, ahead: Duration::ZERO, effects, ready, timers, gathers, entropy, last_number: 0 }
     }
 
     pub(crate) fn set_time(&mut self, now: Now) {
@@ -120,7 +136,23 @@ impl Scheduler {
     }
 
     pub(crate) fn wake(&mut self, waiter: Waiter, outcome: Outcome) {
-        self.ready.push_back((waiter, outcome));
+        let (Owner::Gather, Outcome::Answered(answer)) = (waiter.owner, &outcome) else {
+            return self.ready.push_back((waiter, outcome));
+        };
+        let btree_map::Entry::Occupied(mut gather) = self.gathers.entry(waiter.task) else { return };
+        gather.get_mut().answers.insert(waiter.turn, answer.clone());
+        if gather.get().answers.len() == gather.get().count {
+            let Gather { waiter, answers, .. } = gather.remove();
+            self.ready.push_back((waiter, Outcome::Gathered(answers.into_values().collect())));
+        }
+    }
+
+    /// Returns one waiter for each of `count` commands or queries, of which there must be some. Once
+    /// all are answered, `waiter` is woken with their answers.
+    pub(crate) fn gather(&mut self, waiter: Waiter, count: usize) -> impl Iterator<Item = Waiter> + use<> {
+        let task = self.number();
+        self.gathers.insert(task, Gather { waiter, count, answers: BTreeMap::new() });
+        (0..).take(count).map(move |turn| Waiter { owner: Owner::Gather, task, turn })
     }
 
     pub(crate) fn report(&mut self, report: Report) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_broker::api::{
-    PauseGroup, PauseTopic, Refused, Request, Response, TopicState, WEBHOOK_TOPIC_PREFIX,
+    PauseGroup, PauseTopic, Refused, Request, Response, TopicState, WEBHOOK_TOPIC_PREFIX, topic_of,
 };
 use chronon_broker::report::GroupSurvey;
 use chronon_core::types::{GroupId, Op};
@@ -44,7 +44,7 @@ impl Topics {
     pub(super) fn surveyed(&mut self, groups: &[GroupSurvey]) {
         let partitions = groups.iter().flat_map(|group| group.partitions.iter());
         self.has_survey = true;
-        self.surveyed = partitions.map(|(topic, _)| topic.clone()).collect();
+        self.surveyed = partitions.map(|(name, _)| topic_of(name).to_owned()).collect();
     }
 
     pub(super) fn endpoint_paused(&mut self, logs: &LogTimes) {

@@ -29,6 +29,8 @@ pub(super) struct Auditor {
     /// The time at which it starts a new topic, or `None` while it works or has finished.
     starts_at: Option<WorldTime>,
     topics: u64,
+    /// The partitions of each, or 0 to draw them.
+    partitions: u32,
     /// The machines for the topic's creation and for the other calls. They differ, so that a broker has
     /// to look the topic up.
     machines: [usize; 2],
@@ -39,7 +41,14 @@ pub(super) struct Auditor {
 impl Auditor {
     pub(super) fn new(setup: &BrokerSetup) -> Self {
         let starts_at = setup.edits.then_some(WorldTime::ZERO);
-        Self { duties: VecDeque::new(), starts_at, topics: 0, machines: [0, 1], is_first_round: true }
+        Self {
+            duties: VecDeque::new(),
+            starts_at,
+            topics: 0,
+            partitions: setup.partitions,
+            machines: [0, 1],
+            is_first_round: true,
+        }
     }
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
@@ -48,7 +57,8 @@ impl Auditor {
             && self.starts_at.take_if(|at| *at <= turn.now).is_some()
         {
             self.topics += 1;
-            (self.duties, self.is_first_round) = (duties(&names::ledger(self.topics), turn.draw), true);
+            (self.duties, self.is_first_round) =
+                (duties(&names::ledger(self.topics), self.partitions, turn.draw), true);
             self.call_next(turn);
         }
     }
@@ -138,7 +148,7 @@ fn role(request: &Request) -> usize {
     usize::from(!matches!(request, Request::CreateTopic(_)))
 }
 
-fn duties(name: &str, draw: &mut Draw) -> VecDeque<Request> {
+fn duties(name: &str, partitions: u32, draw: &mut Draw) -> VecDeque<Request> {
     let (topic, group) = (|| name.to_owned(), || AUDITED.to_owned());
     let (ready, scheduled) =
         (|id: &str| event(id.to_owned(), 1, id), |id: &str| event(id.to_owned(), NEVER_MS, id));
@@ -170,7 +180,7 @@ fn duties(name: &str, draw: &mut Draw) -> VecDeque<Request> {
     };
     let describe = || DescribeEvents { topic: topic(), event: ready("first").name, in_full: false }.into();
     let mut duties = VecDeque::from([
-        create(name, *draw.pick(&[0, 1]), 1000),
+        create(name, partitions.max(*draw.pick(&[0, 1])), 1000),
         Publish { topic: topic(), event: ready("first"), when_full: WhenFull::Wait }.into(),
         CreateGroup { topic: topic(), group: group(), options }.into(),
         // This group has no consumer, so compaction keeps the events that the other has finished.

@@ -27,6 +27,8 @@ pub(super) struct Operator {
     repairs: VecDeque<Request>,
     has_set_up: bool,
     every_ns: u64,
+    /// The partitions of [`SCRATCH`].
+    partitions: u32,
     interest: Interest,
     /// The time of the next call, or `None` while one is open.
     calls_at: Option<WorldTime>,
@@ -48,7 +50,7 @@ impl Operator {
         let interest = *draw.pick(&[Interest::Everything, Interest::Settings, Interest::Deletions]);
         // An interrupted deletion must free the name.
         if setup.operator_every_ns > 0 && interest != Interest::Settings && draw.coin() {
-            last_duties.push(create(SCRATCH, 0, 0));
+            last_duties.push(create(SCRATCH, setup.partitions, 0));
         }
         if setup.removes_one_of(nodes.len()) {
             let change = NodeChange::Leave { node: *draw.pick(nodes) };
@@ -60,6 +62,7 @@ impl Operator {
             repairs: VecDeque::new(),
             has_set_up: false,
             every_ns: setup.operator_every_ns,
+            partitions: setup.partitions,
             interest,
             calls_at: Some(WorldTime::ZERO),
         }
@@ -79,7 +82,7 @@ impl Operator {
         let request = match self.duties.front().cloned().or_else(|| self.repairs.pop_front()) {
             Some(request) => request,
             None if turn.is_healed => DescribeTopics { topic: None }.into(),
-            None if self.every_ns > 0 => at_random(self.interest, turn),
+            None if self.every_ns > 0 => at_random(self.interest, self.partitions, turn),
             None => return,
         };
         self.calls_at = None;
@@ -127,7 +130,7 @@ impl Operator {
     }
 }
 
-fn at_random(interest: Interest, turn: &mut Turn<'_>) -> Request {
+fn at_random(interest: Interest, partitions: u32, turn: &mut Turn<'_>) -> Request {
     let (orders, scratch) = (ORDERS.to_owned(), SCRATCH.to_owned());
     let choice = match interest {
         Interest::Everything => turn.draw.below(13),
@@ -145,7 +148,7 @@ fn at_random(interest: Interest, turn: &mut Turn<'_>) -> Request {
             let pending_max = Some(turn.draw.between(10_000, 20_000));
             AlterTopic { topic: orders, pending_max, ..AlterTopic::default() }.into()
         }
-        3 | 4 => create(SCRATCH, 0, 0),
+        3 | 4 => create(SCRATCH, partitions, 0),
         5 | 6 => DeleteTopic { topic: scratch }.into(),
         7 | 8 => PauseTopic { topic: scratch, pauses: turn.draw.coin() }.into(),
         _ => DescribeTopics { topic: None }.into(),

@@ -25,7 +25,8 @@ pub(super) fn calls(setup: &BrokerSetup) -> Vec<Request> {
     ];
     let mut calls = Vec::new();
     for (topic, _) in topics.into_iter().filter(|(_, is_used)| *is_used) {
-        calls.push(create(topic, *draw.pick(&[0, 0, 1]), *draw.pick(&[0, 10, 100_000])));
+        let partitions = setup.partitions.max(*draw.pick(&[0, 0, 1]));
+        calls.push(create(topic, partitions, *draw.pick(&[0, 10, 100_000])));
     }
     // The planner then plans little ahead. Two schedules would compete for the room.
     if setup.schedules.len() == 1 && draw.coin() {

@@ -118,6 +118,7 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with_brokers(config, |own| own.remove_node = false),
         |config| with_brokers(config, |own| own.access = false),
         |config| with_brokers(config, |own| own.customer = false),
+        |config| with_brokers(config, |own| own.partitions = 0),
         |config| with(config, |own, _| own.forks.clear()),
         |config| with(config, |own, _| own.snapshot_threshold = None),
         |config| with(config, |own, _| own.close_on_kill = false),

@@ -8,7 +8,7 @@ use chronon_core::catalog::access::{AccessState, Action, Quota};
 
 use super::bucket::Bucket;
 use super::check::Principal;
-use crate::api::{ConnectionId, Refused, Request, event_bytes};
+use crate::api::{ConnectionId, Refused, Request, event_bytes, topic_of};
 use crate::shared::Shared;
 use crate::units::u64_of;
 
@@ -108,7 +108,8 @@ impl Usage {
         let (number, groups) = &shared.survey;
         if self.pending.0 != *number {
             let partitions = groups.iter().flat_map(|group| group.partitions.iter());
-            let own = partitions.filter(|(topic, _)| caller.identity.may(Action::Publish, topic, None));
+            let own =
+                partitions.filter(|(name, _)| caller.identity.may(Action::Publish, topic_of(name), None));
             self.pending = (*number, own.map(|(_, view)| view.scheduled + view.ready).sum());
         }
         self.pending.1

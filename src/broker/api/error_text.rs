@@ -7,6 +7,8 @@ use chronon_core::builtin::BuiltinError;
 use chronon_core::catalog::CatalogError;
 use chronon_core::events::{EventsError, Refusal};
 
+use super::topics::topic_of;
+
 /// Returns the message for a rejected command.
 pub(crate) fn of_error(error: &BuiltinError) -> String {
     match error {
@@ -20,8 +22,10 @@ pub(crate) fn of_error(error: &BuiltinError) -> String {
 pub(crate) fn of_events(error: &EventsError) -> String {
     match error {
         EventsError::OtherTopic { topic, .. } => {
-            format!("topic {topic} was deleted and created again; try again")
+            format!("topic {} was deleted and created again; try again", topic_of(topic))
         }
+        EventsError::UnknownTopic(name) => EventsError::UnknownTopic(topic_of(name).to_owned()).to_string(),
+        EventsError::TopicDeleted(name) => EventsError::TopicDeleted(topic_of(name).to_owned()).to_string(),
         EventsError::StalePlan(schedule) => {
             format!("schedule {schedule} was changed concurrently; try again")
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::Topic;
+use chronon_core::catalog::{PARTITIONS_MAX, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{PartitionView, TopicConfig};
 use chronon_core::types::{GroupId, Nanos};
@@ -17,7 +17,7 @@ pub struct KnownTopic {
     pub topic: Topic,
 }
 
-/// A partition: the part of a topic that one consensus group holds.
+/// A partition: a part of a topic, with offsets of its own, in one consensus group.
 ///
 /// Its own id is its topic's number × 1000 + its position in the topic. ChronosDB instead has
 /// partitions 0..n-1 that all topics share. With `TopicPolicy::numbers_from_zero`, id `k` therefore
@@ -32,6 +32,8 @@ pub struct Partition {
     /// The id in answers to clients.
     pub shown_id: i32,
     pub group: GroupId,
+    /// False if an earlier partition of the topic lies in the same group.
+    pub is_first_in_group: bool,
 }
 
 /// Creates a topic, or returns the existing one.
@@ -177,11 +179,29 @@ impl Partition {
         id == self.id || id == self.shown_id
     }
 
-    /// Returns the name of the topic, as commands and queries need it.
-    pub(crate) fn topic_name(&self) -> String {
-        self.topic.name.clone()
+    /// Returns the name by which its group's commands and queries know this partition. That is the
+    /// topic's name, with a suffix unless the partition is the topic's first in the group.
+    pub(crate) fn state_name(&self) -> String {
+        if self.is_first_in_group {
+            return self.topic.name.clone();
+        }
+        format!("{}{POSITION_MARK}{}", self.topic.name, self.id.cast_unsigned() % PARTITIONS_MAX)
     }
 }
+
+/// Splits the name that a group has for a partition into the topic, and the position if it has one.
+pub fn read_state_name(name: &str) -> (&str, Option<u32>) {
+    let split = name.rsplit_once(POSITION_MARK);
+    split.and_then(|(topic, position)| Some((topic, Some(position.parse().ok()?)))).unwrap_or((name, None))
+}
+
+/// Returns the topic of the name that a group has for a partition.
+pub fn topic_of(state_name: &str) -> &str {
+    read_state_name(state_name).0
+}
+
+/// Separates a topic from a position. The broker creates no topic whose name contains it.
+pub(crate) const POSITION_MARK: &str = "\0partition-";
 
 impl AlterTopic {
     /// Returns a configuration with these changes.

@@ -22,7 +22,7 @@ use crate::api::{
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
-use crate::units::{u32_of, usize_of};
+use crate::units::{u32_of, u64_of, usize_of};
 
 /// The answer to a claim so far.
 #[derive(Clone, Copy, Debug, Default)]
@@ -82,7 +82,7 @@ fn claim_until(
         cx.once(|shared| {
             shared.note_claim(
                 call,
-                joins.iter().map(|join| (join.partition.topic_name(), request.group.clone())),
+                joins.iter().map(|join| (join.partition.state_name(), request.group.clone())),
             )
         })?;
     }
@@ -136,7 +136,9 @@ fn claim_now(
 ) -> Step<()> {
     let (wanted, mut answer) = (usize_of(request.count.max(1)), Answer::default());
     let mut all = Vec::new();
-    for join in joins {
+    let is_wide = joins.len() > cx.placement().groups.len();
+    let chosen = if is_wide { Some(cx.scope(|cx| worth_claiming(cx, joins, is_forced))?) } else { None };
+    for join in chosen.as_deref().unwrap_or(joins) {
         if answer.count >= wanted || answer.is_full {
             break;
         }
@@ -160,6 +162,55 @@ fn claim_now(
     Ok(())
 }
 
+/// Asks all partitions at once, and leaves out those in which [`claim_from`] would do nothing.
+fn worth_claiming(cx: &mut Context<'_>, joins: &[Join], is_forced: bool) -> Step<Arc<[Join]>> {
+    let Some(group) = joins.first().map(|join| &join.membership.group) else { return Ok(Arc::default()) };
+    let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
+    let ask = |cx: &mut Context<'_>| {
+        topics::views(cx, &partitions, |_, topic| EventsQuery::Buffered { topic, group: group.clone() })
+    };
+    let mut buffered = ask(cx)?;
+    if buffered.contains(&EventsView::Unknown) {
+        make_missing(cx, joins, &buffered)?;
+        buffered = ask(cx)?;
+    }
+    let states = if is_forced { topics::partition_views(cx, &partitions)? } else { Vec::new() };
+    let is_idle = |index: usize| {
+        let mut groups = states.get(index).into_iter().flatten().flat_map(|state| &state.groups);
+        buffered[index] == EventsView::Buffered(false)
+            && (!is_forced
+                || groups.any(|of| of.name == *group && is_same(&joins[index].options, &of.options)))
+    };
+    let mut chosen: Vec<Join> =
+        (0..joins.len()).filter(|index| !is_idle(*index)).map(|index| joins[index].clone()).collect();
+    // The caller's turns are among all partitions. One with a backlog would nearly always precede its
+    // neighbour, and fill the claim.
+    let first = cx.once(|shared| shared.scheduler.random_id())? % u128::from(u64_of(chosen.len().max(1)));
+    chosen.rotate_left(usize_of(first));
+    Ok(chosen.into())
+}
+
+/// Creates the consumer group in the partitions that lack it, many at a time. If one refuses, the
+/// claim there gives the reason.
+fn make_missing(cx: &mut Context<'_>, joins: &[Join], views: &[EventsView]) -> Step<()> {
+    let missing = joins.iter().zip(views).filter(|(_, view)| **view == EventsView::Unknown);
+    let mut missing: Vec<&Join> = missing.map(|(join, _)| join).collect();
+    missing.sort_by_key(|join| join.partition.id);
+    let by_topic: Vec<_> =
+        missing.chunk_by(|one, next| one.partition.topic.name == next.partition.topic.name).collect();
+    cx.each(&by_topic, |cx, joins| {
+        let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
+        let (group, options) = (&joins[0].membership.group, &joins[0].options);
+        let make = |topic| EventsCommand::MakeGroup { topic, group: group.clone(), options: options.clone() };
+        topics::try_commands(cx, &partitions, make).map(drop)
+    })?;
+    Ok(())
+}
+
+fn is_same(wanted: &GroupOptions, existing: &GroupOptions) -> bool {
+    GroupOptions { start: existing.start, ..wanted.clone() } == *existing
+}
+
 fn claim_from(
     cx: &mut Context<'_>,
     call: CallId,
@@ -168,12 +219,10 @@ fn claim_from(
     answer: Answer,
 ) -> Step<(Answer, Arc<Vec<Taken>>)> {
     let Join { partition, options, .. } = join;
-    let is_same =
-        |existing: &GroupOptions| GroupOptions { start: existing.start, ..options.clone() } == *existing;
     if *topics::view(cx, partition, buffered(join))? == EventsView::Buffered(false)
         && (!is_forced
             || topics::group_view(cx, partition, &request.group)?
-                .is_some_and(|group| is_same(&group.options)))
+                .is_some_and(|group| is_same(options, &group.options)))
     {
         return Ok((answer, Arc::default()));
     }

@@ -295,7 +295,7 @@ impl<K> Feed<K> {
                 open.deliveries.iter().for_each(|open| self.receive(shared, open))
             }
             EventsView::Unknown => {
-                let (topic, group, _) = self.join.names();
+                let (topic, group) = (&self.join.partition.topic.name, &self.join.membership.group);
                 return Err(Refused::NotFound(format!(
                     "consumer group {group} of topic {topic} was deleted"
                 )));

@@ -27,9 +27,9 @@ impl Join {
         Self { partition, membership, options }
     }
 
-    /// Returns the topic, the group and the member, as commands and queries need them.
+    /// Returns the partition, the group and the member, as commands and queries need them.
     pub(super) fn names(&self) -> (String, String, MemberId) {
-        (self.partition.topic_name(), self.membership.group.clone(), self.membership.member)
+        (self.partition.state_name(), self.membership.group.clone(), self.membership.member)
     }
 
     /// Joins the group, or changes the member's credits. Returns the op and the group's options.
@@ -107,8 +107,13 @@ pub(crate) fn resolve_options(
     wanted: &GroupRequest,
 ) -> Step<GroupOptions> {
     if wanted.constrains() {
-        for partition in cx.placement().partitions(topic) {
-            if let Some(existing) = topics::group_view(cx, &partition, group)? {
+        // Most groups are in every partition, so the first usually answers.
+        let partitions = cx.placement().partitions(topic);
+        for some in [&partitions[..1], &partitions[1..]] {
+            let states = topics::partition_views(cx, some)?;
+            if let Some(existing) =
+                states.iter().flatten().flat_map(|of| &of.groups).find(|of| of.name == group)
+            {
                 return Ok(wanted.resolve(Some(&existing.options)));
             }
         }

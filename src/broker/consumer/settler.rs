@@ -165,7 +165,7 @@ pub(super) fn settle(
     statuses: &[Option<u16>],
 ) -> Step<EventsAnswer> {
     let partition = topics::partition(cx, of.partition)?;
-    let (topic, group, member) = (&partition.topic.name, &of.group, of.member);
+    let (topic, group, member) = (&partition.state_name(), &of.group, of.member);
     let plain = || {
         let settlements = marked.iter().map(|(one, _)| one.clone()).collect();
         EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }

@@ -554,7 +554,8 @@ impl Subscriptions {
             (paced, subscription.is_reported_slow, subscription.feeds.first())
         {
             subscription.is_reported_slow = true;
-            let (topic, group, _) = self.feeds.get(*feed).join.names();
+            let Join { partition, membership, .. } = &*self.feeds.get(*feed).join;
+            let (topic, group) = (partition.topic.name.clone(), membership.group.clone());
             shared.scheduler.report(Report::SlowConsumer { topic, group, window });
         }
     }
@@ -567,15 +568,14 @@ impl Subscriptions {
         let pause = subscription.recount_pause;
         let recount = move |cx: &mut Context<'_>| {
             cx.sleep(pause)?;
-            let mut views = Vec::new();
-            for join in &joins {
+            let views = cx.each(&joins, |cx, join| {
                 let query = join.deliveries_after(GrantId::default());
                 let read =
                     |cx: &mut Context<'_>| topics::read(cx, join.partition.group, Freshness::Stale, query);
                 let view = cx.attempt("count a consumer's open deliveries", read)?;
-                views.extend(view.map(|(op, view)| (join.partition.id, op, view)));
-            }
-            Ok(views)
+                Ok(view.map(|(op, view)| (join.partition.id, op, view)))
+            })?;
+            Ok(views.iter().flatten().cloned().collect())
         };
         let end = move |views: Result<_, _>| (call, Event::Recounted(views.unwrap_or_default()));
         subscription.recount = Some(self.tasks.spawn(shared, recount, end));

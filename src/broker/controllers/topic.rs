@@ -12,7 +12,7 @@ use chronon_core::events::{EventsQuery, EventsView};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::api::Refused;
+use crate::api::{Refused, topic_of};
 use crate::report::{GroupSurvey, Report};
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
@@ -102,18 +102,19 @@ fn reconcile(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let outdated = cx.scope(|cx| {
         let survey = survey_group(cx, group)?;
         cx.once(|shared| {
-            let newer = survey.partitions.iter().filter_map(|(name, view)| {
-                shared.catalog.get(name).filter(|known| known.topic.config.revision > view.config.revision)
+            let outdated = survey.partitions.iter().filter_map(|(name, view)| {
+                let known = shared.catalog.get(topic_of(name));
+                let newer = known.filter(|known| known.topic.config.revision > view.config.revision)?;
+                // The cache may still hold an earlier topic of that name, which lived elsewhere.
+                shared.placement.partition_in(newer, group, name)
             });
-            // The cache may still hold an earlier topic of that name, which lived elsewhere.
-            let here = newer.filter(|known| shared.placement.partition_in(known, group).is_some());
-            here.cloned().collect::<Arc<[_]>>()
+            outdated.collect::<Arc<[_]>>()
         })
     })?;
-    let results = cx.each(&outdated, |cx, known| {
+    let results = cx.each(&outdated, |cx, partition| {
         cx.attempt("apply a topic's configuration to a partition", |cx| {
-            topics::open(cx, known, group)?;
-            let (topic, revision) = (known.name.clone(), known.topic.config.revision);
+            topics::open(cx, partition)?;
+            let (topic, revision) = (partition.topic.name.clone(), partition.topic.topic.config.revision);
             cx.report(Report::PartitionReconciled { topic, group, revision })
         })
     })?;

@@ -82,7 +82,7 @@ fn write_topic(cx: &mut Context<'_>, call: CallId, KnownTopic { name, topic }: &
 
 fn write_groups(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) -> Step<()> {
     let records = cx.scope(|cx| {
-        let views = cx.each(partitions, topics::partition_view)?;
+        let views = topics::partition_views(cx, partitions)?;
         let mut groups = BTreeMap::new();
         for group in views.iter().flatten().flat_map(|view| &view.groups) {
             // A group that is paused in any partition is reported as paused.
@@ -91,7 +91,7 @@ fn write_groups(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) ->
         let mut records = Vec::new();
         for (group, (options, is_paused)) in groups {
             let (topic, group, options) =
-                (partitions[0].topic_name(), group.clone(), GroupRequest::of(options));
+                (partitions[0].topic.name.clone(), group.clone(), GroupRequest::of(options));
             records.push(BackupRecord::Group(CreateGroup {
                 topic: topic.clone(),
                 group: group.clone(),
@@ -115,10 +115,10 @@ fn write_schedules(
     call: CallId,
     partition: &Partition,
 ) -> Step<Arc<BTreeMap<EventName, String>>> {
-    let view = topics::view(cx, partition, EventsQuery::Recurring { topic: partition.topic_name() })?;
+    let view = topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
     let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
     cx.each(rows, |cx, row| {
-        let (topic, name) = (row.topic.clone(), row.name.clone());
+        let (topic, name) = (partition.topic.name.clone(), row.name.clone());
         cx.emit(call, |cx| {
             let event = cx.event(partition.group, row.made)?;
             let (cron, zone, every_ms) = match row.rule.clone() {
@@ -154,7 +154,7 @@ fn write_schedules(
 /// Writes the message ids that are retained only for deduplication.
 fn write_ids(cx: &mut Context<'_>, call: CallId, partition: &Partition) -> Step<()> {
     cx.repeat(None, |cx, after| {
-        let query = FateQuery::Rows(EventsQuery::Past { topic: partition.topic_name(), after: *after });
+        let query = FateQuery::Rows(EventsQuery::Past { topic: partition.state_name(), after: *after });
         let view = topics::fates(cx, partition, &query)?;
         let FateView::Rows(EventsView::Past(rows), statuses) = &*view else { return Ok(Next::Done) };
         let Some((last, _)) = rows.last() else { return Ok(Next::Done) };
@@ -164,7 +164,11 @@ fn write_ids(cx: &mut Context<'_>, call: CallId, partition: &Partition) -> Step<
                 rows.iter().zip(statuses).map(|((_, past), statuses)| (*past, statuses.event)).collect();
             let bytes = size_of_val(ids.as_slice());
             Ok((
-                item(BackupRecord::Ids { topic: partition.topic_name(), partition_id: partition.id, ids }),
+                item(BackupRecord::Ids {
+                    topic: partition.topic.name.clone(),
+                    partition_id: partition.id,
+                    ids,
+                }),
                 bytes,
             ))
         })?;
@@ -178,7 +182,7 @@ impl Reading<'_> {
         let Some(began) = self.current_op(cx)? else { return Ok(()) };
         let next_seq = self.write_ready(cx, 0)?;
         cx.repeat(None, |cx, after| {
-            let query = EventsQuery::Scheduled { topic: self.partition.topic_name(), after: *after };
+            let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
             let view = topics::view(cx, self.partition, query)?;
             let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
             *after = rows.last().map(|last| (last.due_ms, last.offset));
@@ -192,7 +196,7 @@ impl Reading<'_> {
 
     /// Returns the partition's latest op, or `None` if it has never been used.
     fn current_op(&self, cx: &mut Context<'_>) -> Step<Option<Op>> {
-        let query = EventsQuery::Partition { topic: self.partition.topic_name() };
+        let query = EventsQuery::Partition { topic: self.partition.state_name() };
         let (op, view) = topics::read(cx, self.partition.group, Freshness::Linearizable, query)?;
         Ok(matches!(*view, EventsView::Partition(_)).then_some(op))
     }
@@ -201,7 +205,7 @@ impl Reading<'_> {
     fn write_ready(&self, cx: &mut Context<'_>, from: u64) -> Step<u64> {
         cx.repeat(from, |cx, next| {
             let query =
-                FateQuery::Rows(EventsQuery::Endings { topic: self.partition.topic_name(), from: *next });
+                FateQuery::Rows(EventsQuery::Endings { topic: self.partition.state_name(), from: *next });
             let view = topics::fates(cx, self.partition, &query)?;
             let FateView::Rows(EventsView::Endings { rows, is_end }, statuses) = &*view else {
                 return Ok(Next::Done);
@@ -222,7 +226,7 @@ impl Reading<'_> {
 
     /// Writes the events again that were moved, replaced or cancelled after op `since`.
     fn write_rescheduled(&self, cx: &mut Context<'_>, since: Op) -> Step<()> {
-        let (topic, until) = (&self.partition.topic.name, self.current_op(cx)?.unwrap_or(since));
+        let (topic, until) = (&self.partition.state_name(), self.current_op(cx)?.unwrap_or(since));
         let names = cx.scope(|cx| {
             let (_, names) = cx.collect(since.next(), |cx, next, names| {
                 if *next > until {
@@ -271,7 +275,7 @@ impl Reading<'_> {
                 }
                 None => (None, None),
             };
-            let (topic, partition_id) = (self.partition.topic_name(), self.partition.id);
+            let (topic, partition_id) = (self.partition.topic.name.clone(), self.partition.id);
             let planned_by = self.planned.get(&event.name).cloned().unwrap_or_default();
             let bytes = event_bytes(&event) + RECORD_BYTES * (endings.len() + 1);
             let record = BackedUpEvent {
@@ -302,7 +306,7 @@ impl Reading<'_> {
             allow_duplicate: true,
         };
         BackedUpEvent {
-            topic: self.partition.topic_name(),
+            topic: self.partition.topic.name.clone(),
             partition_id: self.partition.id,
             offset,
             due_ms: 1,

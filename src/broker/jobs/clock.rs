@@ -16,7 +16,7 @@ use chronon_core::events::{Activity, EventsQuery, EventsView, FateQuery, FateVie
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Timestamp};
 
-use crate::api::{AdvanceClock, ClusterTime, Refused};
+use crate::api::{AdvanceClock, ClusterTime, Refused, topic_of};
 use crate::controllers::extend_plan;
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
@@ -143,7 +143,7 @@ fn served(shared: &Shared, seen: &[Activity]) -> Vec<(Consumers, Duration)> {
     let claimed = claims.flat_map(|(_, groups)| groups).map(|of| (of.clone(), CONSUMER_PATIENCE));
     let pushed = seen.iter().flat_map(|of| &of.groups).filter_map(|of| {
         let mut endpoints =
-            shared.catalog.get(&of.topic).into_iter().flat_map(|known| &known.topic.endpoints);
+            shared.catalog.get(topic_of(&of.topic)).into_iter().flat_map(|known| &known.topic.endpoints);
         let posting = endpoints.find(|endpoint| endpoint.group() == of.group).map(|it| duration(it.timeout));
         let patience = posting.or(of.has_subscriber.then_some(Duration::ZERO))? + CONSUMER_PATIENCE;
         Some(((of.topic.clone(), of.group.clone()), patience))

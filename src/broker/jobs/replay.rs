@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::events::{EventsQuery, EventsView, KeptFrom, KeptView};
 use chronon_core::types::Timestamp;
 
@@ -35,7 +36,7 @@ pub(crate) fn replay(cx: &mut Context<'_>, call: CallId, request: &Replay) -> St
         if *sent == request.count {
             return Ok(Next::Done);
         }
-        cursors.iter_mut().try_for_each(|cursor| cursor.refill(cx))?;
+        refill(cx, cursors)?;
         let Some((cursor, run)) = next_run(cursors) else { return Ok(Next::Done) };
         let rows = &cursor.rows()[..run.min(usize_of(request.count - *sent))];
         let at = rows[0].at;
@@ -82,14 +83,17 @@ pub(crate) fn tail(cx: &mut Context<'_>, call: CallId, request: &Tail) -> Step<(
     cx.repeat((cursors, now), |cx, (cursors, polled)| {
         // Idle partitions are polled even while another one has a backlog.
         let now = cx.now()?;
-        if now >= *polled + TAIL_INTERVAL {
-            *polled = now;
+        let is_due = now >= *polled + TAIL_INTERVAL;
+        if is_due {
             cursors
                 .iter_mut()
                 .filter(|cursor| cursor.rows().is_empty())
                 .for_each(|cursor| cursor.page = None);
         }
-        cursors.iter_mut().try_for_each(|cursor| cursor.refill(cx))?;
+        refill(cx, cursors)?;
+        if is_due {
+            *polled = cx.now()?;
+        }
         let Some((cursor, run)) = next_run(cursors) else {
             cx.sleep(TAIL_INTERVAL)?;
             if topics::existing(cx, &request.topic)?.topic.number != topic.topic.number {
@@ -115,7 +119,7 @@ pub(crate) fn sync(cx: &mut Context<'_>, call: CallId, request: &SyncPartition) 
     cx.repeat((request.from_seq, request.bytes_max), |cx, (next_seq, room)| {
         cx.await_window(call)?;
         let mut cursor = Cursor::new(partition.clone(), KeptFrom::Seq(*next_seq));
-        cursor.refill(cx)?;
+        refill(cx, std::slice::from_mut(&mut cursor))?;
         let ((_, bytes), events) = cx.collect((PageSize::default(), 0), |cx, (size, bytes), events| {
             let Some(row) = cursor.rows().get(events.len()) else { return Ok(Next::Done) };
             let length = found(&partition, row).read(cx)?.0.event.payload.as_slice().len();
@@ -152,29 +156,38 @@ impl Cursor {
         self.page.iter_mut().for_each(|(_, taken)| *taken += count);
     }
 
-    /// Reads the next page if the last one is used up and more may follow.
-    fn refill(&mut self, cx: &mut Context<'_>) -> Step<()> {
-        let has_more = self
-            .page
-            .as_ref()
-            .is_none_or(|(view, _)| matches!(**view, EventsView::Kept { is_end: false, .. }));
-        if !has_more || !self.rows().is_empty() {
-            return Ok(());
-        }
-        let query =
-            EventsQuery::Kept { topic: self.partition.topic_name(), group: String::new(), from: self.from };
-        let view = topics::view(cx, &self.partition, query)?;
-        match &*view {
-            EventsView::Kept { rows, .. } => {
-                self.from = rows.last().map_or(self.from, |last| KeptFrom::Seq(last.seq + 1))
-            }
-            // The partition has never been used.
-            EventsView::Unknown => {}
-            other => return Err(Refused::unexpected(other).into()),
-        }
-        self.page = Some((view, 0));
-        Ok(())
+    /// Returns true if the last page is used up and more may follow.
+    fn needs_page(&self) -> bool {
+        let has_more =
+            |(view, _): &(Arc<EventsView>, _)| matches!(**view, EventsView::Kept { is_end: false, .. });
+        self.page.as_ref().is_none_or(has_more) && self.rows().is_empty()
     }
+}
+
+/// Reads the next page of each cursor that needs one.
+fn refill(cx: &mut Context<'_>, cursors: &mut [Cursor]) -> Step<()> {
+    let mut empty: Vec<&mut Cursor> = cursors.iter_mut().filter(|cursor| cursor.needs_page()).collect();
+    if empty.is_empty() {
+        return Ok(());
+    }
+    let pages = cx.query_each(
+        &empty,
+        |Cursor { partition, from, .. }| {
+            let query =
+                EventsQuery::Kept { topic: partition.state_name(), group: String::new(), from: *from };
+            (partition.group, BuiltinQuery::Events(query))
+        },
+        |view| match view {
+            // A partition that has never been used is unknown.
+            BuiltinView::Events(page @ (EventsView::Kept { .. } | EventsView::Unknown)) => Ok(Arc::new(page)),
+            other => Err(Refused::unexpected(&other)),
+        },
+    )?;
+    for (cursor, page) in empty.iter_mut().zip(pages.iter()) {
+        cursor.page = Some((Arc::clone(page), 0));
+        cursor.from = cursor.rows().last().map_or(cursor.from, |last| KeptFrom::Seq(last.seq + 1));
+    }
+    Ok(())
 }
 
 /// Returns the cursor with the earliest row, and the number of its rows that no other cursor precedes.

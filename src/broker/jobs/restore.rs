@@ -15,9 +15,9 @@ use crate::api::{
 };
 use crate::config::KeyHash;
 use crate::operations::{self, endpoints, groups, schedules};
-use crate::task::{Context, Next, Step};
+use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
-use crate::units::{u32_of, u64_of, usize_of};
+use crate::units::{u32_of, u64_of};
 
 /// An event that is ready to be restored.
 #[derive(Clone)]
@@ -75,9 +75,14 @@ fn create_topic(
         ))
         .into());
     }
-    let most = u32_of(cx.placement().groups.len());
-    topics::create(cx, topic, partitions.min(most), TopicConfig::default())?;
-    if partitions > most || key_hash != cx.config().policy.key_hash {
+    // A cluster that cannot have all partitions gets one for each group.
+    let count = match operations::topics::prepare_partitions(cx, topic, partitions).catch()? {
+        Ok(()) => partitions,
+        Err(Refused::Invalid(_)) => partitions.min(u32_of(cx.placement().groups.len())),
+        Err(error) => return Err(error.into()),
+    };
+    topics::create(cx, topic, count, TopicConfig::default())?;
+    if count != partitions || key_hash != cx.config().policy.key_hash {
         progress.repartitioned.insert(topic.to_owned(), ());
     }
     progress.topics += 1;
@@ -160,9 +165,9 @@ fn accept(
     prepared: &[Prepared],
 ) -> Step<Vec<Prepared>> {
     let events = prepared.iter().map(|one| (one.event.clone(), one.statuses.clone())).collect();
-    let restore = ExtendedCommand::Restore { topic: partition.topic_name(), events };
+    let restore = ExtendedCommand::Restore { topic: partition.state_name(), events };
     let plain = || EventsCommand::Restore {
-        topic: partition.topic_name(),
+        topic: partition.state_name(),
         events: prepared.iter().map(|one| one.event.clone()).collect(),
     };
     let results = match topics::extended_or(cx, partition, &restore, plain)? {
@@ -209,16 +214,17 @@ fn remember(
     } else {
         vec![partition_of(cx, progress, &known, (partition_id, ""))?]
     };
-    let remember = ExtendedCommand::Remember { topic: topic.clone(), names: ids.to_vec() };
-    let plain = || EventsCommand::Remember {
-        topic: topic.clone(),
-        names: ids.iter().map(|(past, _)| *past).collect(),
-    };
-    let counts =
-        cx.each(&partitions, |cx, partition| match topics::extended_or(cx, partition, &remember, plain)? {
+    let counts = cx.each(&partitions, |cx, partition| {
+        let remember = ExtendedCommand::Remember { topic: partition.state_name(), names: ids.to_vec() };
+        let plain = || EventsCommand::Remember {
+            topic: partition.state_name(),
+            names: ids.iter().map(|(past, _)| *past).collect(),
+        };
+        match topics::extended_or(cx, partition, &remember, plain)? {
             EventsAnswer::Remembered(taken) => Ok(u64_of(taken.iter().flatten().count())),
             other => Err(Refused::unexpected(&other).into()),
-        })?;
+        }
+    })?;
     progress.ids += counts.iter().max().copied().unwrap_or_default();
     Ok(())
 }
@@ -234,7 +240,7 @@ fn partition_of(
         return Ok(cx.placement().partition_of(topic, key));
     }
     let position = u32::try_from(original_id).unwrap_or_default() % PARTITIONS_MAX;
-    let found = cx.placement().partitions(topic).into_iter().nth(usize_of(position));
+    let found = (position < topic.topic.partitions).then(|| cx.placement().nth(topic, position));
     found.ok_or_else(|| Refused::Invalid(format!("topic {} has no partition {position}", topic.name)))
 }
 

@@ -134,7 +134,7 @@ pub(crate) fn resolve_in(
     letters: Vec<u64>,
     resolution: Resolution,
 ) -> Step<u32> {
-    let (topic, group) = (partition.topic_name(), group.to_owned());
+    let (topic, group) = (partition.state_name(), group.to_owned());
     let command = match resolution {
         Resolution::Redrive => EventsCommand::Redrive { topic, group, letters },
         Resolution::Discard => EventsCommand::Discard { topic, group, letters },
@@ -149,7 +149,7 @@ fn page(cx: &mut Context<'_>, partition: &Partition, group: &str, from: u64) -> 
     topics::view(
         cx,
         partition,
-        EventsQuery::Dead { topic: partition.topic_name(), group: group.to_owned(), from },
+        EventsQuery::Dead { topic: partition.state_name(), group: group.to_owned(), from },
     )
 }
 

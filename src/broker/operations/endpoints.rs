@@ -36,10 +36,9 @@ pub(crate) fn set(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint>
     let known = topics::change(cx, &request.topic, &command)?;
     // Create the group now, so that events that become ready before posting starts are not missed.
     // It may also be left over from an earlier endpoint of the same name.
-    cx.each(&cx.placement().partitions(&known), |cx, partition| {
-        topics::alter_endpoint_group(cx, partition, &endpoint)?;
-        groups::make(cx, partition, &endpoint.group(), &endpoint.group_options())
-    })?;
+    let partitions = cx.placement().partitions(&known);
+    topics::alter_endpoint_groups(cx, &partitions, &endpoint)?;
+    groups::make(cx, &partitions, &endpoint.group(), &endpoint.group_options())?;
     Ok(endpoint)
 }
 

@@ -45,7 +45,7 @@ pub(crate) fn watch(
             (*partition, *report) = next.clone();
             return Ok(Next::Again);
         }
-        let (topic, event, offset) = (topic.clone(), event.clone(), report.view.offset);
+        let (topic, event, offset) = (partition.state_name(), event.clone(), report.view.offset);
         let query = FateQuery::Event { topic, event, offset, known: Some(report.clone()) };
         let awaited = Freshness::Awaited { patience: nanos(cx.config().timeouts.long_poll) };
         let changed = cx.repeat(None, |cx, changed| {

@@ -12,30 +12,29 @@ use crate::api::{
     AlterGroup, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
     SeekGroup, Sought, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, error_text,
 };
-use crate::task::{Catch, Context, Step};
+use crate::task::{Context, Step};
 use crate::{consumer, topics};
 
 pub(crate) fn create(cx: &mut Context<'_>, CreateGroup { topic, group, options }: &CreateGroup) -> Step<()> {
     let topic = topics::get(cx, topic)?;
     let options = consumer::resolve_options(cx, &topic, group, options)?;
-    cx.each(&cx.placement().partitions(&topic), |cx, partition| make(cx, partition, group, &options))?;
-    Ok(())
+    make(cx, &cx.placement().partitions(&topic), group, &options)
 }
 
 pub(crate) fn alter(cx: &mut Context<'_>, AlterGroup { topic, group, change }: &AlterGroup) -> Step<()> {
     let known = topics::existing(cx, topic)?;
     check_no_endpoint(&known, group)?;
     let partitions = everywhere(cx, &known, group)?;
-    let alter = EventsCommand::AlterGroup { topic: topic.clone(), group: group.clone(), change: *change };
-    cx.each(&partitions, |cx, partition| topics::command(cx, partition, &alter))?;
+    let alter = |topic| EventsCommand::AlterGroup { topic, group: group.clone(), change: *change };
+    topics::commands(cx, &partitions, alter)?;
     Ok(())
 }
 
 pub(crate) fn pause(cx: &mut Context<'_>, PauseGroup { topic, group, pauses }: &PauseGroup) -> Step<()> {
     let known = topics::existing(cx, topic)?;
     let partitions = everywhere(cx, &known, group)?;
-    let pause = EventsCommand::PauseGroup { topic: topic.clone(), group: group.clone(), pauses: *pauses };
-    cx.each(&partitions, |cx, partition| topics::command(cx, partition, &pause))?;
+    let pause = |topic| EventsCommand::PauseGroup { topic, group: group.clone(), pauses: *pauses };
+    topics::commands(cx, &partitions, pause)?;
     Ok(())
 }
 
@@ -46,12 +45,16 @@ pub(crate) fn seek(cx: &mut Context<'_>, request: &SeekGroup) -> Step<Vec<Sought
     if let Some(id) = *partition_id {
         partitions = topics::some_partitions(cx, &known, id)?;
     }
-    let seek = EventsCommand::Seek { topic: topic.clone(), group: group.clone(), to: *to };
-    let sought = cx.each(&partitions, |cx, partition| match topics::command(cx, partition, &seek)?.1 {
+    let answers = topics::commands(cx, &partitions, |topic| EventsCommand::Seek {
+        topic,
+        group: group.clone(),
+        to: *to,
+    })?;
+    let sought = partitions.iter().zip(answers).map(|(partition, answer)| match answer {
         EventsAnswer::Sought { seq, closed } => Ok(Sought { partition_id: partition.shown_id, seq, closed }),
         other => Err(Refused::unexpected(&other).into()),
-    })?;
-    Ok(sought.to_vec())
+    });
+    sought.collect()
 }
 
 pub(crate) fn delete(
@@ -76,14 +79,14 @@ pub(crate) fn delete(
         let error = EventsError::HasMembers { group: group.clone(), members };
         return Err(Refused::Invalid(error_text::of_events(&error)).into());
     }
-    let delete = EventsCommand::DeleteGroup { topic: topic.clone(), group: group.clone(), force: *force };
+    let delete = |topic| EventsCommand::DeleteGroup { topic, group: group.clone(), force: *force };
     let mut deleted = DeletedGroup::default();
-    for (partition, _) in views.iter().filter(|(_, view)| view.is_some()) {
-        match topics::command(cx, partition, &delete).catch()? {
-            Ok((_, EventsAnswer::GroupDeleted { closed, dead })) => {
+    for result in topics::try_commands(cx, &having(&views, true), delete)? {
+        match result {
+            Ok(EventsAnswer::GroupDeleted { closed, dead }) => {
                 (deleted.closed, deleted.dead) = (deleted.closed + closed, deleted.dead + dead);
             }
-            Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
+            Ok(other) => return Err(Refused::unexpected(&other).into()),
             // A concurrent call deleted it first.
             Err(Refused::NotFound(_)) => {}
             Err(error) => return Err(error.into()),
@@ -92,16 +95,21 @@ pub(crate) fn delete(
     Ok(deleted)
 }
 
-/// Creates a group in one partition. If it exists there, it must have these options.
+/// Creates a group in some partitions. Where it exists, it must have these options.
 pub(super) fn make(
     cx: &mut Context<'_>,
-    partition: &Partition,
+    partitions: &[Partition],
     group: &str,
     options: &GroupOptions,
 ) -> Step<()> {
-    let (topic, group, options) = (partition.topic_name(), group.to_owned(), options.clone());
-    topics::command(cx, partition, &EventsCommand::MakeGroup { topic, group, options })?;
-    Ok(())
+    let make = |topic| EventsCommand::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
+    topics::commands(cx, partitions, make).map(drop)
+}
+
+/// Returns the partitions that have the group, or those that lack it.
+fn having(views: &Views, has_group: bool) -> Vec<Partition> {
+    let chosen = views.iter().filter(|(_, view)| view.is_some() == has_group);
+    chosen.map(|(partition, _)| partition.clone()).collect()
 }
 
 /// Returns a topic's partitions after creating the group in those that lack it, so that a call
@@ -110,10 +118,7 @@ fn everywhere(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Ste
     let views = views(cx, topic, group)?;
     let first =
         views.iter().find_map(|(_, view)| view.as_ref()).ok_or_else(|| unknown(&topic.name, group))?;
-    cx.each(&views, |cx, (partition, view)| match view {
-        Some(_) => Ok(()),
-        None => make(cx, partition, group, &first.options),
-    })?;
+    make(cx, &having(&views, false), group, &first.options)?;
     Ok(cx.placement().partitions(topic))
 }
 
@@ -121,8 +126,11 @@ fn everywhere(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Ste
 type Views = Arc<Vec<(Partition, Option<GroupView>)>>;
 
 fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Views> {
-    cx.each(&cx.placement().partitions(topic), |cx, partition| {
-        Ok((partition.clone(), topics::group_view(cx, partition, group)?))
+    cx.scope(|cx| {
+        let partitions = cx.placement().partitions(topic);
+        let states = topics::partition_views(cx, &partitions)?.into_iter();
+        let groups = states.map(|state| state?.groups.into_iter().find(|known| known.name == group));
+        Ok(Arc::new(partitions.into_iter().zip(groups).collect()))
     })
 }
 

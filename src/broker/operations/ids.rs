@@ -101,7 +101,7 @@ pub(super) fn replace_in(
     let (published, mut count) = match topics::extended(
         cx,
         &partition,
-        &ExtendedCommand::Replace { topic: topic.clone(), event, rearms },
+        &ExtendedCommand::Replace { topic: partition.state_name(), event, rearms },
     )? {
         Some(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled.len()),
         Some(other) => return Err(Refused::unexpected(&other).into()),
@@ -137,12 +137,12 @@ pub(crate) fn get_scheduled(cx: &mut Context<'_>, call: CallId, request: &GetSch
 pub(super) fn find(cx: &mut Context<'_>, topic: &str, event: &EventName) -> Step<Arc<Named>> {
     cx.scope(|cx| {
         let known = topics::existing(cx, topic)?;
-        let query = FateQuery::Named { topic: topic.to_owned(), event: event.clone() };
         let partitions = cx.placement().partitions(&known);
-        let views = cx.each(&partitions, |cx, partition| topics::fates(cx, partition, &query))?;
+        let views =
+            topics::fates_of_all(cx, &partitions, |topic| FateQuery::Named { topic, event: event.clone() })?;
         let mut named = Named::default();
         for (partition, view) in partitions.iter().zip(views.iter()) {
-            let FateView::Named(here) = &**view else { continue };
+            let FateView::Named(here) = view else { continue };
             named.more |= here.more;
             named.more_scheduled |= here.more && here.events.iter().all(is_scheduled);
             named.events.extend(here.events.iter().map(|report| (partition.clone(), report.clone())));
@@ -192,7 +192,7 @@ pub(crate) fn is_scheduled(report: &FateReport) -> bool {
 
 /// Cancels the scheduled events of an id in one partition, and returns their offsets.
 fn cancel_in(cx: &mut Context<'_>, partition: &Partition, event: &EventName) -> Step<Arc<Vec<u64>>> {
-    let (topic, event) = (partition.topic_name(), event.clone());
+    let (topic, event) = (partition.state_name(), event.clone());
     let cancel = ExtendedCommand::Cancel { topic: topic.clone(), event: event.clone() };
     let plain = EventsCommand::Cancel { topic, event };
     let ((), cancelled) =
@@ -225,9 +225,9 @@ fn reschedule_one(
         None => None,
     };
     let ttl_ms = if let Some(Expires::After(ttl_ms)) = expires { Some(ttl_ms) } else { None };
-    let (topic, offset) = (partition.topic_name(), report.view.offset);
+    let (topic, offset) = (partition.state_name(), report.view.offset);
     let command = ExtendedCommand::Reschedule { topic, event: event.clone(), offset, due, ttl_ms };
-    let plain = || EventsCommand::Reschedule { topic: partition.topic_name(), event: event.clone(), due };
+    let plain = || EventsCommand::Reschedule { topic: partition.state_name(), event: event.clone(), due };
     match topics::extended_or(cx, partition, &command, plain)? {
         EventsAnswer::Rescheduled { offset, due_ms } => Ok(Rescheduled { offset, due_ms }),
         other => Err(Refused::unexpected(&other).into()),

@@ -60,17 +60,20 @@ pub(super) fn scheduled_in(
     page: &str,
 ) -> Step<Page<StoredEvent>> {
     let (limit, last) = (row_limit(limit, ROWS_MAX), read_last(page)?);
+    let partitions: Arc<[Partition]> =
+        cx.once(|shared| all.iter().flat_map(|known| shared.placement.partitions(known)).collect())?;
     let (_, rows) = cx.repeat((0, Arc::new(Vec::new())), |cx, (index, earliest)| {
-        let Some(known) = all.get(*index) else { return Ok(Next::Done) };
-        let partitions = cx.placement().partitions(known);
-        let views = cx.each(&partitions, |cx, partition| {
-            let after = last.map(|last| behind(last, partition.id));
-            topics::view(cx, partition, EventsQuery::Scheduled { topic: known.name.clone(), after })
+        let Some(partitions) = partitions.chunks(PARTITIONS_AT_ONCE).nth(*index) else {
+            return Ok(Next::Done);
+        };
+        let views = topics::views(cx, partitions, |partition, topic| EventsQuery::Scheduled {
+            topic,
+            after: last.map(|last| behind(last, partition.id)),
         })?;
         let rows = Arc::make_mut(earliest);
         for (partition, view) in partitions.iter().zip(views.iter()) {
-            let EventsView::Scheduled(scheduled) = &**view else { continue };
-            rows.extend(scheduled.iter().map(|row| (partition.clone(), row.clone())));
+            let EventsView::Scheduled(scheduled) = view else { continue };
+            rows.extend(scheduled.iter().take(limit).map(|row| (partition.clone(), row.clone())));
         }
         rows.sort_by_key(|(partition, row)| (row.due_ms, partition.id, row.offset));
         rows.truncate(limit);
@@ -99,12 +102,12 @@ pub(crate) fn by_status(cx: &mut Context<'_>, call: CallId, request: &ListEvents
             let Some(partition) = partitions.get(cursor.index).filter(|_| *reads < READS_MAX) else {
                 return Ok(Next::Done);
             };
-            *reads += 1;
             let scanned = cx.scope(|cx| Ok(read_rows(cx, partition, request, cursor.last)?.map(Arc::new)))?;
             let Some((rows, last_scanned)) = scanned.as_deref() else {
                 *cursor = Cursor { index: cursor.index + 1, last: None };
                 return Ok(Next::Again);
             };
+            *reads += 1;
             let room = limit - events.len();
             let (grown, listed) = cx.collect(*size, |cx, size, listed| {
                 let Some(row) = rows.get(listed.len()).filter(|_| listed.len() < room) else {
@@ -139,7 +142,7 @@ fn read_rows(
     ListEvents { status, group, .. }: &ListEvents,
     last: Option<Mark>,
 ) -> Step<Option<(Vec<Row>, Mark)>> {
-    let (topic, from) = (partition.topic_name(), last.map_or(0, |mark| mark.number + 1));
+    let (topic, from) = (partition.state_name(), last.map_or(0, |mark| mark.number + 1));
     let (view, statuses) = match status {
         EventStatus::Scheduled => {
             let after = last.map(|mark| (mark.due_ms, mark.number));
@@ -276,7 +279,9 @@ fn behind((due_ms, of, offset): Last, partition: i32) -> (i64, u64) {
 
 /// The default number of events in a page by status.
 const ROWS_DEFAULT: usize = 100;
-/// The number of partition queries for one page. The page then ends with what was found.
+/// The partitions whose scheduled events are merged at once. Each lists up to [`ROWS_MAX`].
+const PARTITIONS_AT_ONCE: usize = 16;
+/// The number of reads with rows for one page. The page then ends with what was found.
 const READS_MAX: usize = 32;
 
 #[cfg(test)]

@@ -32,19 +32,18 @@ pub(crate) fn describe(
             }
         }))
     })?;
-    let states = cx.each(&all, |cx, selected| {
-        let counts = cx.each(&selected.partitions, |cx, partition| {
-            let view = topics::partition_view(cx, partition)?;
-            Ok(view.map_or((0, 0, 0), |view| (view.scheduled, view.ready, view.next_offset)))
-        })?;
-        Ok(SelectedState {
+    let partitions: Vec<_> = all.iter().flat_map(|selected| selected.partitions.iter().cloned()).collect();
+    let mut views = topics::partition_views(cx, &partitions)?.into_iter();
+    let state = |selected: &Selected| {
+        let views: Vec<_> = views.by_ref().take(selected.partitions.len()).flatten().collect();
+        SelectedState {
             selected: selected.clone(),
-            scheduled: counts.iter().map(|(scheduled, ..)| scheduled).sum(),
-            ready: counts.iter().map(|(_, ready, _)| ready).sum(),
-            next_offset: counts.iter().map(|(.., next_offset)| *next_offset).max().unwrap_or_default(),
-        })
-    })?;
-    Ok(states.to_vec())
+            scheduled: views.iter().map(|view| view.scheduled).sum(),
+            ready: views.iter().map(|view| view.ready).sum(),
+            next_offset: views.iter().map(|view| view.next_offset).max().unwrap_or_default(),
+        }
+    };
+    Ok(all.iter().map(state).collect())
 }
 
 pub(crate) fn run_retention(cx: &mut Context<'_>, request: &RunRetention) -> Step<Retained> {
@@ -60,7 +59,7 @@ pub(crate) fn run_retention(cx: &mut Context<'_>, request: &RunRetention) -> Ste
     }
     let (_, total) = cx.repeat((0, Retained::default()), |cx, (index, total)| {
         let Some(partition) = selected.partitions.get(*index) else { return Ok(Next::Done) };
-        let retain = EventsCommand::Retain { topic: partition.topic_name(), age, bytes, below };
+        let retain = EventsCommand::Retain { topic: partition.state_name(), age, bytes, below };
         let (events, bytes) = match topics::command(cx, partition, &retain)?.1 {
             EventsAnswer::Retained { events, bytes } => (events, bytes),
             other => return Err(Refused::unexpected(&other).into()),

@@ -59,13 +59,13 @@ pub(crate) fn restore(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Sched
 
 pub(crate) fn list(cx: &mut Context<'_>, ListSchedules { topic }: &ListSchedules) -> Step<Vec<Schedule>> {
     let known = topics::existing(cx, topic)?;
-    let by_partition =
-        cx.each(&cx.placement().partitions(&known), |cx, partition| {
-            match &*topics::view(cx, partition, EventsQuery::Recurring { topic: topic.clone() })? {
-                EventsView::Recurring(rows) => cx.each(rows, |cx, row| describe(cx, partition, row)),
-                _ => Ok(Default::default()),
-            }
-        })?;
+    let partitions = cx.placement().partitions(&known);
+    let views = topics::views(cx, &partitions, |_, topic| EventsQuery::Recurring { topic })?;
+    let views: Vec<_> = partitions.iter().zip(views.iter()).collect();
+    let by_partition = cx.each(&views, |cx, (partition, view)| match view {
+        EventsView::Recurring(rows) => cx.each(rows, |cx, row| describe(cx, partition, row)),
+        _ => Ok(Default::default()),
+    })?;
     let mut schedules: Vec<Schedule> = by_partition.iter().flat_map(|rows| rows.iter().cloned()).collect();
     schedules.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(schedules)
@@ -79,7 +79,7 @@ pub(crate) fn pause(
     topics::command(
         cx,
         &partition,
-        &EventsCommand::Pause { topic: topic.clone(), schedule: name.clone(), pauses: *pauses },
+        &EventsCommand::Pause { topic: partition.state_name(), schedule: name.clone(), pauses: *pauses },
     )?;
     let (_, view) = existing(cx, topic, name)?;
     describe(cx, &partition, &view)
@@ -87,7 +87,11 @@ pub(crate) fn pause(
 
 pub(crate) fn delete(cx: &mut Context<'_>, DeleteSchedule { topic, name }: &DeleteSchedule) -> Step<()> {
     let (partition, _) = existing(cx, topic, name)?;
-    topics::command(cx, &partition, &EventsCommand::Forget { topic: topic.clone(), schedule: name.clone() })?;
+    topics::command(
+        cx,
+        &partition,
+        &EventsCommand::Forget { topic: partition.state_name(), schedule: name.clone() },
+    )?;
     Ok(())
 }
 
@@ -168,7 +172,7 @@ fn declare(
         })?;
         event = terms.map_err(Refused::Invalid)?.stored_in(event);
     }
-    let (of, schedule) = (topic.clone(), name.clone());
+    let (of, schedule) = (partition.state_name(), name.clone());
     let recur = ExtendedCommand::Recur {
         topic: of,
         schedule,
@@ -188,7 +192,7 @@ fn declare(
         topics::command(
             cx,
             &partition,
-            &EventsCommand::Recur { topic: topic.clone(), schedule: name.clone(), rule, event },
+            &EventsCommand::Recur { topic: partition.state_name(), schedule: name.clone(), rule, event },
         )?;
         if before.is_some_and(|before| before.is_paused) {
             let paused = pause(cx, &PauseSchedule { topic: topic.clone(), name: name.clone(), pauses: true })
@@ -236,14 +240,14 @@ fn existing(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<(Partition, R
 }
 
 fn find(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<Option<RecurringView>> {
-    match &*topics::view(cx, partition, EventsQuery::Recurring { topic: partition.topic_name() })? {
+    match &*topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })? {
         EventsView::Recurring(rows) => Ok(rows.iter().find(|row| row.name == name).cloned()),
         _ => Ok(None),
     }
 }
 
 fn describe(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Schedule> {
-    let RecurringView { topic, name, rule, is_paused, .. } = view.clone();
+    let (RecurringView { name, rule, is_paused, .. }, topic) = (view.clone(), partition.topic.name.clone());
     let terms =
         cx.scope(|cx| Ok(Terms::of(&cx.event(partition.group, view.made)?).map_err(Refused::Invalid)?))?;
     let mut next_ms = Vec::new();

@@ -7,13 +7,33 @@ use chronon_core::catalog::CatalogCommand;
 use crate::access::Viewer;
 use crate::api::{
     AlterTopic, CreateTopic, DeleteTopic, DeletedCounts, DescribeTopics, KnownTopic, PartitionState,
-    PauseTopic, TopicState,
+    PauseTopic, Refused, TopicState,
 };
 use crate::task::{Context, Step};
 use crate::topics;
 
 pub(crate) fn create(cx: &mut Context<'_>, request: &CreateTopic) -> Step<Arc<KnownTopic>> {
+    prepare_partitions(cx, &request.topic, request.partitions)?;
     topics::create(cx, &request.topic, request.partitions, request.config.clone())
+}
+
+/// Makes sure that every node can serve a topic with this many partitions.
+pub(crate) fn prepare_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> Step<()> {
+    if cx.placement().most_in_a_group(count) <= 1 {
+        return Ok(());
+    }
+    // A ChronosDB client uses only the ids that are listed without a topic, one for each group.
+    if cx.config().policy.numbers_from_zero {
+        let groups = cx.placement().groups.len();
+        let why = format!(
+            "cannot create {count} partitions: with ChronosDB's partition ids, a topic has at most the node's {groups}"
+        );
+        return Err(Refused::Invalid(why).into());
+    }
+    // The limit on a group's partitions is judged by the cached topics.
+    topics::list(cx)?;
+    topics::check_partitions(cx, name, count)?;
+    super::access::activate_for(cx, "create more partitions than there are groups of kind `events`")
 }
 
 pub(crate) fn list(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<Arc<KnownTopic>>> {
@@ -28,14 +48,15 @@ pub(crate) fn describe(
     let all = topics::named_or_all(cx, request.topic.as_deref())?;
     let all = cx.once(|_| Arc::new(visible(viewer, &all)))?;
     let states = cx.each(&all, |cx, topic| {
-        let partitions = cx.each(&cx.placement().partitions(topic), |cx, partition| {
-            let mut view = topics::partition_view(cx, partition)?;
+        let partitions = cx.placement().partitions(topic);
+        let views = topics::partition_views(cx, &partitions)?;
+        let partitions = partitions.into_iter().zip(views).map(|(partition, mut view)| {
             if let Some(view) = &mut view {
                 view.groups.retain(|group| viewer.sees_group(&topic.name, &group.name));
             }
-            Ok(PartitionState { partition: partition.clone(), view })
-        })?;
-        Ok(TopicState { topic: Arc::clone(topic), partitions: partitions.to_vec() })
+            PartitionState { partition, view }
+        });
+        Ok(TopicState { topic: Arc::clone(topic), partitions: partitions.collect() })
     })?;
     Ok(states.to_vec())
 }
@@ -62,7 +83,7 @@ pub(crate) fn delete(cx: &mut Context<'_>, DeleteTopic { topic }: &DeleteTopic) 
 /// completes it.
 fn change_everywhere(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
     let topic = topics::change(cx, name, command)?;
-    cx.each(&cx.placement().partitions(&topic), |cx, partition| topics::open(cx, &topic, partition.group))?;
+    topics::open_all(cx, &cx.placement().partitions(&topic))?;
     Ok(topic)
 }
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use chronon_core::catalog::{PARTITIONS_MAX, Topic};
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::{KnownTopic, Partition};
+use crate::api::{KnownTopic, Partition, read_state_name};
 use crate::config::{Config, KeyHash};
-use crate::units::usize_of;
+use crate::units::{u32_of, usize_of};
 
 /// The topics that the broker knows. Every record carries the catalog op that it reflects, so a late
 /// or stale answer never replaces a newer one.
@@ -99,9 +99,24 @@ impl Placement {
         self.nth(topic, u32::try_from(position).unwrap_or_default())
     }
 
-    /// Returns the topic's partition in `group`, if it has one there.
-    pub(crate) fn partition_in(&self, topic: &Arc<KnownTopic>, group: GroupId) -> Option<Partition> {
-        self.partitions(topic).into_iter().find(|partition| partition.group == group)
+    /// Returns the topic's partition that `group` knows by this name, if it has one.
+    pub(crate) fn partition_in(
+        &self,
+        topic: &Arc<KnownTopic>,
+        group: GroupId,
+        name: &str,
+    ) -> Option<Partition> {
+        let first_round = 0..u32_of(self.groups.len());
+        let positions = read_state_name(name).1.map_or(first_round, |only| only..only.saturating_add(1));
+        let partitions = positions.filter(|position| *position < topic.topic.partitions);
+        partitions
+            .map(|position| self.nth(topic, position))
+            .find(|partition| partition.group == group && partition.state_name() == name)
+    }
+
+    /// Returns the most partitions that one group holds of a topic with `count` partitions.
+    pub(crate) fn most_in_a_group(&self, count: u32) -> usize {
+        usize_of(count).div_ceil(self.groups.len())
     }
 
     pub(crate) fn nth(&self, topic: &Arc<KnownTopic>, position: u32) -> Partition {
@@ -110,7 +125,8 @@ impl Placement {
         let group = self.groups[usize_of(number + position) % self.groups.len()];
         let id = i32::try_from(number * PARTITIONS_MAX + position).unwrap_or(i32::MAX);
         let shown_id = if self.numbers_from_zero { position.cast_signed() } else { id };
-        Partition { topic: Arc::clone(topic), id, shown_id, group }
+        let is_first_in_group = usize_of(position) < self.groups.len();
+        Partition { topic: Arc::clone(topic), id, shown_id, group, is_first_in_group }
     }
 }
 
@@ -120,14 +136,32 @@ mod tests {
 
     use chronon_core::catalog::Topic;
     use chronon_core::events::TopicConfig;
-    use chronon_core::types::Op;
+    use chronon_core::types::{GroupId, Op};
 
-    use super::{Catalog, KnownTopic};
+    use super::{Catalog, KeyHash, KnownTopic, Placement};
+    use crate::api::topic_of;
 
     fn topic(name: &str, number: u32) -> Arc<KnownTopic> {
+        topic_with(name, number, 1)
+    }
+
+    fn topic_with(name: &str, number: u32, partitions: u32) -> Arc<KnownTopic> {
         let config = TopicConfig::default();
-        let topic = Topic { number, partitions: 1, config, endpoints: Vec::new(), is_going: false };
+        let topic = Topic { number, partitions, config, endpoints: Vec::new(), is_going: false };
         Arc::new(KnownTopic { name: name.to_owned(), topic })
+    }
+
+    #[test]
+    fn each_partition_has_a_name_of_its_own_in_its_group_and_the_first_ones_have_the_topic_s() {
+        let (catalog, groups) = (GroupId::new(3), [4, 5, 6].map(GroupId::new).into());
+        let placement = Placement { catalog, groups, numbers_from_zero: false, key_hash: KeyHash::Blake3 };
+        let (wide, narrow) = (topic_with("a", 7, 1000), topic_with("a", 8, 2));
+        for (position, partition) in placement.partitions(&wide).into_iter().enumerate() {
+            let (group, name) = (partition.group, partition.state_name());
+            assert_eq!((topic_of(&name), name == "a"), ("a", position < 3));
+            assert_eq!(placement.partition_in(&wide, group, &name), Some(partition));
+            assert!(position < 3 || placement.partition_in(&narrow, group, &name).is_none());
+        }
     }
 
     #[test]

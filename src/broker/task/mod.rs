@@ -17,6 +17,7 @@
 //!   short. They drop the journal of each finished round, so time and memory stay linear.
 //! * It handles a failure with [`Catch::catch`], which passes `Waiting` on.
 
+mod concurrent;
 mod journal;
 mod requests;
 #[cfg(test)]

@@ -15,7 +15,7 @@ use super::journal::{Catch, Context, Next, Step, Value};
 use crate::api::{CallId, Item, Refused, error_text};
 use crate::io::Zone;
 use crate::report::Report;
-use crate::scheduler::{Failure, Outcome, Statuses};
+use crate::scheduler::{Answered, Failure, Outcome, Statuses};
 use crate::shared::Shared;
 
 impl Context<'_> {
@@ -302,11 +302,15 @@ pub(crate) fn refused(failure: &Failure) -> Refused {
 
 fn decoded<A: Decode<()>>(outcome: Outcome) -> Result<(Op, A), Failure> {
     let Outcome::Answered(answer) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+    decoded_answer(answer)
+}
+
+pub(super) fn decoded_answer<A: Decode<()>>(answer: Answered) -> Result<(Op, A), Failure> {
     let (op, body) = answer?;
     let value = codec::decode(body.as_slice()).map_err(|error| Failure::Unavailable(error.to_string()))?;
     Ok((op, value))
 }
 
-const WRONG_OUTCOME: &str = "each source wakes its waiters with its own kind of outcome";
+pub(super) const WRONG_OUTCOME: &str = "each source wakes its waiters with its own kind of outcome";
 /// The interval at which a call that waits for the budget checks it again.
 const STARVED_RETRY: Duration = Duration::from_millis(250);

@@ -8,7 +8,8 @@ use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicCon
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
-use crate::api::{DeletedCounts, KnownTopic, Refused};
+use crate::api::{DeletedCounts, KnownTopic, POSITION_MARK, Partition, Refused};
+use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, encoded, refused};
 use crate::units::{u32_of, usize_of};
 
@@ -66,6 +67,8 @@ pub(crate) fn named_or_all(cx: &mut Context<'_>, name: Option<&str>) -> Step<Lis
 }
 
 /// Creates a topic, or returns the existing one. With 0 `partitions`, it gets one per event group.
+/// Brokers of an earlier release would merge the partitions that share a group, so for more the caller
+/// must have activated the catalog's schema 2.
 pub(crate) fn create(
     cx: &mut Context<'_>,
     name: &str,
@@ -73,15 +76,40 @@ pub(crate) fn create(
     config: TopicConfig,
 ) -> Step<Arc<KnownTopic>> {
     check_name(name)?;
-    let most = u32_of(cx.placement().groups.len()).min(PARTITIONS_MAX);
-    let partitions = if partitions == 0 { most } else { partitions };
-    if partitions > most {
-        return Err(Refused::Invalid(format!(
-            "cannot create {partitions} partitions: the limit in this cluster is {most}, one per group of kind `events`"
-        ))
-        .into());
-    }
+    let one_each = u32_of(cx.placement().groups.len()).min(PARTITIONS_MAX);
+    let partitions = if partitions == 0 { one_each } else { partitions };
+    check_partitions(cx, name, partitions)?;
     change(cx, name, &CatalogCommand::Create { name: name.to_owned(), partitions, config })
+}
+
+/// Checks that the groups can name and hold the partitions of a new topic.
+pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> Step<()> {
+    let (groups, wanted) = (cx.placement().groups.len(), cx.placement().most_in_a_group(count));
+    let name_bytes_max = usize_of(NAME_BYTES_MAX) - format!("{POSITION_MARK}{}", PARTITIONS_MAX - 1).len();
+    let (topics, held) = cx.once(|Shared { catalog, placement, .. }| {
+        let others = catalog.topics().filter(|known| known.name != name);
+        let counts = others.map(|known| placement.most_in_a_group(known.topic.partitions));
+        counts.fold((0, 0), |(topics, held), count| (topics + 1, held + count))
+    })?;
+    // The catalog limits the topics, which suffices while each has one partition in a group.
+    let is_full = held + wanted > GROUP_PARTITIONS_MAX.max(topics + 1);
+    let why = if count > PARTITIONS_MAX {
+        format!("cannot create {count} partitions: a topic has at most {PARTITIONS_MAX}")
+    } else if name.contains(POSITION_MARK) {
+        format!("a topic's name must not contain {POSITION_MARK:?}")
+    } else if wanted > 1 && name.len() > name_bytes_max {
+        format!(
+            "a topic with more than {groups} partitions has a name of at most {name_bytes_max} bytes; use a shorter one"
+        )
+    } else if is_full {
+        format!(
+            "cannot create {count} partitions: each of the {groups} groups of kind `events` holds at most \
+             {GROUP_PARTITIONS_MAX}, and up to {held} are in use; ask for fewer, or delete a topic"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Refused::Invalid(why).into())
 }
 
 /// Executes a catalog command, and returns the topic as it is afterwards.
@@ -99,21 +127,20 @@ pub(crate) fn change(cx: &mut Context<'_>, name: &str, command: &CatalogCommand)
 pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
     let (name, id) = (&topic.name, topic.topic.number);
     let mut deleted = DeletedCounts::default();
-    for partition in cx.placement().partitions(topic) {
-        let closed =
-            cx.execute(partition.group, || encoded(&EventsCommand::Close { topic: name.clone(), id }))?;
-        match closed.map_err(|failure| refused(&failure))?.1 {
+    let close = |of: &Partition| (of.group, encoded(&EventsCommand::Close { topic: of.state_name(), id }));
+    for closed in cx.execute_each(&cx.placement().partitions(topic), close)?.iter() {
+        match closed.as_ref().map_err(refused)? {
             EventsAnswer::Closed { scheduled, ready, dead } => {
                 deleted.scheduled += scheduled;
                 deleted.ready += ready;
                 deleted.dead += dead;
             }
-            other => return Err(Refused::unexpected(&other).into()),
+            other => return Err(Refused::unexpected(other).into()),
         }
     }
-    // A publish names its topic, and a new topic of this name has its partitions in other groups. So
-    // the other brokers get time to drop this one from their caches.
-    if cx.placement().groups.len() > 1 && cx.once(|shared| shared.status.nodes.len() > 1)? {
+    // A publish names its topic, and a new topic of this name has other partitions. So the other
+    // brokers get time to drop this one from their caches.
+    if cx.once(|shared| shared.status.nodes.len() > 1)? {
         cx.sleep(cx.config().timeouts.reconcile * 2)?;
     }
     match change(cx, name, &CatalogCommand::Remove { name: name.clone(), number: id }).catch()? {
@@ -158,3 +185,6 @@ fn check_name(name: &str) -> Result<(), Refused> {
     }
     Ok(())
 }
+
+/// The partitions that the state of one group can hold.
+const GROUP_PARTITIONS_MAX: usize = 10_000;

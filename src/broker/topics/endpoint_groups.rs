@@ -4,36 +4,34 @@ use chronon_core::catalog::Endpoint;
 use chronon_core::events::{EventsCommand, GroupChange, GroupOptions};
 
 use super::catalog::existing;
-use super::partition::command;
+use super::partition::try_commands;
 use crate::api::{Partition, Refused};
-use crate::task::{Catch, Context, Step};
+use crate::task::{Context, Step};
 
-/// Returns true if [`alter_endpoint_group`] would change a group with these options.
+/// Returns true if [`alter_endpoint_groups`] would change a group with these options.
 pub(crate) fn endpoint_group_differs(endpoint: &Endpoint, options: &GroupOptions) -> bool {
     change_to(&endpoint.group_options()) != change_to(options)
 }
 
-/// Applies an endpoint's settings to its consumer group, if the partition has that group.
-pub(crate) fn alter_endpoint_group(
+/// Applies an endpoint's settings to its consumer group, in those partitions that have the group.
+pub(crate) fn alter_endpoint_groups(
     cx: &mut Context<'_>,
-    partition: &Partition,
+    partitions: &[Partition],
     endpoint: &Endpoint,
 ) -> Step<()> {
-    let (topic, group, change) =
-        (partition.topic_name(), endpoint.group(), change_to(&endpoint.group_options()));
-    match command(cx, partition, &EventsCommand::AlterGroup { topic, group, change }).catch()? {
-        Ok(_) | Err(Refused::NotFound(_)) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
+    let change = change_to(&endpoint.group_options());
+    let alter = |topic| EventsCommand::AlterGroup { topic, group: endpoint.group(), change };
+    let mut errors = try_commands(cx, partitions, alter)?.into_iter().filter_map(Result::err);
+    errors.find(|error| !matches!(error, Refused::NotFound(_))).map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// Like [`alter_endpoint_group`], with the endpoint as the catalog has it now. The cached one may be
+/// Like [`alter_endpoint_groups`], with the endpoint as the catalog has it now. The cached one may be
 /// older than the group's options.
 pub(crate) fn reconcile_endpoint_group(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<()> {
     let current = existing(cx, &partition.topic.name)?;
     let endpoint = current.topic.endpoints.iter().find(|endpoint| endpoint.name == name);
     match endpoint.filter(|_| current.topic.number == partition.topic.topic.number) {
-        Some(endpoint) => alter_endpoint_group(cx, partition, endpoint),
+        Some(endpoint) => alter_endpoint_groups(cx, std::slice::from_ref(partition), endpoint),
         None => Ok(()),
     }
 }

@@ -10,14 +10,15 @@ mod selection;
 
 pub(crate) use activation::{activate_schema, fates_as, request_activation};
 pub(crate) use catalog::{
-    change, create, existing, find, finish_deletion, get, list, list_stale, named_or_all,
+    change, check_partitions, create, existing, find, finish_deletion, get, list, list_stale, named_or_all,
 };
-pub(crate) use endpoint_groups::{alter_endpoint_group, endpoint_group_differs, reconcile_endpoint_group};
+pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use partition::{
-    command, execute, group_view, log_time_ms, long_poll, open, partition_view, read, view,
+    command, commands, execute, group_view, log_time_ms, long_poll, open, open_all, partition_view,
+    partition_views, read, try_commands, view, views,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all};
-pub(crate) use schema::{extended, extended_or, fates};
+pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{
     at_most_one, partition, replayed_partitions, select, select_all, some_partitions,
 };

@@ -1,8 +1,10 @@
 //! Sends commands and queries to partitions. The first command opens a partition in its group.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
+use chronon_core::catalog::Topic;
 use chronon_core::codec;
 use chronon_core::codec::wire::Decode;
 use chronon_core::events::{
@@ -35,22 +37,75 @@ pub(crate) fn execute<A: Decode<()> + Value>(
 ) -> Step<(Op, A)> {
     let mut executed = cx.execute(partition.group, &body)?;
     if matches!(&executed, Err(Failure::Refused(error)) if is_unknown_topic(error)) {
-        // The topic may have been changed, deleted, or even created again since it was cached.
-        let current = existing(cx, &partition.topic.name)?;
-        if current.topic.number != partition.topic.topic.number {
-            let why = format!("topic {} was deleted and created again; try again", current.name);
-            return Err(Refused::Unavailable(why).into());
-        }
-        open(cx, &current, partition.group)?;
+        let current = current(cx, &partition.topic)?;
+        open(cx, &Partition { topic: current, ..partition.clone() })?;
         executed = cx.execute(partition.group, &body)?;
     }
     Ok(executed.map_err(|failure| refused(&failure))?)
 }
 
-/// Opens the topic's partition in a group, or updates its configuration there.
-pub(crate) fn open(cx: &mut Context<'_>, known: &KnownTopic, group: GroupId) -> Step<()> {
-    execute_open(cx, known, group)?;
-    // In a new cluster, this tracks fates from the first event on.
+/// Executes a command in each of some partitions of one topic, many at a time. `command` gets each
+/// partition's name in the state. Returns each answer, or the partition's refusal.
+pub(crate) fn try_commands(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    command: impl Fn(String) -> EventsCommand,
+) -> Step<Vec<Result<EventsAnswer, Refused>>> {
+    let body = |partition: &Partition| (partition.group, encoded(&command(partition.state_name())));
+    let mut results = cx.execute_each(partitions, body)?.to_vec();
+    let is_unopened =
+        |index: &usize| matches!(&results[*index], Err(Failure::Refused(error)) if is_unknown_topic(error));
+    let unopened: Vec<usize> = (0..partitions.len()).filter(is_unopened).collect();
+    if !unopened.is_empty() {
+        let topic = current(cx, &partitions[0].topic)?;
+        let renewed = |index: &usize| Partition { topic: Arc::clone(&topic), ..partitions[*index].clone() };
+        let again: Vec<Partition> = unopened.iter().map(renewed).collect();
+        open_all(cx, &again)?;
+        for (index, result) in unopened.into_iter().zip(cx.execute_each(&again, body)?.iter()) {
+            results[index] = result.clone();
+        }
+    }
+    Ok(results.into_iter().map(|result| result.map_err(|failure| refused(&failure))).collect())
+}
+
+/// Like [`try_commands`], but any refusal is an error.
+pub(crate) fn commands(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    command: impl Fn(String) -> EventsCommand,
+) -> Step<Vec<EventsAnswer>> {
+    cx.scope(|cx| Ok(try_commands(cx, partitions, &command)?.into_iter().collect::<Result<_, _>>()?))
+}
+
+/// Returns a topic as it is now. It may have been changed, deleted, or even created again since it
+/// was cached.
+fn current(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<KnownTopic>> {
+    let current = existing(cx, &cached.name)?;
+    if current.topic.number != cached.topic.number {
+        let why = format!("topic {} was deleted and created again; try again", current.name);
+        return Err(Refused::Unavailable(why).into());
+    }
+    Ok(current)
+}
+
+/// Like [`open`], for many partitions at a time.
+pub(crate) fn open_all(cx: &mut Context<'_>, partitions: &[Partition]) -> Step<()> {
+    let opened = cx.execute_each::<_, EventsAnswer>(partitions, |of| (of.group, open_command(of)))?;
+    if let Some(Err(failure)) = opened.iter().find(|result| result.is_err()) {
+        return Err(refused(failure).into());
+    }
+    let groups: BTreeSet<GroupId> = partitions.iter().map(|partition| partition.group).collect();
+    groups.into_iter().try_for_each(|group| track_fates(cx, group))
+}
+
+/// Opens a partition in its group, or updates its configuration there.
+pub(crate) fn open(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
+    execute_open(cx, partition)?;
+    track_fates(cx, partition.group)
+}
+
+/// In a new cluster, this tracks fates from the first event on.
+fn track_fates(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     cx.attempt("activate the schema that tracks the fates of events", |cx| activate_schema(cx, group))?;
     Ok(())
 }
@@ -58,16 +113,19 @@ pub(crate) fn open(cx: &mut Context<'_>, known: &KnownTopic, group: GroupId) -> 
 /// Returns the current time of a partition's log. Only a new entry shows it, so this commits a
 /// command that changes nothing.
 pub(crate) fn log_time_ms(cx: &mut Context<'_>, partition: &Partition) -> Step<i64> {
-    let op = execute_open(cx, &partition.topic, partition.group)?;
+    let op = execute_open(cx, partition)?;
     let at = cx.entries(partition.group, op)?.first().map(|entry| millis(entry.header().timestamp()));
     Ok(at.ok_or_else(|| Refused::Unavailable(format!("group {} has no entry at op {op}", partition.group)))?)
 }
 
-fn execute_open(cx: &mut Context<'_>, KnownTopic { name, topic }: &KnownTopic, group: GroupId) -> Step<Op> {
-    let open = || {
-        encoded(&EventsCommand::Open { topic: name.clone(), config: topic.config.clone(), id: topic.number })
-    };
-    Ok(cx.execute::<EventsAnswer>(group, open)?.map_err(|failure| refused(&failure))?.0)
+fn execute_open(cx: &mut Context<'_>, partition: &Partition) -> Step<Op> {
+    let opened = cx.execute::<EventsAnswer>(partition.group, || open_command(partition))?;
+    Ok(opened.map_err(|failure| refused(&failure))?.0)
+}
+
+fn open_command(partition: &Partition) -> Blob {
+    let Topic { config, number, .. } = &partition.topic.topic;
+    encoded(&EventsCommand::Open { topic: partition.state_name(), config: config.clone(), id: *number })
 }
 
 /// Queries the local replica of a group. Also returns the op that the answer reflects.
@@ -92,6 +150,33 @@ pub(crate) fn view(cx: &mut Context<'_>, partition: &Partition, query: EventsQue
     Ok(read(cx, partition.group, Freshness::Linearizable, query)?.1)
 }
 
+/// Like [`view`], for many partitions at once. `query` gets each partition and its name in the state.
+pub(crate) fn views(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    query: impl Fn(&Partition, String) -> EventsQuery,
+) -> Step<Arc<Vec<EventsView>>> {
+    cx.query_each(
+        partitions,
+        |partition| (partition.group, BuiltinQuery::Events(query(partition, partition.state_name()))),
+        |view| match view {
+            BuiltinView::Events(view) => Ok(view),
+            other => Err(Refused::unexpected(&other)),
+        },
+    )
+}
+
+/// Like [`partition_view`], for many partitions at once.
+pub(crate) fn partition_views(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+) -> Step<Vec<Option<PartitionView>>> {
+    let views = views(cx, partitions, |_, topic| EventsQuery::Partition { topic })?;
+    let state =
+        |view: &EventsView| if let EventsView::Partition(view) = view { Some(view.clone()) } else { None };
+    Ok(views.iter().map(state).collect())
+}
+
 /// Runs a query as a long poll.
 pub(crate) fn long_poll(
     cx: &mut Context<'_>,
@@ -104,7 +189,7 @@ pub(crate) fn long_poll(
 
 /// Returns the state of a partition, or `None` if it has never been used.
 pub(crate) fn partition_view(cx: &mut Context<'_>, partition: &Partition) -> Step<Option<PartitionView>> {
-    match &*view(cx, partition, EventsQuery::Partition { topic: partition.topic_name() })? {
+    match &*view(cx, partition, EventsQuery::Partition { topic: partition.state_name() })? {
         EventsView::Partition(view) => Ok(Some(view.clone())),
         _ => Ok(None),
     }
@@ -116,7 +201,7 @@ pub(crate) fn group_view(
     partition: &Partition,
     group: &str,
 ) -> Step<Option<GroupView>> {
-    match &*view(cx, partition, EventsQuery::Partition { topic: partition.topic_name() })? {
+    match &*view(cx, partition, EventsQuery::Partition { topic: partition.state_name() })? {
         EventsView::Partition(view) => Ok(view.groups.iter().find(|known| known.name == group).cloned()),
         _ => Ok(None),
     }

@@ -32,7 +32,7 @@ impl PublishCommand {
                 events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
             let (traced, count) = (traced.collect(), events.len());
             Self {
-                body: encoded(&EventsCommand::Publish { topic: partition.topic_name(), events }),
+                body: encoded(&EventsCommand::Publish { topic: partition.state_name(), events }),
                 count,
                 traced,
             }
@@ -110,7 +110,7 @@ fn cancelled_duplicates(
         return Ok(BTreeSet::new());
     }
     // The receipts are correct without this detail, and other events of a batch are stored.
-    let query = FateQuery::Cancelled { topic: partition.topic_name(), offsets };
+    let query = FateQuery::Cancelled { topic: partition.state_name(), offsets };
     match cx
         .attempt("tell whether a duplicate's event was cancelled", |cx| fates(cx, partition, &query))?
         .as_deref()

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{
     EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, FateQuery, FateView,
 };
@@ -47,4 +48,17 @@ pub(crate) fn extended_or(
 /// Asks a partition about fates. The answer reflects every acknowledged command.
 pub(crate) fn fates(cx: &mut Context<'_>, partition: &Partition, query: &FateQuery) -> Step<Arc<FateView>> {
     fates_as(cx, partition.group, Freshness::Linearizable, query)
+}
+
+/// Like [`fates`], for many partitions at once. `query` gets each partition's name in the state.
+pub(crate) fn fates_of_all(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    query: impl Fn(String) -> FateQuery,
+) -> Step<Arc<Vec<FateView>>> {
+    cx.query_each(
+        partitions,
+        |partition| (partition.group, BuiltinQuery::fates(&query(partition.state_name()))),
+        |view| view.fates().ok_or_else(|| Refused::unexpected(&view)),
+    )
 }

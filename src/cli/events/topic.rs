@@ -40,7 +40,7 @@ enum TopicVerb {
     Create {
         /// The topic.
         topic: String,
-        /// The number of partitions, which cannot be changed later [default: one for each `events`
+        /// The number of partitions, up to 1000, which cannot be changed later [default: one for each `events`
         /// group of the cluster].
         #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         partitions: u32,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use chronon_broker::api::topic_of;
 use chronon_broker::report::GroupSurvey;
 use chronon_core::events::PartitionView;
 use chronon_core::types::Timestamp;
@@ -31,7 +32,7 @@ impl Sample {
         let mut sample = Self::default();
         for GroupSurvey { group, next_alarm, partitions } in groups {
             metrics.overdue(group.get(), next_alarm.map_or(Duration::ZERO, ago));
-            partitions.iter().for_each(|(topic, partition)| sample.add(topic, partition));
+            partitions.iter().for_each(|(name, partition)| sample.add(topic_of(name), partition));
         }
         sample.export(self, metrics);
         sample.warn_of_losses(self);

@@ -159,7 +159,10 @@ mod tests {
             metrics.text(&StatusReport { groups: vec![group], ..StatusReport::default() })
         };
         assert!(text(Some(7)).contains("chronon_group_member_lag_entries{group=\"0\",member=\"2\"} 3\n"));
-        assert!(!text(None).contains("chronon_group_member_lag_entries{"));
+        assert!(
+            text(Some(7)).contains("chronon_group_member_high_watermark_op{group=\"0\",member=\"2\"} 7\n")
+        );
+        assert!(!text(None).contains("member=\""), "only a leader has these series");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::ages::Ages;
 use super::{Labels, Seconds, signed};
-use chronon_wire::status::{ConsensusReport, GroupReport, StatusReport};
+use chronon_wire::status::{ConsensusReport, GroupReport, MemberReport, StatusReport};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeMetrics {
@@ -24,6 +24,7 @@ pub(super) struct NodeMetrics {
     protocol: Family<Labels, Gauge>,
     leader: Family<Labels, Gauge>,
     lag: Family<Labels, Gauge>,
+    high_watermark: Family<Labels, Gauge>,
     primary: Family<Labels, Gauge>,
     view: Family<Labels, Gauge>,
     head: Family<Labels, Gauge>,
@@ -76,6 +77,9 @@ impl NodeMetrics {
         let lag = "Entries in the leader's log that are not known to be durable on the member; only the \
              leader exports it";
         to.register("group_member_lag_entries", lag, self.lag.clone());
+        let high_watermark = "Newest log entry (op) that is known to be durable on the member; only the \
+             leader exports it";
+        to.register("group_member_high_watermark_op", high_watermark, self.high_watermark.clone());
         to.register(
             "group_primary",
             "1 if this node is the primary (leader) of the consensus group",
@@ -134,11 +138,13 @@ impl NodeMetrics {
         self.peers_linked.set(report.peers.iter().map(|peer| i64::from(peer.linked)).sum());
         // The series of former members, and of groups that this node no longer leads, must go.
         self.lag.clear();
+        self.high_watermark.clear();
         for group in &report.groups {
-            for node in group.members.iter().map(|member| member.node) {
-                let Some(lag) = group.lag(node) else { continue };
+            for &MemberReport { node, acknowledged, .. } in &group.members {
+                let Some((lag, durable)) = group.lag(node).zip(acknowledged) else { continue };
                 let labels = vec![("group", group.group.to_string()), ("member", node.to_string())];
                 self.lag.get_or_create(&labels).set(signed(lag));
+                self.high_watermark.get_or_create(&labels).set(signed(durable));
             }
             let set = |family: &Family<Labels, Gauge>, value: i64| {
                 family.get_or_create(&vec![("group", group.group.to_string())]).set(value);

@@ -114,6 +114,7 @@ async fn every_report_shows_the_elected_leader_and_the_lag_of_the_dead_one() {
         if (group.leader.to_string(), group.term) == expected
             && (status.leader_id.clone(), status.term.cast_unsigned()) == expected
             && group.members[dead].lag >= Some(3)
+            && group.members[dead].high_watermark < group.members[index].high_watermark
         {
             break;
         }

@@ -11,7 +11,7 @@ use chronon_core::events::{Carried, EventsCommand, EventsQuery, EventsView, Held
 use chronon_core::node::{Freshness, PinnedArchive};
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::{Refused, event_bytes};
+use crate::api::{Refused, event_bytes, topic_of};
 use crate::report::{CompactionReason as Reason, Report};
 use crate::task::{Context, Next, Step};
 use crate::topics;
@@ -85,7 +85,7 @@ fn compact(cx: &mut Context<'_>, group: GroupId, survey: Survey) -> Step<Option<
     Ok(Some((below, done)))
 }
 
-/// Returns one page of references, by topic and then by log position, which suits read-ahead.
+/// Returns one page of references, by partition and then by log position, which suits read-ahead.
 fn held(
     cx: &mut Context<'_>,
     group: GroupId,
@@ -95,14 +95,18 @@ fn held(
     cx.scope(|cx| match &*topics::read(cx, group, Freshness::Stale, EventsQuery::Held { below, after })?.1 {
         EventsView::Held { held, next } => {
             let mut held = held.clone();
-            held.sort_by_key(|held| (held.id, held.stored.op, held.stored.index, held.stored.item));
+            held.sort_by(|one, other| place(one).cmp(&place(other)));
             Ok((Arc::new(held), *next))
         }
         other => Err(Refused::unexpected(other).into()),
     })
 }
 
-/// Sends one command for the first references, all of one topic. Returns how many it covers.
+fn place(Held { id, topic, stored, .. }: &Held) -> (u32, &str, Op, u32, u32) {
+    (*id, topic, stored.op, stored.index, stored.item)
+}
+
+/// Sends one command for the first references, all of one partition. Returns how many it covers.
 fn relocate(
     cx: &mut Context<'_>,
     group: GroupId,
@@ -112,7 +116,9 @@ fn relocate(
 ) -> Step<usize> {
     let Held { topic, id, .. } = &held[0];
     let (_, moves) = cx.collect(0, |cx, bytes, moves| {
-        let Some(next) = held.get(moves.len()).filter(|next| next.id == *id) else { return Ok(Next::Done) };
+        let Some(next) = held.get(moves.len()).filter(|next| next.id == *id && next.topic == *topic) else {
+            return Ok(Next::Done);
+        };
         moves.push(match next.holder {
             Holder::Ready { seq } if next.ended && reason.drops_settled() => Move::Drop { seq },
             holder => {
@@ -133,9 +139,9 @@ fn relocate(
     if lacks_space && matches!(reason, Reason::Overlong | Reason::Sparse) {
         return Err(Refused::Overloaded("the disk has filled up".to_owned()).into());
     }
-    let known = topics::find(cx, topic)?.filter(|known| known.topic.number == *id);
+    let known = topics::find(cx, topic_of(topic))?.filter(|known| known.topic.number == *id);
     // The deletion of a topic drops its references anyway.
-    if let Some(partition) = known.and_then(|known| cx.placement().partition_in(&known, group)) {
+    if let Some(partition) = known.and_then(|known| cx.placement().partition_in(&known, group, topic)) {
         let (mut events, mut ended) = (Vec::new(), Vec::new());
         for one in moves.iter() {
             match one {

@@ -292,7 +292,7 @@ impl Endpoints {
                     (shared.placement.partitions(&served.topic), served.endpoint.group());
                 let pause = move |cx: &mut Context<'_>| {
                     for partition in &partitions {
-                        let (topic, group) = (partition.topic_name(), group.clone());
+                        let (topic, group) = (partition.state_name(), group.clone());
                         topics::command(
                             cx,
                             partition,

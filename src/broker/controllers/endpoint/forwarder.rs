@@ -116,7 +116,7 @@ impl Forwarder {
         let source = Source { partition: route.0.partition.unsigned_abs(), group: route.0.group.clone() };
         let (target, events) =
             (queue.target.clone(), batch.into_iter().map(|forward| forward.forwarded).collect());
-        let body = encoded(&EventsCommand::Forward { topic: target.topic_name(), source, settled, events });
+        let body = encoded(&EventsCommand::Forward { topic: target.state_name(), source, settled, events });
         self.queues.insert(route.clone(), queue);
         self.tasks.spawn(
             shared,

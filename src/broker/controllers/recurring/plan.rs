@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::catch_up;
 use super::drift::AT_ONCE;
-use crate::api::{CatchUp, Partition, Refused};
+use crate::api::{CatchUp, Partition, Refused, topic_of};
 use crate::recurrence::{Series, Terms};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Context, Step, Value};
@@ -15,7 +15,7 @@ use crate::{recurrence, topics};
 
 /// Continues a schedule's plan where it ends.
 pub(crate) fn extend(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Step<()> {
-    let topic = topics::existing(cx, &schedule.topic)?;
+    let topic = topics::existing(cx, topic_of(&schedule.topic))?;
     let partition = cx.placement().partition_of(&topic, &schedule.name);
     let template = cx.event(group, schedule.made)?;
     let terms = Terms::of(&template).map_err(Refused::Invalid)?;
@@ -28,7 +28,7 @@ pub(crate) fn extend(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringV
         }
         return submit(cx, (&partition, schedule), &template, plan.dues, plan.until_ms);
     }
-    let due_ms = |at: &i64| terms.due_ms((&schedule.topic, &schedule.name), *at);
+    let due_ms = |at: &i64| terms.due_ms((&topic.name, &schedule.name), *at);
     let after_ms = start_of_plan(cx, schedule, terms)?;
     let after_ms = start_of_count(cx, group, schedule, terms)?.map_or(after_ms, |start| start.min(after_ms));
     let mut instants = instants(cx, (schedule, terms), after_ms, AT_ONCE)?;
@@ -104,7 +104,9 @@ fn evaluate<T: Value>(
 ) -> Step<T> {
     let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
     let RecurringView { topic, name, rule, .. } = schedule;
-    Ok(cx.once(|_| compute(&Series { topic, name, rule, zone: &zone, terms }))?.map_err(Refused::Invalid)?)
+    Ok(cx
+        .once(|_| compute(&Series { topic: topic_of(topic), name, rule, zone: &zone, terms }))?
+        .map_err(Refused::Invalid)?)
 }
 
 /// Sends occurrences, each as the instant that names it and its due time. The plan reaches to
@@ -118,7 +120,7 @@ pub(super) fn submit(
 ) -> Step<()> {
     let event = |(at, due_ms)| NewEvent { due: Due::At(due_ms), ..occurrence(schedule, template, at) };
     let occur = EventsCommand::Occur {
-        topic: schedule.topic.clone(),
+        topic: partition.state_name(),
         schedule: schedule.name.clone(),
         revision: schedule.revision,
         after_ms: schedule.until_ms,
@@ -138,7 +140,7 @@ pub(super) fn submit(
 }
 
 pub(super) fn notify(cx: &mut Context<'_>, of: &RecurringView, notice: ScheduleNotice) -> Step<()> {
-    cx.report(Report::Schedule { topic: of.topic.clone(), schedule: of.name.clone(), notice })
+    cx.report(Report::Schedule { topic: topic_of(&of.topic).to_owned(), schedule: of.name.clone(), notice })
 }
 
 /// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant.

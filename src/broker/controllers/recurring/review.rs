@@ -14,7 +14,7 @@ use chronon_core::types::{GroupId, Op};
 
 use super::drift::{self, AT_ONCE, Exception, Verdict};
 use super::plan::{self, instant_of, notify};
-use crate::api::{Partition, Refused};
+use crate::api::{Partition, Refused, topic_of};
 use crate::recurrence::{self, Terms, Timetable};
 use crate::report::ScheduleNotice;
 use crate::task::{Catch, Context, Next, Step};
@@ -105,13 +105,13 @@ fn review(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Ste
 /// Declares the schedule again, which withdraws its plan, and sends a new plan. Returns the new
 /// revision, or `None` if the schedule has changed since `seen`.
 fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<Option<Op>> {
-    let (topic, name) = (&seen.topic, &seen.name);
+    let (topic, name) = (topic_of(&seen.topic), &seen.name);
     let known = topics::existing(cx, topic)?;
     let partition = cx.placement().partition_of(&known, name);
     let event = cx.event(group, seen.made)?;
     let terms = Terms::of(&event).map_err(Refused::Invalid)?;
     let (has_scheduled, exceptions) = inspect(cx, &partition, (seen, terms))?;
-    let view = topics::view(cx, &partition, EventsQuery::Recurring { topic: topic.clone() })?;
+    let view = topics::view(cx, &partition, EventsQuery::Recurring { topic: partition.state_name() })?;
     let is_unchanged = matches!(&*view, EventsView::Recurring(rows) if rows.contains(seen));
     if !is_unchanged || !has_scheduled || !cx.leads(group)? || verdict(cx, seen)? != Ok(Verdict::Replace) {
         return Ok(None);
@@ -119,8 +119,13 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
 
     // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
     let (schedule, rule, revision) = (name.clone(), seen.rule.clone(), Some(seen.revision));
-    let recur =
-        ExtendedCommand::Recur { topic: topic.clone(), schedule, rule, event: event.clone(), revision };
+    let recur = ExtendedCommand::Recur {
+        topic: partition.state_name(),
+        schedule,
+        rule,
+        event: event.clone(),
+        revision,
+    };
     let (revision, until_ms) = match topics::extended(cx, &partition, &recur)? {
         Some(ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. })) => (revision, until_ms),
         Some(other) => return Err(Refused::unexpected(&other).into()),
@@ -152,7 +157,7 @@ fn inspect(
             let view = topics::view(
                 cx,
                 partition,
-                EventsQuery::Event { topic: schedule.topic.clone(), event: event.clone() },
+                EventsQuery::Event { topic: partition.state_name(), event: event.clone() },
             )?;
             let now_ms = cx.wall_ms()?;
             match &*view {
@@ -162,7 +167,7 @@ fn inspect(
                     ..
                 })) => {
                     *has_scheduled = true;
-                    if *due_ms != terms.due_ms((&schedule.topic, &schedule.name), at) || at <= now_ms {
+                    if *due_ms != terms.due_ms((&partition.topic.name, &schedule.name), at) || at <= now_ms {
                         exceptions.push((at, Exception::Due(*due_ms)));
                     }
                 }

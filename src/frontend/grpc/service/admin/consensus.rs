@@ -30,6 +30,7 @@ impl ConsensusService for Api {
                 node: member.node,
                 votes: member.votes,
                 lag: report.lag(member.node),
+                high_watermark: member.acknowledged,
             });
             GroupConsensus {
                 group: report.group,

@@ -104,11 +104,19 @@ async fn tail(cx: Context, query: TailQuery, _: Nothing) -> Result<Events<Listed
     let next_seqs = cursor.next_seqs.clone().into_iter().collect();
     let items = cx.open(Tail { topic: cx.topic(), since: cursor.since, next_seqs }).await?;
     let (first_id, encoding) = (cursor.to_string(), query.encoding.unwrap_or_default());
+    let mut without_id = 0;
     let events = Events::new(items, move |item, chunk| {
         let Item::Replayed(events) = item else { return None };
         for (seq, event) in events {
             cursor.next_seqs.insert(event.partition.id, seq + 1);
-            chunk.push(Some(&cursor.to_string()), &ListedEvent::of(event, Some(seq), encoding));
+            // An id grows with the partitions, so with many of them only some events get one.
+            without_id += 1;
+            let has_id = without_id * PARTITIONS_PER_ID >= cursor.next_seqs.len();
+            without_id = if has_id { 0 } else { without_id };
+            chunk.push(
+                has_id.then(|| cursor.to_string()).as_deref(),
+                &ListedEvent::of(event, Some(seq), encoding),
+            );
         }
         Some(())
     });
@@ -190,6 +198,8 @@ impl fmt::Display for Cursor {
     }
 }
 
+/// The positions in a tail's ids, on average for each event.
+const PARTITIONS_PER_ID: usize = 64;
 /// Anything faster would be the same as no limit.
 const SPEED_MAX: f64 = 1e9;
 

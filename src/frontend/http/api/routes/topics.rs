@@ -40,7 +40,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct TopicInput {
-    /// The number of partitions, which cannot change. The default is one for each events group.
+    /// The number of partitions, up to 1,000, which cannot change. The default is one for each events group.
     #[schema(minimum = 1)]
     partitions: Option<u32>,
     max_payload_bytes: Option<u32>,

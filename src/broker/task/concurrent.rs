@@ -1,0 +1,93 @@
+//! Commands and queries that a task makes many at a time, such as one for each partition of a topic.
+
+use std::sync::Arc;
+
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::codec::wire::Decode;
+use chronon_core::node::Freshness;
+use chronon_core::types::{Blob, GroupId};
+
+use super::journal::{Context, Next, Step, Value};
+use super::requests::{WRONG_OUTCOME, decoded_answer, encoded, refused};
+use crate::api::Refused;
+use crate::scheduler::{Answered, Failure, Outcome, Waiter};
+use crate::shared::Shared;
+
+impl Context<'_> {
+    /// Makes a linearizable query for each item. Returns the selected part of each answer, or the
+    /// first failure.
+    pub(crate) fn query_each<I, T: Value>(
+        &mut self,
+        items: &[I],
+        query: impl Fn(&I) -> (GroupId, BuiltinQuery),
+        select: impl Fn(BuiltinView) -> Result<T, Refused>,
+    ) -> Step<Arc<Vec<T>>> {
+        self.in_rounds(
+            items,
+            |shared, waiter, item| {
+                let (group, query) = query(item);
+                shared.router.query(
+                    &mut shared.scheduler,
+                    waiter,
+                    group,
+                    encoded(&query),
+                    Freshness::Linearizable,
+                );
+            },
+            |answer| select(decoded_answer(answer).map_err(|failure| refused(&failure))?.1),
+        )
+    }
+
+    /// Executes a command for each item, in any order. Returns each answer, or the application's
+    /// refusal. After any other failure, further commands are not begun.
+    pub(crate) fn execute_each<I, A: Decode<()> + Value>(
+        &mut self,
+        items: &[I],
+        command: impl Fn(&I) -> (GroupId, Blob),
+    ) -> Step<Arc<Vec<Result<A, Failure>>>> {
+        self.in_rounds(
+            items,
+            |shared, waiter, item| {
+                let (group, body) = command(item);
+                shared.router.command(&mut shared.scheduler, waiter, group, body);
+            },
+            |answer| match decoded_answer(answer) {
+                Ok((_, answer)) => Ok(Ok(answer)),
+                Err(refusal @ Failure::Refused(_)) => Ok(Err(refusal)),
+                Err(failure) => Err(refused(&failure)),
+            },
+        )
+    }
+
+    fn in_rounds<I, T: Value>(
+        &mut self,
+        items: &[I],
+        begin: impl Fn(&mut Shared, Waiter, &I),
+        end: impl Fn(Answered) -> Result<T, Refused>,
+    ) -> Step<Arc<Vec<T>>> {
+        let (_, all) = self.collect((), |cx, (), all| {
+            let round = &items[all.len()..items.len().min(all.len() + ROUND_MAX)];
+            if round.is_empty() {
+                return Ok(Next::Done);
+            }
+            let results: Result<Vec<T>, Refused> = cx.wait(
+                |shared, waiter| {
+                    let parts = shared.scheduler.gather(waiter, round.len());
+                    parts.zip(round).for_each(|(part, item)| begin(shared, part, item));
+                    None
+                },
+                |_, outcome| {
+                    let Outcome::Gathered(answers) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+                    answers.into_iter().map(&end).collect()
+                },
+            )?;
+            all.extend(results?);
+            Ok(Next::Again)
+        })?;
+        Ok(all)
+    }
+}
+
+/// The requests of one round. That is a few commands for each of a group's sessions, so other calls
+/// wait little behind them.
+const ROUND_MAX: usize = 64;
