@@ -14,7 +14,7 @@ use crate::private_meta::OPTIONS_KEY;
 use crate::recurrence::{Series, Terms};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
-use crate::units::usize_of;
+use crate::units::{millis, usize_of};
 use crate::{recurrence, topics};
 
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
@@ -248,14 +248,18 @@ fn find(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<Option<
 
 fn describe(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Schedule> {
     let (RecurringView { name, rule, is_paused, .. }, topic) = (view.clone(), partition.topic.name.clone());
-    let terms =
-        cx.scope(|cx| Ok(Terms::of(&cx.event(partition.group, view.made)?).map_err(Refused::Invalid)?))?;
+    let (declared_ms, terms) = cx.scope(|cx| {
+        let (declared, template) = cx.next_event(partition.group, view.made)?;
+        Ok((millis(declared), Terms::of(&template).map_err(Refused::Invalid)?))
+    })?;
     let mut next_ms = Vec::new();
     if !is_paused {
         let zone = cx.zone(recurrence::zone_name(&rule))?;
         let series = Series { topic: &topic, name: &name, rule: &rule, zone: &zone, terms };
+        // This node's clock may be behind the declaration, and nothing before that will occur.
+        let after_ms = cx.wall_ms()?.max(declared_ms);
         // A rule that this node cannot evaluate is still listed, and the planner reports it.
-        let next = cx.once(|shared| series.due_after(shared.scheduler.wall_ms(), NEXT))?.unwrap_or_default();
+        let next = cx.once(|_| series.due_after(after_ms, NEXT))?.unwrap_or_default();
         next_ms.extend(next.into_iter().map(|(_, due_ms)| due_ms));
     }
     Ok(Schedule { topic, name, rule, options: terms.options, is_paused, next_ms })
