@@ -316,16 +316,20 @@ impl Webhook {
                 && (!is_answered
                     || attempt.status.is_some() && self.posts.contains(&(attempt.number, attempt.status)))
         };
-        let is_in_order =
-            attempts.windows(2).all(|pair| pair[0].at <= pair[1].at && pair[1].number - pair[0].number <= 1);
+        let is_final =
+            |attempt: &DeliveryAttempt| attempt.status == Some(410) || attempt.number == ATTEMPTS_MAX;
+        let is_in_order = attempts.iter().zip(attempts.iter().skip(1)).all(|(before, after)| {
+            // The operator redrives dead letters, and their attempts then count from 1 again.
+            let is_redriven = is_final(before) && after.number == 1;
+            before.at <= after.at
+                && (is_redriven || matches!(after.number.checked_sub(before.number), Some(0 | 1)))
+        });
         let ends_right = match (status, attempts.last()) {
             _ if is_evicted => self.posts.iter().any(|(_, status)| *status == Some(200)),
             (EventStatus::Processed, last) => {
                 last.is_some_and(|last| last.outcome == AttemptOutcome::Succeeded)
             }
-            (EventStatus::Dead, last) => {
-                last.is_some_and(|last| last.status == Some(410) || last.number == ATTEMPTS_MAX)
-            }
+            (EventStatus::Dead, last) => last.is_some_and(is_final),
             (_, last) => last.is_none_or(|last| last.outcome == AttemptOutcome::Failed),
         };
         findings.check("AttemptsTrue", attempts.iter().all(is_seen) && is_in_order && ends_right, || {

@@ -22,7 +22,7 @@ use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::events::EventName;
 use chronon_core::types::{Entry, GroupId, Op};
 
-use super::names::{CUSTOMER_URLS, ORDERS, TICKS, VAULT};
+use super::names::{CUSTOMER_URLS, HOOK, ORDERS, TICKS, VAULT};
 use crate::config::BrokerSetup;
 use crate::time::WorldTime;
 use access::Access;
@@ -205,7 +205,9 @@ impl History {
             Report::LeaderMoved { .. } => self.cluster.leader_moved(now, &mut self.findings),
             Report::Compacted { events: 1.., .. } => self.vault.compacted(),
             Report::Survey(groups) => self.topics.surveyed(groups),
-            Report::Endpoint { change: EndpointChange::Paused { .. }, .. } => {
+            Report::Endpoint { topic, endpoint, change: EndpointChange::Paused { .. } }
+                if topic == ORDERS && endpoint == HOOK =>
+            {
                 self.topics.endpoint_paused(&self.logs);
             }
             _ => {}
