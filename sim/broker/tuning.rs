@@ -24,6 +24,11 @@ pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> 
         let scale = setup.partitions.div_ceil(3).max(1) as usize;
         config.limits.members *= scale;
         config.limits.long_polls *= scale;
+        if setup.customer {
+            // Each post to the dead origin takes 10 s. A single slot would leave the other endpoints
+            // too little time to catch up before the run ends.
+            config.limits.posts = config.limits.posts.max(4);
+        }
     }
     (config.timeouts.access_refresh, config.timeouts.access_age_max) = (ACCESS_REFRESH, ACCESS_AGE_MAX);
     config.timeouts.balance = balance(setup).unwrap_or(config.timeouts.balance);
