@@ -188,9 +188,10 @@ impl Broker {
 
     fn on_status(&mut self, status: LocalStatus) {
         let (now, grace) = (self.shared.now(), self.shared.config.timeouts.cut_off);
-        let has_changed = self.drain.observe(now, status.is_outside(), status.report.cut_off(), grace);
-        self.shared.router.set_nodes(&status.nodes);
         self.shared.status = status;
+        self.shared.follow_map();
+        self.controllers.follow_groups(&mut self.shared);
+        let has_changed = self.drain.observe(now, self.shared.is_outside(), self.shared.cut_off(), grace);
         self.guard.on_status(&mut self.shared);
         if has_changed {
             self.on_serving_state_changed();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::access::Viewer;
 use crate::api::{CallId, Refused, Request, Response, event_bytes};
-use crate::io::Effect;
+
 use crate::operations::{
     access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, search, topics,
     webhooks,
@@ -12,7 +12,7 @@ use crate::operations::{
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Context, Step, TaskId, Tasks};
-use crate::{cluster, consumer, jobs};
+use crate::{cluster, consumer, jobs, placement};
 
 /// The calls that run as tasks.
 #[derive(Clone)]
@@ -95,7 +95,7 @@ impl Calls {
             Kind::LogReader => {
                 self.log_readers += 1;
                 if self.log_readers == 1 {
-                    shared.scheduler.effects.push(Effect::HoldArchives(true));
+                    shared.set_reading_logs(true);
                 }
             }
             Kind::ClockAdvance if shared.dev_clock.is_advancing => {
@@ -116,7 +116,7 @@ impl Calls {
             Some(Kind::LogReader) => {
                 self.log_readers -= 1;
                 if self.log_readers == 0 {
-                    shared.scheduler.effects.push(Effect::HoldArchives(false));
+                    shared.set_reading_logs(false);
                 }
             }
             Some(Kind::ClockAdvance) => shared.dev_clock.is_advancing = false,
@@ -198,6 +198,8 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         ClusterStatus(_) => cluster::state(cx),
         TransferLeader(request) => cluster::transfer(cx, request.group, request.to),
         ChangeNodes(request) => jobs::change_nodes(cx, call, request),
+        DescribePlacement(_) => placement::describe(cx),
+        ChangePlacement(request) => access::activate_for_placement(cx, request).and_then(|()| placement::change(cx, &request.change)),
         Backup(request) => jobs::back_up(cx, call, request),
         Restore(request) => jobs::restore(cx, request),
 

@@ -1,8 +1,10 @@
 //! Procedures that act on consensus groups through the nodes' status reports and admin requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::node::{AdminOp, AdminRequest, Answer};
+use chronon_core::placement::Usage;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::GroupReport;
 
@@ -13,7 +15,9 @@ use crate::task::{Context, Next, Step};
 /// Asks every node for its status.
 pub(crate) fn state(cx: &mut Context<'_>) -> Step<ClusterState> {
     let statuses = cx.statuses()?;
-    let inits = cx.config().groups.iter();
+    let map = cx.once(|shared| Arc::clone(&shared.placed.map))?;
+    let founded = map.groups.values().filter(|group| group.usage != Usage::Original);
+    let inits = cx.config().groups.iter().chain(founded.map(|group| &group.init));
     let groups = inits
         .filter_map(|init| Some((latest_report(&statuses, init.group).ok()?.clone(), init.kind.clone())));
     let silent = statuses.iter().filter(|(_, status)| status.is_none()).map(|(node, _)| *node);

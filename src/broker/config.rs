@@ -12,7 +12,7 @@ use chronon_core::types::{Archiving, GroupId, GroupInit, Hash, NodeId};
 pub struct Config {
     /// The node that the broker runs on.
     pub node: NodeId,
-    /// All consensus groups of the cluster.
+    /// The consensus groups that formatting created.
     pub groups: Vec<GroupInit>,
     pub policy: TopicPolicy,
     pub buffers: Buffers,
@@ -21,6 +21,8 @@ pub struct Config {
     /// True if the cluster is known never to enable access control, which spares the broker its first
     /// read of the access state. Only the simulator can know that.
     pub assumes_no_access_control: bool,
+    /// Likewise, true if the cluster is known never to turn placement on.
+    pub assumes_no_placement: bool,
     /// Set on a development node, whose time may be advanced: the sum of the advances before this start.
     /// The driver passes the machine's time, and the broker adds the advances.
     pub clock_ahead: Option<Duration>,
@@ -140,6 +142,7 @@ impl Config {
             limits,
             timeouts,
             assumes_no_access_control: false,
+            assumes_no_placement: false,
             clock_ahead: None,
         }
     }
@@ -154,7 +157,9 @@ impl Config {
 
     /// Returns the archive settings of a group, if it has an archive.
     pub(crate) fn archiving(&self, group: GroupId) -> Option<Archiving> {
-        self.groups.iter().find(|init| init.group == group)?.archive
+        // A group that placement has founded is like the first events group.
+        let model = || self.groups.iter().find(|init| init.kind == "events");
+        self.groups.iter().find(|init| init.group == group).or_else(model)?.archive
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::engine::{LogLookup, LookupResult};
 use chronon_core::node::{self, AdminRequest, Answer, PinnedArchive, Query, QueryAnswer};
-use chronon_core::types::{GroupId, NodeId};
+use chronon_core::types::{Assignment, Epoch, GroupId, NodeId, Protocols};
 use chronon_status::{AHEAD_TOLD, GroupReport, StatusReport};
 use jiff::tz::TimeZone;
 
@@ -69,6 +69,8 @@ pub enum Effect {
     LoadZone { name: String },
     /// While this is true, the local node must keep unreferenced archive chunks.
     HoldArchives(bool),
+    /// Pass an assignment to the local node, and connect to all other nodes at their peer addresses.
+    Assign { assignment: Box<Assignment>, nodes: BTreeMap<NodeId, String> },
     /// From now on, the local node's clocks must be this far ahead of the machine's, also after a
     /// restart. Only a broker with [`Config::clock_ahead`](crate::config::Config) emits it.
     SetClockAhead(Duration),
@@ -96,8 +98,13 @@ pub struct PostId(pub u64);
 pub enum NodeRequest {
     Command(node::Request),
     Query(Query),
-    LookUp { group: GroupId, sought: LogLookup },
+    LookUp {
+        group: GroupId,
+        sought: LogLookup,
+    },
     Admin(AdminRequest),
+    /// An admin request that is declined unless its group is in this epoch.
+    AdminIn(Epoch, AdminRequest),
     Status,
 }
 
@@ -155,6 +162,12 @@ pub struct LocalStatus {
     pub pinned: BTreeMap<GroupId, PinnedArchive>,
     /// The nodes that the driver can send requests to, in ascending order.
     pub nodes: Vec<NodeId>,
+    /// The result of [`node::Node::assignment_version`], from the same moment as `report`.
+    pub assignment: u64,
+    /// The protocols of the node's groups.
+    pub protocols: Protocols,
+    /// The peer addresses that the driver knows and the last [`Effect::Assign`] lacked.
+    pub addresses: Vec<(NodeId, String)>,
 }
 
 impl PostOutcome {

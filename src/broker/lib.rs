@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A broker routes events to partitions, batches commands, sends them to each group's primary and
-//! reads from the local replica. On a primary's node it also plans recurring schedules, posts
+//! reads from a replica. On a primary's node it also plans recurring schedules, posts
 //! webhooks, compacts archives, reconciles topics and balances leadership. Its decisions take effect
 //! only through replicated commands, so it keeps no durable state of its own.
 //!
@@ -17,7 +17,7 @@
 //! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`], [`recording`] |
 //! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer` |
 //! | Background work | `controllers` |
-//! | Procedures | `topics`, `cluster`, `recurrence` |
+//! | Procedures | `topics`, `cluster`, `placement`, `recurrence` |
 //! | Foundation | `task`, `shared`, `private_meta`, `router`, `scheduler` |
 //!
 //! This crate is internal and has no stable API. `docs/internals/broker.md` explains the design.
@@ -35,6 +35,7 @@ pub mod drain;
 pub mod io;
 mod jobs;
 mod operations;
+mod placement;
 mod private_meta;
 mod publisher;
 pub mod recording;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronon_core::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::events::{PartitionView, Published};
+use chronon_core::placement::PlacementCommand;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 use chronon_status::EndpointReport;
 
@@ -45,6 +46,8 @@ pub enum Report {
     SchemaActivated { group: GroupId, op: Op },
     /// The balancer has transferred the leadership of a group.
     LeaderMoved { group: GroupId, to: NodeId },
+    /// The placement controller has changed the map.
+    Placement(PlacementCommand),
     /// Compaction has moved `events` and dropped `ended` settled ones, so nothing refers to the log
     /// below `below`.
     Compacted { group: GroupId, below: Op, events: usize, ended: usize, reason: CompactionReason },

@@ -11,7 +11,7 @@ use chronon_core::node::Answer;
 use chronon_core::types::{Blob, Entry, Hash, NodeId, Now, Op};
 use chronon_status::StatusReport;
 
-use crate::io::{Effect, Zone};
+use crate::io::{Effect, NodeReply, Zone};
 use crate::report::Report;
 
 /// The time of the current step, its effects, and everything that waits for time to pass.
@@ -81,6 +81,7 @@ pub(crate) enum Outcome {
     Entries(Result<Arc<Vec<Entry>>, Failure>),
     Statuses(Statuses),
     Admin(Result<Answer, String>),
+    Reply(Result<NodeReply, String>),
     Zone(Zone),
 }
 

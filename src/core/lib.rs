@@ -38,5 +38,6 @@ pub mod events;
 mod former_paths;
 pub mod kernel;
 pub mod node;
+pub mod placement;
 
 pub use former_paths::*;

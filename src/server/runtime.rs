@@ -19,11 +19,13 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use chronon_broker::io::{NodeReply, RequestId};
+use chronon_broker::io::{LocalStatus, NodeReply, RequestId};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, VirtualDisk};
 use chronon_core::kernel::{AttemptDone, ChrApplication};
-use chronon_core::node::{Effect, Effects, HaltReason, Input, Message, Node, NodeConfig, Role};
-use chronon_core::types::{GroupId, Monotonic, NodeId, Now, Protocol, Wall};
+use chronon_core::node::{
+    AdminRequest, Effect, Effects, HaltReason, Input, Message, Node, NodeConfig, Reply, Role, Route,
+};
+use chronon_core::types::{ClientId, Epoch, GroupId, Monotonic, NodeId, Now, Protocol, RequestNumber, Wall};
 use mio::net::TcpListener;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
@@ -45,6 +47,7 @@ use crate::net::local::{self, LocalQueue};
 use crate::net::peer_resolver::Place;
 use crate::net::peers::{LocalNode, Peers};
 use crate::net::raft_carrier::RaftPort;
+use crate::net::roster::Roster;
 use crate::net::tls::{NodeTls, TlsMode};
 use crate::platform::{BOOT_CLOCK, wait_precisely};
 use crate::recorder::Track;
@@ -130,6 +133,7 @@ pub struct Runtime<A: ChrApplication> {
     peer_listener: TcpListener,
     request_listener: TcpListener,
     peers: Peers,
+    roster: Roster,
     clients: Clients,
     broker: Arc<LocalQueue>,
     /// The replies to the broker from the current round.
@@ -193,7 +197,7 @@ impl<A: ChrApplication> Runtime<A> {
         let timeout = Duration::from_nanos(config.node.timeouts.attempt.as_nanos());
         let webhooks = Webhooks::new(config.node.cluster, config.webhooks, timeout, wake.clone())
             .map_err(io("start webhooks"))?;
-        let profile = profile_of(&directory);
+        let (profile, roster) = (profile_of(&directory), Roster::load(directory.path()));
         let disk = config.disk.start_with_fallback(directory, wake.clone()).map_err(io("start the disk"))?;
         let requests = listeners.requests.local_addr().map_err(io("read the listen address"))?;
         let peer_listener = listen(listeners.peers, PEER_LISTENER, &poll)?;
@@ -224,6 +228,7 @@ impl<A: ChrApplication> Runtime<A> {
                 &config.peers,
                 now,
             ),
+            roster,
             clients,
             broker,
             broker_replies: Vec::new(),
@@ -283,6 +288,7 @@ impl<A: ChrApplication> Runtime<A> {
     /// Like [`Runtime::run`], for a node embedded in another program: a panic does not abort the
     /// process.
     pub fn run_within(mut self) -> RuntimeError {
+        self.peers.follow(&self.roster.nodes, Instant::now());
         loop {
             if self.stop.is_to_stop() {
                 return RuntimeError::Stopped;
@@ -439,7 +445,7 @@ impl<A: ChrApplication> Runtime<A> {
                 ClientRequest::LookUp { route, look_up: LookUp { group, sought } } => {
                     self.step(Input::LookUp { route, group, sought })?;
                 }
-                ClientRequest::Order { route, order } => self.step(Input::Order { route, order })?,
+                ClientRequest::Order { route, order, epoch } => self.administer(route, order, epoch)?,
                 ClientRequest::Work { route, work } => self.step(Input::Work { route, work })?,
                 ClientRequest::Status { route, with_consensus } => {
                     let report = self.report();
@@ -455,6 +461,23 @@ impl<A: ChrApplication> Runtime<A> {
         }
         self.inbox = inbox;
         Ok(fed)
+    }
+
+    fn administer(
+        &mut self,
+        route: Route,
+        order: AdminRequest,
+        epoch: Option<Epoch>,
+    ) -> Result<(), RuntimeError> {
+        let Some(answer) = self.node.refusal_of(&order, epoch) else {
+            return self.step(Input::Order { route, order });
+        };
+        let (group, client, number) = (order.group, ClientId::new(0), RequestNumber::new(0));
+        match local::request_id(route) {
+            Some(id) => self.broker_replies.push((id, NodeReply::Answer(answer))),
+            None => self.clients.reply(route, &Reply { group, client, number, answer }),
+        }
+        Ok(())
     }
 
     fn timeout_is_due(&self) -> bool {
@@ -499,8 +522,10 @@ impl<A: ChrApplication> Runtime<A> {
     }
 
     fn report(&self) -> StatusReport {
-        let report =
-            StatusReport::of(self.identity.cluster, self.identity.node, &self.node, self.peers.report());
+        // The configuration may still name a node that was decommissioned.
+        let (mut peers, listed) = (self.peers.report(), &self.roster.nodes);
+        peers.retain(|peer| peer.linked || listed.is_empty() || listed.contains_key(&NodeId::new(peer.node)));
+        let report = StatusReport::of(self.identity.cluster, self.identity.node, &self.node, peers);
         StatusReport { endpoints: self.status.endpoints(), ..report }
     }
 
@@ -539,11 +564,28 @@ impl<A: ChrApplication> Runtime<A> {
 
     fn publish(&mut self) {
         self.publish_memberships();
+        if let Some((assignment, nodes)) = self.status.take_assigned() {
+            self.peers.follow(&nodes, Instant::now());
+            self.roster.set(nodes);
+            self.track.assign(&mut self.node, assignment);
+        }
         self.track.hold_archives(&mut self.node, self.status.are_archives_held());
         let report = self.report();
         let groups = report.groups.iter().map(|group| GroupId::new(group.group));
+        let protocols =
+            groups.clone().filter_map(|group| Some((group, self.node.protocol(group)?))).collect();
         let pinned = groups.filter_map(|group| Some((group, self.node.pinned_archive(group)?)));
-        self.status.set_pinned_archives(pinned.collect());
+        let unaddressed = self.roster.nodes.iter().filter(|(_, address)| address.is_empty());
+        self.status.set_for_broker(LocalStatus {
+            report: report.clone(),
+            pinned: pinned.collect(),
+            nodes: Vec::new(),
+            assignment: self.node.assignment_version(),
+            protocols,
+            addresses: unaddressed
+                .filter_map(|(node, _)| Some((*node, self.peers.address(*node)?)))
+                .collect(),
+        });
         status_log::log_changes(&self.status.get(), &report);
         self.metrics.seen(&report);
         self.metrics.paced(Duration::from_nanos(self.node.flush_gap().as_nanos()));

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use chronon_broker::io::LocalStatus;
-use chronon_core::node::PinnedArchive;
-use chronon_core::types::{GroupId, NodeId};
+
+use chronon_core::types::{Assignment, GroupId, NodeId};
 
 use chronon_wire::status::{ConsensusReport, EndpointReport, StatusReport};
 
@@ -21,7 +21,8 @@ use crate::traces::SpanQueue;
 pub struct StatusCell {
     report: Arc<Mutex<(StatusReport, ConsensusReport)>>,
     endpoints: Arc<Mutex<Vec<EndpointReport>>>,
-    pinned: Arc<Mutex<BTreeMap<GroupId, PinnedArchive>>>,
+    for_broker: Arc<Mutex<LocalStatus>>,
+    assigned: Arc<Mutex<Option<Assigned>>>,
     are_archives_held: Arc<AtomicBool>,
     spans: Arc<OnceLock<SpanQueue>>,
     queue: Arc<LocalQueue>,
@@ -30,6 +31,9 @@ pub struct StatusCell {
     recording: Option<Arc<Queues>>,
     dev_clock: Arc<DevClock>,
 }
+
+/// An assignment on its way from the broker to the node, with the peer addresses of all nodes.
+type Assigned = (Assignment, BTreeMap<NodeId, String>);
 
 impl StatusCell {
     /// Returns a cell whose node and broker are recorded by `recorder`. It serves one of each.
@@ -56,8 +60,7 @@ impl StatusCell {
 
     /// Returns the node's state as its broker takes it.
     pub(crate) fn for_broker(&self, nodes: Vec<NodeId>) -> LocalStatus {
-        let pinned = self.pinned.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        LocalStatus { report: self.get(), pinned, nodes }
+        LocalStatus { nodes, ..self.for_broker.lock().unwrap_or_else(PoisonError::into_inner).clone() }
     }
 
     /// Returns the queue between the node and its broker, which find each other through this cell.
@@ -79,8 +82,16 @@ impl StatusCell {
         self.access_warning.get().filter(|_| self.rights.is_unrestricted()).cloned()
     }
 
-    pub(super) fn set_pinned_archives(&self, pinned: BTreeMap<GroupId, PinnedArchive>) {
-        *self.pinned.lock().unwrap_or_else(PoisonError::into_inner) = pinned;
+    pub(super) fn set_for_broker(&self, status: LocalStatus) {
+        *self.for_broker.lock().unwrap_or_else(PoisonError::into_inner) = status;
+    }
+
+    pub(crate) fn assign(&self, assigned: Assigned) {
+        *self.assigned.lock().unwrap_or_else(PoisonError::into_inner) = Some(assigned);
+    }
+
+    pub(super) fn take_assigned(&self) -> Option<Assigned> {
+        self.assigned.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// While `is_held`, the node keeps unreferenced archive chunks, unless its disk is full.

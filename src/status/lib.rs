@@ -7,6 +7,7 @@ mod consensus;
 mod json;
 pub mod members;
 mod of_node;
+pub mod placement;
 mod security;
 
 use std::time::Duration;

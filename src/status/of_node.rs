@@ -21,7 +21,10 @@ impl StatusReport {
         let status = node.status();
         let groups: Vec<GroupReport> =
             status.groups.iter().map(|group| GroupReport::of(group, node, &status.halted)).collect();
-        let led = status.waiting.is_empty() && groups.iter().all(|group| group.primary.is_some());
+        // Under placement, a replica that moves in or out serves no client.
+        let moves = |group: &GroupReport| node.assignment_version() > 0 && group.role == role(Role::Outside);
+        let led =
+            status.waiting.is_empty() && groups.iter().all(|group| group.primary.is_some() || moves(group));
         let stateless = status.groups.iter().filter_map(|group| Some((group.group, group.lost_snapshot?)));
         let waiting = status.waiting.iter().copied().chain(stateless);
         let waiting = waiting.map(|(group, op)| WaitingReport { group: group.get(), at_least: op.get() });

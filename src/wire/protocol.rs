@@ -86,6 +86,8 @@ pub const REFUSAL: u16 = 17;
 
 /// Frame kind of a client's API token, in ASCII. The body is empty if the client has none.
 pub const CREDENTIAL: u16 = 18;
+/// Frame kind of an epoch and an admin request, which is declined unless its group is in that epoch.
+pub const ORDER_IN_EPOCH: u16 = 19;
 
 pub use chronon_status::CLOCKS_DISAGREE;
 

@@ -12,7 +12,7 @@ use crate::module::{Kind, Mention, SourceFile, attributes};
 use crate::sources::{product_files, read, root};
 
 /// The top-level modules of the core and their layers.
-const LAYERS: [(&str, u8); 12] = [
+const LAYERS: [(&str, u8); 13] = [
     ("codec", 0),
     ("collections", 0),
     ("types", 1),
@@ -21,6 +21,7 @@ const LAYERS: [(&str, u8); 12] = [
     ("kernel", 4),
     ("demos", 5),
     ("events", 5),
+    ("placement", 5),
     ("catalog", 6),
     ("builtin", 7),
     ("node", 7),

@@ -138,7 +138,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         brokers.boots[machine] += 1;
         let (node, boot) = (self.machines[machine].node, brokers.boots[machine]);
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot, 1]).bytes32();
-        let host = Host::new(setup, tuning::config(setup, &self.config, node), entropy);
+        let mut config = tuning::config(setup, &self.config, node);
+        config.assumes_no_placement = true;
+        let host = Host::new(setup, config, entropy);
         brokers.hosts[machine] = Some(host.unwrap_or_else(|error| panic!("{error}")));
         self.feed_broker(machine, 0, Input::ZoneTable("simulated".to_owned()));
         self.put_broker_event(0, BrokerEvent::Status { machine, boot });

@@ -88,6 +88,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 return self.answer_broker(to, asker, Ok(NodeReply::Answer(Answer::Declined { why })));
             }
             NodeRequest::Admin(order) => node::Input::Order { route, order },
+            NodeRequest::AdminIn(epoch, order) => {
+                // A paused node would check the epoch only later, so its request is lost instead.
+                let machine = &self.machines[to];
+                let Some(process) = machine.process.as_ref().filter(|_| !machine.is_paused()) else { return };
+                if let Some(answer) = process.node.refusal_of(&order, Some(epoch)) {
+                    return self.answer_broker(to, asker, Ok(NodeReply::Answer(answer)));
+                }
+                node::Input::Order { route, order }
+            }
             NodeRequest::Status => {
                 if let Some(status) = self.local_status(to) {
                     self.answer_broker(to, asker, Ok(NodeReply::Status(Box::new(status.report))));
@@ -114,6 +123,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             StatusReport::of(self.config.groups[0].cluster, machine.node, &process.node, peers.collect());
         report.groups.retain(|of| groups.contains(&GroupId::new(of.group)));
         let pinned = groups.iter().filter_map(|group| Some((*group, process.node.pinned_archive(*group)?)));
-        Some(LocalStatus { report, pinned: pinned.collect(), nodes: self.nodes.to_vec() })
+        Some(LocalStatus {
+            report,
+            pinned: pinned.collect(),
+            nodes: self.nodes.to_vec(),
+            assignment: process.node.assignment_version(),
+            protocols: self.config.consensus.clone(),
+            addresses: Vec::new(),
+        })
     }
 }

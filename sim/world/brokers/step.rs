@@ -103,6 +103,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.feed_broker(machine, MILLISECOND, Input::Zone { name, zone });
             }
             Effect::HoldArchives(is_held) => self.hold_archives(machine, is_held),
+            Effect::Assign { assignment, .. } => {
+                if let Some(process) = &mut self.machines[machine].process {
+                    process.node.assign(*assignment);
+                }
+            }
             Effect::SetClockAhead(_) => {
                 panic!("a broker that is not on a development node advanced its clock")
             }
@@ -143,6 +148,7 @@ fn effect_words(effect: &Effect) -> [u64; 2] {
         Effect::Disconnect { call } => [10, call.0],
         Effect::Send { id, to, .. } => [11 | to.get() << 8, id.0],
         Effect::Post { id, post } => [12 | u64::from(crc32c::crc32c(post.key.as_bytes())) << 8, id.0],
+        Effect::Assign { assignment, .. } => [15, assignment.version],
         Effect::HoldArchives(is_held) => [13, u64::from(*is_held)],
         Effect::LoadZone { .. }
         | Effect::SetClockAhead(_)

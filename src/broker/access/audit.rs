@@ -146,6 +146,7 @@ fn subject(request: &Request) -> String {
         (Request::Authorize(call), _) => call.method.clone(),
         (Request::Administer(call), _) => format!("the requests port, from {}", call.client),
         (Request::TransferLeader(call), _) => format!("group {} to node {}", call.group, call.to),
+        (Request::ChangePlacement(call), _) => format!("{:.255}", format!("{:?}", call.change)),
         (Request::ChangeNodes(call), _) => format!("{:?}", call.change),
         (_, Some(Need::Right(_, target, Some(group)))) => format!("consumer group {group:.255} of {target}"),
         (_, Some(Need::Right(_, target, None) | Need::Sight(target))) => target.to_string(),

@@ -133,9 +133,10 @@ pub(super) fn each_need<'a, E>(
         }
         Request::GetClock(_) => Need::Identity,
         Request::AdvanceClock(_) => Need::Admin,
-        Request::ClusterStatus(_) => OVERVIEW,
+        Request::ClusterStatus(_) | Request::DescribePlacement(_) => OVERVIEW,
         Request::TransferLeader(_)
         | Request::ChangeNodes(_)
+        | Request::ChangePlacement(_)
         | Request::Backup(_)
         | Request::Restore(_)
         | Request::Administer(_) => Need::Admin,

@@ -13,6 +13,7 @@ mod error;
 pub mod error_text;
 mod events;
 mod headers;
+mod placement;
 mod schedules;
 mod search;
 mod topics;
@@ -33,6 +34,7 @@ pub use endpoints::*;
 pub use error::Refused;
 pub use events::*;
 pub use headers::Header;
+pub use placement::*;
 pub use schedules::*;
 pub use search::*;
 pub use topics::*;
@@ -187,6 +189,8 @@ calls! {
     ClusterStatus -> ClusterState,
     TransferLeader -> (),
     ChangeNodes -> (),
+    DescribePlacement -> PlacementReport,
+    ChangePlacement -> PlacementReport,
     Backup -> (),
     Restore -> RestoreProgress,
 
@@ -238,6 +242,8 @@ impl Request {
             Self::ClusterStatus(_)
             | Self::TransferLeader(_)
             | Self::ChangeNodes(_)
+            | Self::DescribePlacement(_)
+            | Self::ChangePlacement(_)
             | Self::Backup(_)
             | Self::Restore(_)
             | Self::Authorize(_) => CallClass::Cluster,

@@ -1,6 +1,6 @@
 //! Balances group leadership across nodes. After restarts, one node may lead every group. The broker
 //! on the catalog's primary transfers one group at a time, until the nodes' counts differ by at most
-//! one.
+//! one. Under placement, the placement controller does this instead.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ struct Led {
 pub(super) fn run(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat(0, |cx, imbalanced_checks| {
         cx.sleep(cx.config().timeouts.balance)?;
-        let is_in_charge = cx.leads(cx.placement().catalog)?;
+        let is_in_charge = cx.leads(cx.placement().catalog)? && !cx.once(|shared| shared.is_placed())?;
         let next = if is_in_charge { led(&*cx.statuses()?).and_then(|led| next_move(&led)) } else { None };
         // Wait for the imbalance to persist, so as not to interfere with a rolling restart.
         *imbalanced_checks = if next.is_some() { *imbalanced_checks + 1 } else { 0 };

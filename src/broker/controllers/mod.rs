@@ -6,21 +6,30 @@
 mod balancer;
 mod compaction;
 mod endpoint;
+mod placement;
 mod recurring;
 mod topic;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+
+use chronon_core::types::GroupId;
 
 use crate::api::Refused;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
-use crate::task::Tasks;
+use crate::task::{TaskId, Tasks};
 pub(crate) use endpoint::Endpoints;
 pub(crate) use recurring::{extend as extend_plan, occurrence};
 
 /// The controllers that are single tasks. [`Endpoints`] is a state machine of its own.
 #[derive(Clone)]
-pub(crate) struct Controllers(Tasks<Result<(), Refused>>);
+pub(crate) struct Controllers {
+    tasks: Tasks<Result<(), Refused>>,
+    /// The tasks for each events group that the local node holds.
+    of_groups: BTreeMap<GroupId, Vec<TaskId>>,
+    /// The version of the placement map that `of_groups` follows.
+    version: Option<u64>,
+}
 
 impl Controllers {
     pub(crate) fn start(shared: &mut Shared) -> Self {
@@ -29,17 +38,34 @@ impl Controllers {
         tasks.spawn(shared, topic::finish_deletions, |ended| ended);
         tasks.spawn(shared, topic::survey, |ended| ended);
         tasks.spawn(shared, balancer::run, |ended| ended);
-        for group in Arc::clone(&shared.placement.groups).iter().copied() {
-            tasks.spawn(shared, move |cx| topic::activate_schema(cx, group), |ended| ended);
-            tasks.spawn(shared, move |cx| topic::reconcile_partitions(cx, group), |ended| ended);
-            tasks.spawn(shared, move |cx| recurring::run(cx, group), |ended| ended);
-            tasks.spawn(shared, move |cx| compaction::run(cx, group), |ended| ended);
+        if !shared.config.assumes_no_placement {
+            for task in [placement::follow, placement::report, placement::control] {
+                tasks.spawn(shared, task, |ended| ended);
+            }
         }
-        Self(tasks)
+        let mut controllers = Self { tasks, of_groups: BTreeMap::new(), version: None };
+        controllers.follow_groups(shared);
+        controllers
+    }
+
+    /// Starts the controllers of the groups that the node has taken up, and stops those of the others.
+    pub(crate) fn follow_groups(&mut self, shared: &mut Shared) {
+        if self.version.replace(shared.placed.map.version) == self.version {
+            return;
+        }
+        let groups = shared.local_event_groups();
+        let ended = self.of_groups.extract_if(.., |group, _| !groups.contains(group));
+        ended.flat_map(|(_, tasks)| tasks).for_each(|task| self.tasks.cancel(shared, task));
+        for &group in groups.iter() {
+            let all = [topic::activate_schema, topic::reconcile_partitions, recurring::run, compaction::run];
+            self.of_groups.entry(group).or_insert_with(|| {
+                all.map(|run| self.tasks.spawn(shared, move |cx| run(cx, group), |ended| ended)).into()
+            });
+        }
     }
 
     pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) {
-        if let Some(Err(error)) = self.0.resume(shared, waiter, outcome) {
+        if let Some(Err(error)) = self.tasks.resume(shared, waiter, outcome) {
             panic!("a controller must retry every failure, but one ended with: {error}");
         }
     }

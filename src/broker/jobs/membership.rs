@@ -1,17 +1,23 @@
-//! Adds a node to every consensus group or removes it from every group, one change at a time.
+//! Adds a node to every consensus group or removes it from every group, one change at a time. Under
+//! placement it changes the map instead, and waits for the controller.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronon_core::node::{AdminOp, AdminRequest, Answer};
+use chronon_core::placement::Change;
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use chronon_status::{GroupReport, members};
 
 use crate::api::{CallId, ChangeNodes, Item, MembershipStep, NodeChange, Refused};
 use crate::cluster::{PAUSE, latest_report};
+use crate::placement;
 use crate::task::{Context, Next, Step};
 
 pub(crate) fn change_nodes(cx: &mut Context<'_>, call: CallId, request: &ChangeNodes) -> Step<()> {
+    if cx.once(|shared| shared.is_placed())? {
+        return change_map(cx, request);
+    }
     let statuses = cx.statuses()?;
     let reports = statuses.values().flatten().flat_map(|report| &report.groups);
     let groups: BTreeSet<GroupId> = reports.map(|report| GroupId::new(report.group)).collect();
@@ -32,6 +38,40 @@ pub(crate) fn change_nodes(cx: &mut Context<'_>, call: CallId, request: &ChangeN
     });
     cx.each(&steps.collect::<Vec<_>>(), |cx, (group, change)| {
         complete(cx, call, (*group, change), request.timeout)
+    })?;
+    Ok(())
+}
+
+fn change_map(cx: &mut Context<'_>, request: &ChangeNodes) -> Step<()> {
+    let (joins, leaves) = match &request.change {
+        NodeChange::Join { votes: false, .. } => {
+            let why = "a cluster with placement has no lasting learners; add the node as a voter";
+            return Err(Refused::Invalid(why.to_owned()).into());
+        }
+        NodeChange::Join { node, address, .. } => (Some((*node, address)), None),
+        NodeChange::Replace { node, by, address } => (Some((*by, address)), Some(*node)),
+        NodeChange::Leave { node } => (None, Some(*node)),
+    };
+    let before = placement::read(cx)?;
+    let zone = leaves.and_then(|node| Some(before.map.nodes.get(&node)?.zone.clone()));
+    let added = joins.map(|(node, address)| Change::Add { node, address: address.clone(), zone });
+    for change in added.into_iter().chain(leaves.map(Change::Decommission)) {
+        placement::change(cx, &change)?;
+    }
+    cx.repeat((0, Duration::ZERO), |cx, (version, deadline)| {
+        let (view, now) = (placement::read(cx)?, cx.now()?);
+        let has_joined =
+            joins.is_none_or(|(node, _)| view.map.nodes.get(&node).is_some_and(|of| of.confirmed > 0));
+        if has_joined && leaves.is_none_or(|node| !view.map.nodes.contains_key(&node)) {
+            return Ok(Next::Done);
+        }
+        if view.map.version != *version {
+            (*version, *deadline) = (view.map.version, now + request.timeout);
+        } else if now >= *deadline {
+            let why = "the change is recorded but makes no progress; see `chronon cluster plan`";
+            return Err(Refused::Unavailable(why.to_owned()).into());
+        }
+        cx.sleep(cx.config().timeouts.reconcile).map(|()| Next::Again)
     })?;
     Ok(())
 }

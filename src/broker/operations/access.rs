@@ -7,15 +7,16 @@ use chronon_core::catalog::access::{
     ACCESS_SCHEMA, AccessAnswer, AccessCommand, AccessError, Identity, JwtIssuer, Token,
 };
 use chronon_core::node::Answer;
+use chronon_core::placement::Change;
 use chronon_core::types::{Blob, NodeId};
 
 use crate::access::{Viewer, refresh};
 use crate::api::{
-    AccessDescription, CreateToken, DeleteIdentity, EnableAccess, ListIdentities, Page, Refused, RevokeToken,
-    SetIdentity, SetJwtIssuer,
+    AccessDescription, ChangePlacement, CreateToken, DeleteIdentity, EnableAccess, ListIdentities, Page,
+    Refused, RevokeToken, SetIdentity, SetJwtIssuer,
 };
-use crate::task::{Context, Next, Step, refused};
-use crate::{cluster, topics};
+use crate::task::{Catch, Context, Next, Step, refused};
+use crate::{cluster, placement, topics};
 
 /// Turns checking on. Every member must first have applied the activation: from then on its broker
 /// refuses calls unless it can read the access state, so none can miss the change.
@@ -28,9 +29,14 @@ pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token
             groups.any(|report| report.group == catalog.get() && report.schema >= ACCESS_SCHEMA.0)
         };
         let members = &cluster::latest_report(&statuses, catalog)?.members;
-        Ok(members.iter().map(|member| member.node).find(|node| !has_applied(*node)).map(|node| {
-            format!("node {node} does not answer or lags, and would go on without checks; start or remove it")
-        }))
+        let unconfirmed = placement::guard_access(cx)?.map(NodeId::get);
+        Ok(members.iter().map(|member| member.node).find(|node| !has_applied(*node)).or(unconfirmed).map(
+            |node| {
+                format!(
+                    "node {node} does not answer or lags, and would go on without checks; start or remove it"
+                )
+            },
+        ))
     })?;
     added(execute(cx, &AccessCommand::Enable { hash: request.hash })?)
 }
@@ -107,8 +113,44 @@ fn activate(cx: &mut Context<'_>) -> Step<()> {
     activate_for(cx, SETTING_UP)
 }
 
+/// Like [`activate`], if the call may turn placement on.
+pub(crate) fn activate_for_placement(cx: &mut Context<'_>, request: &ChangePlacement) -> Step<()> {
+    if matches!(request.change, Change::Configure { .. }) {
+        activate_for(cx, "turn placement on")
+    } else {
+        Ok(())
+    }
+}
+
 /// Like [`activate`], for any feature of that schema.
 pub(super) fn activate_for(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
+    let activated = request_until_active(cx, purpose).catch()?;
+    if let Err(Refused::Invalid(_)) = activated
+        && let Some(why) = absent_member(cx)?
+    {
+        return Err(Refused::Invalid(format!("cannot {purpose}: {why}")).into());
+    }
+    Ok(activated?)
+}
+
+/// Describes a member of the catalog that cannot report its schema. The primary cannot tell it from
+/// one with an old build.
+fn absent_member(cx: &mut Context<'_>) -> Step<Option<String>> {
+    let statuses = cx.statuses()?;
+    let members = cluster::latest_report(&statuses, cx.placement().catalog).map_or(&[][..], |of| &of.members);
+    Ok(members.iter().map(|member| member.node).find_map(|node| {
+        let what = match statuses.get(&NodeId::new(node)).and_then(Option::as_ref) {
+            None => "does not answer; start it, or remove it with `chronon cluster remove`",
+            Some(report) if report.amnesia.is_some() => {
+                "has lost its disk; replace it with `chronon cluster replace`"
+            }
+            Some(_) => return None,
+        };
+        Some(format!("every node has to report its version first, but node {node} {what}"))
+    }))
+}
+
+fn request_until_active(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
     retry(cx, purpose, |cx| {
         if refresh(cx)?.is_active {
             return Ok(None);

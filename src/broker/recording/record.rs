@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::node::{self, NodeConfig};
-use chronon_core::types::{ClusterId, Monotonic, NodeId, Now, Wall};
+use chronon_core::types::{Assignment, ClusterId, Monotonic, NodeId, Now, Wall};
 
 use super::encodings::{BrokerInput, NodeInput};
 use crate::config::Config;
@@ -41,6 +41,8 @@ pub enum RecordOf<N, B> {
     End(Ending),
     /// A call of [`node::Node::connection_closed`].
     ConnectionClosed(Monotonic, NodeId),
+    /// A call of [`node::Node::assign`].
+    Assigned(Box<Assignment>),
 }
 
 /// The first record of a file: the process that wrote it.

@@ -27,7 +27,7 @@ pub(super) struct SessionPool {
     given_up: usize,
     queue: VecDeque<Queued>,
     /// The last known primary.
-    primary: NodeId,
+    pub primary: NodeId,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +68,10 @@ impl SessionPool {
         Self { idle: Vec::new(), busy: 0, given_up: 0, queue: VecDeque::new(), primary }
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.busy == 0 && self.queue.is_empty()
+    }
+
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.queue.front().map(|queued| queued.until)
     }
@@ -86,14 +90,8 @@ impl Session {
 impl Router {
     /// Executes a command. Commands get their sessions in the order of these calls.
     pub(crate) fn command(&mut self, scheduler: &mut Scheduler, waiter: Waiter, group: GroupId, body: Blob) {
-        let Some(pool) = self.pools.get_mut(&group) else {
-            let why = format!(
-                "group {group} does not exist in this cluster; `chronon status` lists the consensus groups"
-            );
-            return scheduler.wake(waiter, Outcome::Answered(Err(Failure::Unavailable(why))));
-        };
         let until = scheduler.now + self.config.timeouts.request;
-        pool.queue.push_back(Queued { waiter, body, until, began: None });
+        self.pool(group).queue.push_back(Queued { waiter, body, until, began: None });
         self.start_command(scheduler, group);
     }
 
@@ -122,7 +120,7 @@ impl Router {
             None => Command::register(client),
             Some(session) => Command { client, session, number: number.next(), body: job.body.clone() },
         };
-        let (primary, request) = (self.pool(job.group).primary, Request { group: job.group, command });
+        let (primary, request) = (self.likely_primary(job.group), Request { group: job.group, command });
         self.send(scheduler, primary, NodeRequest::Command(request), Duration::ZERO, Job::Command(job));
     }
 
@@ -188,6 +186,13 @@ impl Router {
                         self.config.node
                     )
                 }
+            }
+            Answer::UnknownGroup => {
+                if let Some(why) = self.retirement(group) {
+                    return self.end_command(scheduler, job, Err(Failure::Unavailable(why)));
+                }
+                self.try_next_node(group, node);
+                format!("node {node} does not hold group {group}")
             }
             Answer::Busy => format!("node {node} is busy, or has just started"),
             other => format!("node {node} answered {other:?}"),
@@ -273,17 +278,8 @@ impl Router {
         }
     }
 
-    /// Gives up on `node` as the group's primary, unless another command has already done so.
-    fn try_next_node(&mut self, group: GroupId, node: NodeId) {
-        let next = self.nodes.iter().find(|next| **next > node).or(self.nodes.first()).copied();
-        let pool = self.pool(group);
-        if pool.primary == node {
-            pool.primary = next.unwrap_or(node);
-        }
-    }
-
-    fn pool(&mut self, group: GroupId) -> &mut SessionPool {
-        self.pools.get_mut(&group).expect("a command is queued only for a known group")
+    pub(super) fn pool(&mut self, group: GroupId) -> &mut SessionPool {
+        self.pools.entry(group).or_insert_with(|| SessionPool::new(self.config.node))
     }
 }
 

@@ -68,7 +68,8 @@ impl Router {
         {
             self.lookups.running += 1;
             let until = job.until.or(Some(scheduler.now + self.config.timeouts.request));
-            let untried = in_turn(&self.nodes, self.config.node, self.lookups.last_source);
+            let untried =
+                in_turn(&self.holders_of(job.group), self.reader(job.group), self.lookups.last_source);
             self.attempt_lookup(scheduler, LookupJob { until, untried, gone: 0, ..job });
         }
     }
@@ -96,7 +97,7 @@ impl Router {
         job.gone += usize::from(matches!(reply, Ok(NodeReply::LookUp(LookupResult::Gone))));
         // A majority suffices. Waiting for a node that is down or lags would cost a whole timeout for
         // each event that compaction has moved, before its reader asks for the new location.
-        let is_gone = job.gone > self.nodes.len() / 2;
+        let is_gone = job.gone > self.holders_of(job.group).len() / 2;
         if !job.untried.is_empty() {
             self.attempt_lookup(scheduler, job);
         } else if is_gone || job.until.is_some_and(|until| scheduler.now >= until) {

@@ -1,10 +1,11 @@
-//! The broker's client for its cluster. It sends commands to each group's primary, queries to the
-//! local replica and log lookups to whichever node has the entry, and retries all of them.
+//! The broker's client for its cluster. It sends commands to each group's primary, queries to a
+//! replica and log lookups to whichever node has the entry, and retries all of them.
 //!
 //! Every job is either sent to a node or pauses before its next attempt. Both states have a deadline,
 //! and each attempt has a new [`RequestId`], so a late answer to an earlier attempt is ignored.
 
 mod commands;
+mod holders;
 mod lookups;
 mod queries;
 
@@ -20,6 +21,7 @@ use crate::config::Config;
 use crate::io::{Effect, NodeReply, NodeRequest, RequestId};
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 use commands::{CommandJob, SessionPool};
+use holders::Holders;
 use lookups::{LookupJob, Lookups};
 use queries::QueryJob;
 
@@ -29,6 +31,8 @@ pub(crate) struct Router {
     config: Arc<Config>,
     /// The nodes that the driver can reach, in ascending order.
     nodes: Vec<NodeId>,
+    /// `Some` once the cluster is known to use placement.
+    holders: Option<Holders>,
     pending: BTreeMap<RequestId, Pending>,
     deadlines: BTreeSet<(Duration, RequestId)>,
     pools: BTreeMap<GroupId, SessionPool>,
@@ -54,6 +58,7 @@ enum Job {
     Lookup(LookupJob),
     Status(Waiter),
     Admin(Waiter),
+    Once(Waiter),
 }
 
 /// The reason why a node gave no answer.
@@ -67,7 +72,17 @@ impl Router {
     pub(crate) fn new(config: Arc<Config>) -> Self {
         let pools = config.groups.iter().map(|init| (init.group, SessionPool::new(config.node))).collect();
         let (pending, deadlines, shared_polls, lookups, surveys) = Default::default();
-        Self { nodes: vec![config.node], config, pending, deadlines, pools, shared_polls, lookups, surveys }
+        Self {
+            nodes: vec![config.node],
+            holders: None,
+            config,
+            pending,
+            deadlines,
+            pools,
+            shared_polls,
+            lookups,
+            surveys,
+        }
     }
 
     pub(crate) fn set_nodes(&mut self, nodes: &[NodeId]) {
@@ -92,6 +107,17 @@ impl Router {
         request: AdminRequest,
     ) {
         self.send(scheduler, to, NodeRequest::Admin(request), Duration::ZERO, Job::Admin(waiter));
+    }
+
+    /// Sends any request to one node, once.
+    pub(crate) fn ask(
+        &mut self,
+        scheduler: &mut Scheduler,
+        waiter: Waiter,
+        to: NodeId,
+        request: NodeRequest,
+    ) {
+        self.send(scheduler, to, request, Duration::ZERO, Job::Once(waiter));
     }
 
     pub(crate) fn on_reply(
@@ -131,7 +157,7 @@ impl Router {
             (Job::Command(job), None) => self.attempt_command(scheduler, job),
             (Job::Command(job), Some(node)) => self.on_command_reply(scheduler, job, node, reply),
             (Job::Query(job), None) => self.attempt_query(scheduler, job),
-            (Job::Query(job), Some(_)) => self.on_query_reply(scheduler, job, reply),
+            (Job::Query(job), Some(node)) => self.on_query_reply(scheduler, job, node, reply),
             (Job::Lookup(job), None) => self.queue_lookup(scheduler, job),
             (Job::Lookup(job), Some(node)) => self.on_lookup_reply(scheduler, job, node, reply),
             (Job::Status(waiter), Some(node)) => self.on_status_reply(scheduler, waiter, node, reply),
@@ -142,7 +168,10 @@ impl Router {
                 };
                 scheduler.wake(waiter, Outcome::Admin(answer));
             }
-            (Job::Status(_) | Job::Admin(_), None) => unreachable!("these jobs never pause"),
+            (Job::Once(waiter), Some(node)) => {
+                scheduler.wake(waiter, Outcome::Reply(reply.map_err(|silence| describe(node, Err(silence)))))
+            }
+            (Job::Status(_) | Job::Admin(_) | Job::Once(_), None) => unreachable!("these jobs never pause"),
         }
     }
 

@@ -1,9 +1,11 @@
-//! Sends queries and long polls to the local replicas.
+//! Sends queries and long polls to the local replica of a group, or else to another holder.
+//!
+//! Replicas lag by different amounts, so an answer that is older than an earlier one is refused.
 
 use std::time::Duration;
 
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
-use chronon_core::types::{Blob, GroupId, Op};
+use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::{Job, Router, Silence, describe};
 use crate::api::Refused;
@@ -20,10 +22,12 @@ pub(super) struct QueryJob {
     body: Blob,
     freshness: Freshness,
     until: Duration,
+    /// The highest op that answers had shown when the last attempt began. `None` before the first.
+    at_least: Option<Op>,
 }
 
 impl Router {
-    /// Queries the local replica of a group.
+    /// Queries a replica of a group.
     pub(crate) fn query(
         &mut self,
         scheduler: &mut Scheduler,
@@ -33,7 +37,10 @@ impl Router {
         freshness: Freshness,
     ) {
         let until = scheduler.now + self.config.timeouts.request;
-        self.attempt_query(scheduler, QueryJob { waiter: Some(waiter), group, body, freshness, until });
+        self.attempt_query(
+            scheduler,
+            QueryJob { waiter: Some(waiter), group, body, freshness, until, at_least: None },
+        );
     }
 
     /// Wakes `waiter` when a long poll ends for any reason. All tasks that wait for the same query
@@ -57,11 +64,14 @@ impl Router {
         self.shared_polls.insert(key, vec![waiter]);
         let freshness = Freshness::Awaited { patience: nanos(self.config.timeouts.long_poll) };
         let until = scheduler.now + self.config.timeouts.request;
-        self.attempt_query(scheduler, QueryJob { waiter: None, group, body, freshness, until });
+        self.attempt_query(
+            scheduler,
+            QueryJob { waiter: None, group, body, freshness, until, at_least: None },
+        );
         Ok(())
     }
 
-    pub(super) fn attempt_query(&mut self, scheduler: &mut Scheduler, job: QueryJob) {
+    pub(super) fn attempt_query(&mut self, scheduler: &mut Scheduler, mut job: QueryJob) {
         let QueryJob { group, freshness, .. } = job;
         let held = match freshness {
             Freshness::Awaited { patience } => duration(patience),
@@ -69,22 +79,46 @@ impl Router {
         };
         // The driver matches the answer by the request's id, so the number is unused.
         let query = Query { number: 0, group, about: About::State, body: job.body.clone(), freshness };
-        self.send(scheduler, self.config.node, NodeRequest::Query(query), held, Job::Query(job));
+        let seen = self.holders.as_ref().map(|holders| holders.seen.get(&group).copied().unwrap_or_default());
+        let is_retry = std::mem::replace(&mut job.at_least, seen).is_some();
+        let node = if is_retry { self.likely_primary(group) } else { self.reader(group) };
+        self.send(scheduler, node, NodeRequest::Query(query), held, Job::Query(job));
     }
 
     pub(super) fn on_query_reply(
         &mut self,
         scheduler: &mut Scheduler,
         job: QueryJob,
+        node: NodeId,
         reply: Result<NodeReply, Silence>,
     ) {
         let result = match reply {
-            Ok(NodeReply::Query(QueryAnswer::State { op, body })) => Ok((op, body)),
+            Ok(NodeReply::Query(QueryAnswer::State { op, body })) if Some(op) >= job.at_least => {
+                if let Some(holders) = &mut self.holders {
+                    holders.seen.entry(job.group).and_modify(|seen| *seen = op.max(*seen)).or_insert(op);
+                }
+                Ok((op, body))
+            }
             Ok(NodeReply::Query(QueryAnswer::TooLong { max })) => Err(Failure::TooLong(format!(
                 "the answer is longer than {max} bytes; ask for less at a time"
             ))),
-            _ if scheduler.now < job.until => return self.pause(scheduler, Job::Query(job)),
-            other => Err(Failure::Unavailable(describe(self.config.node, other))),
+            _ if let (Some(why), Some(_)) = (self.retirement(job.group), job.waiter) => {
+                Err(Failure::Unavailable(why))
+            }
+            _ if scheduler.now < job.until => {
+                if self.holders.is_some() {
+                    self.try_next_node(job.group, node);
+                }
+                return self.pause(scheduler, Job::Query(job));
+            }
+            Ok(NodeReply::Query(QueryAnswer::State { .. })) => {
+                Err(Failure::Unavailable(format!("every reachable replica of group {} lags", job.group)))
+            }
+            other => Err(Failure::Unavailable(format!(
+                "group {} cannot be read: {}",
+                job.group,
+                describe(node, other)
+            ))),
         };
         self.end_query(scheduler, &job, result);
     }

@@ -11,6 +11,9 @@ pub(crate) struct AccessCopy {
     pub state: Arc<AccessState>,
     /// True once the catalog's schema allows access control. From then on the copy ages.
     pub is_active: bool,
+    /// True if access control cannot be enabled before this node confirms a later placement map. The
+    /// copy then does not age, so calls are served while the catalog has no quorum.
+    pub is_unguarded: bool,
     /// The copy has every change that was committed before this time. `None` until the first read:
     /// the replica of a restarted node may lack the entries that enabled access control.
     pub current_at: Option<Duration>,
@@ -40,6 +43,9 @@ impl AccessCopy {
 
     /// Returns true if calls may be judged by this copy.
     pub(crate) fn is_usable(&self, now: Duration, age_max: Duration) -> bool {
+        if self.is_unguarded && !self.state.is_enabled() && self.current_at.is_some() {
+            return true;
+        }
         self.current_at.is_some_and(|at| !self.is_active || now < at + age_max)
     }
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod catalog;
+mod map;
 mod payloads;
 mod responses;
 
@@ -21,6 +22,7 @@ use crate::scheduler::{Outcome, Scheduler, Waiter};
 use crate::trace_context::Traced;
 pub(crate) use access::AccessCopy;
 pub(crate) use catalog::{Catalog, Placement};
+use map::MapCopy;
 pub(crate) use payloads::PayloadCache;
 pub(crate) use responses::Responses;
 
@@ -29,6 +31,7 @@ pub(crate) use responses::Responses;
 pub(crate) struct Shared {
     pub config: Arc<Config>,
     pub placement: Placement,
+    pub placed: MapCopy,
     pub scheduler: Scheduler,
     pub router: Router,
     pub status: LocalStatus,
@@ -75,6 +78,7 @@ impl Shared {
         scheduler.ahead = config.clock_ahead.unwrap_or_default();
         Some(Self {
             placement: Placement::new(&config)?,
+            placed: MapCopy::default(),
             scheduler,
             router: Router::new(Arc::clone(&config)),
             status: LocalStatus::default(),

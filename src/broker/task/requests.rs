@@ -13,7 +13,7 @@ use chronon_core::types::{Blob, Entry, GroupId, NodeId, Op, Timestamp};
 
 use super::journal::{Catch, Context, Next, Step, Value};
 use crate::api::{CallId, Item, Refused, error_text};
-use crate::io::Zone;
+use crate::io::{NodeReply, NodeRequest, Zone};
 use crate::report::Report;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
 use crate::shared::Shared;
@@ -73,7 +73,7 @@ impl Context<'_> {
         )
     }
 
-    /// Queries the local replica of a group. Returns the op that the answer reflects, and the part
+    /// Queries a replica of a group. Returns the op that the answer reflects, and the part
     /// of the answer that `select` takes.
     pub(crate) fn query<T: Value>(
         &mut self,
@@ -188,6 +188,21 @@ impl Context<'_> {
                 answer
             },
         )
+    }
+
+    /// Sends any request to a node once.
+    pub(crate) fn ask(&mut self, to: NodeId, request: NodeRequest) -> Step<NodeReply> {
+        let reply = self.wait(
+            |shared, waiter| {
+                shared.router.ask(&mut shared.scheduler, waiter, to, request);
+                None
+            },
+            |_, outcome| {
+                let Outcome::Reply(reply) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+                reply
+            },
+        )?;
+        Ok(reply.map_err(Refused::Unavailable)?)
     }
 
     pub(crate) fn zone(&mut self, name: &str) -> Step<Zone> {

@@ -38,7 +38,8 @@ pub(crate) fn request_activation(
     schema: Schema,
 ) -> Step<Result<Answer, String>> {
     let activation = AdminRequest { group, deed: AdminOp::Activate(schema) };
-    match cx.admin(cx.config().node, activation.clone())? {
+    let holder = cx.once(|shared| shared.router.reader(group))?;
+    match cx.admin(holder, activation.clone())? {
         Ok(Answer::NotPrimary { primary, .. }) => cx.admin(primary, activation),
         answer => Ok(answer),
     }

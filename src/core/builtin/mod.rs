@@ -14,6 +14,7 @@ use crate::demos::post::{Letter, Post, PostError, PostState};
 use crate::demos::register::{RegisterError, RegisterState, Registers};
 use crate::events::{Events, EventsError, EventsQuery, EventsState, EventsView, FateQuery, FateView};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema, SideEffectId};
+use crate::placement::{MapQuery, MapView};
 use crate::types::{Blob, GroupInit, Op, Timestamp};
 
 /// The valid values of [`GroupInit::kind`].
@@ -72,6 +73,11 @@ impl BuiltinQuery {
         Self::Value { key: Blob::from(codec::encode(query)) }
     }
 
+    /// Wraps a query for the catalog's placement map in the same way.
+    pub fn placement(query: MapQuery) -> Self {
+        Self::Value { key: Blob::from(query.key()) }
+    }
+
     /// Wraps a query for the catalog's access state in the same way.
     pub fn access(query: &AccessQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(query)) }
@@ -100,6 +106,12 @@ pub enum BuiltinView {
 impl BuiltinView {
     /// Unwraps the answer to [`BuiltinQuery::fates`]. Returns `None` for any other answer.
     pub fn fates(&self) -> Option<FateView> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::placement`]. Returns `None` for any other answer.
+    pub fn placement(&self) -> Option<MapView> {
         let Self::Value(Some(value)) = self else { return None };
         codec::decode(value.as_slice()).ok()
     }
@@ -176,6 +188,11 @@ impl ChrApplication for Builtin {
             }
             (BuiltinState::Catalog(state), BuiltinQuery::Catalog(query)) => {
                 BuiltinView::Topics(Catalog.query(state, query, ctx))
+            }
+            (BuiltinState::Catalog(state), BuiltinQuery::Value { key })
+                if let Some(query) = MapQuery::read(key.as_slice()) =>
+            {
+                BuiltinView::Value(Some(Blob::from(codec::encode(&state.map_view(query)))))
             }
             (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => {
                 match codec::decode(key.as_slice()) {

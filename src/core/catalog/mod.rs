@@ -6,11 +6,12 @@
 //! desired state; the first gateway that publishes to a partition or consumes from it opens it in
 //! its group.
 //!
-//! From schema 2 on, the catalog also holds the cluster's [`access`] state.
+//! From schema 2 on, the catalog also holds the cluster's [`access`] state and its placement [`Map`].
 
 pub mod access;
 mod endpoint;
 
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -24,7 +25,8 @@ use crate::events::{NAME_BYTES_MAX, TopicConfig, check_name};
 use crate::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
 };
-use crate::types::{GroupInit, Timestamp, u64_of};
+use crate::placement::{Map, MapQuery, MapView, PlacementCommand};
+use crate::types::{GroupId, GroupInit, Timestamp, u64_of, usize_of};
 use access::{ACCESS_SCHEMA, AccessCommand, AccessPage, AccessQuery, AccessState};
 use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{
@@ -179,6 +181,7 @@ pub struct CatalogState {
     /// The id of the most recently created topic.
     last_number: u32,
     access: AccessState,
+    placement: Map,
     /// True once [`ACCESS_SCHEMA`] is active.
     has_access: bool,
 }
@@ -190,6 +193,7 @@ enum Row {
     LastNumber(u32),
     Topic(String, Topic),
     Access(access::Row),
+    Placement(Map),
 }
 
 /// The position of a snapshot row.
@@ -198,6 +202,7 @@ enum Row {
 enum Key {
     Topic(String),
     Access(access::Key),
+    Placement,
 }
 
 impl ChrApplication for Catalog {
@@ -250,6 +255,7 @@ impl ChrApplication for Catalog {
             None => (Some(Bound::Unbounded), None),
             Some(Key::Topic(name)) => (Some(Bound::Excluded(name)), None),
             Some(Key::Access(key)) => (None, Some(key)),
+            Some(Key::Placement) => return None,
         };
         // No topic has the empty name.
         let first = after.is_none().then(|| (Key::Topic(String::new()), Row::LastNumber(state.last_number)));
@@ -258,11 +264,16 @@ impl ChrApplication for Catalog {
             topics.map(|(name, topic)| (Key::Topic(name.clone()), Row::Topic(name.clone(), topic.clone())));
         let access =
             state.access.rows_after(access_after).map(|(key, row)| (Key::Access(key), Row::Access(row)));
-        write_rows(first.into_iter().chain(topics).chain(access), out)
+        let placement = Some(&state.placement).into_iter().filter(|map| map.version > 0);
+        let placement = placement.map(|map| (Key::Placement, Row::Placement(map.clone())));
+        write_rows(first.into_iter().chain(topics).chain(access).chain(placement), out)
     }
 
     /// Allows the commands that an operator needs to free space, or to end somebody's access.
     fn allowed_when_disk_full(&self, _state: &CatalogState, command: &[u8]) -> bool {
+        if PlacementCommand::read(command).is_some() {
+            return true;
+        }
         if let Some(command) = AccessCommand::read(command) {
             return command.is_ok_and(|command| command.is_urgent());
         }
@@ -290,6 +301,7 @@ impl ChrApplication for Catalog {
                     state.topics.insert(name, topic);
                 }
                 Row::Access(row) => state.access.insert(row),
+                Row::Placement(map) => state.placement = map,
             }
         }
         Ok(())
@@ -306,11 +318,38 @@ impl CatalogState {
         self.access.page(query, self.has_access)
     }
 
+    /// Answers a query for the placement map.
+    pub fn map_view(&self, query: MapQuery) -> MapView {
+        match query {
+            MapQuery::After(version) if version >= self.placement.version => MapView::default(),
+            MapQuery::After(_) => MapView { map: self.placement.clone(), partitions: BTreeMap::new() },
+            MapQuery::Full => MapView { map: self.placement.clone(), partitions: self.partitions_by_group() },
+        }
+    }
+
+    /// Counts the partitions of each group in the placement map.
+    fn partitions_by_group(&self) -> BTreeMap<GroupId, u32> {
+        let groups: Vec<GroupId> = self.placement.original_event_groups().collect();
+        let mut counts = BTreeMap::new();
+        for (_, topic) in self.topics.range(Bound::Unbounded).filter(|_| !groups.is_empty()) {
+            for position in 0..topic.partitions {
+                *counts
+                    .entry(groups[usize_of((topic.number + position).into()) % groups.len()])
+                    .or_default() += 1;
+            }
+        }
+        counts
+    }
+
     /// Executes a command body, and returns the encoded answer.
     fn apply(&mut self, body: &[u8], now: Timestamp) -> Result<Vec<u8>, CatalogError> {
         if let Some(command) = AccessCommand::read(body).filter(|_| self.has_access) {
             let command = command.map_err(|_| CatalogError::Malformed)?;
             return Ok(codec::encode(&self.access.execute(command, now)));
+        }
+        if let Some(command) = PlacementCommand::read(body).filter(|_| self.has_access) {
+            let command = command.map_err(|_| CatalogError::Malformed)?;
+            return Ok(codec::encode(&self.placement.execute(command, &self.partitions_by_group())));
         }
         let command = codec::decode(body).map_err(|_| CatalogError::Malformed)?;
         Ok(codec::encode(&self.execute(command)?))

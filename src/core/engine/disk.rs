@@ -36,6 +36,12 @@ pub enum FileId {
 }
 
 impl FileId {
+    /// Returns the chunk whose removal removes the whole archive of a dropped group. That removal is
+    /// durable once it completes, and the group's chunks may be created again after it.
+    pub const fn whole_archive(group: GroupId) -> Self {
+        Self::Archive { group, number: u64::MAX }
+    }
+
     /// Returns the files that allocating this one with `bytes` bytes replaces. Removing an archive
     /// chunk also removes all older chunks of its group.
     pub fn replaced_with(self, bytes: u64) -> RangeInclusive<Self> {

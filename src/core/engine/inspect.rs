@@ -111,7 +111,8 @@ pub fn inspect(mut read: impl FnMut(FileId) -> Option<ReadFile>) -> Result<Inspe
     let snapshots = snapshots.collect();
     let chunks = body.archives.iter().flat_map(|meta| inspect_archive(meta, &mut read)).collect();
     let mut reader =
-        LogReader::new(body.identity.groups.len(), body.first_flush, body.last_flush, Verification::Hashes);
+        LogReader::new(body.groups_max(), body.first_flush, body.last_flush, Verification::Hashes)
+            .holding(&body.holdings);
     let mut segments = Vec::new();
     for meta in &body.segments {
         let ReadFile { bytes, unreadable } = read(FileId::Segment(meta.slot)).unwrap_or_default();

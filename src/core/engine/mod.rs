@@ -20,11 +20,13 @@
 
 mod archive;
 mod archiving;
+mod assigning;
 mod boots;
 mod config;
 mod disk;
 mod format;
 mod gather;
+mod holdings;
 mod identity;
 mod inspect;
 mod journal;
@@ -417,7 +419,7 @@ impl Engine {
 
     /// Returns the consensus protocol of `group`, or `None` unless the engine is running.
     pub fn protocol(&self, group: GroupId) -> Option<Protocol> {
-        self.running().map(|running| running.manifest.body().protocols.of(group))
+        self.running().map(|running| running.manifest.body().protocol(group))
     }
 
     /// Returns the current manifest's record of the disk of `peer`.

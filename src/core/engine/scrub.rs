@@ -151,6 +151,13 @@ impl Scrub {
         }
     }
 
+    /// Leaves the archive of a dropped group.
+    pub(in crate::engine) fn forget(&mut self, group: GroupId) {
+        if self.next.target == Target::Archive(group) {
+            self.chunks.clear();
+        }
+    }
+
     /// Refills the budget and continues reading. Call it periodically.
     pub(in crate::engine) fn advance(
         &mut self,

@@ -12,7 +12,7 @@
 use alloc::vec::Vec;
 
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
-use crate::types::{Mark, Marks, Monotonic, Nanos};
+use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos};
 
 /// The engine's disk-space state.
 #[derive(Clone, Debug, Default)]
@@ -123,6 +123,13 @@ impl Space {
     /// Returns true if `file` waits to be truncated.
     pub(in crate::engine) fn will_cut(&self, file: FileId) -> bool {
         self.unused.contains(&file)
+    }
+
+    /// Returns true if a removal of chunks of `group` waits or is in flight.
+    pub(in crate::engine) fn is_removing_chunks(&self, group: GroupId) -> bool {
+        let is_chunk = |file: &FileId| matches!(file, FileId::Archive { group: of, .. } if *of == group);
+        self.unused.iter().any(is_chunk)
+            || matches!(&self.resizing, Some((_, Sizing::Nothing(file))) if is_chunk(file))
     }
 
     /// Queues an unused file for truncation.

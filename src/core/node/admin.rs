@@ -36,9 +36,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     fn least_schema(&self, id: GroupId) -> Option<(NodeId, Option<Schema>)> {
         let Lifecycle::Running(running) = &self.lifecycle else { return None };
         let membership = self.group(id)?.replica.membership();
+        let assured = running.assignment.as_ref().map(|assignment| Schema(assignment.schema));
         let known = |member: &NodeId| {
             let own = (*member == self.config.node).then_some(A::SCHEMA);
-            (*member, own.or_else(|| running.heartbeats.schema(*member)))
+            (*member, own.or_else(|| running.heartbeats.schema(*member)).or(assured))
         };
         membership.voters.iter().chain(&membership.learners).map(known).min_by_key(|(_, schema)| *schema)
     }

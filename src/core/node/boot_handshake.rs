@@ -116,6 +116,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         {
             heartbeats.report_again(to, group.id());
         }
+        if self.engine.assignment_version() > 0 {
+            heartbeats.repeat_periodically(to);
+        }
         let own =
             LocalState { flush: self.engine.durable_flush(), full: self.engine.is_full(), schema: A::SCHEMA };
         let beat = heartbeats.beat(self.now, to, own, shared.map(Group::beat), &mut self.marks);
@@ -185,6 +188,9 @@ impl<A: ChrApplication> Running<A> {
         let group = &mut self.groups[index];
         let membership = group.replica.membership();
         group.peers_epoch = membership.epoch;
+        if self.assignment.is_some() {
+            return self.keep_assigned_peers(me, engine);
+        }
         for node in membership.members().filter(|node| *node != me) {
             self.heartbeats.add_peer(node, engine.witnessed(node));
         }

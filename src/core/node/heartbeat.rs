@@ -182,6 +182,8 @@ pub(in crate::node) enum Heard {
 const HELD_OFF_ONE_IN: u64 = 1000;
 /// Maximum number of unacknowledged heartbeats remembered per peer.
 const UNACKNOWLEDGED_MAX: usize = 16;
+/// Fewer heartbeats than a new backup waits for its primary.
+const REPEATED_EVERY: u64 = 3;
 
 impl Heartbeats {
     /// Creates the state for this `boot`, with the recorded boot of each peer.
@@ -262,6 +264,16 @@ impl Heartbeats {
     pub(in crate::node) fn report_again(&mut self, peer: NodeId, group: GroupId) {
         if let Some(pair) = self.pairs.get_mut(&peer) {
             pair.known.remove(&group);
+        }
+    }
+
+    /// Makes every few heartbeats to `peer` include all groups. Under placement, a peer may have
+    /// acknowledged a group's state before it held that group.
+    pub(in crate::node) fn repeat_periodically(&mut self, peer: NodeId) {
+        if let Some(pair) =
+            self.pairs.get_mut(&peer).filter(|pair| pair.sequence.is_multiple_of(REPEATED_EVERY))
+        {
+            pair.known.clear();
         }
     }
 

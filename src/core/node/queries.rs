@@ -127,10 +127,14 @@ impl<A: ChrApplication> Queries<A> {
 
     /// Answers all pending queries with `Halted`.
     pub(in crate::node) fn halt(&mut self, halt: &Halt, effects: &mut Effects) {
+        self.end_all(&QueryAnswer::Halted(halt.clone()), effects);
+    }
+
+    pub(in crate::node) fn end_all(&mut self, answer: &QueryAnswer, effects: &mut Effects) {
         let waiting = self.waiting.drain(..).map(|waiting| (waiting.route, waiting.number));
         let awaiting = self.awaiting.drain(..).map(|awaiting| (awaiting.route, awaiting.number));
         for (route, number) in waiting.chain(awaiting) {
-            effects.push(Effect::Answer { route, number, answer: QueryAnswer::Halted(halt.clone()) });
+            effects.push(Effect::Answer { route, number, answer: answer.clone() });
         }
     }
 

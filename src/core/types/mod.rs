@@ -3,6 +3,7 @@
 
 #[macro_use]
 pub mod notation;
+mod assignment;
 mod blob;
 mod boot;
 mod commit_index;
@@ -21,6 +22,7 @@ mod raft_marks;
 mod tests;
 mod time;
 
+pub use assignment::{AssignedGroup, Assignment, NODE_REPLICAS_MAX, PLACED_NODES_MAX};
 pub use blob::Blob;
 pub use boot::BootId;
 pub use commit_index::CommitIndex;

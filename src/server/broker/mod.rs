@@ -235,6 +235,7 @@ impl Driver {
                 handle::feed(&self.outbox, Input::Zone { name, zone });
             }
             Effect::HoldArchives(is_held) => self.status.hold_archives(is_held),
+            Effect::Assign { assignment, nodes } => self.status.assign((*assignment, nodes)),
             Effect::SetClockAhead(ahead) => {
                 if let Err(error) = self.status.dev_clock().set(ahead) {
                     tracing::error!(%error, "cannot record the advance of the clock, so timers will stall after a restart");

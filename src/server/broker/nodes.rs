@@ -24,8 +24,8 @@ use crate::net::link::Link;
 use crate::net::local::LocalQueue;
 use crate::net::tls::{NodeTls, dial};
 use chronon_wire::protocol::{
-    CLIENTS, GREETING, LookUp, ORDER, REFUSAL, REPLIES, STATUS_ANSWER, STATUS_QUESTION, read_refusal,
-    write_one,
+    CLIENTS, GREETING, LookUp, ORDER, ORDER_IN_EPOCH, REFUSAL, REPLIES, STATUS_ANSWER, STATUS_QUESTION,
+    read_refusal, write_one,
 };
 
 /// The broker's connections to all nodes.
@@ -91,9 +91,13 @@ impl Nodes {
             self.links.clear();
         }
         let (links, driver) = (Arc::clone(self.links.entry(to).or_default()), self.driver.clone());
+        let addresses = matches!(request, NodeRequest::Status).then(|| self.addresses.clone());
         tokio::spawn(async move {
             // The broker keeps the same timeout, and needs no answer after it.
             if let Ok(reply) = tokio::time::timeout(timeout, links.exchange(&target, request)).await {
+                if let (Ok(NodeReply::Status(report)), Some(addresses)) = (&reply, addresses) {
+                    addresses.note_peers_of(report);
+                }
                 feed(&driver, Input::Reply { id, reply: reply.map_err(|error| error.to_string()) });
             }
         });
@@ -139,10 +143,11 @@ impl Links {
             }
             NodeRequest::Admin(request) => {
                 write_one(CLIENTS, ORDER, &request, &mut frame);
-                let reply = ask::<Vec<Reply>>(target, &frame, REPLIES).await?.pop();
-                NodeReply::Answer(
-                    reply.ok_or_else(|| io::Error::other("the node sent an empty reply"))?.answer,
-                )
+                ask_admin(target, &frame).await?
+            }
+            NodeRequest::AdminIn(epoch, request) => {
+                write_one(CLIENTS, ORDER_IN_EPOCH, &(epoch, request), &mut frame);
+                ask_admin(target, &frame).await?
             }
             NodeRequest::Status => {
                 write_frame(CLIENTS, STATUS_QUESTION, &[], &mut frame);
@@ -164,6 +169,11 @@ impl Target {
     async fn link(&self) -> io::Result<Link> {
         dial(self.node, self.address, self.tls.as_ref(), set_user_timeout).await.map(Link::over)
     }
+}
+
+async fn ask_admin(target: &Target, frame: &[u8]) -> io::Result<NodeReply> {
+    let reply = ask::<Vec<Reply>>(target, frame, REPLIES).await?.pop();
+    Ok(NodeReply::Answer(reply.ok_or_else(|| io::Error::other("the node sent an empty reply"))?.answer))
 }
 
 /// Sends a frame over a new connection, and decodes the first frame of kind `answer`.

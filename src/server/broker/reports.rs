@@ -6,6 +6,7 @@ use chronon_broker::report::{
 };
 use chronon_broker::trace_context::Traced;
 use chronon_core::events::{FATES_SCHEMA, Published};
+use chronon_core::placement::PlacementCommand;
 
 use super::sample::Sample;
 use crate::metrics::GatewayMetrics;
@@ -83,6 +84,7 @@ impl Reports {
                 }
             }
             Report::Schedule { topic, schedule, notice } => log_schedule(&topic, &schedule, notice),
+            Report::Placement(command) => log_placement(command),
             Report::AccessRefused { reason } => self.metrics.access_refused(reason),
             Report::Audit(record) => log_audit(*record),
         }
@@ -102,6 +104,32 @@ impl Reports {
 }
 
 /// Writes a line of the audit trail. Users' texts are string fields, which both log formats escape.
+fn log_placement(command: PlacementCommand) {
+    match command {
+        PlacementCommand::Begin(moves) => {
+            for (group, _, step) in moves {
+                let (from, to) = (step.from.map(|node| node.get()), step.to.map(|node| node.get()));
+                tracing::info!(%group, from, to, reason = step.reason.name(), "began to move a replica");
+            }
+        }
+        PlacementCommand::Finish(groups) => {
+            for (group, members) in groups {
+                let voters: Vec<u64> = members.voters.iter().map(|voter| voter.get()).collect();
+                tracing::info!(%group, ?voters, "the move of a replica has ended");
+            }
+        }
+        PlacementCommand::Fail(node) => {
+            tracing::warn!(%node, "a node has been silent for too long, so its replicas are replaced")
+        }
+        PlacementCommand::Revive(node) => tracing::info!(%node, "a dead node has returned"),
+        PlacementCommand::Forget(node) => tracing::info!(%node, "a decommissioned node has left the cluster"),
+        PlacementCommand::Adopt(_) => tracing::info!("placement is on"),
+        PlacementCommand::Grow => tracing::info!("founded consensus groups for new partitions"),
+        PlacementCommand::Shrink => tracing::info!("retired empty consensus groups"),
+        other => tracing::info!(command = ?other, "changed the placement map"),
+    }
+}
+
 fn log_audit(AuditRecord { call, subject, identity, token, outcome, dropped_before }: AuditRecord) {
     let (outcome, reason) = match &outcome {
         AuditOutcome::Accepted => ("accepted", None),

@@ -136,6 +136,12 @@ impl DataDirectory {
                 Err(error) => return Err(error),
             }
         }
+        if (FileId::Archive { group, number: last }) == FileId::whole_archive(group) {
+            // The node may get the group again, and start at its first chunk.
+            removed.remove(&group);
+            self.remove_spare_chunks()?;
+            return sync_directory(&self.path.join(ARCHIVE));
+        }
         if is_repeated {
             self.remove_spare_chunks()?;
         }

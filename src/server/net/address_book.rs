@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use chronon_core::types::NodeId;
 
 use super::tls::NodeTls;
+use chronon_wire::status::StatusReport;
 
 /// The client addresses of all nodes, and the TLS with which this node reaches them. Peer links
 /// fill it in, and the gateway reads it.
@@ -53,6 +54,15 @@ impl AddressBook {
         let vague = listens.ip().is_unspecified() || (listens.ip().is_loopback() && !ip.is_loopback());
         let address = if vague { SocketAddr::new(ip, listens.port()) } else { listens };
         self.announced().insert(peer, address);
+    }
+
+    /// Records the addresses of the unknown nodes that another node is linked to.
+    pub(crate) fn note_peers_of(&self, report: &StatusReport) {
+        for peer in report.peers.iter().filter(|peer| peer.linked) {
+            if let Some(Ok(address)) = peer.requests.as_ref().map(|address| address.parse()) {
+                self.announced().entry(NodeId::new(peer.node)).or_insert(address);
+            }
+        }
     }
 
     fn announced(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, SocketAddr>> {

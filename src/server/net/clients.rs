@@ -15,6 +15,7 @@ use chronon_core::codec::wire::Decode;
 use chronon_core::codec::{self, CodecError};
 use chronon_core::engine::LookupResult;
 use chronon_core::node::{AdminRequest, Query, QueryAnswer, Reply, Request, Route, Work};
+use chronon_core::types::Epoch;
 use chronon_wire::tls::Identity;
 use mio::event::Event;
 use mio::net::TcpStream;
@@ -28,8 +29,9 @@ use super::log_limit::LogLimit;
 use super::rights::{Rights, Verdicts};
 use super::tls::{Layer, NodeTls, Port, TlsMode};
 use chronon_wire::protocol::{
-    ANSWERS, Answered, CLIENTS, CREDENTIAL, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER, Packer,
-    QUERIES, REPLIES, REQUESTS, STATUS_ANSWER, STATUS_QUESTION, WORK, WORKED, Worked, write_one,
+    ANSWERS, Answered, CLIENTS, CREDENTIAL, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER,
+    ORDER_IN_EPOCH, Packer, QUERIES, REPLIES, REQUESTS, STATUS_ANSWER, STATUS_QUESTION, WORK, WORKED, Worked,
+    write_one,
 };
 
 /// All clients of a node.
@@ -56,7 +58,7 @@ pub(crate) enum ClientRequest {
     Query { route: Route, query: Query },
     Status { route: Route, with_consensus: bool },
     LookUp { route: Route, look_up: LookUp },
-    Order { route: Route, order: AdminRequest },
+    Order { route: Route, order: AdminRequest, epoch: Option<Epoch> },
     Work { route: Route, work: Work },
 }
 
@@ -364,7 +366,12 @@ fn take(frame: &Frame, route: Route, incoming: &mut Vec<ClientRequest>) -> Resul
             Ok(())
         }
         ORDER => {
-            incoming.push(ClientRequest::Order { route, order: codec::decode(&frame.body)? });
+            incoming.push(ClientRequest::Order { route, order: codec::decode(&frame.body)?, epoch: None });
+            Ok(())
+        }
+        ORDER_IN_EPOCH => {
+            let (epoch, order) = codec::decode(&frame.body)?;
+            incoming.push(ClientRequest::Order { route, order, epoch: Some(epoch) });
             Ok(())
         }
         WORK => {

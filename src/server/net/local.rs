@@ -59,7 +59,10 @@ impl LocalQueue {
                 NodeRequest::LookUp { group, sought } => {
                     ClientRequest::LookUp { route, look_up: LookUp { group, sought } }
                 }
-                NodeRequest::Admin(order) => ClientRequest::Order { route, order },
+                NodeRequest::Admin(order) => ClientRequest::Order { route, order, epoch: None },
+                NodeRequest::AdminIn(epoch, order) => {
+                    ClientRequest::Order { route, order, epoch: Some(epoch) }
+                }
                 NodeRequest::Status => ClientRequest::Status { route, with_consensus: false },
             }
         }));

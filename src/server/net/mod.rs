@@ -15,4 +15,5 @@ pub(super) mod peers;
 pub mod preflight;
 pub mod raft_carrier;
 pub(crate) mod rights;
+pub(crate) mod roster;
 pub mod tls;

@@ -48,6 +48,8 @@ pub(crate) struct Peers {
     /// Nodes without a configured address for which a warning has been logged.
     unknown_logged: BTreeSet<NodeId>,
     failures: LogLimit,
+    /// The nodes whose addresses come from the configuration.
+    configured: BTreeSet<NodeId>,
 }
 
 /// This node's identity, and the address book for the peers' announcements.
@@ -108,7 +110,14 @@ impl Peers {
         let links = others.map(|(peer, place)| (*peer, Link::new(place.clone(), own.node > *peer, now)));
         let links = links.collect();
         let (unidentified, unknown_logged, failures) = Default::default();
-        Self { own, links, unidentified, unknown_logged, failures }
+        Self {
+            own,
+            links,
+            unidentified,
+            unknown_logged,
+            failures,
+            configured: places.keys().copied().collect(),
+        }
     }
 
     /// Announces `port` to the peers, and offers it every outgoing message.
@@ -153,6 +162,25 @@ impl Peers {
                 tracing::warn!(%peer, address, %error, "cannot connect to a joining node: its address is invalid")
             }
         }
+    }
+
+    /// Links to the nodes of a placement map, and to no others except the configured ones.
+    pub(crate) fn follow(&mut self, nodes: &BTreeMap<NodeId, String>, now: Instant) {
+        self.links.retain(|peer, link| {
+            let is_listed = nodes
+                .get(peer)
+                .is_some_and(|address| address.is_empty() || *address == link.place.to_string());
+            is_listed || self.configured.contains(peer)
+        });
+        let own = self.own.node;
+        for (peer, address) in nodes.iter().filter(|(peer, address)| **peer != own && !address.is_empty()) {
+            self.add_peer(*peer, address, now);
+        }
+    }
+
+    /// Returns the address of a peer.
+    pub(crate) fn address(&self, peer: NodeId) -> Option<String> {
+        self.links.get(&peer).map(|link| link.place.to_string())
     }
 
     /// Returns the status of each link.

@@ -9,7 +9,7 @@ use chronon_broker::io::{Effect, Input};
 use chronon_broker::recording::{EffectDigest, Machine, NodeInput, RecordRef};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{self, Node, NodeConfig};
-use chronon_core::types::{Marks, Monotonic, NodeId, Now};
+use chronon_core::types::{Assignment, Marks, Monotonic, NodeId, Now};
 
 use super::queues::Queues;
 
@@ -85,6 +85,12 @@ impl Track {
             self.push(&RecordRef::HoldArchives(is_held));
         }
         node.hold_archives(is_held);
+    }
+
+    /// Calls [`Node::assign`] and records it.
+    pub(crate) fn assign<A: ChrApplication, M: Marks>(&self, node: &mut Node<A, M>, assignment: Assignment) {
+        self.push(&RecordRef::Assigned(Box::new(assignment.clone())));
+        node.assign(assignment);
     }
 
     /// Calls [`Node::connection_closed`] and records it.

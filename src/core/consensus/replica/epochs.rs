@@ -17,7 +17,6 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::members::Members;
 use super::{Backup, Beat, Election, Primary, Replica, Status, Term, ViewChangeRequest};
 use crate::codec;
 use crate::consensus::{Limits, StepContext, VsrMessage};
@@ -369,8 +368,7 @@ impl Replica {
 
     /// Switches to `membership` and moves the per-member state to the new indexes.
     fn take_membership(&mut self, membership: Membership) {
-        let me = self.members.node(self.members.me());
-        let members = Members::new(membership, me);
+        let members = self.members.succeeded_by(membership);
         let before = |index: usize| self.members.index(members.node(index));
         let released = |index| before(index).map_or(Op::GENESIS, |index| self.released[index]);
         self.released = (0..members.len()).map(released).collect();

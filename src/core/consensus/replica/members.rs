@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::types::{Majority, Membership, NodeId, Quorums, View};
+use crate::types::{Epoch, Majority, Membership, NodeId, Quorums, View};
 
 /// The indexed nodes, in this order: voters, learners, recently removed members, and this node if
 /// it is none of those. Only voters and learners participate.
@@ -11,19 +11,27 @@ pub(super) struct Members {
     membership: Membership,
     list: Vec<NodeId>,
     me: usize,
+    /// In earlier epochs this node is no member, even if the membership names it.
+    from_epoch: Epoch,
     /// True during a forced reconfiguration: see [`super::forced_reconfiguration`].
     is_alone: bool,
 }
 
 impl Members {
     /// Indexes `membership` for the node `me`.
-    pub(super) fn new(membership: Membership, me: NodeId) -> Self {
+    pub(super) fn new(membership: Membership, me: NodeId, from_epoch: Epoch) -> Self {
         let mut list: Vec<NodeId> = membership.members().chain(membership.former.iter().copied()).collect();
-        let me = list.iter().position(|node| *node == me).unwrap_or_else(|| {
+        let named = list.iter().position(|node| *node == me).filter(|_| membership.epoch >= from_epoch);
+        let me = named.unwrap_or_else(|| {
             list.push(me);
             list.len() - 1
         });
-        Self { membership, list, me, is_alone: false }
+        Self { membership, list, me, from_epoch, is_alone: false }
+    }
+
+    /// Indexes a later membership for the same node.
+    pub(super) fn succeeded_by(&self, membership: Membership) -> Self {
+        Self::new(membership, self.node(self.me), self.from_epoch)
     }
 
     pub(super) fn membership(&self) -> &Membership {
@@ -68,7 +76,8 @@ impl Members {
     }
 
     pub(super) fn index(&self, node: NodeId) -> Option<usize> {
-        self.list.iter().position(|member| *member == node)
+        // Before `from_epoch` this node may be listed twice, and is the last.
+        self.list.iter().rposition(|member| *member == node)
     }
 
     pub(super) fn node(&self, index: usize) -> NodeId {

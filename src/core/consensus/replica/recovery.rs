@@ -21,7 +21,7 @@ use crate::codec::{self, CodecError};
 use crate::consensus::StepContext;
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{
-    EntryHeader, EntryKind, GroupInit, Mark, Marks, Membership, Monotonic, NodeId, Op, Protocol,
+    EntryHeader, EntryKind, Epoch, GroupInit, Mark, Marks, Membership, Monotonic, NodeId, Op, Protocol,
 };
 
 impl Replica {
@@ -48,6 +48,19 @@ impl Replica {
         protocol: Protocol,
         init: GroupInit,
         me: NodeId,
+        snapshot: (EntryHeader, Membership),
+        recovered: &RecoveredLog,
+        marks: &mut dyn Marks,
+    ) -> Result<Self, CodecError> {
+        Self::recover_from_epoch(protocol, init, (me, Epoch::default()), snapshot, recovered, marks)
+    }
+
+    /// Like [`Replica::recover_under`], for a replica that stays outside the group before `from_epoch`.
+    /// A node that has dropped a group has lost its votes, and must not vote in those epochs again.
+    pub(crate) fn recover_from_epoch(
+        protocol: Protocol,
+        init: GroupInit,
+        (me, from_epoch): (NodeId, Epoch),
         (snapshot, membership): (EntryHeader, Membership),
         recovered: &RecoveredLog,
         marks: &mut dyn Marks,
@@ -67,7 +80,7 @@ impl Replica {
         let (view, log_view) = if hard_state.is_none() || is_behind { (first, first) } else { durable };
         let hard_state = hard_state.filter(|_| !is_behind);
         let is_fresh = hard_state.is_none() && !is_behind;
-        let members = Members::new(membership, me);
+        let members = Members::new(membership, me, from_epoch);
         let mut released = vec![Op::GENESIS; members.len()];
         // The extent of the archive is not known here.
         released[members.me()] = if init.archive.is_none() { snapshot.op() } else { Op::GENESIS };

@@ -38,6 +38,11 @@ impl Lengths {
         };
     }
 
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.needed.remove(&group);
+        self.ends.retain(|(of, _), _| *of != group);
+    }
+
     /// Records the last ops of these chunks.
     pub(super) fn learn(&mut self, group: GroupId, names: &[ChunkName]) {
         self.ends.extend(names.iter().map(|name| ((group, name.number), name.last_op)));

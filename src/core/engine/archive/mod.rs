@@ -126,6 +126,23 @@ impl ArchiveMeta {
 }
 
 impl ArchiveStore {
+    /// Returns true if a read or a write in flight could change what is known of the group's archive.
+    pub(in crate::engine) fn is_busy(&self, group: GroupId) -> bool {
+        self.writes.has(group)
+            || self.heads.iter().any(|read| read.group == group)
+            || self.lookups.iter().any(|lookup| lookup.group == group)
+            || self.end_reads.iter().any(|(_, of, _)| *of == group)
+    }
+
+    /// Forgets a dropped group.
+    pub(in crate::engine) fn forget(&mut self, group: GroupId) {
+        self.names.remove(&group);
+        self.releases.remove(&group);
+        self.corrupt.retain(|(of, _), _| *of != group);
+        self.headless.retain(|(of, _)| *of != group);
+        self.lengths.forget(group);
+    }
+
     /// Returns true if a chunk write is in flight.
     pub(in crate::engine) fn is_writing(&self) -> bool {
         self.writes.len() > 0

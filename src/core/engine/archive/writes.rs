@@ -44,6 +44,10 @@ impl ChunkWrites {
         self.0.len()
     }
 
+    pub(super) fn has(&self, group: GroupId) -> bool {
+        self.0.iter().any(|write| write.chunk.group == group)
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         self.0.iter().map(|write| write.chunk.name.bytes).sum()
     }

@@ -75,6 +75,11 @@ impl LogWriter {
         self.commits.insert(group, (commit, true));
     }
 
+    /// Stops recording the commit index of a dropped group.
+    pub(in crate::engine) fn forget(&mut self, group: GroupId) {
+        self.commits.remove(&group);
+    }
+
     fn stage(&mut self, record: Record, joined: bool) -> Ordinal {
         let ordinal = self.next;
         self.next = ordinal.next();

@@ -7,6 +7,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use crate::engine::holdings::Holdings;
 use crate::engine::journal::findings::RecordName;
 use crate::engine::manifest::SegmentMeta;
 use crate::types::{GroupId, Op, Ordinal, u64_of};
@@ -71,6 +72,7 @@ impl SegmentContents {
         number: u64,
         place: FlushPlace,
         records: impl Iterator<Item = (Ordinal, RecordName)>,
+        holdings: &Holdings,
     ) {
         self.last_number = number;
         self.is_corrupt |= place.is_corrupt;
@@ -80,6 +82,8 @@ impl SegmentContents {
             self.last_records.push(record);
             self.last_ordinal = self.last_ordinal.max(ordinal);
             match record {
+                RecordName::Entry(group, _) | RecordName::Promise(group)
+                    if !holdings.owns(group, ordinal) => {}
                 RecordName::Entry(group, op) => {
                     let highest = self.entries.entry(group).or_default();
                     *highest = (*highest).max(op);
@@ -93,6 +97,12 @@ impl SegmentContents {
         if let Some(place) = self.flushes.last_mut() {
             place.last_ordinal = self.last_ordinal;
         }
+    }
+
+    /// Ends the pins of a dropped group.
+    pub(in crate::engine) fn forget(&mut self, group: GroupId) {
+        self.entries.remove(&group);
+        self.promises.remove(&group);
     }
 
     /// Returns the ordinal range of the flush at `index`, as (exclusive start, inclusive end).

@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use crate::engine::EngineConfig;
 use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut, FileId};
+use crate::engine::holdings::Holdings;
 use crate::engine::journal::findings::RecordName;
 use crate::engine::journal::flush::{
     Directory, DirectoryLine, FlushPlan, build, directory_bytes, flush_bytes_bound,
@@ -38,6 +39,7 @@ const LONG_FLUSHES_MAX: usize = 8;
 pub(in crate::engine) struct Journal {
     config: EngineConfig,
     groups: usize,
+    holdings: Holdings,
     segment: OpenSegment,
     /// The contents of the sealed segments, oldest first.
     sealed: VecDeque<SegmentContents>,
@@ -128,6 +130,7 @@ impl Journal {
         Self {
             config,
             groups,
+            holdings: Holdings::default(),
             segment: OpenSegment::behind(number, meta),
             sealed: log.segments.into(),
             promised: log.promised,
@@ -147,6 +150,19 @@ impl Journal {
             blocked_since: None,
             written: 0,
         }
+    }
+
+    /// Sets the replicas whose records pin segments, and the most groups that a footer may list.
+    pub(in crate::engine) fn set_holdings(&mut self, holdings: Holdings, groups: usize) {
+        for group in &holdings.removing {
+            self.sealed
+                .iter_mut()
+                .chain([&mut self.segment.contents])
+                .for_each(|contents| contents.forget(*group));
+            self.segment.last.remove(group);
+            self.promised.remove(group);
+        }
+        (self.holdings, self.groups) = (holdings, groups);
     }
 
     /// Returns the sealed segments, oldest first.
@@ -378,7 +394,7 @@ impl Journal {
             synced: false,
         });
         let (file, offset) = (FileId::Segment(self.segment.meta.slot), self.segment.at);
-        self.segment.note(self.number, u64_of(built.data.bytes()), &records);
+        self.segment.note(self.number, u64_of(built.data.bytes()), &records, &self.holdings);
         self.written += u64_of(built.data.bytes());
         self.segment.fresh &= !whole;
         self.hash = built.hash;
@@ -439,13 +455,14 @@ impl OpenSegment {
     }
 
     /// Records a flush of `bytes` bytes appended to the segment.
-    fn note(&mut self, number: u64, bytes: u64, records: &[(Ordinal, Record)]) {
+    fn note(&mut self, number: u64, bytes: u64, records: &[(Ordinal, Record)], holdings: &Holdings) {
         let names = records.iter().map(|(ordinal, record)| (*ordinal, RecordName::of_record(record)));
         let last_ordinal = Ordinal::default();
         let place = FlushPlace { from: self.at, to: self.at + bytes, is_corrupt: false, last_ordinal };
-        self.contents.note(number, place, names);
+        self.contents.note(number, place, names, holdings);
         self.at = place.to;
         self.note_last(records);
+        self.last.retain(|group, (_, ordinal, _)| holdings.owns(*group, *ordinal));
     }
 
     fn note_last(&mut self, records: &[(Ordinal, Record)]) {

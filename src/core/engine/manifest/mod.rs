@@ -34,9 +34,13 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, ByteReader, ByteWriter};
 use crate::engine::archive::{ArchiveMeta, ChunkName};
 use crate::engine::boots::{Amnesia, Boots, Witnessed};
+use crate::engine::holdings::Holdings;
 use crate::engine::identity::Identity;
 use crate::engine::snapshot::file::{SnapshotMeta, SnapshotName};
-use crate::types::{GroupInit, Hash, Mark, Marks, NodeId, Op, Protocols, Timestamp, u64_of, usize_of};
+use crate::types::{
+    AssignedGroup, Epoch, GroupId, GroupInit, Hash, Mark, Marks, NODE_REPLICAS_MAX, NodeId, Op, Protocol,
+    Protocols, Timestamp, u64_of, usize_of,
+};
 
 /// Size of one copy.
 pub(in crate::engine) const COPY_BYTES: usize = 16 << 10;
@@ -44,9 +48,11 @@ pub(in crate::engine) const COPY_BYTES: usize = 16 << 10;
 pub(in crate::engine) const AREA_BYTES: usize = COPIES * COPY_BYTES;
 /// Size of the file.
 pub(in crate::engine) const FILE_BYTES: usize = 2 * AREA_BYTES;
-/// The version of the entire on-disk format, if a group runs Raft.
-const FORMAT_VERSION: u32 = 15;
-/// The version if all groups run VSR. Its manifest lacks the last field, `protocols`.
+/// The version of the entire on-disk format, once placement has assigned groups.
+const FORMAT_VERSION: u32 = 16;
+/// The version before that, if a group runs Raft. Its manifest lacks the last field, `holdings`.
+const FORMAT_VERSION_RAFT: u32 = 15;
+/// The version if all groups run VSR. Its manifest lacks `protocols` too.
 const FORMAT_VERSION_VSR: u32 = 14;
 
 const MAGIC: [u8; 8] = *b"CHRNMANI";
@@ -106,16 +112,22 @@ pub(in crate::engine) struct ManifestBody {
     pub archives: Vec<ArchiveMeta>,
     /// Size of the reserve file, which is released when the disk is full.
     pub reserve: u64,
-    /// The consensus protocol of each group. It must stay the last field.
+    /// The consensus protocol of each group of `identity`.
     pub protocols: Protocols,
+    /// The groups that placement has assigned. This and `protocols` must stay the last fields.
+    pub holdings: Holdings,
 }
 
 impl ManifestBody {
     /// Returns the oldest format version that can hold the body, and the body's encoding in it.
     fn to_bytes(&self) -> (u32, Vec<u8>) {
         let mut bytes = codec::encode(self);
-        if !self.protocols.are_all_vsr() {
+        if self.holdings.is_assigned() {
             return (FORMAT_VERSION, bytes);
+        }
+        bytes.truncate(bytes.len() - codec::encode(&self.holdings).len());
+        if !self.protocols.are_all_vsr() {
+            return (FORMAT_VERSION_RAFT, bytes);
         }
         bytes.truncate(bytes.len() - codec::encode(&self.protocols).len());
         (FORMAT_VERSION_VSR, bytes)
@@ -124,16 +136,50 @@ impl ManifestBody {
     fn from_bytes(version: u32, bytes: &[u8]) -> Result<Self, String> {
         let decoded = match version {
             FORMAT_VERSION => codec::decode(bytes),
-            FORMAT_VERSION_VSR => codec::decode(&[bytes, &codec::encode(&Protocols::default())].concat()),
+            FORMAT_VERSION_RAFT => codec::decode(&[bytes, &codec::encode(&Holdings::default())].concat()),
+            FORMAT_VERSION_VSR => {
+                codec::decode(&[bytes, &codec::encode(&(Protocols::default(), Holdings::default()))].concat())
+            }
             _ => {
                 return Err(format!(
-                    "the directory has format version {version}, and this build reads {FORMAT_VERSION_VSR} and \
+                    "the directory has format version {version}, and this build reads {FORMAT_VERSION_VSR} to \
                      {FORMAT_VERSION}: start the build that wrote it, have it make a backup of the cluster, and restore \
                      that into a new one"
                 ));
             }
         };
         decoded.map_err(|error| format!("the manifest's copies are whole but say nothing readable: {error}"))
+    }
+
+    /// Returns the replicas that the directory holds, ascending by group.
+    pub(in crate::engine) fn held(&self) -> Vec<AssignedGroup> {
+        let assigned = self.holdings.groups.iter().map(|(held, _)| held.clone());
+        if self.holdings.is_assigned() { assigned.collect() } else { self.formatted() }
+    }
+
+    /// Returns the replicas that formatting created.
+    pub(in crate::engine) fn formatted(&self) -> Vec<AssignedGroup> {
+        let replica = |init: &GroupInit| AssignedGroup {
+            init: init.clone(),
+            protocol: self.protocols.of(init.group),
+            from_epoch: Epoch::default(),
+        };
+        self.identity.groups.iter().map(replica).collect()
+    }
+
+    pub(in crate::engine) fn init(&self, group: GroupId) -> Option<&GroupInit> {
+        let assigned = self.holdings.get(group).map(|(held, _)| &held.init);
+        assigned.or_else(|| self.identity.groups.iter().find(|init| init.group == group))
+    }
+
+    pub(in crate::engine) fn protocol(&self, group: GroupId) -> Protocol {
+        self.holdings.get(group).map_or_else(|| self.protocols.of(group), |(held, _)| held.protocol)
+    }
+
+    /// Returns a bound on the groups in one flush or footer. A footer of up to 71 groups takes one block,
+    /// so the first assignment does not move the footers.
+    pub(in crate::engine) fn groups_max(&self) -> usize {
+        self.identity.groups.len() + if self.holdings.is_assigned() { NODE_REPLICAS_MAX } else { 0 }
     }
 
     /// Returns the last known state of every peer's disk.
@@ -200,6 +246,7 @@ impl Manifest {
             archives: Vec::new(),
             reserve: 0,
             protocols: Protocols::default(),
+            holdings: Holdings::default(),
         };
         Self { sequence: 1, body }
     }

@@ -24,6 +24,7 @@ use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
 
 use crate::engine::disk::BLOCK_BYTES;
+use crate::engine::holdings::Holdings;
 use crate::engine::journal::findings::{Damage, Finding, InspectedFlush, InspectedRecord, RecordName};
 use crate::engine::journal::flush::{
     Body, COMMIT_BYTES, DirectoryLine, FlushHead, Found, HEAD_FIXED_BYTES, begins_flush, directory_bytes,
@@ -41,6 +42,7 @@ use crate::types::{CommitIndex, GroupId, Mark, Marks, Ordinal, u64_of, usize_of}
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct LogReader {
     groups: usize,
+    holdings: Holdings,
     /// The number that the oldest flush must have.
     first: u64,
     /// The previous boot read every flush up to this one, so they may have been acknowledged.
@@ -123,7 +125,13 @@ impl LogReader {
         recorded: u64,
         verification: Verification,
     ) -> Self {
-        Self { groups, first, recorded, verification, segments: Vec::new(), flushes: Vec::new() }
+        let holdings = Holdings::default();
+        Self { groups, holdings, first, recorded, verification, segments: Vec::new(), flushes: Vec::new() }
+    }
+
+    /// Makes the reader skip the records of dropped replicas.
+    pub(in crate::engine) fn holding(self, holdings: &Holdings) -> Self {
+        Self { holdings: holdings.clone(), ..self }
     }
 
     /// Adds the next segment, and finds and verifies its flushes while the following one is being
@@ -158,7 +166,8 @@ impl LogReader {
 
     /// Reconstructs the journal from the segments added so far.
     pub(in crate::engine) fn assemble(&self, marks: &mut dyn Marks) -> Assembled {
-        let mut chain = Chain::new(self.first, self.segments.iter().map(|segment| segment.meta));
+        let mut chain =
+            Chain::new(self.first, &self.holdings, self.segments.iter().map(|segment| segment.meta));
         let followed = self.follow(&mut chain, marks);
         let findings = core::mem::take(&mut chain.findings);
         let end = chain.reached.unwrap_or_default();
@@ -213,7 +222,8 @@ impl LogReader {
 
     /// Returns a new reader in which `spans` replace the bytes read before.
     pub(in crate::engine) fn with(&self, spans: &[ReadSpan]) -> Self {
-        let mut reader = Self::new(self.groups, self.first, self.recorded, self.verification);
+        let mut reader =
+            Self::new(self.groups, self.first, self.recorded, self.verification).holding(&self.holdings);
         for Segment { meta, bytes, unreadable, .. } in &self.segments {
             let from = usize_of(meta.from);
             let mut patched = BytesMut::from(bytes.clone());
@@ -361,7 +371,8 @@ impl LogReader {
         };
         chain.take((*segment, flush.end()), place, head.number, body.records.clone());
         chain.tail = Some(Tail { number: head.number, hash: head.hash, directory: head.directory.clone() });
-        for (group, commit) in &head.commits {
+        let reached = chain.last_ordinal;
+        for (group, commit) in head.commits.iter().filter(|(group, _)| self.holdings.owns(*group, reached)) {
             let known = chain.commits.entry(*group).or_default();
             *known = (*known).max(*commit);
         }
@@ -477,6 +488,8 @@ struct Gap {
 struct Chain {
     /// The number of the next flush.
     expected: u64,
+    holdings: Holdings,
+    last_ordinal: Ordinal,
     tail: Option<Tail>,
     /// The segment index and end offset of the last flush.
     reached: Option<(usize, usize)>,
@@ -489,10 +502,12 @@ struct Chain {
 }
 
 impl Chain {
-    fn new(first: u64, segments: impl Iterator<Item = SegmentMeta>) -> Self {
+    fn new(first: u64, holdings: &Holdings, segments: impl Iterator<Item = SegmentMeta>) -> Self {
         let contents: Vec<_> = segments.map(|meta| SegmentContents::behind(0, meta)).collect();
         Self {
             expected: first,
+            holdings: holdings.clone(),
+            last_ordinal: Ordinal::default(),
             tail: None,
             reached: None,
             ends: vec![0; contents.len()],
@@ -520,13 +535,17 @@ impl Chain {
         self.reached = Some((segment, end));
         self.ends[segment] = end;
         let names = records.iter().map(|(ordinal, found)| (*ordinal, RecordName::of_found(found)));
-        self.contents[segment].note(number, place, names);
+        self.contents[segment].note(number, place, names, &self.holdings);
+        self.last_ordinal = self.last_ordinal.max(self.contents[segment].last_ordinal());
+        records.retain(|(ordinal, found)| {
+let (RecordName::Entry(group, _) | RecordName::Promise(group) | RecordName::Truncation(group, _)) = RecordName::of_found(found);
+self.holdings.owns(group, *ordinal) });
         self.records.append(&mut records);
         self.expected = number + 1;
     }
 
     fn finish(self) -> Result<ReadLog, String> {
-        let last_ordinal = self.records.iter().map(|(ordinal, _)| *ordinal).max().unwrap_or_default();
+        let last_ordinal = self.last_ordinal.max(self.holdings.last_ordinal());
         let groups = fold(self.records, self.commits)?;
         let promise = |(group, log): (&GroupId, &RecoveredLog)| Some((*group, log.hard_state.as_ref()?.0));
         let promised = groups.iter().filter_map(promise).collect();

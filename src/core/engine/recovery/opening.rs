@@ -142,7 +142,7 @@ impl Opening {
                     return Ok(None);
                 }
                 let manifest = reads.open(owner, out.marks).map_err(EngineError::Storage)?;
-                let groups = manifest.body.identity.groups.len();
+                let groups = manifest.body.groups_max();
                 self.config.validate(groups).map_err(|error| EngineError::Storage(error.to_string()))?;
                 let reads = SnapshotReads::new(&manifest.body);
                 self.read_snapshots(reads, manifest, ids, out)?;
@@ -186,8 +186,10 @@ impl Opening {
             self.step = Step::Snapshots { reads, manifest };
             return Ok(());
         };
-        let ManifestBody { first_flush, last_flush, ref segments, ref identity, .. } = manifest.body;
-        let reader = LogReader::new(identity.groups.len(), first_flush, last_flush, Verification::Checksums);
+        let ManifestBody { first_flush, last_flush, ref segments, ref holdings, .. } = manifest.body;
+        let reader =
+            LogReader::new(manifest.body.groups_max(), first_flush, last_flush, Verification::Checksums)
+                .holding(holdings);
         let reads = SegmentReads::new(segments.iter().map(Span::whole));
         let journal = ReadingJournal::Once(reader);
         self.read_segments(ReadingSegments { manifest, snapshots, reads, journal }, ids, out)
@@ -216,7 +218,7 @@ impl Opening {
             }
             let mut again = match reading.journal {
                 ReadingJournal::Once(reader) => {
-                    let groups = reading.manifest.body.identity.groups.len();
+                    let groups = reading.manifest.body.groups_max();
                     let flush_bytes = usize_of(self.config.flush_bytes_most(groups));
                     Box::new(ReadVerifier::new(reader, flush_bytes))
                 }
@@ -284,7 +286,7 @@ impl Opening {
 
     /// Returns the rest of the last segment's file as a new segment, if the largest flush fits.
     fn behind(&self, tail: &SegmentMeta, body: &ManifestBody, generation: u64) -> Option<SegmentMeta> {
-        let groups = body.identity.groups.len();
+        let groups = body.groups_max();
         let from = tail.end?;
         let least = self.config.segment_bytes_least(groups);
         (tail.bytes - from >= least).then_some(SegmentMeta { generation, from, end: None, ..*tail })
@@ -389,8 +391,9 @@ impl Opening {
         let Some(fresh) = body.segments.last().copied() else {
             panic!("the fresh segment was just recorded");
         };
-        let groups = body.identity.groups.len();
-        let journal = Journal::open(self.config, groups, log.journal, body.first_flush, fresh);
+        let groups = body.groups_max();
+        let mut journal = Journal::open(self.config, groups, log.journal, body.first_flush, fresh);
+        journal.set_holdings(body.holdings.clone(), groups);
         let writer = LogWriter::after(log.last_ordinal);
         let snapshots = SnapshotStore::opened(coming, lost_groups);
         let mut running = Running::new(self.config, manifest, journal, writer, empty, snapshots);

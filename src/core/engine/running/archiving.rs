@@ -43,8 +43,7 @@ pub(super) fn durable_archive<'a>(
 
 impl Running {
     pub(super) fn archiving(&self, group: GroupId) -> Option<Archiving> {
-        let groups = &self.manifest.body().identity.groups;
-        groups.iter().find(|init| init.group == group)?.archive
+        self.manifest.body().init(group)?.archive
     }
 
     pub(super) fn archive_meta(&self, group: GroupId) -> Option<&ArchiveMeta> {

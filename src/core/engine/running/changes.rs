@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use crate::engine::archive::ArchiveMeta;
 use crate::engine::boots::Amnesia;
+use crate::engine::holdings::Holdings;
 use crate::engine::manifest::{ManifestBody, SegmentMeta};
 use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::GroupId;
@@ -36,6 +37,10 @@ pub(super) struct Changes {
     pub witnessed: bool,
     /// The reserve's new size: after its allocation, or 0 before its release.
     pub reserve: Option<u64>,
+    /// The new set of groups.
+    pub holdings: Option<Holdings>,
+    /// The snapshots of the groups that it drops.
+    pub dropped: Vec<SnapshotMeta>,
 }
 
 impl Changes {
@@ -50,6 +55,7 @@ impl Changes {
             && self.amnesia.is_none()
             && !self.witnessed
             && self.reserve.is_none()
+            && self.holdings.is_none()
     }
 
     /// Returns the snapshots that these changes add to the manifest.
@@ -68,6 +74,11 @@ impl Changes {
         }
         body.archives.retain(|meta| !self.archives.contains_key(&meta.group));
         body.archives.extend(self.archives.values());
+        if let Some(holdings) = &self.holdings {
+            body.snapshots.retain(|meta| holdings.get(meta.group).is_some());
+            body.archives.retain(|meta| holdings.get(meta.group).is_some());
+            body.holdings = holdings.clone();
+        }
         if self.amnesia.is_some() {
             body.amnesia = self.amnesia.clone();
         }

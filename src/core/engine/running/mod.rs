@@ -2,6 +2,7 @@
 //! scrub, and batches their changes into manifest updates.
 
 mod archiving;
+mod assigning;
 mod changes;
 mod receiving;
 mod reclaiming;
@@ -19,6 +20,7 @@ use segments::PendingSpare;
 use crate::engine::archive::{ArchiveMeta, ArchiveStore};
 use crate::engine::boots::{Amnesia, Witnessed};
 use crate::engine::disk::{DiskDone, DiskOpId, DiskOut, DiskOutcome, FileId};
+use crate::engine::holdings::Holdings;
 use crate::engine::journal::idle::Calm;
 use crate::engine::journal::log_writer::LogWriter;
 use crate::engine::journal::writer::Journal;
@@ -48,6 +50,8 @@ pub(in crate::engine) struct Running {
     /// The changes for the next manifest. `installing` holds those of the one being written.
     pending: Changes,
     installing: Changes,
+    /// An assignment that waits for the I/O of the groups that it drops.
+    assigned: Option<Holdings>,
     /// The latest disk state that each peer has reported.
     witnessed: BTreeMap<NodeId, Witnessed>,
     /// The time at which that state was last written.
@@ -91,6 +95,12 @@ impl Running {
             .iter()
             .filter_map(ArchiveMeta::last_dropped)
             .for_each(|file| space.release(file));
+        manifest
+            .body()
+            .holdings
+            .removing
+            .iter()
+            .for_each(|group| space.release(FileId::whole_archive(*group)));
         Self {
             witnessed: manifest.body().all_witnessed(),
             witnessed_written_at: Monotonic::default(),
@@ -110,6 +120,7 @@ impl Running {
             recycled,
             pending: Changes::default(),
             installing: Changes::default(),
+            assigned: None,
             floors: BTreeMap::new(),
             copied: None,
         }
@@ -145,6 +156,7 @@ impl Running {
         out: &mut DiskOut<'_>,
     ) -> Result<(), EngineError> {
         self.advance_incoming(ids, out);
+        self.advance_assignment();
         self.make_spare(ids, out);
         self.free_segments();
         self.write_manifest(ids, out)
@@ -418,6 +430,7 @@ impl Running {
         }
         self.archives_installed(&changes, marks);
         self.reclaiming.installed(&changes);
+        self.holdings_installed(&changes);
         match changes.reserve {
             Some(0) => self.space.release(FileId::Reserve),
             Some(_) => self.space.found(marks),

@@ -34,6 +34,12 @@ pub(super) struct Reclaiming {
 }
 
 impl Reclaiming {
+    /// Forgets a dropped group. Repeating its last removal could hit the chunks of a new replica.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.dropped_bytes.remove(&group);
+        self.removed.take_if(|file| matches!(file, FileId::Archive { group: of, .. } if *of == group));
+    }
+
     /// Records that a manifest with these changes is current.
     pub(super) fn installed(&mut self, changes: &Changes) {
         if let Some(meta) = changes.snapshot {
@@ -122,7 +128,7 @@ impl Running {
     fn release_orphan_snapshots(&mut self) {
         let body = self.manifest.body();
         let is_named = |slot| body.snapshots.iter().chain(&body.incoming).any(|meta| meta.slot == slot);
-        for slot in (0..).take(body.identity.groups.len() + SNAPSHOT_SLOTS_MORE) {
+        for slot in (0..).take(body.groups_max() + SNAPSHOT_SLOTS_MORE) {
             if !is_named(slot) && !self.snapshots.uses(slot) {
                 self.space.release(FileId::Snapshot(slot));
             }

@@ -82,6 +82,12 @@ impl SnapshotStore {
         saving.chain(incoming).chain(retained).any(|meta| meta.slot == slot)
     }
 
+    /// Returns true if a snapshot of `group` is being saved or received.
+    pub(in crate::engine) fn is_writing(&self, group: GroupId) -> bool {
+        let saving = self.saving.iter().map(SavingSnapshot::meta);
+        saving.chain(self.incoming.iter().map(IncomingSnapshot::meta)).any(|meta| meta.group == group)
+    }
+
     pub(in crate::engine) fn is_saving(&self) -> bool {
         self.saving.is_some()
     }

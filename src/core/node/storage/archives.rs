@@ -17,7 +17,7 @@ use crate::node::status::ArchiveRot;
 use crate::node::transfer::chunk::{ChunkFetch, ChunkGone, RequestChunk};
 use crate::node::transfer::peer_rotation::PeerRotation;
 use crate::node::{Effects, Group, Lifecycle, Message, Node};
-use crate::types::{GroupId, Mark, Marks, Nanos, NodeId, Op, u64_of};
+use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos, NodeId, Op, u64_of};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Seals the next chunk of each group that has applied enough entries.
@@ -110,7 +110,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let corrupt = successors(behind(&running.last_corrupt_chunk), behind)
             .take(running.chunk_backoffs.len() + 1)
             .find(is_due);
-        let lacking = running.groups.iter().filter(|group| group.chunk.is_lacking()).map(Group::id);
+        let may_copy = |group: &&Group<A>| group.replica.votes() || running.copies_from <= self.now.monotonic;
+        let lacking =
+            running.groups.iter().filter(|group| group.chunk.is_lacking()).filter(may_copy).map(Group::id);
         let lacking: Vec<_> =
             lacking.map(|group| (group, self.engine.next_chunk(group))).filter(is_due).collect();
         // Rotate through all missing and corrupt chunks, since some may be unavailable on every
@@ -227,6 +229,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return self.ask_for_piece(effects);
         }
         running.is_storing_fetched = true;
+        if let Some(rate) = running.assignment.as_ref().map(|of| of.copy_rate).filter(|rate| *rate > 0) {
+            // A fetch that had to wait starts only at a heartbeat, so that much time counts as credit.
+            let earliest =
+                self.now.monotonic.as_nanos().saturating_sub(self.config.timeouts.heartbeat.as_nanos());
+            let span = Nanos::from_nanos(u64_of(file.len()).saturating_mul(1_000_000_000) / rate);
+            running.copies_from = running.copies_from.max(Monotonic::from_nanos(earliest)).after(span);
+        }
         self.emit_disk_ops(effects);
     }
 

@@ -22,7 +22,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let mut groups = Vec::new();
         let mut waiting = BTreeMap::new();
         let mut peers = BTreeSet::new();
-        for init in opened.identity.groups {
+        for init in self.engine.held().into_iter().map(|held| held.init) {
             peers.extend(&init.voters);
             let log = opened.logs.remove(&init.group).unwrap_or_default();
             if let Some(at_least) = opened.lost.remove(&init.group) {
@@ -72,6 +72,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             heartbeats,
             next_heartbeat: self.now.monotonic,
             amnesia: opened.amnesia,
+            assignment: None,
+            storing: None,
+            copies_from: self.now.monotonic,
         };
         self.lifecycle = Lifecycle::Running(Box::new(running));
         self.start_ready_groups(effects);
@@ -96,9 +99,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         };
         let executor = executor.guarded(self.guard);
         let base = (last, executor.membership().clone());
-        let replica =
-            Replica::recover_under(protocol, init.clone(), self.config.node, base, &log, &mut self.marks)
-                .map_err(|error| named(&error))?;
+        let held = self.engine.held().into_iter().find(|held| held.init.group == init.group);
+        let me = (self.config.node, held.map(|held| held.from_epoch).unwrap_or_default());
+        let replica = Replica::recover_from_epoch(protocol, init.clone(), me, base, &log, &mut self.marks)
+            .map_err(|error| named(&error))?;
         Ok(Group::new(replica, executor, heartbeats))
     }
 
@@ -109,7 +113,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         protocol
     }
 
-    /// Adds a group whose lost snapshot was replaced by a peer's.
+    /// Adds a newly assigned group, or one whose lost snapshot was replaced by a peer's.
     pub(in crate::node) fn add_group(&mut self, group: Group<A>, effects: &mut Effects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let id = group.id();

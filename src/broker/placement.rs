@@ -1,0 +1,69 @@
+//! Procedures that read and change the placement map.
+
+use std::sync::Arc;
+
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::node::Freshness;
+use chronon_core::placement::{Change, MapQuery, MapView, PlacementCommand, PlacementError};
+use chronon_core::types::{Blob, NodeId};
+use chronon_status::StatusReport;
+use chronon_status::placement::{PlacementReport, extent};
+
+use crate::api::Refused;
+use crate::scheduler::Statuses;
+use crate::task::{Context, Step, refused};
+
+/// Reads the map linearizably, and updates the broker's copy.
+pub(crate) fn read(cx: &mut Context<'_>) -> Step<Arc<MapView>> {
+    let (op, view) = cx.query(
+        (cx.placement().catalog, Freshness::Linearizable),
+        || BuiltinQuery::placement(MapQuery::Full),
+        |view| view.placement().map(Arc::new).ok_or_else(|| Refused::unexpected(&view)),
+    )?;
+    cx.once(|shared| shared.note_map(op, view.map.clone()))?;
+    Ok(view)
+}
+
+pub(crate) fn execute(cx: &mut Context<'_>, command: &PlacementCommand) -> Step<()> {
+    let executed =
+        cx.execute::<Result<(), PlacementError>>(cx.placement().catalog, || Blob::from(command.body()))?;
+    Ok(executed.map_err(|failure| refused(&failure))?.1.map_err(|error| match error {
+        PlacementError::UnknownNode(_) => Refused::NotFound(error.to_string()),
+        _ => Refused::Invalid(error.to_string()),
+    })?)
+}
+
+pub(crate) fn describe(cx: &mut Context<'_>) -> Step<PlacementReport> {
+    let view = read(cx)?;
+    if view.map.settings.is_none() {
+        return Ok(PlacementReport::default());
+    }
+    let statuses = cx.statuses()?;
+    cx.once(|_| PlacementReport::of(&view, &answered(&statuses)))
+}
+
+/// Records an operator's change. Turning placement on needs the catalog's schema 2.
+pub(crate) fn change(cx: &mut Context<'_>, change: &Change) -> Step<PlacementReport> {
+    let (nodes, groups) = match (read(cx)?.map.settings, change) {
+        (Some(_), _) => (Vec::new(), 0),
+        (None, Change::Configure { .. }) => extent(&answered(&cx.statuses()?)),
+        (None, _) => return Err(Refused::Invalid(PlacementError::Off.to_string()).into()),
+    };
+    execute(cx, &PlacementCommand::Change { change: change.clone(), nodes, groups })?;
+    describe(cx)
+}
+
+/// Makes all brokers depend on the catalog's access state. Returns a node that has yet to confirm.
+pub(crate) fn guard_access(cx: &mut Context<'_>) -> Step<Option<NodeId>> {
+    if cx.config().assumes_no_placement {
+        return Ok(None);
+    }
+    execute(cx, &PlacementCommand::GuardAccess)?;
+    let map = &read(cx)?.map;
+    let lagging = map.nodes.iter().find(|(_, entry)| !entry.is_current() && !entry.has_lost_disk);
+    Ok(lagging.filter(|_| map.is_enabled()).map(|(node, _)| *node))
+}
+
+pub(crate) fn answered(statuses: &Statuses) -> Vec<&StatusReport> {
+    statuses.values().flatten().collect()
+}
