@@ -13,12 +13,14 @@
 //! | `users` | Publishers, consumers and operators, who call only [`chronon_broker::api`] |
 //! | `receiver` | The webhook receiver |
 //! | `history` | The oracles, which see only calls, replies, posts and the log's timestamps |
+//! | `placement` | The oracles for the founding, moving and retiring of groups |
 //! | `tuning` | The limits, buffers and timeouts of a run |
 //! | `names` | The topics, consumer groups and endpoints that users create |
 
 pub(crate) mod history;
 pub(crate) mod host;
 mod names;
+pub(crate) mod placement;
 pub(crate) mod receiver;
 pub(crate) mod tuning;
 pub(crate) mod users;

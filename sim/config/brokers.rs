@@ -5,7 +5,7 @@ use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, GroupId, GroupInit};
 
 use super::cron::{Cron, SimZone};
-use super::{LONG_COMMAND_BYTES, WorldConfig};
+use super::{LONG_COMMAND_BYTES, PlacementSetup, WorldConfig};
 use crate::faults::plan::FaultKind;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -16,6 +16,8 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 pub struct BrokerSetup {
     /// One `catalog` group and at least one `events` group, ascending. No client session uses them.
     pub groups: Vec<GroupId>,
+    /// The placement of these groups. Without it, every node holds each of them.
+    pub placement: Option<PlacementSetup>,
     /// The seed of the brokers' limits, buffers and timeouts, and of the options of topics and
     /// consumers. Zero gives the brokers their shipped defaults.
     pub tuning: u32,
@@ -82,7 +84,7 @@ impl BrokerSetup {
         let mut draw = Randomness::new(world.seed, 0).draw(Purpose::Config, 0, &[BROKERS]);
         // A broker expects a replica of each of its groups on its node.
         let has_fixed_members = world.groups.iter().all(|init| !world.changes_members_of(init.group));
-        if draw.coin() || !has_fixed_members || world.beyond_budget {
+        if draw.coin() && !world.is_placed_seed() || !has_fixed_members || world.beyond_budget {
             return None;
         }
         make_room(world);
@@ -94,6 +96,7 @@ impl BrokerSetup {
         }
         let schedules = (0..draw.below(3)).map(|_| draw_cron(&mut draw)).collect();
         let mut setup = Self {
+            placement: None,
             groups,
             partitions: 0,
             tuning: if draw.below(5) == 0 { 0 } else { draw.between(1, 999_999) as u32 },
@@ -139,7 +142,8 @@ impl BrokerSetup {
         let is_whole = ["catalog", "events"].iter().all(|kind| own().any(|init| init.kind == *kind));
         let (groups, remove_node) =
             (own().map(|init| init.group).collect(), self.removes_one_of(world.nodes.len()));
-        is_whole.then(|| Self { groups, remove_node, ..self.clone() })
+        let placement = self.placement.as_ref().map(|placement| placement.within(world));
+        is_whole.then(|| Self { groups, placement, remove_node, ..self.clone() })
     }
 }
 
@@ -179,7 +183,7 @@ fn add_groups(world: &mut WorldConfig, draw: &mut Draw) -> Vec<GroupId> {
     groups
 }
 
-fn keeps_data(fault: &FaultKind) -> bool {
+pub(super) fn keeps_data(fault: &FaultKind) -> bool {
     use FaultKind::{PutBack, Rot, RotArchive, RotSnapshot, Wipe};
     !matches!(fault, Rot { .. } | RotArchive { .. } | RotSnapshot { .. } | Wipe { .. } | PutBack { .. })
 }

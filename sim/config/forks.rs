@@ -2,7 +2,7 @@
 
 use super::staged::draw_staged;
 use super::{Fork, Setup, WorldConfig};
-use crate::faults::plan::{Fault, PlanShape, draw_plan};
+use crate::faults::plan::{Fault, FaultKind, PlanShape, draw_plan};
 use crate::random::Randomness;
 
 /// The source of the faults after a fork.
@@ -20,6 +20,10 @@ impl Setup {
     /// Like [`WorldConfig::fork`], and also chooses the later staged faults.
     pub fn fork(&mut self, fork: Fork, ahead: Ahead) {
         self.world.fork(fork, ahead);
+        if ahead == Ahead::Drawn && self.placement().is_some() {
+            // Placement needs the latest build on every node.
+            self.plan.retain(|fault| fault.at <= fork.at || !matches!(fault.what, FaultKind::Install { .. }));
+        }
         let later = match ahead {
             Ahead::Drawn => draw_staged(&Randomness::new(self.seed, fork.branch), &self.world),
             Ahead::Planned => return,

@@ -8,6 +8,7 @@ mod consensus;
 mod cron;
 mod forks;
 mod habits;
+mod placement;
 mod setup;
 mod staged;
 
@@ -29,9 +30,10 @@ pub use brokers::{BrokerSetup, TimedPublish};
 pub use cron::{Cron, SimZone};
 pub use forks::Ahead;
 pub use habits::{Habits, TopicModel};
+pub use placement::{LARGE, PLACED, PlacementSetup, PlacementStep};
 pub use setup::Setup;
 
-/// Maximum number of nodes in a run.
+/// Maximum number of nodes in a run without placement.
 pub const NODES_MAX: u32 = 7;
 /// Maximum number of groups in a run.
 pub const GROUPS_MAX: u32 = 8;

@@ -105,6 +105,7 @@ impl Setup {
     /// Gives the run brokers if its seed draws them.
     pub(crate) fn draw_brokers(&mut self) {
         self.broker = BrokerSetup::draw(&mut self.world);
+        self.draw_placement();
     }
 
     /// Returns this run with `world` in place of its own.

@@ -344,6 +344,24 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "WithdrawnStays",
         "a cancelled or refused event never arrives, nor does an instant of a paused schedule",
     ),
+    (
+        "DropOnlyWhenReplaced",
+        "a voter deletes its replica only after a majority of its successors is in the next epoch",
+    ),
+    (
+        "DroppedNeverVotes",
+        "a node that gets a dropped group again votes in no epoch in which it voted before",
+    ),
+    ("FoundedOnce", "a group id is founded once, and never used again"),
+    ("LoadKept", "a topic under full load stores every accepted event, and no more than were sent"),
+    ("OneMoveAGroup", "a group has one learner at most, and a node is the learner of one group at most"),
+    (
+        "PlacementSettles",
+        "after the faults, every group has its voters on active nodes, and a zone's nodes differ by one replica",
+    ),
+    ("RetiredEmpty", "no partition is routed to a retired group"),
+    ("SpaceReturns", "a node deletes the replicas and archives of the groups that it has left"),
+    ("ZonesApart", "after the faults, a group's voters are in as many zones as possible"),
 ];
 
 #[cfg(test)]

@@ -59,7 +59,8 @@ use crate::time::WorldTime;
 /// An event in the simulated world, as passed to oracles.
 #[derive(Debug)]
 pub enum Observed<'a> {
-    /// The first observation of a run.
+    /// The first observation of a run. Under placement it is repeated with just the new groups, whenever
+    /// some are founded.
     Begin {
         /// Every node, ascending.
         nodes: &'a [NodeId],
@@ -438,7 +439,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 47] = [
+pub(crate) const OF_THE_WORLD: [&str; 56] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "Addressed",
@@ -452,32 +453,40 @@ pub(crate) const OF_THE_WORLD: [&str; 47] = [
     "CronOnce",
     "DeadOnRequest",
     "DrainEnds",
+    "DropOnlyWhenReplaced",
+    "DroppedNeverVotes",
     "EndpointLimits",
     "ErrorKeepsState",
     "FateTrue",
     "FilterExact",
     "ForwardArrivesOnce",
+    "FoundedOnce",
     "GonePauses",
     "Heals",
     "KeyPlacement",
+    "LoadKept",
     "NeverPanics",
     "NodeLeaves",
     "NotBeforeDue",
+    "OneMoveAGroup",
     "OneWebhookKey",
     "PanicHalts",
     "PartitionsConverge",
     "PatternExact",
     "PayloadIntact",
+    "PlacementSettles",
     "PublishOnce",
     "ReadsComplete",
     "RepliesFollow",
     "RestoreEqualsBackup",
     "RestoreKeepsState",
+    "RetiredEmpty",
     "RetryAfterRests",
     "RightsNeeded",
     "RightsSuffice",
     "ScheduleOptionsHold",
     "SecretsHidden",
+    "SpaceReturns",
     "TopicPauseHolds",
     "UsersServed",
     "ValidAccepted",
@@ -486,6 +495,7 @@ pub(crate) const OF_THE_WORLD: [&str; 47] = [
     "WindowHolds",
     "WithdrawnStays",
     "Workload",
+    "ZonesApart",
 ];
 
 /// The key under which [`Counts`] records linearizability searches without a verdict.
@@ -499,7 +509,7 @@ pub trait Oracle: Send {
     /// Processes `seen` and appends any violations to `found`. The run ends at the first violation.
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>);
 
-    /// Records the consensus protocol of each group. Called once, before [`Observed::Begin`].
+    /// Records the consensus protocol of each group. Called before each [`Observed::Begin`].
     fn observe_protocols(&mut self, protocols: &Protocols) {
         let _ = protocols;
     }
@@ -508,6 +518,11 @@ pub trait Oracle: Send {
     /// `needed`. Called only for applications that keep no history.
     fn observe_references(&mut self, group: GroupId, op: Op, needed: Op) {
         let _ = (group, op, needed);
+    }
+
+    /// Records that the manifest of `node` has gained an empty replica of `group`, or lost its replica.
+    fn observe_holding(&mut self, node: NodeId, group: GroupId, is_held: bool) {
+        let _ = (node, group, is_held);
     }
 
     /// Records that the next [`Observed::Crash`] of `node` ends only its process. The disk that it
@@ -623,6 +638,10 @@ impl OracleSet {
 
     pub(crate) fn see_close(&mut self, node: NodeId, peer: NodeId, now: Monotonic) {
         self.oracles.iter_mut().for_each(|oracle| oracle.observe_close(node, peer, now));
+    }
+
+    pub(crate) fn see_holding(&mut self, node: NodeId, group: GroupId, is_held: bool) {
+        self.oracles.iter_mut().for_each(|oracle| oracle.observe_holding(node, group, is_held));
     }
 
     pub(crate) fn see_kill(&mut self, node: NodeId) {

@@ -46,6 +46,12 @@ impl<K: Copy + Eq, V> SmallMap<K, V> {
         }
     }
 
+    pub(super) fn retain(&mut self, keeps: impl Fn(K) -> bool) {
+        let mut keys = self.keys.iter();
+        self.values.retain(|_| keys.next().is_some_and(|key| keeps(*key)));
+        self.keys.retain(|key| keeps(*key));
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (K, &V)> {
         self.keys.iter().copied().zip(&self.values)
     }

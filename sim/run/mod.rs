@@ -331,7 +331,11 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
 
     /// Draws the run of `seed` for this workload, as `swarm` and `replay` do.
     pub fn setup_of_seed(&self, seed: u64) -> Setup {
-        let mut setup = Setup::drawn(self.config_of_seed(seed));
+        let mut world = self.config_of_seed(seed);
+        if self.workload.has_brokers() {
+            world.prepare_for_placement();
+        }
+        let mut setup = Setup::drawn(world);
         if self.workload.has_brokers() {
             setup.draw_brokers();
         }

@@ -69,7 +69,7 @@ type Users = Number<0, 100>;
 
 impl BrokerShape {
     /// Validates the table against the run's groups and length.
-    pub(super) fn read(&self, world: &WorldConfig) -> Result<BrokerSetup, Located> {
+    pub(super) fn read(&self, world: &WorldConfig, is_placed: bool) -> Result<BrokerSetup, Located> {
         let count = |users: Option<Users>| users.map_or(0, Users::get);
         let span = |span: Option<Ns>| span.map_or(0, |span| span.0);
         let mut publishes = Vec::new();
@@ -87,7 +87,8 @@ impl BrokerShape {
             Cron::parse(cron.get_ref(), zone).map_err(|what| Located::at(cron.span(), what))
         };
         let setup = BrokerSetup {
-            groups: self.groups(world)?,
+            placement: None,
+            groups: self.groups(world, is_placed)?,
             tuning: self.tuning,
             partitions: self.partitions.map_or(0, Number::get),
             publish_every_ns: span(self.publish_every),
@@ -122,14 +123,16 @@ impl BrokerShape {
         Ok(setup)
     }
 
-    fn groups(&self, world: &WorldConfig) -> Result<Vec<GroupId>, Located> {
+    fn groups(&self, world: &WorldConfig, is_placed: bool) -> Result<Vec<GroupId>, Located> {
         let ids = self.groups.get_ref();
         let own: Vec<_> = world.groups.iter().filter(|init| ids.contains(&init.group.get())).collect();
         let catalogs = own.iter().filter(|init| init.kind == "catalog").count();
         let partitions = own.iter().filter(|init| init.kind == "events" && init.archive.is_some()).count();
         let problem = if catalogs != 1 || partitions == 0 || catalogs + partitions != ids.len() {
             "list one `catalog` group, and one or more `events` groups that have an archive"
-        } else if own.iter().any(|init| world.nodes != init.voters) {
+        } else if is_placed && own.iter().any(|init| init.voters != own[0].voters) {
+            "each must have the same voters"
+        } else if !is_placed && own.iter().any(|init| world.nodes != init.voters) {
             "every node must be a voter of each"
         } else if own.len() == world.groups.len() {
             "add a [[group]] for the clients, which do not use those of the brokers"

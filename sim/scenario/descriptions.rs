@@ -32,6 +32,8 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
     ("[broker]", BROKER),
     ("publish = [{ }]", PUBLISH),
     ("schedules = [{ }]", SCHEDULE),
+    ("[placement]", PLACEMENT),
+    ("steps = [{ }]", STEP),
     ("[topics]", TOPICS),
     ("[habits]", HABITS),
     ("[expect]", EXPECT),
@@ -113,6 +115,7 @@ const FILE: &[Description] = &[
     ("operator", "table", "(no operator)", "handling of dead-lettered side effects"),
     ("events", "table", "(see its keys)", "client behaviour for groups of kind `events`"),
     ("broker", "table", "(no brokers)", "a broker on every node, and the users who call it"),
+    ("placement", "table", "(none)", "places the brokers' groups on a changing set of up to 120 nodes"),
     ("topics", "table", "(see its keys)", "topic and consumer group settings for groups of kind `events`"),
     ("habits", "table", "(none)", "inconvenient behaviour of clients, workers and sinks"),
     ("fault", "tables", "(none)", "faults to inject, one kind per table"),
@@ -633,4 +636,26 @@ const PUBLISH: &[Description] = &[
 const SCHEDULE: &[Description] = &[
     ("cron", "text", "", "`SECOND MINUTE HOUR * * *`, with `*`, `*/STEP` or a list in each field"),
     ("zone", "word", "\"UTC\"", "UTC, or Sim/Forward or Sim/Back, which change by an hour at 12:00:20"),
+];
+
+const PLACEMENT: &[Description] = &[
+    ("at", "span", "\"0s\"", "time at which the operator turns placement on"),
+    ("users_at", "span", "\"0s\"", "time at which the other users start and create their topics"),
+    ("replicas", "count", "3", "voters of each group"),
+    ("replicas_per_node", "count", "16", "mean replicas on a node, up to which groups are founded"),
+    ("replace_after", "span", "\"10m\"", "time after which a silent node is replaced"),
+    ("move_rate", "bytes", "67108864", "bytes a second at which a move copies an archive; 0 is any rate"),
+    ("zones", "count", "1", "number of zones; a node's zone is its id modulo this"),
+    ("writers", "count", "0", "publishers that send 2 KiB events without a pause"),
+    ("steps", "[{ at, ... }]", "(none)", "changes of nodes; the operator skips one that the cluster refuses"),
+];
+
+const STEP: &[Description] = &[
+    ("at", "span", "", "time of the change"),
+    ("add", "[1, 2]", "(none)", "nodes to add"),
+    ("drain", "[1, 2]", "(none)", "nodes to drain"),
+    ("resume", "[1, 2]", "(none)", "nodes whose drain to cancel"),
+    ("decommission", "[1, 2]", "(none)", "nodes to drain and remove"),
+    ("destroy", "[1, 2]", "(none)", "machines to lose for good, each once all groups can spare it"),
+    ("replicas", "count", "(unchanged)", "new number of voters of each group"),
 ];

@@ -10,6 +10,7 @@ use super::brokers::{BrokerShape, PublishShape, ScheduleShape};
 use super::changes::ChangeShape;
 use super::descriptions::description_of;
 use super::fault_shape::FaultShape;
+use super::placement::{PlacementShape, StepShape};
 use super::shape::{
     ArchiveShape, AsksShape, ClientsShape, ClusterShape, EventsShape, ExpectShape, File, ForkShape,
     GroupShape, HabitsShape, OperatorShape, SinksShape, TopicsShape,
@@ -53,6 +54,8 @@ pub fn keys() -> Vec<Table> {
         table("[broker]", of::<BrokerShape>("")),
         table("publish = [{ }]", of::<PublishShape>("")),
         table("schedules = [{ }]", of::<ScheduleShape>("")),
+        table("[placement]", of::<PlacementShape>("")),
+        table("steps = [{ }]", of::<StepShape>("")),
         table("[topics]", of::<TopicsShape>("")),
         table("[habits]", of::<HabitsShape>("")),
         table("[expect]", of::<ExpectShape>("")),
@@ -139,9 +142,10 @@ mod tests {
             let cluster = if table == "[cluster]" { line } else { "" };
             let rest = match table {
                 "the file" | "[cluster]" | "[[group]]" => String::new(),
-                "[broker]" => format!(
+                "[broker]" | "[placement]" => format!(
                     "archive = {{ chunk_bytes = 4096, chunks_max = 8 }}\n[[group]]\nkind = \"catalog\"\n\
-                     [broker]\ngroups = [2, 3]\n{line}\n"
+                     [broker]\ngroups = [2, 3]\n{}\n{line}\n",
+                    table.replace("[broker]", "")
                 ),
                 table => format!("{table}\n{line}\n"),
             };

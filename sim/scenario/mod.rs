@@ -40,6 +40,7 @@ mod fault_scope;
 mod fault_shape;
 pub(crate) mod files;
 mod keys;
+mod placement;
 mod save;
 pub(crate) mod schema;
 mod shape;
@@ -51,7 +52,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, Protocol};
+use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, PLACED_NODES_MAX, Protocol};
 use toml::Spanned;
 
 use crate::config::{Asks, CLIENTS_MAX, ClockModel, Fork, GROUPS_MAX, NODES_MAX, Setup, WorldConfig};
@@ -98,7 +99,8 @@ impl Scenario {
 
     pub(crate) fn parse(text: &str, kinds: &[&str]) -> Result<Self, Located> {
         let mut file: File = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
-        let nodes = nodes(&file.cluster.nodes)?;
+        let is_placed = file.placement.is_some();
+        let nodes = nodes(&file.cluster.nodes, if is_placed { PLACED_NODES_MAX as u32 } else { NODES_MAX })?;
         let mut config = Setup::from(quiet_config(&nodes, &[]));
         config.seed = file.seed.unwrap_or(1);
         config.faults_ns = file.length.0;
@@ -129,7 +131,7 @@ impl Scenario {
             topics.get_ref().apply(&mut config.topics);
         }
         file.habits.apply(&mut config.habits);
-        config.broker = file.broker.as_ref().map(|broker| broker.read(&config)).transpose()?;
+        config.broker = file.broker.as_ref().map(|broker| broker.read(&config, is_placed)).transpose()?;
         let mut of_clients = config.groups.clone();
         of_clients.retain(|init| config.broker.iter().all(|broker| !broker.groups.contains(&init.group)));
         config.asking = asking(&file.clients, &of_clients)?;
@@ -140,6 +142,7 @@ impl Scenario {
         config.plan.sort_by_key(|fault| fault.at);
         config.staged.sort_by_key(|fault| fault.at);
         config.changes = changes(&file.change, &scope, &config.groups)?;
+        file.placement.iter().try_for_each(|placement| placement.apply(&scope, &mut config))?;
         config.forks = forks(&file.fork)?;
         let checked = config.check_changes();
         checked.map_err(|(place, what)| Located::at(file.change[place].span(), what))?;
@@ -315,13 +318,13 @@ pub fn nodes_up_to(count: u32) -> Vec<NodeId> {
     (1..=u64::from(count)).map(NodeId::new).collect()
 }
 
-fn nodes(shape: &Spanned<NodesShape>) -> Result<Vec<NodeId>, Located> {
-    let count = |count: i64| within(&Spanned::new(shape.span(), count), 1, NODES_MAX, "nodes");
+fn nodes(shape: &Spanned<NodesShape>, most: u32) -> Result<Vec<NodeId>, Located> {
+    let count = |count: i64| within(&Spanned::new(shape.span(), count), 1, most, "nodes");
     match shape.get_ref() {
         NodesShape::Count(found) => Ok(nodes_up_to(count(*found)?)),
         NodesShape::Ids(ids) => {
             count(ids.len() as i64)?;
-            let ids = ids.iter().map(|id| within(&Spanned::new(shape.span(), *id), 1, NODES_MAX, "node"));
+            let ids = ids.iter().map(|id| within(&Spanned::new(shape.span(), *id), 1, most, "node"));
             let ids = ids.collect::<Result<Vec<u32>, _>>()?;
             ascending(&ids, "nodes", shape.span())?;
             Ok(ids.into_iter().map(|id| NodeId::new(u64::from(id))).collect())

@@ -58,6 +58,7 @@ impl fmt::Display for ScenarioText<'_> {
         write_topics(f, config.topics, usual.topics)?;
         write_habits(f, config.habits, usual.habits)?;
         config.broker.iter().try_for_each(|broker| super::brokers::write(f, broker))?;
+        config.placement().map_or(Ok(()), |placement| super::placement::write(f, placement))?;
         config.plan.iter().try_for_each(|fault| write_fault(f, fault))?;
         config.staged.iter().try_for_each(|fault| write_staged(f, fault))?;
         config.changes.iter().try_for_each(|change| write_change(f, change, config))?;

@@ -69,7 +69,7 @@ impl Builder<'_> {
         let nested = match table {
             "the file" => own(format!("[{name}]")).or_else(|| own(format!("[[{name}]]")).map(list)),
             "[[fault]]" | "[[change]]" | "[[group]]" => own(format!("{name} = {{ }}")),
-            "[clients]" | "[broker]" => own(format!("{name} = [{{ }}]")).map(list),
+            "[clients]" | "[broker]" | "[placement]" => own(format!("{name} = [{{ }}]")).map(list),
             _ => None,
         };
         nested.unwrap_or_else(|| self.plain(table, key))

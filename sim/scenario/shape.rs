@@ -9,6 +9,7 @@ use super::brokers::BrokerShape;
 use super::changes::ChangeShape;
 use super::error::Located;
 use super::fault_shape::FaultShape;
+use super::placement::PlacementShape;
 use super::value::{
     CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, PayloadBytes, Protocol, Share, Timer,
     Word, seed,
@@ -42,6 +43,7 @@ pub(super) struct File {
     pub(super) operator: OperatorShape,
     pub(super) events: Option<Spanned<EventsShape>>,
     pub(super) broker: Option<BrokerShape>,
+    pub(super) placement: Option<PlacementShape>,
     pub(super) topics: Option<Spanned<TopicsShape>>,
     #[serde(default)]
     pub(super) habits: HabitsShape,

@@ -64,12 +64,14 @@ fn a_field_with_one_value_is_found_at_any_depth() {
 #[test]
 fn seeds_vary_every_setting() {
     let mut values = Values::default();
-    for mut setup in setups(80) {
+    let placed = crate::config::PLACED.take(10).map(|seed| simulation().setup_of_seed(seed));
+    for mut setup in setups(80).chain(placed) {
         (setup.plan, setup.changes, setup.staged) = Default::default();
         values.note("setup", &setup);
     }
     // Besides the faults, these bound or script a run. None of them configures a node.
     let exempt = [
+        "setup.broker.placement.writers",
         "setup.broker.publishes",
         "setup.staged",
         "setup.world.changes",

@@ -23,6 +23,10 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) node: NodeId,
     /// The running process, if any.
     pub(super) process: Option<Process<A>>,
+    /// True if it never boots again.
+    pub(super) is_destroyed: bool,
+    /// The groups that its manifest was last seen to list.
+    pub(super) stored: Vec<GroupId>,
     /// Number of boots so far.
     pub(super) boot: u64,
     pub(super) disk: SimDisk,
@@ -99,6 +103,8 @@ impl<T: Copy> Armed<T> {
 pub(super) struct Process<A: ChrApplication> {
     pub(super) node: Node<A, MarkCounts>,
     pub(super) status: NodeStatus,
+    /// Under placement, the version of the stored assignment and the number of its groups.
+    pub(super) assignment: Option<(u64, usize)>,
 }
 
 /// The most inputs held for a paused process, which models full socket buffers.
@@ -114,6 +120,8 @@ impl<A: ChrApplication> Machine<A> {
         Self {
             node,
             process: None,
+            is_destroyed: false,
+            stored: Vec::new(),
             boot: 0,
             disk: SimDisk::new(node.get(), config.disk, randomness),
             write_limit: config.disk_writes_max.map(WriteLimit::new),
@@ -304,7 +312,7 @@ impl<A: ChrApplication> Process<A> {
         if let Some(entries) = config.snapshot_threshold {
             node = node.with_snapshot_threshold(entries);
         }
-        Self { node, status: NodeStatus::default() }
+        Self { node, status: NodeStatus::default(), assignment: None }
     }
 
     /// Returns the last known status of each replica that has since entered another epoch.
@@ -340,16 +348,13 @@ impl<A: ChrApplication> Process<A> {
         let all_are_known = self.status.phase == Phase::Running
             && !(found_no_space || self.status.full)
             && self.status.waiting.is_empty()
+            && self.assignment.is_none_or(|(_, groups)| groups == self.status.groups.len())
             && self.status.amnesia.as_ref() == self.node.amnesia();
         if all_are_known && self.refresh_replicas(changed) {
             return;
         }
         let status = self.node.status();
-        for (index, group) in status.groups.iter().enumerate() {
-            if self.status.groups.get(index) != Some(group) {
-                changed.push(*group);
-            }
-        }
+        changed.extend(status.groups.iter().filter(|group| !self.status.groups.contains(group)));
         self.status = status;
     }
 

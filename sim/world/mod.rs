@@ -36,7 +36,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::engine::{DiskOpId, FormatError, Identity, format_with};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Effects, GroupStatus, Message, Reply, Request, Route};
-use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, View};
+use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, Protocols, View};
 
 use agenda::Agenda;
 use brokers::{BrokerEvent, Brokers};
@@ -79,6 +79,9 @@ const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;
 pub struct World<A: ChrApplication, W> {
     config: Arc<Setup>,
     nodes: Arc<[NodeId]>,
+    /// The configuration's groups, then those that placement has founded, ascending.
+    groups: Arc<Vec<GroupInit>>,
+    protocols: Protocols,
     application: A,
     workload: W,
     randomness: Randomness,
@@ -276,6 +279,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, &config.groups, &config.nodes));
         let mut world = Self {
             nodes: config.nodes.iter().copied().collect(),
+            groups: Arc::new(config.groups.clone()),
+            protocols: config.consensus.clone(),
             config: Arc::new(config),
             application,
             workload,
@@ -495,7 +500,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     fn format(&mut self, index: usize) -> Result<(), FormatError> {
         let config = Arc::clone(&self.config);
         let node = self.machines[index].node;
-        let groups: Vec<GroupInit> = config.hosted_by(node).cloned().collect();
+        let is_own = |init: &&GroupInit| self.is_placed(init.group) || config.hosts(init).contains(&node);
+        let groups: Vec<GroupInit> = config.groups.iter().filter(is_own).cloned().collect();
+        self.machines[index].stored = groups.iter().map(|init| init.group).collect();
         let identity = Identity { cluster: config.groups[0].cluster, node, groups };
         for op in format_with(&identity, &config.consensus)? {
             self.oracles.see(self.now, &Observed::DiskSubmitted { node, op: &op });
@@ -557,7 +564,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn group_index(&self, group: GroupId) -> Option<usize> {
-        self.config.groups.binary_search_by_key(&group, |init| init.group).ok()
+        self.groups.binary_search_by_key(&group, |init| init.group).ok()
     }
 }
 

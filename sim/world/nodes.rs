@@ -26,7 +26,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Boots a process on the machine, unless one is running.
     pub(super) fn start(&mut self, index: usize) {
         let machine = &mut self.machines[index];
-        if machine.process.is_some() {
+        if machine.process.is_some() || machine.is_destroyed {
             return;
         }
         machine.boot += 1;
@@ -125,6 +125,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         self.trace.effects(index, &effects);
         let found = self.check_execution(index);
+        self.note_stored_groups(index);
+        self.note_founded_groups();
         let Some(process) = &self.machines[index].process else { return };
         let (status, changed) = (&process.status, self.changed.as_slice());
         let seen = Observed::Step { node, effects: &effects, status, changed };
@@ -253,7 +255,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.oracles.see_references(status.group, op, needed);
             }
             let Some(halt) = process.node.halted(status.group) else { continue };
-            match self.workload.skips_after(&self.config.groups[group]) {
+            match self.workload.skips_after(&self.groups[group]) {
                 Some(after_ns) if !self.operators[group] => {
                     self.operators[group] = true;
                     self.agenda.put(self.now.after(after_ns), Item::Operator { group });
@@ -286,7 +288,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Acts as the operator of a halted group: asks a halted primary to skip the event that
     /// panicked.
     pub(super) fn handle_halted_group(&mut self, group: usize) {
-        let id = self.config.groups[group].group;
+        let id = self.groups[group].group;
         let running = |index: &usize| !self.is_lost(self.machines[*index].node);
         let standing = |index: usize| {
             let process = self.machines[index].process.as_ref()?;
@@ -300,7 +302,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.step_node(index, Input::Order { route: OPERATOR, order });
             }
         }
-        let after_ns = self.workload.skips_after(&self.config.groups[group]);
+        let after_ns = self.workload.skips_after(&self.groups[group]);
         if let Some(after_ns) = after_ns.filter(|_| self.operators[group]) {
             self.agenda.put(self.now.after(after_ns), Item::Operator { group });
         }
@@ -308,7 +310,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Acts as the operator: activates the latest schema if it is not active yet.
     pub(super) fn activate(&mut self, group: usize) {
-        let init = &self.config.groups[group];
+        let init = &self.groups[group];
         let (id, Some(again_ns)) = (init.group, self.workload.activates_at(init)) else { return };
         self.agenda.put(self.now.after(again_ns), Item::Activation { group });
         // The primary checks the builds of the members. Only the operator knows the builds of nodes

@@ -103,7 +103,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn question(&self, group: GroupId, draw: &mut Draw) -> Option<Blob> {
-        let init = self.config.groups.iter().find(|init| init.group == group)?;
+        let init = self.groups.iter().find(|init| init.group == group)?;
         self.workload.question(init, draw)
     }
 
@@ -176,8 +176,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Starts the final reads: every replica must answer a few lookups and queries.
     pub(super) fn read_on_every_node(&mut self) {
-        let config = std::sync::Arc::clone(&self.config);
-        for init in &config.groups {
+        for init in std::sync::Arc::clone(&self.groups).iter() {
             for node in self.members(init) {
                 if self.is_lost(node) {
                     continue;

@@ -79,7 +79,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Stage::Probing if idle && brokers_are_done => self.stage = Stage::Converging,
             Stage::Converging if self.has_converged() => {
                 let is_blocked = |init| self.blocked_change(init).is_some();
-                if self.has_halted_nodes() || self.config.groups.iter().any(is_blocked) {
+                if self.has_halted_nodes() || self.groups.iter().any(is_blocked) {
                     self.finish_stalled(&[]);
                     return;
                 }
@@ -118,7 +118,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Records the progress of learners that copy the archive, which can take long on a slow disk.
     fn note_copied(&mut self) {
-        if self.config.groups.iter().all(|init| self.wanted_change(init).is_none()) {
+        if self.groups.iter().all(|init| self.wanted_change(init).is_none()) {
             return;
         }
         let statuses = self.machines.iter().filter_map(|machine| Some(&machine.process.as_ref()?.status));
@@ -141,7 +141,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Has the first client of each group send one request under a new client id.
     fn probe(&mut self) {
         self.stage = Stage::Probing;
-        for group in 0..self.config.groups.len() {
+        for group in 0..self.groups.len() {
             let Some(index) = self.sessions.iter().position(|session| session.group == group) else {
                 continue;
             };
@@ -151,9 +151,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn finish(&mut self) {
-        let config = Arc::clone(&self.config);
+        let groups = Arc::clone(&self.groups);
         let mut found = Vec::new();
-        for (init, execution) in config.groups.iter().zip(&self.executions) {
+        for (init, execution) in groups.iter().zip(&self.executions) {
             for voter in self.members(init).into_iter().filter(|voter| !self.is_lost(*voter)) {
                 let Some(process) = &self.machine(voter).process else { continue };
                 let Some(state) = process.node.state(init.group) else { continue };
@@ -169,6 +169,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let differs = known.end(execution.memberships());
             found.extend(differs.map(|what| Violation::new("ConfigEqualsLog", what).of(group)));
         }
+        // A retired group may stop between entering an epoch and applying its entry.
+        found.retain(|violation| violation.group.is_none_or(|group| !self.is_retired(group)));
         found.into_iter().for_each(|violation| self.oracles.report(violation));
         self.skip_pending_faults();
         self.trace.note(self.now, Entity::World, "end", [self.steps, self.operations], "converged");
@@ -178,7 +180,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Ends a run that cannot recover because it lost more than the fault budget allows.
     fn finish_stalled(&mut self, stalls: &[Stall]) {
-        let of_changes = self.config.groups.iter().filter_map(|init| self.stall_of_change(init));
+        let of_changes = self.groups.iter().filter_map(|init| self.stall_of_change(init));
         let stalls = &stalls.iter().copied().chain(of_changes).collect::<Vec<_>>();
         self.tally.stalled += 1;
         self.stall = Some(self.describe_stall());
@@ -198,7 +200,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let lacks = self.missing(init).map(|op| format!(", and op {op} is missing")).unwrap_or_default();
             what(init).map(|what| format!("group {}: {what}{lacks}", init.group))
         };
-        let groups = self.config.groups.iter().filter_map(of_group);
+        let groups = self.groups.iter().filter_map(of_group);
         let halted = self.nodes.iter().filter(|node| self.has_halted(**node));
         let halted = halted.map(|node| format!("node {node} halted because its disk is corrupt"));
         groups.chain(halted).collect::<Vec<_>>().join("; ")
@@ -210,7 +212,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// A stuck group must name a missing entry or snapshot, or have lost its quorum.
     fn justified_stalls(&self) -> Option<Vec<Stall>> {
         let mut stalls = Vec::new();
-        for init in self.config.groups.iter().filter(|init| self.difference(init).is_some()) {
+        for init in self.groups.iter().filter(|init| self.difference(init).is_some()) {
             // Without a quorum no progress is possible, whatever else is missing.
             if self.has_lost_quorum(init) || self.has_lost_state(init) {
                 continue;
@@ -263,13 +265,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn has_converged(&self) -> bool {
-        self.config.groups.iter().all(|init| self.difference(init).is_none())
+        self.groups.iter().all(|init| self.difference(init).is_none())
     }
 
     /// Describes why a group has not converged, or returns `None` if it has.
     fn difference(&self, init: &GroupInit) -> Option<String> {
         let mut first: Option<(NodeId, GroupStatus)> = None;
         let mut primaries = 0;
+        if self.is_retired(init.group) {
+            return None;
+        }
         if self.has_lost_quorum(init) {
             return Some("quorum: too many of the group's nodes have halted or lost their disks".to_owned());
         }
@@ -280,7 +285,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let members = self.members(init);
         for voter in members.iter().filter(|member| !self.has_halted(**member)) {
             if self.is_lost(*voter) {
-                if self.has_detected_rollback(*voter) {
+                if self.has_detected_rollback(*voter) || self.machine(*voter).is_destroyed {
                     continue;
                 }
                 return Some(format!("node {voter} has not detected that its disk was wiped or rolled back"));
@@ -371,7 +376,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Describes everything that the run is still waiting for.
     fn cause(&self) -> String {
         let mut cause = String::new();
-        for (init, execution) in self.config.groups.iter().zip(&self.executions) {
+        for (init, execution) in self.groups.iter().zip(&self.executions) {
             if let Some(what) = self.difference(init) {
                 let _ = write!(cause, "group {}: {what}; ", init.group);
                 // An application that keeps waking up never lets its replicas converge.

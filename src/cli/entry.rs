@@ -71,7 +71,11 @@ pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
     };
     let at = args.at.op.map_or(At::Time(Timestamp::from_nanos(nanos)), |op| At::Op(Op::new(op)));
     let mut why = anyhow::Error::from(ClientError::NoAddress);
-    for address in &args.nodes.nodes {
+    // With placement, none of the given nodes may hold the group.
+    let find =
+        |address: &_| args.nodes.connector().find_holder(*address, args.nodes.timeout(), args.group).ok();
+    let mut addresses = std::collections::VecDeque::from(args.nodes.nodes.clone());
+    while let Some(address) = &addresses.pop_front() {
         let look_up = LookUp { group: args.group, sought: at.into() };
         why = match args.nodes.connector().look_up(*address, args.nodes.timeout(), look_up) {
             Ok(LookupResult::Entries(entries)) => match entries.first() {
@@ -89,6 +93,9 @@ pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
                 anyhow!("{address} is repairing the entry from its peers; try again")
             }
             Ok(LookupResult::Refused) => {
+                if args.nodes.nodes.contains(address) {
+                    addresses.extend(find(address).filter(|found| !args.nodes.nodes.contains(found)));
+                }
                 anyhow!(
                     "{address} has no such group, is not ready, or is overloaded; check --consensus-group \
                      against `chronon status`, then try again"

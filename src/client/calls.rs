@@ -125,7 +125,8 @@ impl Connector {
                     why
                 }
                 Ok(Some(Answer::UnknownGroup)) => {
-                    return Err(ClientError::UnknownGroup { group: order.group.get() });
+                    primary_at = Some(self.find_holder(address, patience, order.group)?);
+                    format!("{address} does not hold the group")
                 }
                 Ok(Some(Answer::NotPrimary { primary, .. })) => {
                     primary_at = self.resolve_node(address, patience, primary).filter(|at| *at != address);
@@ -163,6 +164,33 @@ impl Connector {
         report.peers.iter().find(|peer| peer.node == node.get())?.requests.as_ref()?.parse().ok()
     }
 
+    /// Finds a node that holds `group`, among the peers of the node at `address`. With placement, a
+    /// node holds only some groups.
+    ///
+    /// # Errors
+    /// [`ClientError::UnknownGroup`] if no peer that answers holds it.
+    pub fn find_holder(
+        &self,
+        address: SocketAddr,
+        timeout: Duration,
+        group: GroupId,
+    ) -> Result<SocketAddr, ClientError> {
+        let holds = |at: &SocketAddr| {
+            self.status(*at, timeout).is_ok_and(|report| {
+                report.groups.iter().any(|own| own.group == group.get() && own.role != "outside")
+            })
+        };
+        let peers = self
+            .status(address, timeout)
+            .into_iter()
+            .flat_map(|report| report.peers)
+            .filter(|peer| peer.linked);
+        peers
+            .filter_map(|peer| peer.requests?.parse().ok())
+            .find(holds)
+            .ok_or(ClientError::UnknownGroup { group: group.get() })
+    }
+
     fn query_about<A: Decode<()>>(
         &self,
         config: &ClientConfig,
@@ -175,7 +203,8 @@ impl Connector {
         let query = Query { number: 0, group, about, body: Blob::from(codec::encode(question)), freshness };
         check_length(&query.body)?;
         let (mut last, mut refusals) = (None, Refusals::default());
-        for address in config.in_turn() {
+        let (mut in_turn, mut holder) = (config.in_turn(), None);
+        while let Some(address) = holder.take().or_else(|| in_turn.next()) {
             let left = config.request_timeout.saturating_sub(start.elapsed());
             if left.is_zero() {
                 break;
@@ -189,7 +218,8 @@ impl Connector {
                         .map_err(|error| ClientError::Protocol { what: error.to_string() });
                 }
                 Ok(Some(QueryAnswer::UnknownGroup)) => {
-                    return Err(ClientError::UnknownGroup { group: group.get() });
+                    holder = Some(self.find_holder(address, config.attempt_timeout, group)?);
+                    format!("{address} does not hold the group")
                 }
                 Ok(Some(QueryAnswer::Malformed)) => {
                     let what = "the group's application cannot decode the query".to_owned();

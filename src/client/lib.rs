@@ -120,6 +120,14 @@ impl ClientConfig {
         self.addresses.iter().copied().cycle().skip(self.last_answered.0.load(Ordering::Relaxed))
     }
 
+    /// Returns the index of an address, which is added if it is new.
+    fn index_of(&mut self, address: SocketAddr) -> usize {
+        self.addresses.iter().position(|known| *known == address).unwrap_or_else(|| {
+            self.addresses.push(address);
+            self.addresses.len() - 1
+        })
+    }
+
     fn note_answer(&self, from: SocketAddr) {
         if let Some(place) = self.addresses.iter().position(|address| *address == from) {
             self.last_answered.0.store(place, Ordering::Relaxed);

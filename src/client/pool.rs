@@ -195,6 +195,10 @@ impl SessionPool {
                 self.fail_over(None, &what);
                 return;
             }
+            // The remaining frames are from a node that the pool has left.
+            if self.link.is_none() {
+                return;
+            }
         }
     }
 
@@ -240,17 +244,22 @@ impl SessionPool {
         if self.nodes.contains_key(&node) {
             return;
         }
-        let addresses = &mut self.config.addresses;
-        let Some(found) =
-            self.connector.resolve_node(addresses[self.address], self.config.attempt_timeout, node)
-        else {
-            return;
+        let asked = self.config.addresses[self.address];
+        if let Some(found) = self.connector.resolve_node(asked, self.config.attempt_timeout, node) {
+            let index = self.config.index_of(found);
+            self.nodes.insert(node, index);
+        }
+    }
+
+    /// Fails over to a node that holds the group. Returns false if there is none.
+    fn move_to_holder(&mut self) -> bool {
+        let asked = self.config.addresses[self.address];
+        let Ok(found) = self.connector.find_holder(asked, self.config.attempt_timeout, self.group) else {
+            return false;
         };
-        let index = addresses.iter().position(|known| *known == found).unwrap_or_else(|| {
-            addresses.push(found);
-            addresses.len() - 1
-        });
-        self.nodes.insert(node, index);
+        self.fail_over(None, "the node does not hold the group");
+        self.address = self.config.index_of(found);
+        true
     }
 
     /// Fails over to the given node or the next one, and marks all unanswered requests for
@@ -293,6 +302,9 @@ impl SessionPool {
             }
             REPLIES => {
                 let replies: Vec<Reply> = codec::decode(&frame.body).map_err(|error| error.to_string())?;
+                if replies.iter().any(|reply| reply.answer == Answer::UnknownGroup) && self.move_to_holder() {
+                    return Ok(());
+                }
                 let mut redirect = None;
                 for reply in replies {
                     redirect = self.answer(reply, completions).or(redirect);

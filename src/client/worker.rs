@@ -124,14 +124,23 @@ impl Worker {
                     return Err(ClientError::Stale { what });
                 }
                 Ok(WorkAnswer::UnknownGroup) => {
-                    return Err(ClientError::UnknownGroup { group: group.get() });
+                    let holder = self.connector.find_holder(address, self.config.attempt_timeout, group)?;
+                    self.config.index_of(holder);
+                    format!("{address} does not hold the group")
                 }
                 Ok(WorkAnswer::Halted(halt)) => {
                     return Err(ClientError::Declined {
                         what: format!("group {group} {}", describe_halt(&halt)),
                     });
                 }
-                Ok(WorkAnswer::NotPrimary { .. }) => format!("{address} is not the group's primary"),
+                Ok(WorkAnswer::NotPrimary { primary, .. }) => {
+                    if let Some(found) =
+                        self.connector.resolve_node(address, self.config.attempt_timeout, primary)
+                    {
+                        self.config.index_of(found);
+                    }
+                    format!("{address} is not the group's primary")
+                }
                 Ok(WorkAnswer::Busy) => format!("{address} was busy"),
                 Ok(answer) => return Ok(answer),
                 Err(error) if refusals.is_final(address, &error, &self.config.addresses) => {

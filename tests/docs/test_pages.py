@@ -157,6 +157,9 @@ class Commands(unittest.TestCase):
     def test_getting_started_cluster(self) -> None:
         self.run_page("docs/getting-started-cluster.md", CLUSTER_PORTS)
 
+    def test_placement(self) -> None:
+        self.run_page("docs/operations/placement.md", (*CLUSTER_PORTS, 8084, 9004, 9104, 9204))
+
     def test_security(self) -> None:
         self.run_page("docs/security.md", CLUSTER_PORTS)
 

@@ -14,7 +14,7 @@ use crate::time::{SECOND, WorldTime};
 pub(crate) struct Placement {
     /// The number of groups that each member of any group leads.
     pub led: BTreeMap<NodeId, usize>,
-    /// False if a member has lost its disk. The balancer then waits for an operator.
+    /// False if a node has lost its disk. The balancer then waits for an operator.
     pub is_whole: bool,
 }
 
@@ -34,7 +34,7 @@ impl Cluster {
     pub(super) fn new(setup: &BrokerSetup, machines: usize) -> Self {
         let remaining = setup.removes_one_of(machines).then(|| machines - 1);
         // The shipped balancer needs minutes, and a removed node may keep it from acting.
-        let interval = tuning::balance(setup).filter(|_| remaining.is_none());
+        let interval = tuning::balance(setup).filter(|_| remaining.is_none() && setup.placement.is_none());
         let rest_ns = interval.map(|interval| 3 * interval.as_nanos() as u64 + SECOND);
         Self { groups: setup.groups.len(), rest_ns, moved: None, remaining, is_removal_confirmed: false }
     }

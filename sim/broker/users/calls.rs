@@ -17,6 +17,8 @@ pub(super) enum Caller {
     Publisher,
     Editor,
     Operator,
+    Placer,
+    Load,
     /// The two users of the topic that is backed up.
     VaultWriter,
     VaultReader,
@@ -104,7 +106,7 @@ impl Turn<'_> {
             Caller::Officer | Caller::Tenant => {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)
             }
-            Caller::Auditor => {}
+            Caller::Auditor | Caller::Placer | Caller::Load => {}
             Caller::Customer => self.history.customer.asked(&request),
             _ => self.history.asked(self.now, call, &request),
         }

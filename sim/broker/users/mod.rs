@@ -9,17 +9,19 @@ mod consumer;
 mod customer;
 mod editor;
 mod keeper;
+mod load;
 mod officer;
 mod operator;
+mod placer;
 mod publisher;
 mod setup;
 mod tenants;
 
 use chronon_broker::api::{CallId, Item, Refused, Request, Response};
 use chronon_broker::io::Input;
-use chronon_core::types::{GroupId, NodeId};
+use chronon_core::types::{GroupInit, NodeId};
 
-use super::history::History;
+use super::history::{Findings, History};
 use crate::config::BrokerSetup;
 use crate::env::clock::SimClock;
 use crate::random::Draw;
@@ -30,8 +32,10 @@ use consumer::Consumer;
 use customer::Customer;
 use editor::Editor;
 use keeper::Keeper;
+use load::Load;
 use officer::Officer;
 use operator::Operator;
+use placer::Placer;
 use publisher::Publisher;
 use tenants::Tenants;
 
@@ -42,6 +46,8 @@ pub(crate) struct Users {
     calls: Calls,
     machines: usize,
     is_healed: bool,
+    placer: Placer,
+    load: Load,
     operator: Operator,
     publisher: Publisher,
     editor: Editor,
@@ -78,13 +84,15 @@ pub(crate) fn wall_ms(now: WorldTime) -> i64 {
 }
 
 impl Users {
-    pub(crate) fn new(setup: &BrokerSetup, catalog: GroupId, nodes: &[NodeId]) -> Self {
+    pub(crate) fn new(setup: &BrokerSetup, catalog: &GroupInit, nodes: &[NodeId]) -> Self {
         let machines = nodes.len();
         Self {
-            history: History::new(setup, catalog, machines),
+            history: History::new(setup, catalog.group, machines),
             calls: Calls::default(),
             machines,
             is_healed: false,
+            placer: setup.placement.as_ref().map(|of| Placer::new(of, &catalog.voters)).unwrap_or_default(),
+            load: Load::new(setup),
             operator: Operator::new(setup, nodes),
             publisher: Publisher::new(setup),
             editor: Editor::new(setup),
@@ -97,7 +105,20 @@ impl Users {
         }
     }
 
-    pub(crate) fn heal(&mut self, now: WorldTime) {
+    /// Checks that the users of a run with placement have finished.
+    pub(crate) fn owed(&self, findings: &mut Findings) {
+        let pending = self.placer.pending();
+        findings.check("UsersServed", pending.is_none(), || {
+            format!("expected an answer to {pending:?}, but the call keeps failing")
+        });
+        findings.check("UsersServed", self.load.is_done(), || {
+            "expected the writers to find their events, but their calls keep failing".to_owned()
+        });
+    }
+
+    /// Ends the fault phase, in which the nodes `wiped` have lost their disks.
+    pub(crate) fn heal(&mut self, now: WorldTime, wiped: &[NodeId]) {
+        self.operator.note_wiped(wiped);
         self.is_healed = true;
         self.history.healed(now, wall_ms(now));
     }
@@ -114,6 +135,8 @@ impl Users {
             calls,
             machines,
             is_healed,
+            placer,
+            load,
             operator,
             publisher,
             editor,
@@ -135,6 +158,8 @@ impl Users {
         };
         let mut scene = Scene {
             turn,
+            placer,
+            load,
             operator,
             publisher,
             editor,
@@ -175,6 +200,8 @@ impl Users {
 /// The users during one reaction.
 struct Scene<'a> {
     turn: Turn<'a>,
+    placer: &'a mut Placer,
+    load: &'a mut Load,
     operator: &'a mut Operator,
     publisher: &'a mut Publisher,
     editor: &'a mut Editor,
@@ -202,6 +229,11 @@ impl Scene<'_> {
             self.cancel(call);
         }
         self.read_vault();
+        self.placer.tick(&mut self.turn);
+        if now < self.placer.users_at {
+            return;
+        }
+        self.load.tick(&mut self.turn);
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
@@ -291,7 +323,7 @@ impl Scene<'_> {
             turn.history.ledger.answered(&request, &open.items, &result, &mut turn.history.findings);
         } else if open.caller == Caller::Customer {
             turn.history.customer.answered(&request, &result, &mut turn.history.findings);
-        } else {
+        } else if !matches!(open.caller, Caller::Placer | Caller::Load) {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
         match open.caller {
@@ -299,6 +331,8 @@ impl Scene<'_> {
                 self.editor.published(&request, &result, turn);
                 self.publisher.ended(request, result.is_ok());
             }
+            Caller::Placer => self.placer.ended(&result, turn),
+            Caller::Load => self.load.ended(&result, turn),
             Caller::Editor => self.editor.ended(request, &result, turn),
             Caller::Operator => {
                 if matches!((&request, &result), (Request::PauseTopic(_), Ok(_))) {

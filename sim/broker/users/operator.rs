@@ -21,11 +21,15 @@ use crate::time::{MILLISECOND, WorldTime};
 pub(super) struct Operator {
     /// Calls that are repeated until they succeed. The first may be open.
     duties: VecDeque<Request>,
+    /// The wiped nodes, whose removal comes before all else.
+    wiped: Vec<NodeId>,
     /// The duties that begin when the faults have ended.
     last_duties: Vec<Request>,
     /// Calls that are tried once, so that the brokers must finish an interrupted one.
     repairs: VecDeque<Request>,
     has_set_up: bool,
+    /// True if the run has users who need the latest schema.
+    needs_activation: bool,
     every_ns: u64,
     /// The partitions of [`SCRATCH`].
     partitions: u32,
@@ -53,18 +57,26 @@ impl Operator {
             last_duties.push(create(SCRATCH, setup.partitions, 0));
         }
         if setup.removes_one_of(nodes.len()) {
-            let change = NodeChange::Leave { node: *draw.pick(nodes) };
-            last_duties.push(ChangeNodes { change, timeout: Duration::from_secs(5) }.into());
+            last_duties.push(removal(*draw.pick(nodes)));
         }
         Self {
             duties: setup::calls(setup).into(),
+            wiped: Vec::new(),
             last_duties,
             repairs: VecDeque::new(),
             has_set_up: false,
+            needs_activation: setup.customer || setup.partitions > 0,
             every_ns: setup.operator_every_ns,
             partitions: setup.partitions,
             interest,
             calls_at: Some(WorldTime::ZERO),
+        }
+    }
+
+    /// A wiped member never reports its build, so it blocks the activation of a schema until it is removed.
+    pub(super) fn note_wiped(&mut self, nodes: &[NodeId]) {
+        if self.needs_activation {
+            self.wiped = nodes.to_vec();
         }
     }
 
@@ -76,6 +88,7 @@ impl Operator {
         if self.calls_at.is_none_or(|at| at > turn.now) {
             return;
         }
+        self.wiped.drain(..).for_each(|node| self.duties.push_front(removal(node)));
         if turn.is_healed && self.has_set_up {
             self.duties.extend(self.last_duties.drain(..));
         }
@@ -128,6 +141,10 @@ impl Operator {
         };
         self.calls_at = Some(turn.in_about(pause_ns));
     }
+}
+
+fn removal(node: NodeId) -> Request {
+    ChangeNodes { change: NodeChange::Leave { node }, timeout: Duration::from_secs(5) }.into()
 }
 
 fn at_random(interest: Interest, partitions: u32, turn: &mut Turn<'_>) -> Request {

@@ -103,7 +103,7 @@ impl Oracle for ClusterTime {
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
         match seen {
             Observed::Begin { groups, timeouts, .. } => {
-                self.groups = groups.to_vec();
+                self.groups.extend_from_slice(groups);
                 self.tolerance_ns = signed(timeouts.clock_tolerance);
                 self.leap_lasts_ns = timeouts.clock_leap.as_nanos();
                 self.reading_lifetime_ns = READING_LIFETIME_TIMEOUTS * timeouts.abdicate.as_nanos();

@@ -243,6 +243,11 @@ fn check_corrupt_entry(
 }
 
 impl SentMessages {
+    /// Starts anew for another replica on the same node.
+    pub(in crate::oracle) fn forget(&mut self) {
+        *self = Self { compared: self.compared, ..Self::default() };
+    }
+
     /// Checks that the replica has sent no DoViewChange for a view after `view`.
     fn still_in(&mut self, view: u64) -> Result<(), Broken> {
         self.compared.no_straddle += 1;

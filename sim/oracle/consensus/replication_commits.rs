@@ -71,7 +71,7 @@ struct Seen {
 
 /// A set of nodes, as a bit mask of their indexes.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-struct Voters(u16);
+struct Voters(u128);
 
 impl Voters {
     fn add(&mut self, place: usize) {
@@ -266,6 +266,13 @@ impl Group {
         if let Some(seen) = self.seen.get_mut(&(op, hash)) {
             seen.holders.add(place);
         }
+    }
+
+    /// Records that `node` has deleted its log, which `DropOnlyWhenReplaced` checks.
+    pub(in crate::oracle) fn forget_copies_on(&mut self, node: NodeId) {
+        let Some(place) = self.place(node) else { return };
+        self.seen.values_mut().for_each(|seen| seen.holders.remove(place));
+        self.committed.iter_mut().for_each(|committed| committed.holders.remove(place));
     }
 
     /// Records that `node` durably truncated its log after op `above`. Checks that no commit

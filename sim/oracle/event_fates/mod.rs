@@ -122,7 +122,7 @@ impl Oracle for EventFates {
         match seen {
             Observed::Begin { groups, .. } => {
                 let of_events = groups.iter().filter(|init| init.kind == "events");
-                self.groups = of_events.map(|init| (init.group, Ledger::new(init))).collect();
+                self.groups.extend(of_events.map(|init| (init.group, Ledger::new(init))));
             }
             Observed::Applied { group, entry } => {
                 let Some(ledger) = self.groups.get_mut(group) else { return };

@@ -132,6 +132,10 @@ impl Oracle for Admission {
         !matches!(kind, Kind::Disk | Kind::Lost)
     }
 
+    fn observe_holding(&mut self, node: NodeId, group: GroupId, _is_held: bool) {
+        self.nodes.or_default(node).commands.retain(|other| other != group);
+    }
+
     fn invariants(&self) -> &'static [&'static str] {
         &["RefusalJustified", "QueueMoves", "QueryTimely"]
     }

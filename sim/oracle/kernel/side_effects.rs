@@ -87,7 +87,7 @@ impl Oracle for SideEffects {
         match seen {
             Observed::Begin { groups, limits, .. } => {
                 self.limits = **limits;
-                self.groups = groups.iter().map(|init| (init.group, GroupModel::new(init))).collect();
+                self.groups.extend(groups.iter().map(|init| (init.group, GroupModel::new(init))));
             }
             Observed::Start { node, boot } => {
                 self.boots.insert(*node, *boot);

@@ -100,6 +100,10 @@ impl Oracle for ArchiveDurable {
         !matches!(kind, Kind::Step | Kind::Lost)
     }
 
+    fn observe_holding(&mut self, node: NodeId, group: GroupId, _is_held: bool) {
+        self.archives.remove(&(node, group));
+    }
+
     fn invariants(&self) -> &'static [&'static str] {
         &["ArchiveDurable"]
     }

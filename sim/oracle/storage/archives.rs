@@ -269,7 +269,7 @@ impl Oracle for Archives {
     fn observe(&mut self, _at: WorldTime, seen: &Observed<'_>, broken: &mut Vec<Violation>) {
         match seen {
             Observed::Begin { groups, .. } => {
-                self.archiving = groups.iter().map(|init| (init.group, init.archive)).collect();
+                self.archiving.extend(groups.iter().map(|init| (init.group, init.archive)));
             }
             Observed::Start { node, .. } => {
                 self.looks.retain(|(other, _), _| other != node);
@@ -309,6 +309,10 @@ impl Oracle for Archives {
     fn observe_references(&mut self, group: GroupId, _op: Op, needed: Op) {
         let log = self.logs.entry(group).or_default();
         log.needed = log.needed.max(needed.get());
+    }
+
+    fn observe_holding(&mut self, node: NodeId, group: GroupId, _is_held: bool) {
+        self.applied.remove(&(node, group));
     }
 
     fn invariants(&self) -> &'static [&'static str] {

@@ -170,6 +170,11 @@ impl Oracle for RotRepaired {
         matches!(kind, Kind::Disk | Kind::Change | Kind::Rest)
     }
 
+    fn observe_holding(&mut self, node: NodeId, group: GroupId, _is_held: bool) {
+        self.logs.remove(&(node, group));
+        self.nodes.entry(node).and_modify(|disk| disk.corrupt.retain(|corrupt| corrupt.group != group));
+    }
+
     fn invariants(&self) -> &'static [&'static str] {
         &["RotRepaired"]
     }

@@ -71,6 +71,8 @@ pub(in crate::oracle) struct DiskShadow {
     last_ordinal: u64,
     durable_ordinal: u64,
     logs: SmallMap<GroupId, DurableLog>,
+    /// The last ordinal before the records of each group that placement has assigned.
+    taken_up_at: SmallMap<GroupId, u64>,
     /// True if the next crash ends only the process.
     pub keeps_cache: bool,
     pub protocols: Protocols,
@@ -223,6 +225,12 @@ impl DiskShadow {
     /// Returns the durable state of `group`.
     pub(in crate::oracle) fn log(&self, group: GroupId) -> Option<&DurableLog> {
         self.logs.get(group)
+    }
+
+    /// Starts an empty log for `group`. Records that are still in flight belong to the dropped replica.
+    pub(in crate::oracle) fn forget(&mut self, group: GroupId) {
+        self.logs.retain(|other| other != group);
+        self.taken_up_at.insert(group, self.last_ordinal);
     }
 
     /// Records a boot. The new process will read the disk and report its snapshots again.
@@ -469,6 +477,7 @@ impl DiskShadow {
         // The ordinals of the lost records may be reused.
         let cached = self.pending.iter().flat_map(|pending| &pending.flush.records);
         self.last_ordinal = cached.map(|record| record.ordinal).fold(self.durable_ordinal, u64::max);
+        self.taken_up_at.iter_mut().for_each(|(_, at)| *at = self.last_ordinal.min(*at));
     }
 
     /// Records the end offset of a flush that became durable.
@@ -487,6 +496,9 @@ impl DiskShadow {
         self.durable = Some((flush.number, flush.hash));
         for record in &flush.records {
             self.durable_ordinal = self.durable_ordinal.max(record.ordinal);
+            if self.taken_up_at.get(record.group).is_some_and(|at| record.ordinal <= *at) {
+                continue;
+            }
             let log = self.logs.or_default(record.group);
             match &record.kind {
                 RecordKind::Entry(entry) => {

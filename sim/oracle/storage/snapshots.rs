@@ -87,6 +87,10 @@ impl Oracle for SnapshotAtomic {
         }
     }
 
+    fn observe_holding(&mut self, node: NodeId, group: GroupId, _is_held: bool) {
+        self.saved.remove(&(node, group));
+    }
+
     fn invariants(&self) -> &'static [&'static str] {
         &["SnapshotAgree", "SnapshotAtomic"]
     }

@@ -197,6 +197,10 @@ impl Oracle for SpaceReturned {
         }
     }
 
+    fn observe_holding(&mut self, node: NodeId, group: GroupId, _is_held: bool) {
+        self.disks.entry(node).or_default().samples.retain(|sample| sample.group != group);
+    }
+
     fn invariants(&self) -> &'static [&'static str] {
         &["SpaceReturned"]
     }

@@ -35,6 +35,10 @@ fn end_by(config: &mut Setup, ns: u64) {
     config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
     let publishes = config.broker.iter_mut().flat_map(|broker| &mut broker.publishes);
     publishes.for_each(|publish| publish.at = publish.at.min(last));
+    if let Some(placement) = config.broker.as_mut().and_then(|broker| broker.placement.as_mut()) {
+        let steps = placement.steps.iter_mut().map(|(at, _)| at);
+        steps.chain([&mut placement.at, &mut placement.users_at]).for_each(|at| *at = last.min(*at));
+    }
     config.staged.retain(|fault| match fault.what {
         Staged::Rerun { after_ns, .. } => fault.at.as_nanos() + after_ns <= config.world.faults_ns,
         _ => true,
@@ -99,6 +103,7 @@ type Reset = fn(&Setup) -> Setup;
 pub(super) fn resets(config: &Setup) -> Vec<Reset> {
     let all: &[Reset] = &[
         |config| with(config, |own, _| own.broker = None),
+        |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| _ = of.steps.pop())),
         |config| with_brokers(config, |own| own.tuning = 0),
         |config| with_brokers(config, |own| own.publish_every_ns = 0),
         |config| with_brokers(config, |own| own.schedules.clear()),

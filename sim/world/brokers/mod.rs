@@ -4,6 +4,7 @@
 //! The brokers stop once they owe their users nothing more, so that the replicas can converge.
 
 mod outages;
+mod placement;
 mod requests;
 mod step;
 
@@ -20,6 +21,7 @@ use super::settle::Stage;
 use super::{Item, World};
 use crate::broker::history::{Journeys, Placement};
 use crate::broker::host::Host;
+use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
 use crate::broker::users::{Stimulus, Users, wall_ms};
 use crate::config::BrokerSetup;
@@ -37,6 +39,7 @@ pub(super) struct Brokers {
     /// The number of times that each machine's broker has started.
     boots: Vec<u64>,
     users: Users,
+    placed: Option<PlacementHistory>,
     /// The routes of the commands that have reached a node.
     commands: BTreeSet<u64>,
     outage: Option<Outage>,
@@ -67,11 +70,13 @@ pub(super) enum BrokerEvent {
 impl Brokers {
     pub(super) fn new(setup: &BrokerSetup, groups: &[GroupInit], nodes: &[NodeId]) -> Self {
         let catalog = groups.iter().find(|init| init.kind == "catalog" && setup.groups.contains(&init.group));
-        let catalog = catalog.expect("brokers have a catalog").group;
+        let catalog = catalog.expect("brokers have a catalog");
+        let own = groups.iter().filter(|init| setup.groups.contains(&init.group));
         let (hosts, users) = (vec![None; nodes.len()], Users::new(setup, catalog, nodes));
         Self {
             hosts,
             boots: vec![0; nodes.len()],
+            placed: setup.placement.is_some().then(|| PlacementHistory::new(catalog, own)),
             users,
             commands: BTreeSet::new(),
             outage: None,
@@ -87,6 +92,9 @@ impl Brokers {
 
     pub(super) fn logged(&mut self, group: GroupId, entry: &Entry) {
         self.users.history.logged(group, entry);
+        if let Some(placed) = &mut self.placed {
+            placed.logged(group, entry, &mut self.users.history.findings);
+        }
     }
 }
 
@@ -97,6 +105,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         match event {
             BrokerEvent::Tick => {
+                self.destroy_due_machines();
                 self.stimulate(Stimulus::Tick);
                 let pause_ns = self.broker_draw().between(MILLISECOND, TICK_NS_MAX);
                 self.put_broker_event(pause_ns, BrokerEvent::Tick);
@@ -138,9 +147,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         brokers.boots[machine] += 1;
         let (node, boot) = (self.machines[machine].node, brokers.boots[machine]);
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot, 1]).bytes32();
-        let mut config = tuning::config(setup, &self.config, node);
-        config.assumes_no_placement = true;
-        let host = Host::new(setup, config, entropy);
+        let host = Host::new(setup, tuning::config(setup, &self.config, node), entropy);
         brokers.hosts[machine] = Some(host.unwrap_or_else(|error| panic!("{error}")));
         self.feed_broker(machine, 0, Input::ZoneTable("simulated".to_owned()));
         self.put_broker_event(0, BrokerEvent::Status { machine, boot });
@@ -162,7 +169,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     pub(super) fn heal_brokers(&mut self) {
         let Some(brokers) = &mut self.brokers else { return };
-        brokers.users.heal(self.now);
+        let wiped = self.losses.lost.iter().copied().filter(|_| brokers.placed.is_none());
+        brokers.users.heal(self.now, &wiped.collect::<Vec<_>>());
         let lead_ns = brokers.users.history.log_lead_ms(wall_ms(self.now)).max(0) as u64 * MILLISECOND;
         brokers.delay_ns = lead_ns.min(DELAY_NS_MAX);
     }
@@ -177,11 +185,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if !healing_ns.is_multiple_of(SECOND) {
             return false;
         }
-        let placement = self.placement();
+        let (placement, mut owed) = (self.placement(), self.owed_by_placement());
         let Some(brokers) = &mut self.brokers else { return true };
         let is_late = healing_ns >= brokers.delay_ns + self.config.heal_ns / 4 * 3;
         let cannot_wait = brokers.delay_ns == DELAY_NS_MAX;
-        let mut owed = brokers.users.history.owed(self.now, &placement);
+        let is_placed = owed.violations.is_empty();
+        let to_users = brokers.users.history.owed(self.now, &placement);
+        owed.counts.merge(&to_users.counts);
+        owed.violations.extend(to_users.violations);
         if brokers.hosts.iter().flatten().any(|host| host.is_draining) {
             owed.check("DrainEnds", false, || {
                 "expected a broker to finish draining, but it never did".to_owned()
@@ -189,7 +200,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         match owed.violations.into_iter().next() {
             None => brokers.users.history.findings.counts.merge(&owed.counts),
-            Some(_) if cannot_wait || is_late && self.config.beyond_budget => {}
+            Some(_) if cannot_wait && is_placed || is_late && self.config.beyond_budget => {}
             Some(violation) if is_late => self.oracles.report(violation),
             Some(_) => return false,
         }
@@ -232,9 +243,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     fn placement(&self) -> Placement {
         let mut led = BTreeMap::new();
-        let is_own =
-            |group: &GroupId| self.config.broker.as_ref().is_some_and(|setup| setup.groups.contains(group));
-        for init in self.config.groups.iter().filter(|init| is_own(&init.group)) {
+
+        for init in self.config.groups.iter().filter(|init| self.is_of_brokers(init.group)) {
             for node in self.members(init) {
                 let status =
                     self.machine(node).process.as_ref().and_then(|of| of.node.group_status(init.group));
@@ -242,7 +252,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     usize::from(status.is_some_and(|of| of.role == Role::Primary));
             }
         }
-        Placement { is_whole: led.keys().all(|node| !self.is_lost(*node)), led }
+        Placement { is_whole: self.losses.lost.is_empty(), led }
     }
 
     /// Returns the steps of each event that the brokers' users have seen.

@@ -26,13 +26,14 @@ impl Asker {
 
     /// Returns the origin of the request on `route`, if a broker sent it.
     pub(in crate::world) fn on(Route(route): Route) -> Option<Self> {
-        let (machine, boot) = ((route >> 56 & 0xf) as usize, route >> 36 & 0xf_ffff);
+        let (machine, boot) = ((route >> 56 & 0xf | route >> 48 & 0xf0) as usize, route >> 36 & 0xffff);
         (route >> 60 == 1).then_some(Self { machine, boot, id: RequestId(route & ((1 << 36) - 1)) })
     }
 
     /// Returns a route that differs from those of all other requests, clients and readers.
     fn route(self) -> Route {
-        Route(1 << 60 | (self.machine as u64) << 56 | self.boot << 36 | self.id.0)
+        let machine = u64::from((self.machine as u8).rotate_left(4));
+        Route(1 << 60 | machine << 52 | self.boot << 36 | self.id.0)
     }
 
     pub(super) fn subject(self, kind: MessageKind) -> Subject {
@@ -109,7 +110,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns the status of the brokers' groups on a node, unless it is down or paused.
     pub(super) fn local_status(&self, index: usize) -> Option<LocalStatus> {
-        let (machine, groups) = (&self.machines[index], &self.config.broker.as_ref()?.groups);
+        let machine = &self.machines[index];
         let process = machine.process.as_ref().filter(|_| !machine.is_paused())?;
         let is_cut = |from: NodeId, to: NodeId| self.net.is_cut(Endpoint::Node(from), Endpoint::Node(to));
         let peers = self.machines.iter().filter(|peer| peer.node != machine.node).map(|peer| PeerReport {
@@ -121,7 +122,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         });
         let mut report =
             StatusReport::of(self.config.groups[0].cluster, machine.node, &process.node, peers.collect());
-        report.groups.retain(|of| groups.contains(&GroupId::new(of.group)));
+        report.groups.retain(|of| self.is_of_brokers(GroupId::new(of.group)));
+        let groups: Vec<GroupId> = report.groups.iter().map(|of| GroupId::new(of.group)).collect();
         let pinned = groups.iter().filter_map(|group| Some((*group, process.node.pinned_archive(*group)?)));
         Some(LocalStatus {
             report,

@@ -27,6 +27,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupId, Hash, Membership, MembershipChange, NodeId, Op, Quorums};
 
 use super::skipped::Injection;
+use crate::config::PlacementSetup;
 use crate::env::disk::{DiskImage, SimDisk, without_zeros};
 use crate::faults::changes::{Change, Wanted};
 use crate::faults::plan::Damage;
@@ -407,7 +408,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         (group, entry): (GroupId, Hash),
         node: NodeId,
     ) -> bool {
-        let Some(init) = self.config.groups.iter().find(|init| init.group == group) else { return false };
+        let Some(init) = self.groups.iter().find(|init| init.group == group) else { return false };
         let gives_up =
             |change: &Change| matches!(change.what, Wanted::Members(MembershipChange::Outlive { .. }));
         let leaves = |voter: NodeId| {
@@ -420,7 +421,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         };
         let mut others = self.membership(init).voters.iter().filter(|voter| **voter != node);
         let has = |voter: &NodeId| whole.get(voter).is_some_and(|entries| entries.contains(&entry));
-        let stays = others.clone().any(|voter| !leaves(*voter));
+        let stays = others.clone().any(|voter| !leaves(*voter))
+            && self.config.placement().is_none_or(PlacementSetup::keeps_copies);
         stays && others.all(has) && !self.config.changes_of(group).any(gives_up)
     }
 }

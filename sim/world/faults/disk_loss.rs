@@ -117,6 +117,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let others = machine.corrupt_snapshots.len() + machine.corrupt_chunks.len();
             *other != node && (!rotted.is_empty() && !spends_entries || others > 0)
         };
+        if self.config.placement().is_some() {
+            return Some("the disk was left intact: with placement, use a step with `destroy`".to_owned());
+        }
         if self.is_lost(node) {
             return Some("this disk was already lost, so it is not wiped or rolled back again".to_owned());
         }

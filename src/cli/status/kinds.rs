@@ -4,7 +4,7 @@
 //! and answers every other read with `WrongKind`, so one stale read per kind identifies it. The
 //! kind of a halted group, and of a custom application's group, stays unknown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -22,12 +22,17 @@ use super::survey::Survey;
 /// The known kinds, by group.
 pub(crate) type Kinds = BTreeMap<u32, &'static str>;
 
-/// Asks one node that answered, preferably a ready one, for the kinds of its groups.
+/// Asks one holder of each group for its kind, preferably a ready one.
 pub(crate) fn of(survey: &Survey) -> Kinds {
     let mut kinds = Kinds::new();
-    if let Some((address, report)) = survey.own().min_by_key(|(_, report)| !report.ready) {
-        let groups = report.groups.iter().map(|group| group.group);
-        if let Err(error) = probe(&survey.connector, address, groups, &mut kinds) {
+    let (mut nodes, mut asked) = (Vec::from_iter(survey.own()), BTreeSet::new());
+    nodes.sort_by_key(|(_, report)| !report.ready);
+    for (address, report) in nodes {
+        let groups: Vec<u32> =
+            report.groups.iter().map(|group| group.group).filter(|id| asked.insert(*id)).collect();
+        if !groups.is_empty()
+            && let Err(error) = probe(&survey.connector, address, groups, &mut kinds)
+        {
             tracing::debug!(
                 "cannot find out which application each consensus group at {address} runs: {error:#}"
             );
@@ -39,7 +44,7 @@ pub(crate) fn of(survey: &Survey) -> Kinds {
 fn probe(
     connector: &Connector,
     address: SocketAddr,
-    groups: impl Iterator<Item = u32>,
+    groups: Vec<u32>,
     kinds: &mut Kinds,
 ) -> anyhow::Result<()> {
     let (start, reads) = (Instant::now(), reads());
@@ -79,5 +84,5 @@ fn reads() -> [(&'static str, BuiltinQuery); 5] {
     ]
 }
 
-/// The time allowed for all groups together.
+/// The time allowed for all groups of one node.
 const TIMEOUT: Duration = Duration::from_secs(2);

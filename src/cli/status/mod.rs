@@ -5,6 +5,7 @@
 
 pub(crate) mod health;
 mod kinds;
+pub(crate) mod map;
 pub(crate) mod members;
 pub(crate) mod survey;
 mod verdict;
@@ -100,7 +101,7 @@ fn role_name(role: &str, protocol: Protocol) -> &str {
     }
 }
 
-fn or_dash(value: Option<impl ToString>) -> String {
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use chronon_client::{ClientError, Connector};
+use chronon_core::placement::Map;
 use chronon_core::types::Protocol;
 use chronon_wire::status::{ConsensusReport, GroupReport, PeerReport, StatusReport};
 
@@ -19,6 +20,8 @@ pub(crate) struct Survey {
     pub consensus: BTreeMap<SocketAddr, ConsensusReport>,
     /// The connector that reached them.
     pub connector: Connector,
+    /// The placement map, if it was needed to know all groups. Otherwise it is empty.
+    pub map: Map,
 }
 
 impl Survey {
@@ -27,7 +30,12 @@ impl Survey {
     /// A discovered peer gets a quarter of the timeout, because its host may be down, or its
     /// address may be reachable only from inside the cluster.
     pub(crate) fn of_all(nodes: &NodesArgs) -> Self {
-        Self::take(nodes, nodes.timeout() / 4, |_| true)
+        let mut survey = Self::take(nodes, nodes.timeout() / 4, |_| true);
+        let nodes_known = survey.reports().map(|report| report.peers.len() + 1).max().unwrap_or_default();
+        if survey.groups().iter().any(|(_, group)| group.members.len() < nodes_known) {
+            survey.map = super::map::of(&survey, nodes).unwrap_or_default().map;
+        }
+        survey
     }
 
     /// Asks the given nodes, and the peers that they are connected to.

@@ -40,13 +40,22 @@ impl Verdict {
             return Self { health: Health::Unavailable, nodes: 0, down: Vec::new(), groups: 0, problems };
         };
         let groups: Vec<&GroupReport> = survey.groups().into_iter().map(|(_, group)| group).collect();
-        let members = members(survey, &groups);
+        let mut members = members(survey, &groups);
+        members.extend(survey.map.active_nodes().map(|node| node.get()));
         let outages = groups.iter().filter_map(|group| Some((outage(survey, group)?, group.group)));
         let mut problems = by_groups(outages, groups.len());
         // A group whose snapshot is lost has no report on that node, only an entry in `waiting`.
         let waiting = survey.reports().flat_map(|report| &report.waiting).map(|waiting| waiting.group);
-        let lost: BTreeSet<u32> =
-            waiting.filter(|id| groups.iter().all(|group| group.group != *id)).collect();
+        // Under placement, all holders of a group may be down while other nodes answer.
+        let silent = survey
+            .map
+            .groups
+            .values()
+            .filter(|group| group.holders.keys().all(|node| !survey.is_up(node.get())));
+        let lost: BTreeSet<u32> = waiting
+            .chain(silent.map(|group| group.init.group.get()))
+            .filter(|id| groups.iter().all(|group| group.group != *id))
+            .collect();
         let group_count = groups.len() + lost.len();
         problems.extend(by_groups(lost.into_iter().map(|id| ("no usable replica", id)), group_count));
         if group_count == 0 {

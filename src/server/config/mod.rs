@@ -336,12 +336,14 @@ pub fn buffers(settings: &Settings) -> Result<Buffers, ConfigError> {
 
 /// Parses a whole number with an optional unit. As in Kubernetes, `M` and `MB` are decimal, and `Mi`
 /// and `MiB` binary.
-fn parse_size(text: &str) -> Option<usize> {
+pub fn parse_size(text: &str) -> Option<usize> {
     let text = text.trim().to_ascii_lowercase();
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let unit = unit.trim_start();
     let factor = match unit.strip_suffix('b').unwrap_or(unit) {
         "" => 1,
+        "k" => 1_000,
+        "ki" => 1 << 10,
         "m" => 1_000_000,
         "mi" => 1 << 20,
         "g" => 1_000_000_000,

@@ -70,15 +70,18 @@ impl Default for Metrics {
 impl Metrics {
     /// Like [`Metrics::text`], with the groups' protocols and the refused peers.
     pub fn text_with(&self, report: &StatusReport, consensus: &ConsensusReport) -> String {
+        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         self.node.set_consensus(report, consensus);
+        drop(registry);
         self.text(report)
     }
 
     /// Renders all metrics in the Prometheus text format, taking the node's gauges from `report`.
     pub fn text(&self, report: &StatusReport) -> String {
+        // The lock keeps one scrape from seeing the series that another has just cleared.
+        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         self.node.set(report, &self.driver.ages);
         let mut out = String::new();
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         match text::encode(&mut out, &registry) {
             Ok(()) => plain(&out),
             Err(error) => panic!("writing into a string does not fail: {error}"),

@@ -119,6 +119,7 @@ impl NodeMetrics {
 
     pub(super) fn set_consensus(&self, report: &StatusReport, consensus: &ConsensusReport) {
         self.peers_refused.set(consensus.refusals().map(|_| 1).sum());
+        self.protocol.clear();
         for GroupReport { group, .. } in &report.groups {
             let labels =
                 vec![("group", group.to_string()), ("protocol", consensus.protocol(*group).to_string())];
@@ -136,9 +137,24 @@ impl NodeMetrics {
             .set(report.groups.iter().map(|group| i64::from(group.differs_at.is_some())).sum());
         self.starts.set(signed(report.incarnation));
         self.peers_linked.set(report.peers.iter().map(|peer| i64::from(peer.linked)).sum());
-        // The series of former members, and of groups that this node no longer leads, must go.
-        self.lag.clear();
-        self.high_watermark.clear();
+        // The series of former members, and of groups that this node no longer leads or holds, must go.
+        let Self {
+            lag,
+            high_watermark,
+            primary,
+            leader,
+            view,
+            head,
+            applied,
+            side_effects,
+            dead,
+            halted,
+            ..
+        } = self;
+        [lag, high_watermark, primary, leader, view, head, applied, side_effects, dead, halted]
+            .into_iter()
+            .for_each(Family::clear);
+        self.oldest.clear();
         for group in &report.groups {
             for &MemberReport { node, acknowledged, .. } in &group.members {
                 let Some((lag, durable)) = group.lag(node).zip(acknowledged) else { continue };

@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
@@ -48,7 +49,9 @@ class Cluster:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, failure: object, *_: object) -> None:
+        for log in sorted(self.folder.glob("*.log")) if failure else []:
+            print(f"--- {log.name}\n{log.read_text()[-4000:]}", file=sys.stderr)
         for node in list(self.processes):
             self.stop(node, signal.SIGKILL)
 
@@ -62,8 +65,9 @@ class Cluster:
         for node in self.nodes:
             self.ask("format", *self.identity(node), *flags)
 
-    def start(self, node: int, program: Path) -> None:
-        peers = ",".join(f"{peer}={of['peers-listen']}" for peer, of in self.addresses.items())
+    def start(self, node: int, program: Path, known: range | None = None) -> None:
+        """Starts a node that has the addresses of the `known` nodes, or of all."""
+        peers = ",".join(f"{peer}={self.addresses[peer]['peers-listen']}" for peer in known or self.nodes)
         listeners = [f"--{name}={address}" for name, address in self.addresses[node].items()]
         command = [str(program), "serve", *self.identity(node), *listeners, f"--peers={peers}"]
         with (self.folder / f"node-{node}.log").open("ab") as log:
@@ -77,9 +81,9 @@ class Cluster:
         del self.processes[node]
         return status
 
-    def lines(self, *arguments: str, stdin: bytes = b"") -> list[Any]:
+    def lines(self, *arguments: str, stdin: bytes = b"", client: Path | None = None) -> list[Any]:
         """Runs a client command and returns the JSON values that it prints."""
-        command = [str(self.client), "-o", "json", *arguments]
+        command = [str(client or self.client), "-o", "json", *arguments]
         done = subprocess.run(
             command,
             env=self.client_env,
@@ -97,7 +101,7 @@ class Cluster:
         return self.lines(*arguments, stdin=stdin)[-1]
 
     def reports(self) -> list[Any]:
-        """Returns the status of each node, or nothing while one of them does not answer."""
+        """Returns the status of each running node, or nothing while one of them does not answer."""
         for node, process in self.processes.items():
             if process.poll() is not None:
                 log = (self.folder / f"node-{node}.log").read_text()
@@ -106,7 +110,8 @@ class Cluster:
             reports: list[Any] = self.ask("status")
         except Failure:
             return []
-        return reports if all("groups" in report for report in reports) else []
+        reports = [report for report in reports if "groups" in report]
+        return reports if len(reports) == len(self.processes) else []
 
     def wait_ready(self) -> None:
         def is_ready() -> bool:
@@ -117,11 +122,9 @@ class Cluster:
 
     def wait_converged(self) -> None:
         def has_converged() -> bool:
-            states = {
-                tuple((group["applied"], group["digest"]) for group in report["groups"])
-                for report in self.reports()
-            }
-            return len(states) == 1
+            groups = [group for report in self.reports() for group in report["groups"]]
+            states = {(group["group"], group["applied"], group["digest"]) for group in groups}
+            return len(states) == len({group["group"] for group in groups}) > 0
 
         wait_until("all replicas have the same digests", has_converged)
 

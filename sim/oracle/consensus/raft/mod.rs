@@ -101,6 +101,11 @@ impl RaftModel {
         self.replicas.or_default(node).process = Process::default();
     }
 
+    /// Starts anew for another replica on the same node. Its votes still count.
+    pub(in crate::oracle) fn forget(&mut self, node: NodeId) {
+        self.replicas.insert(node, Replica::default());
+    }
+
     /// Records a new epoch. `led` is the leader that committed its membership, with its term.
     pub(in crate::oracle) fn enter(
         &mut self,

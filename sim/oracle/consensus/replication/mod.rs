@@ -580,6 +580,15 @@ impl Oracle for Replication {
         self.disks.or_default(node).keeps_cache = true;
     }
 
+    fn observe_holding(&mut self, node: NodeId, group: GroupId, is_held: bool) {
+        // Records of a dropped replica may still become durable, so its history lasts until the next one.
+        let Some(model) = self.groups.get_mut(group).filter(|_| is_held) else { return };
+        self.disks.or_default(node).forget(group);
+        model.group.forget_copies_on(node);
+        model.said.or_default(node).forget();
+        model.raft.iter_mut().for_each(|raft| raft.forget(node));
+    }
+
     fn invariants(&self) -> &'static [&'static str] {
         &[
             "StateSafety",

@@ -134,6 +134,9 @@ impl Oracle for Suspicion {
                 if !process.is_running {
                     return;
                 }
+                if process.replicas.values().count() > status.groups.len() {
+                    process.replicas.retain(|group| status.groups.iter().any(|own| own.group == group));
+                }
                 let judged = self
                     .check_raft(*node, effects, changed)
                     .and_then(|()| self.step(*node, effects, changed));

@@ -2,6 +2,7 @@
 
 mod archive;
 mod corruption;
+mod holdings;
 mod journal;
 mod large_segments;
 mod layouts;

@@ -1,17 +1,23 @@
 //! `chronon cluster`: shows and changes the cluster's membership, and transfers leadership.
 //!
 //! A membership command derives its steps from the current membership of each group, so it can be
-//! repeated after an interruption.
+//! repeated after an interruption. With placement, it changes the placement map instead.
+
+mod placement;
+mod plan;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chronon_core::node::{AdminOp, AdminRequest};
+use chronon_core::placement::{Map, PlacementError};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
+use self::placement::{DecommissionArgs, DrainArgs, PlacementArgs, WaitArgs};
+use self::plan::PlanArgs;
 use super::events::{self, BackupArgs, RestoreArgs};
 use crate::args::parse_node_id;
 use crate::args::{NodesArgs, parse_group};
@@ -25,7 +31,7 @@ use chronon_server::net::peer_resolver::Place;
 use chronon_wire::status::members;
 use chronon_wire::status::{GroupReport, MemberReport};
 
-/// Add, remove and replace nodes; back up and restore topics.
+/// Add, drain and remove nodes; spread data over them; back up and restore topics.
 ///
 /// Membership commands skip the steps that are already done. If one is interrupted, run it again.
 #[derive(Debug, Subcommand)]
@@ -37,10 +43,11 @@ pub(super) enum ClusterVerb {
     /// Show the cluster's health, and each group's members and their replication progress.
     #[command(after_help = "chronon cluster status --nodes 10.0.0.1:9100")]
     Status(StatusArgs),
-    /// Add a node to every consensus group.
+    /// Add a node to the cluster.
     ///
     /// First format the node with `chronon format --join` and the cluster's --consensus and groups,
-    /// and start it. It copies the log of each group as a learner, and then becomes a voter.
+    /// and start it. It copies the log of each group as a learner, and then becomes a voter. With
+    /// placement, it gets only its share of the groups.
     #[command(visible_alias = "add-node")]
     #[command(after_help = "chronon cluster add 4 --address 10.0.0.4:9200 --nodes 10.0.0.1:9100")]
     Add(AddArgs),
@@ -54,6 +61,24 @@ pub(super) enum ClusterVerb {
     /// --consensus and groups, and start it.
     #[command(after_help = "chronon cluster replace 3 --by 4 --address 10.0.0.4:9200")]
     Replace(ReplaceArgs),
+    /// Spread the consensus groups over the nodes, so that more nodes hold more data.
+    ///
+    /// --replicas turns placement on, which cannot be undone. Without flags, this shows the settings.
+    #[command(after_help = "\
+        chronon cluster placement --replicas 3\n\
+        chronon cluster placement --zone 1=a --zone 2=b --zone 3=c")]
+    Placement(PlacementArgs),
+    /// Show what each node holds, and the moves that are running or planned.
+    #[command(after_help = "chronon cluster plan --groups")]
+    Plan(PlanArgs),
+    /// Move all replicas off a node, which stays in the cluster. Needs placement.
+    #[command(after_help = "\
+        chronon cluster drain 3\n\
+        chronon cluster drain 3 --cancel")]
+    Drain(DrainArgs),
+    /// Move all replicas off a running or dead node, and remove it. Needs placement.
+    #[command(after_help = "chronon cluster decommission 3")]
+    Decommission(DecommissionArgs),
     /// Make a voter the primary of a consensus group, once it has caught up.
     #[command(after_help = "\
         # Make node 2 the primary of group 4\n\
@@ -89,10 +114,11 @@ pub(super) struct AddArgs {
     /// Add the node as a learner, which replicates the log but does not vote.
     #[arg(long)]
     learner: bool,
+    /// With placement, the zone of the new node, such as its rack.
+    #[arg(long, value_name = "ZONE")]
+    zone: Option<String>,
     #[command(flatten)]
-    catch_up: CatchUpArgs,
-    #[command(flatten)]
-    nodes: NodesArgs,
+    wait: WaitArgs,
 }
 
 #[derive(Args, Debug)]
@@ -105,9 +131,7 @@ pub(super) struct RemoveArgs {
     #[arg(long)]
     lost: bool,
     #[command(flatten)]
-    catch_up: CatchUpArgs,
-    #[command(flatten)]
-    nodes: NodesArgs,
+    wait: WaitArgs,
 }
 
 #[derive(Args, Debug)]
@@ -126,9 +150,7 @@ pub(super) struct ReplaceArgs {
     #[arg(long)]
     lost: bool,
     #[command(flatten)]
-    catch_up: CatchUpArgs,
-    #[command(flatten)]
-    nodes: NodesArgs,
+    wait: WaitArgs,
 }
 
 #[derive(Args, Clone, Copy, Debug)]
@@ -158,17 +180,37 @@ pub(super) fn run(verb: &ClusterVerb, output: Format) -> anyhow::Result<Answer> 
         ClusterVerb::Add(args) => add(args),
         ClusterVerb::Remove(args) => remove(args),
         ClusterVerb::Replace(args) => replace(args),
+        ClusterVerb::Placement(args) => placement::configure(args),
+        ClusterVerb::Plan(args) => plan::show(&args.nodes, args.groups),
+        ClusterVerb::Drain(args) => placement::drain(args),
+        ClusterVerb::Decommission(args) => placement::decommission(args),
         ClusterVerb::Transfer(args) => transfer(args),
         ClusterVerb::Backup(args) => events::backup(args),
         ClusterVerb::Restore(args) => events::restore(args),
     }
 }
 
+/// Returns the placement map, if the cluster has one. Otherwise refuses the flag that needs it.
+fn placement_map(wait: &WaitArgs) -> anyhow::Result<Option<Map>> {
+    let view = status::map::of(&Survey::of_connected(&wait.nodes).require_an_answer()?, &wait.nodes);
+    anyhow::ensure!(view.is_some() || !wait.no_wait, "--no-wait: {}", PlacementError::Off);
+    Ok(view.map(|view| view.map))
+}
+
 fn add(args: &AddArgs) -> anyhow::Result<Answer> {
     let (node, address) = (args.node, args.address.to_string());
+    if placement_map(&args.wait)?.is_some() {
+        anyhow::ensure!(!args.learner, "a cluster with placement has no lasting learners; omit --learner");
+        return placement::add(node, address, args.zone.clone(), None, &args.wait);
+    }
+    anyhow::ensure!(args.zone.is_none(), "--zone: {}", PlacementError::Off);
     let mut done = Vec::new();
-    for (_, group) in groups(&args.nodes)? {
-        let by = GroupAdmin { nodes: &args.nodes, catch_up: args.catch_up, group: GroupId::new(group.group) };
+    for (_, group) in groups(&args.wait.nodes)? {
+        let by = GroupAdmin {
+            nodes: &args.wait.nodes,
+            catch_up: args.wait.catch_up,
+            group: GroupId::new(group.group),
+        };
         for change in members::to_join(&group, node, &address, !args.learner) {
             done.push(by.change(change)?);
         }
@@ -179,14 +221,24 @@ fn add(args: &AddArgs) -> anyhow::Result<Answer> {
 
 fn remove(args: &RemoveArgs) -> anyhow::Result<Answer> {
     let node = args.node;
+    if placement_map(&args.wait)?.is_some() {
+        if args.lost {
+            force_removal(&args.wait.nodes, args.wait.catch_up, node)?;
+        }
+        return placement::remove(node, &args.wait);
+    }
     if args.lost {
-        let done = force_removal(&args.nodes, args.catch_up, node)?;
+        let done = force_removal(&args.wait.nodes, args.wait.catch_up, node)?;
         return Ok(answer(&format!("node {node} is no longer a voter in any group"), &done));
     }
-    hint_at_lost(&args.nodes, node)?;
+    hint_at_lost(&args.wait.nodes, node)?;
     let mut done = Vec::new();
-    for (_, group) in groups(&args.nodes)? {
-        let by = GroupAdmin { nodes: &args.nodes, catch_up: args.catch_up, group: GroupId::new(group.group) };
+    for (_, group) in groups(&args.wait.nodes)? {
+        let by = GroupAdmin {
+            nodes: &args.wait.nodes,
+            catch_up: args.wait.catch_up,
+            group: GroupId::new(group.group),
+        };
         for change in members::to_leave(&group, node) {
             done.push(by.change(change)?);
         }
@@ -248,14 +300,27 @@ fn force_removal(nodes: &NodesArgs, catch_up: CatchUpArgs, lost: NodeId) -> anyh
 
 fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
     let (node, new, address) = (args.node, args.by, args.address.to_string());
+    let map = placement_map(&args.wait)?;
     let mut done = if args.lost {
-        force_removal(&args.nodes, args.catch_up, node)?
+        force_removal(&args.wait.nodes, args.wait.catch_up, node)?
     } else {
-        hint_at_lost(&args.nodes, node)?;
+        hint_at_lost(&args.wait.nodes, node)?;
         Vec::new()
     };
-    for (_, group) in groups(&args.nodes)? {
-        let by = GroupAdmin { nodes: &args.nodes, catch_up: args.catch_up, group: GroupId::new(group.group) };
+    if let Some(map) = map {
+        let zone = map.nodes.get(&node).map(|entry| entry.zone.clone());
+        // An earlier run of this command may have removed the old node already.
+        anyhow::ensure!(zone.is_some() || map.nodes.contains_key(&new), PlacementError::UnknownNode(node));
+        anyhow::ensure!(node != new, "a node cannot replace itself; give the new node another id");
+        let old = zone.is_some().then_some(node);
+        return placement::add(new, address, zone, old, &args.wait);
+    }
+    for (_, group) in groups(&args.wait.nodes)? {
+        let by = GroupAdmin {
+            nodes: &args.wait.nodes,
+            catch_up: args.wait.catch_up,
+            group: GroupId::new(group.group),
+        };
         let changes = if args.lost {
             members::to_join(&group, new, &address, true)
         } else {

@@ -1,0 +1,188 @@
+//! Follows the groups that placement founds, moves and retires, and destroys machines for good.
+
+use std::sync::Arc;
+
+use chronon_core::engine::FileId;
+use chronon_core::kernel::ChrApplication;
+use chronon_core::node::Phase;
+use chronon_core::types::{GroupId, GroupInit, Membership, NodeId, Protocol, View};
+
+use super::Brokers;
+use crate::broker::history::Findings;
+use crate::broker::placement::{PlacementHistory, Stored};
+use crate::config::PlacementStep;
+use crate::oracle::Observed;
+use crate::record::trace::Entity;
+use crate::time::WorldTime;
+use crate::words::Words;
+use crate::workload::Workload;
+use crate::world::World;
+use crate::world::execution::Execution;
+use crate::world::members::Memberships;
+
+impl Brokers {
+    pub(in crate::world) fn entered(&mut self, group: GroupId, next: &Membership) {
+        if let Some(placed) = &mut self.placed {
+            placed.entered(group, next, &mut self.users.history.findings);
+        }
+    }
+}
+
+impl<A: ChrApplication, W: Workload<A>> World<A, W> {
+    /// Returns true if brokers use the group: it is one of theirs from the start, or was founded later.
+    pub(super) fn is_of_brokers(&self, group: GroupId) -> bool {
+        let is_founded = self.config.groups.iter().all(|init| init.group != group);
+        self.config.broker.as_ref().is_some_and(|setup| is_founded || setup.groups.contains(&group))
+    }
+
+    /// Returns true if placement chooses the group's members.
+    pub(in crate::world) fn is_placed(&self, group: GroupId) -> bool {
+        self.config.placement().is_some() && self.is_of_brokers(group)
+    }
+
+    pub(in crate::world) fn is_retired(&self, group: GroupId) -> bool {
+        self.placed().is_some_and(|placed| placed.is_retired(group))
+    }
+
+    /// Tells the oracles of the replicas that a node's manifest has gained or lost.
+    pub(in crate::world) fn note_stored_groups(&mut self, index: usize) {
+        let Some(Brokers { placed: Some(placed), users, .. }) = &mut self.brokers else { return };
+        let (machine, findings) = (&mut self.machines[index], &mut users.history.findings);
+        let Some(process) = machine.process.as_mut().filter(|of| of.status.phase == Phase::Running) else {
+            return;
+        };
+        let (node, version) = (machine.node, process.node.assignment_version());
+        if process.assignment.is_none_or(|(known, _)| known != version) {
+            let before = std::mem::replace(&mut machine.stored, process.node.stored_groups());
+            process.assignment = Some((version, machine.stored.len()));
+            for group in before.iter().filter(|group| !machine.stored.contains(group)) {
+                self.trace.note(
+                    self.now,
+                    Entity::Node(node),
+                    "drop",
+                    [node.get(), group.get().into()],
+                    format_args!("node {node} group {group}"),
+                );
+                placed.dropped(node, *group, findings);
+                self.oracles.see_holding(node, *group, false);
+            }
+            for group in machine.stored.iter().filter(|group| !before.contains(group)) {
+                self.trace.note(
+                    self.now,
+                    Entity::Node(node),
+                    "take up",
+                    [node.get(), group.get().into()],
+                    format_args!("node {node} group {group}"),
+                );
+                self.oracles.see_holding(node, *group, true);
+            }
+        }
+        self.changed.iter().for_each(|status| placed.shown(node, status, findings));
+        findings.violations.drain(..).for_each(|found| self.oracles.report(found));
+    }
+
+    /// Starts to check the groups that the catalog has just founded.
+    pub(in crate::world) fn note_founded_groups(&mut self) {
+        let Some(Brokers { placed: Some(placed), .. }) = &mut self.brokers else { return };
+        let founded: Vec<(GroupInit, Protocol)> = std::mem::take(&mut placed.founded);
+        if founded.is_empty() {
+            return;
+        }
+        let first = self.groups.len();
+        for (init, protocol) in founded {
+            self.trace.note(
+                self.now,
+                Entity::World,
+                "found",
+                [init.group.get().into(), 0],
+                format_args!("group {}", init.group),
+            );
+            let words = Words::new(W::describe, std::slice::from_ref(&init));
+            self.executions.push(Execution::new(
+                self.application.clone(),
+                self.workload.invariant(&init),
+                words,
+                &init,
+            ));
+            self.memberships.push(Memberships::new(&init));
+            self.operators.push(false);
+            self.views.push(View::new(0));
+            self.protocols.set(init.group, protocol);
+            Arc::make_mut(&mut self.groups).push(init);
+        }
+        let (limits, timeouts) = (&self.config.limits, &self.config.timeouts);
+        self.oracles.see_protocols(&self.protocols);
+        self.oracles.see(
+            self.now,
+            &Observed::Begin { nodes: &self.nodes, groups: &self.groups[first..], limits, timeouts },
+        );
+    }
+
+    /// Destroys the machines that are due, once no group loses its quorum by that.
+    pub(super) fn destroy_due_machines(&mut self) {
+        while let Some((at, node)) = self.next_to_destroy() {
+            // A learner may replace any voter at any moment, so it counts like one.
+            let can_spare = |init: &GroupInit| {
+                let members = self.members(init);
+                let lost = members.iter().filter(|member| **member == node || self.is_lost(**member)).count();
+                !members.contains(&node) || 2 * lost < self.membership(init).voters.len()
+            };
+            if at > self.now
+                || !self.placed().is_some_and(PlacementHistory::is_enabled)
+                || !self.groups.iter().all(can_spare)
+            {
+                return;
+            }
+            let index = self.machine_of(node);
+            self.crash(index, 0);
+            self.machines[index].is_destroyed = true;
+            self.losses.lost.insert(node);
+            self.tally.disks_lost += 1;
+            self.trace.note(
+                self.now,
+                Entity::Node(node),
+                "lose",
+                [node.get(), 2],
+                format_args!("node {node} destroyed"),
+            );
+            self.oracles.see(self.now, &Observed::DiskLost { node });
+            self.brokers.iter_mut().for_each(|brokers| brokers.users.avoid(index, true));
+        }
+    }
+
+    /// Checks that the operator has finished and placement has come to rest.
+    pub(super) fn owed_by_placement(&self) -> Findings {
+        let mut findings = Findings::default();
+        let (Some(Brokers { placed: Some(placed), users, .. }), Some(setup)) =
+            (&self.brokers, self.config.placement())
+        else {
+            return findings;
+        };
+        users.owed(&mut findings);
+        let disks = self.machines.iter().filter(|machine| !machine.is_destroyed).map(|machine| {
+            let archives = machine.disk.durable().files().filter_map(|(file, bytes)| match file {
+                FileId::Archive { group, .. } if bytes > 0 => Some(group),
+                _ => None,
+            });
+            (machine.node, Stored { listed: machine.stored.clone(), archived: archives.collect() })
+        });
+        placed.owed(setup, &disks.collect(), &mut findings);
+        if let Some((_, node)) = self.next_to_destroy() {
+            findings.check("PlacementSettles", false, || {
+                format!("expected to destroy node {node}, but some group has no quorum without it")
+            });
+        }
+        findings
+    }
+
+    fn next_to_destroy(&self) -> Option<(WorldTime, NodeId)> {
+        self.config.placement()?.steps.iter().find_map(|(at, step)| match step {
+            PlacementStep::Destroy(node) if !self.is_lost(*node) => Some((*at, *node)),
+            _ => None,
+        })
+    }
+
+    fn placed(&self) -> Option<&PlacementHistory> {
+        self.brokers.as_ref()?.placed.as_ref()
+    }
+}
