@@ -87,6 +87,11 @@ impl ForwardDedup {
         grant.op <= self.from.settled.op && grant.seq < self.from.settled.seq
     }
 
+    /// Returns false if [`Self::known`] has no result for this delivery.
+    pub(in crate::events) fn may_know(&self, grant: GrantId) -> bool {
+        self.received.get(&grant.seq).is_some() || self.is_over(grant)
+    }
+
     /// Returns the result for a delivery if it is already decided. The inner `None` means that the
     /// event has arrived or the delivery has finished; no forwarder waits for a finished one.
     pub(in crate::events) fn known(&mut self, grant: GrantId) -> Option<Option<Published>> {

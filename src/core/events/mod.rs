@@ -42,6 +42,7 @@ mod recurring;
 mod references;
 mod schedule;
 mod snapshot;
+mod split;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -84,6 +85,7 @@ pub use name::{EventName, NameHash};
 use partition::Partition;
 use recurring::Plan;
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
+pub use split::{InheritedGroup, KeyHalf, MovedEvent, SPLIT_DEPTH_MAX, SplitKey};
 pub use status::EventStatus;
 pub use timers::Timers;
 pub use topic::{
@@ -460,7 +462,7 @@ impl EventsState {
                 partition.prefetch(&events[next.clone()], &names[next], moment);
             }
             let stored = Stored { op: moment.op, index, item };
-            results.push(partition.publish((event, name), stored, moment, agenda));
+            results.push(partition.publish_routed((event, name), stored, moment, agenda));
         }
         partition.grant(None, moment, agenda);
         Ok(EventsAnswer::Published(results))

@@ -9,7 +9,7 @@
 //!     for each consumer group: header, members and deliveries
 //! ```
 //!
-//! Schema 2 adds a first row that marks it, and rows for fate tracking before a partition's names.
+//! Schema 2 adds a first row that marks it, and rows for splits and fates before a partition's names.
 //! A row belongs to the last partition, and to the last source or group, before it. Restoring
 //! rebuilds the agenda from the rows.
 
@@ -25,9 +25,10 @@ use crate::events::api::error::EventsError;
 use crate::events::backlog::Ready;
 use crate::events::forwarding_dedup::{ForwardDedup, Origin, Received};
 use crate::events::group::{self, Group, GroupRow, GroupRowKey};
-use crate::events::ids::Named;
+use crate::events::ids::{Named, OlderNames};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::partition::Partition;
+use crate::events::partition::splitting::Splits;
 use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
 use crate::events::topic::TopicConfig;
@@ -53,6 +54,7 @@ enum Row {
     Duplicate(NameTag, Named),
     Keyed(NameTag, Slot),
     AcknowledgedEarlier(u64),
+    Splits(Box<(Splits, OlderNames)>),
 }
 
 /// The fields of a partition other than its collections.
@@ -74,6 +76,7 @@ struct Head {
 #[bincode(crate = "crate::codec::wire")]
 enum RowKey {
     Head,
+    Splits,
     Duplicate((NameTag, u64)),
     Keyed((NameTag, u64)),
     AcknowledgedEarlier(u64),
@@ -186,10 +189,10 @@ fn rows_of(partition: &Partition, after: RowKey) -> impl Iterator<Item = ((u32, 
     names.chain(scheduled).chain(expires).chain(ready).chain(begun).chain(later)
 }
 
-/// Returns the fate-tracking rows of a partition after `after`.
+/// Returns the rows that schema 2 adds to a partition, after `after`.
 fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (RowKey, Row)> {
     let (duplicates, keyed, acknowledged) = match after {
-        RowKey::Head => (Some(None), Some(None), Some(None)),
+        RowKey::Head | RowKey::Splits => (Some(None), Some(None), Some(None)),
         RowKey::Duplicate(last) => (Some(Some(last)), Some(None), Some(None)),
         RowKey::Keyed(last) => (None, Some(Some(last)), Some(None)),
         RowKey::AcknowledgedEarlier(last) => (None, None, Some(Some(last))),
@@ -198,7 +201,11 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
     let duplicates = duplicates.into_iter().flat_map(|last| partition.ids.duplicates.saved(last));
     let keyed = keyed.into_iter().flat_map(|last| partition.ids.keyed.saved(last));
     let acknowledged = acknowledged.into_iter().flat_map(|last| partition.acknowledged_earlier.behind(last));
-    (duplicates.map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, named))))
+    let splits = (after == RowKey::Head && partition.splits != Splits::default())
+        .then(|| (RowKey::Splits, Row::Splits(Box::new((partition.splits.clone(), partition.ids.older)))));
+    splits
+        .into_iter()
+        .chain(duplicates.map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, named))))
         .chain(keyed.map(|(id, slot)| (RowKey::Keyed((id, slot.offset)), Row::Keyed(id, slot))))
         .chain(acknowledged.map(|seq| (RowKey::AcknowledgedEarlier(seq), Row::AcknowledgedEarlier(seq))))
 }
@@ -262,6 +269,7 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
     match row {
         Row::Partition(_) | Row::Closed(..) | Row::TracksFates => {}
         Row::Duplicate(tag, named) => partition.ids.duplicates.put(tag, named),
+        Row::Splits(splits) => (partition.splits, partition.ids.older) = *splits,
         Row::Keyed(id, slot) => partition.ids.keyed.add(id, slot),
         Row::AcknowledgedEarlier(seq) => {
             partition.acknowledged_earlier.insert(seq);

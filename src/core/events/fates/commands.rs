@@ -11,6 +11,7 @@ use crate::events::api::command::{
     Due, GrantId, MemberId, NewEvent, PastName, RestoredEvent, Rule, Settlement,
 };
 use crate::events::name::EventName;
+use crate::events::split::{InheritedGroup, KeyHalf};
 use crate::types::Op;
 
 /// A command of schema 2. Its log form is [`ExtendedCommand::body`].
@@ -96,6 +97,24 @@ pub enum ExtendedCommand {
         /// At most 4,096, each with its event's final status.
         names: Vec<(PastName, EventStatus)>,
     },
+    /// Gives the child of a split the consumer groups of its parent. Only the first one has an effect.
+    Inherit {
+        /// The topic.
+        topic: String,
+        /// The topic's id.
+        id: u32,
+        /// At most 256.
+        groups: Vec<InheritedGroup>,
+    },
+    /// Makes the parent of a split answer new events of some keys with [`Published::is_moved`].
+    Fence {
+        /// The topic.
+        topic: String,
+        /// The topic's id.
+        id: u32,
+        /// The keys.
+        half: KeyHalf,
+    },
 }
 
 /// The answer to an [`ExtendedCommand`].
@@ -114,6 +133,10 @@ pub enum ExtendedAnswer {
         /// The offsets of the events that it replaced. Empty unless it was accepted.
         cancelled: Vec<u64>,
     },
+    /// True if this command created the consumer groups, and false if an earlier one did.
+    Inherited(bool),
+    /// The keys are behind the fence.
+    Fenced,
 }
 
 impl ExtendedCommand {
@@ -135,9 +158,12 @@ impl ExtendedCommand {
         match self {
             Self::Replace { event, .. } | Self::Recur { event, .. } => alloc::vec![event],
             Self::Restore { events, .. } => events.into_iter().map(|(restored, _)| restored.event).collect(),
-            Self::Settle { .. } | Self::Cancel { .. } | Self::Reschedule { .. } | Self::Remember { .. } => {
-                Vec::new()
-            }
+            Self::Settle { .. }
+            | Self::Cancel { .. }
+            | Self::Reschedule { .. }
+            | Self::Remember { .. }
+            | Self::Inherit { .. }
+            | Self::Fence { .. } => Vec::new(),
         }
     }
 

@@ -14,6 +14,7 @@ use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::{Partition, due_ms, expires_ms};
 use crate::events::schedule::{Slot, at_ms};
+use crate::events::split::SPLIT_DEPTH_MAX;
 use crate::events::{BATCH_MAX, EventsState, check_range};
 use crate::types::{Timestamp, u64_of, usize_of};
 
@@ -90,6 +91,23 @@ impl EventsState {
                 let taken = names.iter().map(|(past, status)| partition.remember_as(past, *status, moment));
                 Ok(ExtendedAnswer::Base(EventsAnswer::Remembered(taken.collect())))
             }
+            ExtendedCommand::Inherit { topic, id, groups } => {
+                self.partition_with_id(topic, id)?.inherit(&groups, moment).map(ExtendedAnswer::Inherited)
+            }
+            ExtendedCommand::Fence { topic, id, half } => {
+                check_range("a split's bit", u64::from(half.bit), 0, u64::from(SPLIT_DEPTH_MAX - 1))?;
+                self.partition_with_id(topic, id)?.fence(half, moment.now);
+                Ok(ExtendedAnswer::Fenced)
+            }
+        }
+    }
+
+    fn partition_with_id(&mut self, topic: String, id: u32) -> Result<&mut Partition, EventsError> {
+        let (partition, _) = self.partition(&topic)?;
+        if partition.id == id {
+            Ok(partition)
+        } else {
+            Err(EventsError::OtherTopic { topic, id: partition.id })
         }
     }
 }
@@ -157,10 +175,20 @@ impl Partition {
         {
             return (Published::Duplicate { offset: fired.offset }, Vec::new());
         }
+        // The replacement of a moved key stays beside the events of its id, so that it is atomic.
+        let has_moved = self.has_moved(&event);
+        let is_over = |named: &Named| named.is_over(moment.now, self.config.dedup_window);
+        if has_moved && self.ids.scheduled(name).next().is_none() && self.ids.newest(name).is_none_or(is_over)
+        {
+            return (Published::moved(), Vec::new());
+        }
         // Publishing comes first: a refused event must leave the scheduled one in place.
         let published = self.publish((&event, name), stored, moment, agenda);
         let Published::Accepted { offset, .. } = published else { return (published, Vec::new()) };
         self.ids.give_name_to(name, offset);
+        if has_moved {
+            self.note_moved_ids(moment.now);
+        }
         (published, self.cancel_named(name, Some(offset), agenda))
     }
 

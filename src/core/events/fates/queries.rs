@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 use super::EventStatus;
 use super::activity::Activity;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::command::Stored;
+use crate::events::api::command::{Source, Stored};
 use crate::events::api::view::{EventView, EventsQuery, EventsView};
 use crate::events::group::DeliveryAttempt;
 use crate::events::name::EventName;
+use crate::events::split::MovedEvent;
 
 /// A query about fates. It works under both schemas; schema 1 has recorded less.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -50,6 +51,15 @@ pub enum FateQuery {
         /// Topics and consumer groups whose ack timeouts and backoffs do not count as timers.
         ignored: Vec<(String, String)>,
     },
+    /// Asks the parent of a split which events of moved keys it may already have.
+    MayKnow {
+        /// The topic.
+        topic: String,
+        /// The source of the events, if they are forwarded.
+        source: Option<Source>,
+        /// The events.
+        events: Vec<MovedEvent>,
+    },
 }
 
 /// The answer to a [`FateQuery`].
@@ -71,6 +81,13 @@ pub enum FateView {
     Rows(EventsView, Vec<Statuses>),
     /// The timers and unfinished deliveries.
     Activity(Activity),
+    /// The knowledge of the parent of a split.
+    MayKnow {
+        /// For each event, true if only a command to the parent can tell whether it is a duplicate.
+        events: Vec<bool>,
+        /// False once the parent has forgotten every message id of a moved key.
+        holds_moved_ids: bool,
+    },
 }
 
 /// The events that one partition knows under a name.

@@ -27,6 +27,12 @@ impl EventsState {
                 FateView::Cancelled(cancelled.copied().collect())
             }),
             FateQuery::Rows(query) => self.rows(query),
+            FateQuery::MayKnow { topic, source, events } => {
+                self.partition_of(topic).map(|partition| FateView::MayKnow {
+                    events: events.iter().map(|event| partition.may_know(source.as_ref(), event)).collect(),
+                    holds_moved_ids: partition.holds_moved_ids(),
+                })
+            }
             FateQuery::Activity { ignored } => Some(FateView::Activity(self.activity(ignored))),
         };
         view.unwrap_or(FateView::Unknown)

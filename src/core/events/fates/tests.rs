@@ -24,7 +24,10 @@ fn tracking(kept_max: u64, config: TopicConfig) -> Fixture {
 }
 
 impl Fixture {
-    fn extended(&mut self, command: ExtendedCommand) -> Result<ExtendedAnswer, EventsError> {
+    pub(in crate::events) fn extended(
+        &mut self,
+        command: ExtendedCommand,
+    ) -> Result<ExtendedAnswer, EventsError> {
         let moment = self.moment();
         self.state.execute_extended(command, 0, moment)
     }

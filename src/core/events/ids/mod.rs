@@ -111,6 +111,22 @@ pub(in crate::events) struct Ids {
     pub(in crate::events) duplicates: Duplicates,
     /// Empty under schema 1.
     pub(in crate::events) keyed: KeyedEvents,
+    /// Empty unless the partition was split.
+    pub(in crate::events) older: OlderNames,
+}
+
+/// The number of names whose events are below an offset.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct OlderNames {
+    below: u64,
+    count: u64,
+}
+
+impl OlderNames {
+    pub(in crate::events) fn is_empty(self) -> bool {
+        self.count == 0
+    }
 }
 
 impl Ids {
@@ -154,7 +170,7 @@ impl Ids {
     /// Makes the duplicate at `offset` the holder of its name, and the former holder a duplicate.
     pub(in crate::events) fn give_name_to(&mut self, name: NameHash, offset: u64) {
         let Some(named) = self.duplicates.remove(name.tag(), offset) else { return };
-        if let Some(former) = self.names.remove(&name) {
+        if let Some(former) = self.remove(name) {
             self.ended.remove(&former.offset);
             self.duplicates.put(name.tag(), former);
         }
@@ -255,13 +271,13 @@ impl Ids {
         if let Some(known) = self.names.get(&name).filter(|known| matches!(known.fate, Fate::Cancelled)) {
             let offset = known.offset;
             self.ended.remove(&offset);
-            self.names.remove(&name);
+            self.remove(name);
         }
     }
 
     /// Frees the name of a ready event for another event.
     pub(in crate::events) fn free(&mut self, name: NameHash) {
-        self.names.remove(&name);
+        self.remove(name);
     }
 
     /// Returns true if the event with this name is not due yet.
@@ -311,6 +327,17 @@ impl Ids {
         self.oldest().filter(|_| is_crowded).map(|named| named.accepted_at)
     }
 
+    /// Starts to count the present names, which are all below the offset `next`, as they are forgotten.
+    pub(in crate::events) fn count_older_than(&mut self, next: u64) {
+        self.older = OlderNames { below: next, count: self.len() };
+    }
+
+    fn remove(&mut self, name: NameHash) -> Option<Named> {
+        let named = self.names.remove(&name)?;
+        self.older.count -= u64::from(named.offset < self.older.below);
+        Some(named)
+    }
+
     fn oldest(&self) -> Option<&Named> {
         self.ended.first().and_then(|(_, name)| self.names.get(name))
     }
@@ -333,7 +360,7 @@ impl Ids {
 
     fn forget_oldest(&mut self) -> bool {
         let Some((_, name)) = self.ended.pop_first() else { return false };
-        self.names.remove(&name).is_some()
+        self.remove(name).is_some()
     }
 }
 

@@ -54,7 +54,10 @@ impl Partition {
             return known;
         }
         let event = EventInPlace::from(event);
-        let published = self.publish((&event, event.name()), stored, moment, agenda);
+        let published = self.publish_routed((&event, event.name()), stored, moment, agenda);
+        if published.is_moved() {
+            return Some(published);
+        }
         if let Some(arrivals) = self.sources.get_mut(&source) {
             let refused = if let Published::Refused(why) = &published { Some(why.clone()) } else { None };
             arrivals.note(*grant, refused);

@@ -8,6 +8,7 @@ pub(super) mod forwarding;
 pub(super) mod planning;
 pub(super) mod retention;
 mod settlement;
+pub(super) mod splitting;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -63,6 +64,7 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) tracks_fates: bool,
     /// Retained events that a group acknowledged before it was deleted or moved.
     pub(in crate::events) acknowledged_earlier: IntervalSet,
+    pub(in crate::events) splits: splitting::Splits,
 }
 
 impl Partition {
@@ -90,6 +92,7 @@ impl Partition {
             references: References::default(),
             tracks_fates,
             acknowledged_earlier: IntervalSet::default(),
+            splits: splitting::Splits::default(),
         }
     }
 
@@ -184,6 +187,7 @@ impl Partition {
         let seq = self.backlog.next_seq();
         let event = EventInPlace::from(&restored.event);
         let published = self.publish((&event, event.name()), stored, moment, agenda);
+        self.note_moved_ids(moment.now);
         // An event that is still scheduled, or was not accepted, has no deliveries.
         if self.backlog.next_seq() > seq {
             let mut statuses = statuses.iter().copied();
@@ -206,6 +210,7 @@ impl Partition {
         let offset = self.next_offset;
         let is_taken = self.ids.remember(past, offset, now, &self.config);
         self.next_offset += u64::from(is_taken);
+        self.note_moved_ids(now);
         is_taken.then_some(offset)
     }
 

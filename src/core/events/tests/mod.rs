@@ -9,6 +9,7 @@ mod references;
 mod retention;
 mod schedule;
 mod sequences;
+mod splitting;
 
 use alloc::format;
 use alloc::string::{String, ToString};

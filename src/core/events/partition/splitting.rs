@@ -1,0 +1,116 @@
+//! A partition's part in splits: the fence of a parent, and the consumer groups of a new child.
+//!
+//! Invariants:
+//! * Behind its fence, a parent takes no published or forwarded event of a moved key. It still
+//!   recognizes the duplicates of those that it has.
+//! * Only a restore, a recurring schedule, or the replacement of one of its events gives it another.
+
+use alloc::vec::Vec;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::agenda::Agenda;
+use crate::events::api::answer::Published;
+use crate::events::api::command::{Source, Stored};
+use crate::events::api::error::EventsError;
+use crate::events::group::Moment;
+use crate::events::in_place::EventInPlace;
+use crate::events::name::NameHash;
+use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
+use crate::events::split::{InheritedGroup, KeyHalf, MovedEvent, SplitKey};
+use crate::types::Timestamp;
+
+/// The splits that a partition has taken part in. The default has none.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Splits {
+    /// The keys that have moved to its children.
+    fence: Vec<KeyHalf>,
+    /// The last time at which it may have taken an id of a moved key, until it has forgotten them all.
+    holds_moved_since: Option<Timestamp>,
+    has_inherited: bool,
+}
+
+impl Partition {
+    /// Adds keys to the fence. This is idempotent.
+    pub(in crate::events) fn fence(&mut self, half: KeyHalf, now: Timestamp) {
+        if !self.splits.fence.contains(&half) {
+            self.splits.fence.push(half);
+            self.note_moved_ids(now);
+        }
+    }
+
+    /// Creates the parent's consumer groups, and returns true. It does so only once, because a
+    /// delayed command would undo later changes.
+    ///
+    /// # Errors
+    /// A group's name or options are invalid, or there are too many groups.
+    pub(in crate::events) fn inherit(
+        &mut self,
+        groups: &[InheritedGroup],
+        moment: Moment,
+    ) -> Result<bool, EventsError> {
+        if self.splits.has_inherited {
+            return Ok(false);
+        }
+        // A refused command must leave the state unchanged.
+        let mut child = self.clone();
+        for InheritedGroup { name, options, is_paused } in groups {
+            let number = child.group_or_new(name, options, true, moment)?;
+            if let Some(group) = child.groups.get_mut(&number) {
+                group.head.is_paused |= is_paused;
+            }
+        }
+        child.splits.has_inherited = true;
+        *self = child;
+        Ok(true)
+    }
+
+    /// Like [`Self::publish`], for an event that was routed here by its key.
+    pub(in crate::events) fn publish_routed(
+        &mut self,
+        (event, name): (&EventInPlace<'_>, NameHash),
+        stored: Stored,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> Published {
+        let (window, older) = (self.config.dedup_window, self.ids.older);
+        // A restore adds ids to a parent that has none at first, so the window must pass too.
+        self.splits.holds_moved_since.take_if(|since| older.is_empty() && moment.now.since(*since) >= window);
+        if !self.has_moved(event) {
+            return self.publish((event, name), stored, moment, agenda);
+        }
+        self.ids.forget_old(moment.now, window, IDS_FORGOTTEN_AT_ONCE);
+        let original = self.holder_of(name, moment.now).filter(|_| !event.allow_duplicate);
+        original.map_or_else(Published::moved, |named| Published::Duplicate { offset: named.offset })
+    }
+
+    /// Returns true if the event's key is behind the fence.
+    pub(in crate::events) fn has_moved(&self, event: &EventInPlace<'_>) -> bool {
+        if self.splits.fence.is_empty() {
+            return false;
+        }
+        let key = SplitKey::new(event.ordering_key, event.partition_key, event.message_id);
+        self.splits.fence.iter().any(|half| half.contains(key))
+    }
+
+    /// Records that any of the ids so far may belong to a moved key.
+    pub(in crate::events) fn note_moved_ids(&mut self, now: Timestamp) {
+        if !self.splits.fence.is_empty() {
+            self.ids.count_older_than(self.next_offset);
+            self.splits.holds_moved_since = Some(now);
+        }
+    }
+
+    /// Returns false once the partition has forgotten every id of a moved key.
+    pub(in crate::events) fn holds_moved_ids(&self) -> bool {
+        self.splits.holds_moved_since.is_some()
+    }
+
+    /// Returns false if a command with this event would certainly be answered with "moved".
+    pub(in crate::events) fn may_know(&self, source: Option<&Source>, event: &MovedEvent) -> bool {
+        let has_arrived = source.zip(event.grant).is_some_and(|(source, grant)| {
+            self.sources.values().any(|known| known.from.source == *source && known.may_know(grant))
+        });
+        has_arrived || self.ids.get(event.name).is_some()
+    }
+}

@@ -1,0 +1,93 @@
+//! The keys that a split moves from one partition, the *parent*, to a new one, the *child*.
+//!
+//! Each split of a partition moves the keys that have one further bit of their hash set. The parent
+//! records that in its *fence*. See `docs/internals/events.md`.
+
+use alloc::string::{String, ToString};
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::api::answer::Published;
+use crate::events::api::command::{GrantId, GroupOptions, NewEvent};
+use crate::events::api::error::Refusal;
+use crate::events::name::NameHash;
+use crate::types::Hash;
+
+/// The part of an event that decides whether a split moves it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct SplitKey {
+    bits: u16,
+    /// True if the event has an ordering key or a partition key.
+    is_keyed: bool,
+}
+
+/// The half of a partition's keys that one split moves.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct KeyHalf {
+    /// The bit of the key's hash that is set in this half. It is below [`SPLIT_DEPTH_MAX`].
+    pub bit: u8,
+    /// True if events with an ordering key or a partition key move too, which breaks their order.
+    pub moves_keys: bool,
+}
+
+/// A consumer group that a child takes over from its parent.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct InheritedGroup {
+    /// Its name.
+    pub name: String,
+    /// Its options.
+    pub options: GroupOptions,
+    /// True if it is paused.
+    pub is_paused: bool,
+}
+
+/// An event of a moved key, which the parent may have accepted before its fence.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct MovedEvent {
+    /// Its name.
+    pub name: NameHash,
+    /// Its delivery at the source, if it is forwarded.
+    pub grant: Option<GrantId>,
+}
+
+impl SplitKey {
+    /// Returns the key of an event.
+    pub fn of(event: &NewEvent) -> Self {
+        Self::new(&event.ordering_key, &event.name.partition_key, &event.name.message_id)
+    }
+
+    pub(in crate::events) fn new(ordering_key: &str, partition_key: &str, message_id: &str) -> Self {
+        let key = [ordering_key, partition_key].into_iter().find(|key| !key.is_empty());
+        // The first bytes of this hash choose among a topic's original partitions.
+        let [.., low, high] = *Hash::of(key.unwrap_or(message_id).as_bytes()).as_bytes();
+        Self { bits: u16::from_le_bytes([low, high]), is_keyed: key.is_some() }
+    }
+}
+
+impl KeyHalf {
+    /// Returns true if the split moves this key.
+    pub fn contains(self, key: SplitKey) -> bool {
+        (self.moves_keys || !key.is_keyed) && key.bits.unbounded_shr(u32::from(self.bit)) & 1 == 1
+    }
+}
+
+impl Published {
+    /// The result for an event whose key a split has moved. Neither this enum nor [`Refusal`] can
+    /// gain a variant, so it is a refusal that no other cause produces.
+    pub(in crate::events) fn moved() -> Self {
+        Self::Refused(Refusal::NameTooLong { what: MOVED.to_string(), max: 0 })
+    }
+
+    /// Returns true if the partition did not take the event, because a split has moved its key.
+    /// Brokers send such an event on to the child, so their clients never see this result.
+    pub fn is_moved(&self) -> bool {
+        matches!(self, Self::Refused(Refusal::NameTooLong { what, .. }) if what == MOVED)
+    }
+}
+
+/// The number of times that the keys of one original partition can be halved.
+pub const SPLIT_DEPTH_MAX: u8 = 16;
+
+const MOVED: &str = "a key that a split has moved";

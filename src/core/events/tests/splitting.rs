@@ -1,0 +1,120 @@
+//! The fence of a split partition, and the consumer groups of its child.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::{Command, Fixture, event, name, options};
+use crate::events::{
+    Due, EventsAnswer, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, Forwarded, GrantId,
+    InheritedGroup, KeyHalf, Mode, Published, Source, SplitKey, TopicConfig, snapshot,
+};
+use crate::types::{Nanos, Op};
+
+const HALF: KeyHalf = KeyHalf { bit: 0, moves_keys: false };
+const LATER: Due = Due::In(1_000_000);
+
+fn partition() -> Fixture {
+    let mut fixture =
+        Fixture::new(TopicConfig { dedup_window: Nanos::from_secs(1), ..TopicConfig::default() });
+    fixture.state.track_fates();
+    fixture
+}
+
+/// Returns some ids in [`HALF`], or outside it.
+fn ids<const N: usize>(are_moved: bool) -> [String; N] {
+    let all = (0..).map(|number: u32| format!("e{number}"));
+    let mut chosen = all.filter(|id| HALF.contains(SplitKey::new("", "", id)) == are_moved);
+    core::array::from_fn(|_| chosen.next().expect("the ids do not end"))
+}
+
+fn fence(parent: &mut Fixture, half: KeyHalf) {
+    assert_eq!(
+        parent.extended(ExtendedCommand::Fence { topic: "t".to_string(), id: 1, half }),
+        Ok(ExtendedAnswer::Fenced)
+    );
+    assert!(snapshot::resumes_anywhere(&parent.state));
+    assert_eq!(parent.restored(), parent.state);
+}
+
+#[test]
+fn a_parent_recognizes_duplicates_of_moved_keys_and_takes_no_new_event_of_them() {
+    let (mut parent, [old, new], [staying]) = (partition(), ids(true), ids(false));
+    parent.publish(&old, "", LATER);
+    fence(&mut parent, HALF);
+    assert_eq!(parent.publish(&old, "", LATER), Published::Duplicate { offset: 0 });
+    assert!(parent.publish(&new, "", LATER).is_moved());
+    assert!(matches!(parent.publish(&staying, "", LATER), Published::Accepted { offset: 1, .. }));
+}
+
+#[test]
+fn an_event_with_a_key_moves_only_on_request() {
+    for moves_keys in [false, true] {
+        let (mut parent, [key]) = (partition(), ids(true));
+        fence(&mut parent, KeyHalf { moves_keys, ..HALF });
+        assert_eq!(parent.publish("a", &key, LATER).is_moved(), moves_keys);
+    }
+}
+
+#[test]
+fn a_parent_holds_moved_ids_until_its_last_old_event_is_forgotten() {
+    let (mut parent, [old], staying) = (partition(), ids(true), ids::<3>(false));
+    parent.publish(&old, "", LATER);
+    fence(&mut parent, HALF);
+    let holds_after = |parent: &mut Fixture, id| {
+        parent.pass(2000);
+        parent.publish(id, "", LATER);
+        let query = FateQuery::MayKnow { topic: "t".to_string(), source: None, events: Vec::new() };
+        matches!(parent.state.fates(&query), FateView::MayKnow { holds_moved_ids: true, .. })
+    };
+    assert!(holds_after(&mut parent, &staying[0]), "the event is still scheduled");
+    parent.ask(Command::Cancel { topic: "t".to_string(), event: name(&old) }).expect("it is scheduled");
+    assert!(holds_after(&mut parent, &staying[1]), "this publish forgets the id");
+    assert!(!holds_after(&mut parent, &staying[2]));
+}
+
+#[test]
+fn a_replacement_stays_with_the_event_that_it_replaces() {
+    let (mut parent, [old, new]) = (partition(), ids(true));
+    parent.publish(&old, "", LATER);
+    fence(&mut parent, HALF);
+    let mut replace = |id| {
+        let command =
+            ExtendedCommand::Replace { topic: "t".to_string(), event: event(id, "", LATER), rearms: false };
+        match parent.extended(command) {
+            Ok(ExtendedAnswer::Replaced { published, cancelled }) => (published.is_moved(), cancelled),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!([replace(&old), replace(&new)], [(false, vec![0]), (true, vec![])]);
+}
+
+#[test]
+fn a_forward_that_arrived_before_the_fence_does_not_move() {
+    let (mut parent, [old, new]) = (partition(), ids(true));
+    let forward = |id: &str, seq| Command::Forward {
+        topic: "t".to_string(),
+        source: Source { partition: 2000, group: "g".to_string() },
+        settled: GrantId::default(),
+        events: vec![Forwarded { grant: GrantId { op: Op::new(5), seq }, event: event(id, "", LATER) }],
+    };
+    parent.ask(forward(&old, 0)).expect("a valid command");
+    fence(&mut parent, HALF);
+    assert_eq!(parent.ask(forward(&old, 0)), Ok(EventsAnswer::Forwarded(vec![None])));
+    assert_eq!(parent.ask(forward(&new, 1)), Ok(EventsAnswer::Forwarded(vec![Some(Published::moved())])));
+}
+
+#[test]
+fn a_delayed_inheritance_does_not_pause_a_resumed_group() {
+    let (mut child, topic, group) = (partition(), "t".to_string(), "g".to_string());
+    let groups =
+        vec![InheritedGroup { name: group.clone(), options: options(Mode::Shared), is_paused: true }];
+    let inherit = ExtendedCommand::Inherit { topic: topic.clone(), id: 1, groups };
+    assert_eq!(child.extended(inherit.clone()), Ok(ExtendedAnswer::Inherited(true)));
+    child.publish("a", "", Due::In(0));
+    assert_eq!(child.claim("g", 1, 1), []);
+    child.ask(Command::PauseGroup { topic, group, pauses: false }).expect("the group exists");
+    assert_eq!(child.extended(inherit), Ok(ExtendedAnswer::Inherited(false)));
+    assert_eq!(child.claim("g", 1, 1), [(0, 1)]);
+}
