@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::catalog::access::{AccessPage, AccessQuery};
-use crate::catalog::{Catalog, CatalogError, CatalogQuery, CatalogState, Topic};
+use crate::catalog::{Catalog, CatalogError, CatalogQuery, CatalogState, Layout, Topic};
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::demos::bank::{Bank, BankError, BankState};
@@ -78,6 +78,11 @@ impl BuiltinQuery {
         Self::Value { key: Blob::from(query.key()) }
     }
 
+    /// Wraps a query for topics in the same way, so that the answer includes their layouts.
+    pub fn layouts(query: &CatalogQuery) -> Self {
+        Self::Value { key: Blob::from(query.layouts_key()) }
+    }
+
     /// Wraps a query for the catalog's access state in the same way.
     pub fn access(query: &AccessQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(query)) }
@@ -112,6 +117,12 @@ impl BuiltinView {
 
     /// Unwraps the answer to [`BuiltinQuery::placement`]. Returns `None` for any other answer.
     pub fn placement(&self) -> Option<MapView> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::layouts`]. Returns `None` for any other answer.
+    pub fn layouts(&self) -> Option<Vec<(String, Topic, Layout)>> {
         let Self::Value(Some(value)) = self else { return None };
         codec::decode(value.as_slice()).ok()
     }
@@ -195,6 +206,10 @@ impl ChrApplication for Builtin {
                 BuiltinView::Value(Some(Blob::from(codec::encode(&state.map_view(query)))))
             }
             (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => {
+                if let Some(query) = CatalogQuery::read_layouts_key(key.as_slice()) {
+                    let topics = state.with_layouts(Catalog.query(state, query, ctx));
+                    return BuiltinView::Value(Some(Blob::from(codec::encode(&topics))));
+                }
                 match codec::decode(key.as_slice()) {
                     Ok(query) => {
                         BuiltinView::Value(Some(Blob::from(codec::encode(&state.access_page(&query)))))

@@ -2,7 +2,7 @@
 //! endpoints.
 //!
 //! One consensus group of a cluster is of this kind. A topic's partitions live in the groups of
-//! kind `events`, starting at a group that the topic's number determines. The catalog holds the
+//! kind `events`, as the topic's [`Layout`] says. The catalog holds the
 //! desired state; the first gateway that publishes to a partition or consumes from it opens it in
 //! its group.
 //!
@@ -10,6 +10,7 @@
 
 pub mod access;
 mod endpoint;
+mod layout;
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -26,12 +27,13 @@ use crate::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
 };
 use crate::placement::{Map, MapQuery, MapView, PlacementCommand};
-use crate::types::{GroupId, GroupInit, Timestamp, u64_of, usize_of};
+use crate::types::{GroupInit, Timestamp, u64_of};
 use access::{ACCESS_SCHEMA, AccessCommand, AccessPage, AccessQuery, AccessState};
 use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{
     ENDPOINT_GROUP_PREFIX, Endpoint, HEADERS_BYTES_MAX, HEADERS_MAX, ORIGIN_SCHEME, TOPIC_SCHEME,
 };
+pub use layout::{Layout, LayoutCommand, LayoutError, Split};
 
 /// A command to the catalog. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -41,7 +43,7 @@ pub enum CatalogCommand {
     Create {
         /// Its name.
         name: String,
-        /// The number of partitions, which cannot be changed later.
+        /// The number of partitions, which only a split raises later.
         partitions: u32,
         /// Its configuration. The catalog assigns the revision.
         config: TopicConfig,
@@ -178,6 +180,8 @@ pub struct Catalog;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct CatalogState {
     topics: PersistentMap<String, Topic>,
+    /// The layouts other than the default, by topic number.
+    layouts: PersistentMap<u32, Layout>,
     /// The id of the most recently created topic.
     last_number: u32,
     access: AccessState,
@@ -194,6 +198,8 @@ enum Row {
     Topic(String, Topic),
     Access(access::Row),
     Placement(Map),
+    /// A topic with a layout other than the default.
+    LaidOut(String, Topic, Layout),
 }
 
 /// The position of a snapshot row.
@@ -260,8 +266,13 @@ impl ChrApplication for Catalog {
         // No topic has the empty name.
         let first = after.is_none().then(|| (Key::Topic(String::new()), Row::LastNumber(state.last_number)));
         let topics = topics_from.into_iter().flat_map(|from| state.topics.range(from));
-        let topics =
-            topics.map(|(name, topic)| (Key::Topic(name.clone()), Row::Topic(name.clone(), topic.clone())));
+        let topics = topics.map(|(name, topic)| {
+            let row = match state.layouts.get(&topic.number) {
+                Some(layout) => Row::LaidOut(name.clone(), topic.clone(), layout.clone()),
+                None => Row::Topic(name.clone(), topic.clone()),
+            };
+            (Key::Topic(name.clone()), row)
+        });
         let access =
             state.access.rows_after(access_after).map(|(key, row)| (Key::Access(key), Row::Access(row)));
         let placement = Some(&state.placement).into_iter().filter(|map| map.version > 0);
@@ -300,6 +311,10 @@ impl ChrApplication for Catalog {
                 Row::Topic(name, topic) => {
                     state.topics.insert(name, topic);
                 }
+                Row::LaidOut(name, topic, layout) => {
+                    state.layouts.insert(topic.number, layout);
+                    state.topics.insert(name, topic);
+                }
                 Row::Access(row) => state.access.insert(row),
                 Row::Placement(map) => state.placement = map,
             }
@@ -327,20 +342,6 @@ impl CatalogState {
         }
     }
 
-    /// Counts the partitions of each group in the placement map.
-    fn partitions_by_group(&self) -> BTreeMap<GroupId, u32> {
-        let groups: Vec<GroupId> = self.placement.original_event_groups().collect();
-        let mut counts = BTreeMap::new();
-        for (_, topic) in self.topics.range(Bound::Unbounded).filter(|_| !groups.is_empty()) {
-            for position in 0..topic.partitions {
-                *counts
-                    .entry(groups[usize_of((topic.number + position).into()) % groups.len()])
-                    .or_default() += 1;
-            }
-        }
-        counts
-    }
-
     /// Executes a command body, and returns the encoded answer.
     fn apply(&mut self, body: &[u8], now: Timestamp) -> Result<Vec<u8>, CatalogError> {
         if let Some(command) = AccessCommand::read(body).filter(|_| self.has_access) {
@@ -350,6 +351,10 @@ impl CatalogState {
         if let Some(command) = PlacementCommand::read(body).filter(|_| self.has_access) {
             let command = command.map_err(|_| CatalogError::Malformed)?;
             return Ok(codec::encode(&self.placement.execute(command, &self.partitions_by_group())));
+        }
+        if let Some(command) = LayoutCommand::read(body).filter(|_| self.has_access) {
+            let command = command.map_err(|_| CatalogError::Malformed)?;
+            return Ok(codec::encode(&self.change_layout(command)));
         }
         let command = codec::decode(body).map_err(|_| CatalogError::Malformed)?;
         Ok(codec::encode(&self.execute(command)?))
@@ -383,6 +388,7 @@ impl CatalogState {
                 if self.topics.get(&name).filter(is_it).is_none() {
                     return Err(CatalogError::UnknownTopic(name));
                 }
+                self.remove_layout(number);
                 self.topics.remove(&name).ok_or(CatalogError::UnknownTopic(name))
             }
             CatalogCommand::SetEndpoint { topic, endpoint } => {
@@ -401,13 +407,25 @@ impl CatalogState {
     }
 
     fn create(&mut self, name: String, partitions: u32, config: TopicConfig) -> Result<Topic, CatalogError> {
-        check_name("a topic's name", &name).map_err(|_| CatalogError::BadName)?;
+        if let Some(existing) = self.check_new(&name, partitions)? {
+            return Ok(existing);
+        }
+        let mut layout = Layout::default();
+        self.route(self.last_number + 1, &mut layout, 0..partitions);
+        Ok(self.insert_new(name, partitions, config, layout))
+    }
+
+    /// Checks that a topic can be created. Returns it if it exists, and has or began with `partitions`.
+    fn check_new(&self, name: &String, partitions: u32) -> Result<Option<Topic>, CatalogError> {
+        check_name("a topic's name", name).map_err(|_| CatalogError::BadName)?;
         if !(1..=PARTITIONS_MAX).contains(&partitions) {
             return Err(CatalogError::BadPartitions);
         }
-        match self.topics.get(&name) {
-            Some(topic) if topic.is_going => return Err(CatalogError::Going(name)),
-            Some(topic) if topic.partitions == partitions => return Ok(topic.clone()),
+        let counts =
+            |topic: &Topic| [topic.partitions, self.layout(topic.number).original_count(topic.partitions)];
+        match self.topics.get(name) {
+            Some(topic) if topic.is_going => return Err(CatalogError::Going(name.clone())),
+            Some(topic) if counts(topic).contains(&partitions) => return Ok(Some(topic.clone())),
             Some(topic) => {
                 return Err(CatalogError::Exists { name: name.to_string(), partitions: topic.partitions });
             }
@@ -419,11 +437,18 @@ impl CatalogState {
         if self.last_number >= NUMBERS_MAX {
             return Err(CatalogError::NoNumbers);
         }
+        Ok(None)
+    }
+
+    fn insert_new(&mut self, name: String, partitions: u32, config: TopicConfig, layout: Layout) -> Topic {
         self.last_number += 1;
+        if layout != Layout::default() {
+            self.layouts.insert(self.last_number, layout);
+        }
         let (config, endpoints) = (TopicConfig { revision: 1, ..config }, Vec::new());
         let topic = Topic { number: self.last_number, partitions, config, endpoints, is_going: false };
         self.topics.insert(name, topic.clone());
-        Ok(topic)
+        topic
     }
 
     /// Returns a topic that is not being deleted.
