@@ -17,11 +17,11 @@ pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> 
     if setup.tuning != 0 {
         let draw = &mut draw(setup, 0);
         config.policy.key_hash = *draw.pick(&[KeyHash::Blake3, KeyHash::Fnv1a]);
-        config.policy.numbers_from_zero = draw.coin() && setup.partitions == 0;
+        config.policy.numbers_from_zero = draw.coin() && setup.partitions == 0 && setup.splits == 0;
         config.buffers = Buffers::of(*draw.pick(&[16 << 10, 64 << 10, 1 << 20]));
         (config.limits, config.timeouts) = (limits(draw), timeouts(draw));
         // These count once for each partition, and are drawn for three.
-        let scale = setup.partitions.div_ceil(3).max(1) as usize;
+        let scale = setup.partitions_max().div_ceil(3) as usize;
         config.limits.members *= scale;
         config.limits.long_polls *= scale;
         if setup.customer {

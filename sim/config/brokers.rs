@@ -22,6 +22,8 @@ pub struct BrokerSetup {
     /// The partitions of the main topics, which may exceed the `events` groups. With zero, the tuning
     /// gives each topic one partition, or one in each group.
     pub partitions: u32,
+    /// The number of calls that split one or two partitions of the main topics during the fault phase.
+    pub splits: u32,
     /// The mean time between two random publishes. Zero disables them.
     pub publish_every_ns: u64,
     /// Events that are published at fixed times, ascending.
@@ -96,6 +98,7 @@ impl BrokerSetup {
         let mut setup = Self {
             groups,
             partitions: 0,
+            splits: 0,
             tuning: if draw.below(5) == 0 { 0 } else { draw.between(1, 999_999) as u32 },
             publish_every_ns: draw.between(400, 2000) * MILLISECOND,
             publishes: Vec::new(),
@@ -124,7 +127,17 @@ impl BrokerSetup {
             setup.partitions = setup.groups.len() as u32 + draw.below(4) as u32;
             world.limits.queue_requests_max = world.limits.queue_requests_max.max(64 * setup.partitions);
         }
+        if draw.coin() && world.protocol == ProtocolVersion::LATEST {
+            setup.splits = draw.between(1, 4) as u32;
+            world.limits.queue_requests_max =
+                world.limits.queue_requests_max.max(64 * setup.partitions_max());
+        }
         Some(setup)
+    }
+
+    /// Returns an upper bound on the partitions of a main topic in up to three `events` groups.
+    pub(crate) fn partitions_max(&self) -> u32 {
+        self.partitions.max(3) + 2 * self.splits
     }
 
     /// Returns true if the operator removes a node from a cluster of this size.

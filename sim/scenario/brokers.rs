@@ -18,6 +18,7 @@ pub(super) struct BrokerShape {
     #[serde(default)]
     tuning: u32,
     partitions: Option<Number<0, 1000>>,
+    splits: Option<Number<0, 100>>,
     publish_every: Option<Ns>,
     #[serde(default)]
     publish: Vec<PublishShape>,
@@ -90,6 +91,7 @@ impl BrokerShape {
             groups: self.groups(world)?,
             tuning: self.tuning,
             partitions: self.partitions.map_or(0, Number::get),
+            splits: self.splits.map_or(0, Number::get),
             publish_every_ns: span(self.publish_every),
             publishes,
             schedules: self.schedules.iter().map(schedule).collect::<Result<_, _>>()?,
@@ -150,6 +152,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     let numbers = [
         ("tuning", tuning),
         ("partitions", setup.partitions),
+        ("splits", setup.splits),
         ("fast", fast),
         ("slow", slow),
         ("stuck", stuck),

@@ -1,8 +1,8 @@
 //! Converts event commands between their schema 1 and schema 2 forms.
 
 use chronon_core::events::{
-    Disposition, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, PastEnd,
-    Published,
+    Disposition, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, InheritedGroup,
+    PastEnd, Published,
 };
 use chronon_core::types::Op;
 
@@ -85,11 +85,25 @@ pub(crate) fn as_base(
             base.insert(0, (publish, EventsAnswer::Published(vec![published])));
             base
         }
+        (ExtendedCommand::Inherit { topic, groups, .. }, ExtendedAnswer::Inherited(true)) => {
+            groups.into_iter().flat_map(|group| inherited(&topic, group)).collect()
+        }
         (command, ExtendedAnswer::Base(answer)) => {
             base_command(command).map(|base| (base, answer)).into_iter().collect()
         }
         _ => Vec::new(),
     }
+}
+
+fn inherited(
+    topic: &str,
+    InheritedGroup { name, options, is_paused }: InheritedGroup,
+) -> Vec<(EventsCommand, EventsAnswer)> {
+    let make =
+        EventsCommand::MakeGroup { topic: topic.to_owned(), group: name.clone(), options: options.clone() };
+    let pause = EventsCommand::PauseGroup { topic: topic.to_owned(), group: name, pauses: true };
+    let paused = is_paused.then_some((pause, EventsAnswer::GroupChanged { options, is_paused }));
+    [(make, EventsAnswer::GroupMade)].into_iter().chain(paused).collect()
 }
 
 /// Returns the schema 1 command of the same name.

@@ -6,8 +6,8 @@ use crate::access::Viewer;
 use crate::api::{CallId, Refused, Request, Response, event_bytes};
 
 use crate::operations::{
-    access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, search, topics,
-    webhooks,
+    access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, search, split,
+    topics, webhooks,
 };
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
@@ -150,6 +150,7 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         AlterTopic(request) => topics::alter(cx, request),
         PauseTopic(request) => topics::pause(cx, request),
         DeleteTopic(request) => topics::delete(cx, request),
+        SplitTopic(request) => split::split(cx, request),
         SelectPartition(request) => partitions::select(cx, viewer, request),
         DescribePartitions(request) => partitions::describe(cx, viewer, request),
         RunRetention(request) => partitions::run_retention(cx, request),

@@ -9,7 +9,6 @@ use chronon_core::types::GroupId;
 
 use crate::api::{
     CallId, KnownTopic, Partition, Publish, PublishBatch, Receipt, Refused, Response, WhenFull, event_bytes,
-    routing_key,
 };
 use crate::batches::Batches;
 use crate::io::Effect;
@@ -180,7 +179,7 @@ impl Publisher {
     }
 
     fn enqueue(&mut self, shared: &mut Shared, topic: &Arc<KnownTopic>, single: Single) {
-        let partition = shared.placement.partition_of(topic, routing_key(&single.event));
+        let partition = shared.placement.partition_for(topic, &single.event);
         let Lane { queues, turns, .. } = self.lanes.entry(partition.group).or_default();
         let (_, queue) = queues.entry(partition.id).or_insert_with(|| {
             turns.push_back(partition.id);
@@ -264,7 +263,7 @@ impl Publisher {
                 for (index, (topic, event)) in std::mem::take(&mut batch.events).into_iter().enumerate() {
                     match &found[&topic] {
                         Ok(topic) => {
-                            let partition = shared.placement.partition_of(topic, routing_key(&event));
+                            let partition = shared.placement.partition_for(topic, &event);
                             let (_, indexes, events) = parts
                                 .entry(partition.id)
                                 .or_insert_with(|| (partition, Vec::new(), Vec::new()));

@@ -64,7 +64,15 @@ def partitions(client):
     assert not compacted.success and "by itself" in compacted.error, compacted
     split = pb.SplitPartitionRequest(source_partition_id=used.partition_id, new_partition_id=7)
     answer = asked.SplitPartition(split, timeout=WAIT_S)
-    assert not answer.success and "2 partitions, and that number cannot be changed" in answer.error, answer
+    assert not answer.success and "the topic's next id" in answer.error, answer
+    split.new_partition_id, split.split_offset = used.partition_id // 1000 * 1000 + 2, 5
+    assert "high watermark, 1" in asked.SplitPartition(split, timeout=WAIT_S).error
+    split.split_offset = 1
+    for _ in range(2):
+        answer = asked.SplitPartition(split, timeout=WAIT_S)
+        assert (answer.success, answer.source_high_watermark) == (True, 1), answer
+    listed = asked.ListPartitions(pb.ListPartitionsRequest(topic="parts"), timeout=WAIT_S).partitions
+    assert [of.partition_id for of in listed[2:]] == [split.new_partition_id], listed
     unknown = lambda: asked.GetWALStatus(pb.GetWALStatusRequest(partition_id=-5), timeout=WAIT_S)
     assert "-5" in refused_with(grpc.StatusCode.NOT_FOUND, unknown)
 

@@ -24,6 +24,9 @@ impl LogTimes {
     }
 
     pub(super) fn note(&mut self, group: GroupId, entry: &Entry) {
+        if group >= FIRST_FOUNDED {
+            self.ends.entry(group).or_default();
+        }
         if let Some(end) = self.ends.get_mut(&group) {
             *end = (entry.op(), (entry.header().timestamp().as_nanos() / MILLISECOND) as i64);
             if entry.header().kind() == EntryKind::Activation {
@@ -38,7 +41,7 @@ impl LogTimes {
     }
 
     pub(super) fn ms(&self, group: GroupId) -> i64 {
-        self.ends[&group].1
+        self.ends.get(&group).map_or(0, |(_, ms)| *ms)
     }
 
     pub(super) fn latest_ms(&self) -> i64 {
@@ -60,3 +63,6 @@ impl LogTimes {
         });
     }
 }
+
+/// The lowest id of a group that placement founds. All of those hold events of the brokers.
+const FIRST_FOUNDED: GroupId = GroupId::new(100);

@@ -13,6 +13,7 @@ mod ledger;
 mod log_times;
 mod orders;
 mod schedules;
+mod splits;
 mod topics;
 mod vault;
 
@@ -36,6 +37,7 @@ use ledger::Ledger;
 use log_times::LogTimes;
 use orders::Orders;
 use schedules::Schedules;
+use splits::Splits;
 use topics::Topics;
 use vault::Vault;
 
@@ -51,6 +53,7 @@ pub(crate) struct History {
     has_auditor: bool,
     /// The part for the customer's calls and posts, likewise.
     pub customer: Customer,
+    pub splits: Splits,
     logs: LogTimes,
     orders: Orders,
     deliveries: Deliveries,
@@ -68,6 +71,7 @@ impl History {
             access: Access::new(setup),
             customer: Customer::new(setup),
             ledger: Ledger::default(),
+            splits: Splits::default(),
             has_auditor: setup.edits,
             logs: LogTimes::new(&setup.groups, catalog),
             orders: Orders::new(setup),
@@ -102,6 +106,7 @@ impl History {
     pub(crate) fn owed(&self, now: WorldTime, placement: &Placement) -> Findings {
         let mut findings = Findings::default();
         self.topics.owed(&mut findings);
+        self.splits.owed(&mut findings);
         self.orders.owed(&mut findings);
         self.schedules.owed(&mut findings);
         self.topics.owed_by_consumers(&mut findings);
@@ -135,6 +140,7 @@ impl History {
         }
         self.deliveries.asked(request);
         self.topics.asked(request);
+        self.splits.asked(request);
     }
 
     /// Checks the end of a call. `items` are those of a finite stream.
@@ -160,12 +166,14 @@ impl History {
         }
         self.deliveries.answered(now, request, result, findings, journeys);
         self.topics.answered(request, result, &self.deliveries, findings);
+        self.splits.answered(request, result, findings);
         self.cluster.answered(request, result);
     }
 
     /// Checks a delivery. `is_read` is false if its consumer never reads it.
     pub(super) fn delivered(&mut self, now: WorldTime, delivered: &Delivered, is_read: bool) {
         let Self { findings, logs, .. } = self;
+        self.splits.seen(&delivered.partition, findings);
         let label = if delivered.partition.topic.name == TICKS {
             self.schedules.delivered(delivered, logs, findings)
         } else {

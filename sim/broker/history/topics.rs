@@ -43,7 +43,7 @@ impl Topics {
 
     pub(super) fn surveyed(&mut self, groups: &[GroupSurvey]) {
         let partitions = groups.iter().flat_map(|group| group.partitions.iter());
-        self.has_survey = true;
+        self.has_survey |= !groups.is_empty();
         self.surveyed = partitions.map(|(name, _)| topic_of(name).to_owned()).collect();
     }
 
@@ -119,7 +119,7 @@ impl Topics {
     /// Checks the grant of a post against a pause of the webhook.
     pub(super) fn posted(&self, (group, op): (GroupId, Op), findings: &mut Findings) {
         if let Some(ends) = &self.hook_paused_at {
-            findings.check("GonePauses", op <= ends[&group], || {
+            findings.check("GonePauses", ends.get(&group).is_some_and(|end| op <= *end), || {
                 format!("expected no new post after a 410 paused the webhook, but group {group} granted one at op {op}")
             });
         }

@@ -17,6 +17,7 @@ pub(super) enum Caller {
     Publisher,
     Editor,
     Operator,
+    Splitter,
     /// The two users of the topic that is backed up.
     VaultWriter,
     VaultReader,

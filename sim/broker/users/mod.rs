@@ -13,6 +13,7 @@ mod officer;
 mod operator;
 mod publisher;
 mod setup;
+mod splitter;
 mod tenants;
 
 use chronon_broker::api::{CallId, Item, Refused, Request, Response};
@@ -33,6 +34,7 @@ use keeper::Keeper;
 use officer::Officer;
 use operator::Operator;
 use publisher::Publisher;
+use splitter::Splitter;
 use tenants::Tenants;
 
 /// All users of a run.
@@ -45,6 +47,7 @@ pub(crate) struct Users {
     operator: Operator,
     publisher: Publisher,
     editor: Editor,
+    splitter: Splitter,
     keeper: Keeper,
     auditor: Auditor,
     consumers: Vec<Consumer>,
@@ -88,6 +91,7 @@ impl Users {
             operator: Operator::new(setup, nodes),
             publisher: Publisher::new(setup),
             editor: Editor::new(setup),
+            splitter: Splitter::new(setup),
             keeper: Keeper::new(setup),
             auditor: Auditor::new(setup),
             consumers: Consumer::all(setup),
@@ -117,6 +121,7 @@ impl Users {
             operator,
             publisher,
             editor,
+            splitter,
             keeper,
             auditor,
             consumers,
@@ -138,6 +143,7 @@ impl Users {
             operator,
             publisher,
             editor,
+            splitter,
             keeper,
             auditor,
             consumers,
@@ -178,6 +184,7 @@ struct Scene<'a> {
     operator: &'a mut Operator,
     publisher: &'a mut Publisher,
     editor: &'a mut Editor,
+    splitter: &'a mut Splitter,
     keeper: &'a mut Keeper,
     auditor: &'a mut Auditor,
     consumers: &'a mut [Consumer],
@@ -206,7 +213,11 @@ impl Scene<'_> {
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
-            self.keeper.tick(&mut self.turn);
+            self.splitter.tick(self.publisher, &mut self.turn);
+            // A split must not reach the vault between its last backup and the check of its restore.
+            if !self.turn.is_healed || self.turn.history.splits.are_over() {
+                self.keeper.tick(&mut self.turn);
+            }
             self.auditor.tick(&mut self.turn);
             self.officer.tick(&mut self.turn);
             self.customer.tick(&mut self.turn);
@@ -299,6 +310,7 @@ impl Scene<'_> {
                 self.editor.published(&request, &result, turn);
                 self.publisher.ended(request, result.is_ok());
             }
+            Caller::Splitter => self.splitter.ended(request, &result, turn),
             Caller::Editor => self.editor.ended(request, &result, turn),
             Caller::Operator => {
                 if matches!((&request, &result), (Request::PauseTopic(_), Ok(_))) {

@@ -26,6 +26,8 @@ pub(super) struct Publisher {
     count: u64,
     failed: VecDeque<Request>,
     retry_at: WorldTime,
+    /// The last events that it has published around splits.
+    raced: VecDeque<NewEvent>,
 }
 
 impl Publisher {
@@ -40,6 +42,7 @@ impl Publisher {
             count: 0,
             failed: VecDeque::new(),
             retry_at: WorldTime::ZERO,
+            raced: VecDeque::new(),
         }
     }
 
@@ -75,6 +78,20 @@ impl Publisher {
     /// Publishes at the next tick, to test a change that has just been confirmed.
     pub(super) fn hurry(&mut self) {
         self.next_at = WorldTime::ZERO;
+    }
+
+    /// Publishes two new events and some earlier ones again, through two brokers at once.
+    pub(super) fn race(&mut self, turn: &mut Turn<'_>) {
+        for keys in [["", ""], ["", "a"]] {
+            let event = self.next_short_event(turn.wall_ms);
+            self.raced.push_back(NewEvent { ordering_key: (*turn.draw.pick(&keys)).to_owned(), ..event });
+        }
+        self.raced.drain(..self.raced.len().saturating_sub(RACED_MAX));
+        let events = self.raced.iter().map(|event| (ORDERS.to_owned(), event.clone())).collect();
+        let (batch, first) = (PublishBatch { events }, turn.some_machine());
+        for machine in [first, (first + 1) % turn.machines] {
+            turn.call_at(machine, Caller::Publisher, batch.clone().into(), TIMEOUT_NS);
+        }
     }
 
     fn go_on_flooding(&mut self, turn: &mut Turn<'_>) {
@@ -161,3 +178,5 @@ pub(super) fn event(message_id: String, due_ms: i64, payload: &str) -> NewEvent 
 const BURST: usize = 30;
 /// The number of large events that it sends to one broker to fill its budget.
 const FLOOD: u32 = 12;
+/// The number of events in a batch that races a split.
+const RACED_MAX: usize = 12;

@@ -55,7 +55,7 @@ pub(super) fn create(topic: &str, partitions: u32, kept_max: u64) -> Request {
     // No clock fault outlasts the long window. A forward must arrive once without the help of ids.
     let dedup_window = if topic == MIRROR { Nanos::from_millis(1) } else { Nanos::from_secs(YEARS_S) };
     let config = TopicConfig { kept_max, dedup_window, ..TopicConfig::default() };
-    CreateTopic { topic: topic.to_owned(), partitions, config }.into()
+    CreateTopic { topic: topic.to_owned(), partitions, config, dedicated: None }.into()
 }
 
 fn group(topic: &str, name: &str, draw: &mut Draw) -> Request {

@@ -13,6 +13,7 @@ mod claims;
 mod consumers;
 mod crowding;
 mod fate;
+mod fences;
 mod kept;
 mod model;
 mod pauses;
@@ -122,7 +123,9 @@ impl Oracle for EventFates {
         match seen {
             Observed::Begin { groups, .. } => {
                 let of_events = groups.iter().filter(|init| init.kind == "events");
-                self.groups = of_events.map(|init| (init.group, Ledger::new(init))).collect();
+                for init in of_events {
+                    self.groups.entry(init.group).or_insert_with(|| Ledger::new(init));
+                }
             }
             Observed::Applied { group, entry } => {
                 let Some(ledger) = self.groups.get_mut(group) else { return };

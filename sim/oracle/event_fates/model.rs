@@ -18,6 +18,7 @@ use super::Compared;
 use super::broken::Broken;
 use super::consumers::{Consumers, count};
 use super::fate::EventFate;
+use super::fences;
 use super::plans::Plans;
 use super::reports::History;
 use super::times::Times;
@@ -204,6 +205,10 @@ impl Model {
                 self.topics.entry(topic.clone()).or_default().move_expiry(*offset, *ttl_ms, self.now);
                 Ok(())
             }
+            ExtendedCommand::Fence { topic, half, .. } => {
+                self.topics.entry(topic.clone()).or_default().fences.push(*half);
+                Ok(())
+            }
             ExtendedCommand::Recur { topic, schedule, revision, .. } => {
                 if revision.is_some() && *revision != before.map(|(revision, _)| revision) {
                     let what = format!(
@@ -241,6 +246,7 @@ impl Model {
             let history = self.histories.entry(topic.clone()).or_default();
             history.record((&command, &answer), extended, (times.now, self.tracks_fates));
         }
+        fences::check(&self.topics, (&command, &answer), extended, times.now, compared)?;
         self.plans.told(&command, &answer, times.now, compared)?;
         match (command, answer) {
             (EventsCommand::Open { topic, config, id }, _) => {

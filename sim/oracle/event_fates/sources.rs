@@ -64,6 +64,8 @@ impl Sources {
                     return Err(Broken::new("ForwardedOnce", what));
                 }
             }
+            // The child of a split decides on it.
+            Some(result) if result.is_moved() => {}
             Some(Published::Refused(_)) => {
                 let last = known.refused.entry(grant.seq).or_default();
                 *last = grant.op.max(*last);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::events::{
-    Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, Expires, MemberId, NameHash,
-    NewEvent, PartitionView, PastName, Published, Stored, TopicConfig,
+    Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, Expires, KeyHalf, MemberId,
+    NameHash, NewEvent, PartitionView, PastName, Published, Stored, TopicConfig,
 };
 use chronon_core::types::Op;
 
@@ -54,6 +54,8 @@ pub(super) struct Topic {
     pub(super) pauses: Pauses,
     pub(super) sources: Sources,
     pub(super) crowding: Crowding,
+    /// The keys that splits have moved to other partitions.
+    pub(super) fences: Vec<KeyHalf>,
 }
 
 /// The model of the event that owns a message id.

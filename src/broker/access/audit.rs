@@ -143,6 +143,7 @@ fn access_change(request: &Request) -> Option<String> {
 /// Names the thing that a call concerns. It quotes no payload, URL or signing secret.
 fn subject(request: &Request) -> String {
     match (request, find_need(request, |_| true)) {
+        (Request::CreateTopic(call), _) => format!("topic {:.255}", call.topic),
         (Request::Authorize(call), _) => call.method.clone(),
         (Request::Administer(call), _) => format!("the requests port, from {}", call.client),
         (Request::TransferLeader(call), _) => format!("group {} to node {}", call.group, call.to),

@@ -55,6 +55,9 @@ pub(super) fn each_need<'a, E>(
     let listing =
         |topic: Option<&'a str>| topic.map_or(Need::Identity, |name| Need::Sight(Target::Topic(name)));
     let need = match request {
+        // Groups are a scarce resource of the whole cluster.
+        Request::CreateTopic(call) if call.dedicated.is_some() => Need::Admin,
+        Request::SplitTopic(call) => topic(Manage, &call.topic),
         Request::CreateTopic(call) => topic(Manage, &call.topic),
         Request::AlterTopic(call) => topic(Manage, &call.topic),
         Request::PauseTopic(call) => topic(Manage, &call.topic),

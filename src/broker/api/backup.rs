@@ -21,7 +21,8 @@ pub struct Backup {
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub enum BackupRecord {
-    /// A topic. A restore into a cluster with another hash must place the events anew.
+    /// A topic with its original partitions. A restore into a cluster with another hash must place the
+    /// events anew.
     Topic {
         topic: String,
         partitions: u32,
@@ -41,6 +42,12 @@ pub enum BackupRecord {
         topic: String,
         partition_id: i32,
         ids: Vec<(PastName, EventStatus)>,
+    },
+    /// The split of the partition at position `parent`.
+    Split {
+        topic: String,
+        parent: u32,
+        moves_keys: bool,
     },
 }
 

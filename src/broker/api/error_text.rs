@@ -61,10 +61,10 @@ pub fn of_refusal(refusal: &Refusal) -> String {
     }
 }
 
-fn of_catalog(error: &CatalogError) -> String {
+pub(crate) fn of_catalog(error: &CatalogError) -> String {
     match error {
         CatalogError::Exists { name, partitions } => format!(
-            "topic {name} already exists with a partition count of {partitions}, which cannot be changed"
+            "topic {name} already exists with a partition count of {partitions}, which only `chronon topic split` can raise"
         ),
         CatalogError::Going(name) => format!("topic {name} is being deleted; its name can be reused once the deletion has finished"),
         CatalogError::BadEndpoint(why) => format!("invalid endpoint: {why}"),

@@ -135,6 +135,7 @@ calls! {
     AlterTopic -> Arc<KnownTopic>,
     PauseTopic -> Arc<KnownTopic>,
     DeleteTopic -> DeletedCounts,
+    SplitTopic -> TopicSplit,
     SelectPartition -> Selected,
     DescribePartitions -> Vec<SelectedState>,
     RunRetention -> Retained,

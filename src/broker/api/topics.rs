@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{PARTITIONS_MAX, Topic};
+use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{PartitionView, TopicConfig};
-use chronon_core::types::{GroupId, Nanos};
+use chronon_core::types::{GroupId, Nanos, Protocol};
 
 use super::Refused;
 
@@ -15,6 +15,9 @@ use super::Refused;
 pub struct KnownTopic {
     pub name: String,
     pub topic: Topic,
+    pub layout: Layout,
+    /// The `group` and `is_first_in_group` of each partition, and of each child of a pending split.
+    pub(crate) routes: Vec<(GroupId, bool)>,
 }
 
 /// A partition: a part of a topic, with offsets of its own, in one consensus group.
@@ -44,6 +47,38 @@ pub struct CreateTopic {
     /// 0 means one per event group.
     pub partitions: u32,
     pub config: TopicConfig,
+    /// Gives each partition a new group, which needs placement.
+    pub dedicated: Option<Dedicated>,
+}
+
+/// The groups of a topic that shares none.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Dedicated {
+    /// `None` selects that of the cluster's first `events` group.
+    pub protocol: Option<Protocol>,
+}
+
+/// Splits partitions of a topic. A new partition takes half of the keys of each.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SplitTopic {
+    pub topic: String,
+    /// Their ids, or their positions in the topic. Empty means all.
+    pub partition_ids: Vec<i32>,
+    /// True to move events with an ordering key or a partition key too, which breaks their order.
+    pub moves_keys: bool,
+    /// The topic's number of partitions before the split. With it, the call is safe to repeat.
+    pub from: Option<u32>,
+}
+
+/// The result of a [`SplitTopic`].
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct TopicSplit {
+    pub topic: Arc<KnownTopic>,
+    /// The shown ids of each partition that was split, and of its child.
+    pub splits: Vec<(i32, i32)>,
 }
 
 /// Lists all topics by name.
@@ -174,6 +209,17 @@ pub struct Retained {
 }
 
 impl Partition {
+    /// Returns its position in its topic, from 0.
+    pub fn position(&self) -> u32 {
+        self.id.cast_unsigned() % PARTITIONS_MAX
+    }
+
+    /// Returns the shown id of the partition from which it was split, unless it is an original one.
+    pub fn parent_id(&self) -> Option<i32> {
+        let parent = self.topic.layout.parent(self.position())?;
+        Some(self.shown_id - (self.position() - parent).cast_signed())
+    }
+
     /// Returns true if a client that names the topic and `id` means this partition.
     pub fn has_id(&self, id: i32) -> bool {
         id == self.id || id == self.shown_id
@@ -185,7 +231,7 @@ impl Partition {
         if self.is_first_in_group {
             return self.topic.name.clone();
         }
-        format!("{}{POSITION_MARK}{}", self.topic.name, self.id.cast_unsigned() % PARTITIONS_MAX)
+        format!("{}{POSITION_MARK}{}", self.topic.name, self.position())
     }
 }
 

@@ -3,6 +3,7 @@
 //! Nothing is granted to a worker that did not ask, and a claim on an empty group writes no log
 //! entry. Deliveries that the worker will not see are released, so that they use no attempt.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use chronon_core::events::{
 };
 use chronon_core::types::Nanos;
 
+use super::growth::added_joins;
 use super::joining::{Join, member_id, resolve_options};
 use super::settler::{settle, settlement};
 use super::topic_set;
@@ -95,6 +97,9 @@ fn claim_until(
     joins.rotate_left(first);
 
     let (_, claimed) = cx.collect(true, |cx, is_first, claimed| {
+        let added = cx.once(|shared| added_joins(shared, joins.iter()))?;
+        let joins =
+            if added.is_empty() { Cow::from(&joins) } else { Cow::from([&joins[..], &added].concat()) };
         // A conflict with the options of an empty group must be reported too.
         let is_forced = std::mem::take(is_first) && request.options.constrains();
         claim_now(cx, call, (request, &joins), is_forced, claimed)?;

@@ -106,7 +106,8 @@ pub(crate) fn resolve_options(
     group: &str,
     wanted: &GroupRequest,
 ) -> Step<GroupOptions> {
-    if wanted.constrains() {
+    // The child of a split lacks a group that a consumer created at the same time.
+    if wanted.constrains() || !topic.layout.splits.is_empty() {
         // Most groups are in every partition, so the first usually answers.
         let partitions = cx.placement().partitions(topic);
         for some in [&partitions[..1], &partitions[1..]] {

@@ -8,7 +8,9 @@
 
 mod claims;
 mod feeds;
+mod growth;
 mod joining;
+mod opening;
 mod pace;
 mod settler;
 mod subscriptions;

@@ -8,24 +8,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{CREDITS_MAX, Disposition, EventsView, GrantId, MemberId, Settled, Start};
+use chronon_core::events::{Disposition, EventsView, GrantId, MemberId, Settled};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
 use super::feeds::{Feed, FeedEvent, FeedId, Feeds};
-use super::joining::{Join, member_id, resolve_options};
+use super::growth::{added_joins, await_catalog};
+use super::joining::{Join, member_id};
+use super::opening::{await_matches, check, check_credits, resolve};
 use super::settler::{Ended, Settler};
 use super::topic_set;
 use super::window::Window;
 use crate::api::{
-    CallId, Delivered, GroupRequest, Item, Membership, Refused, Response, SetCredits, Settle, Settlements,
-    Subscribe, SubscribeTopics, delivery_bytes,
+    CallId, Delivered, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe,
+    SubscribeTopics, delivery_bytes,
 };
 use crate::io::Effect;
 use crate::report::Report;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
-use crate::task::{Catch, Context, Next, Step, TaskId, Tasks};
+use crate::task::{Context, TaskId, Tasks};
 use crate::topics;
 use crate::units::{duration, u32_of, usize_of};
 
@@ -44,6 +46,8 @@ pub(crate) struct Subscriptions {
     following: BTreeMap<CallId, Following>,
     /// The number of clients' settlements that are not answered yet.
     settling: usize,
+    /// True while a task waits for the catalog to change, because a topic may be split.
+    is_watching: bool,
 }
 
 #[derive(Clone)]
@@ -60,6 +64,8 @@ struct Subscription {
     /// The earliest time at which the group's options are fetched again.
     refresh_at: Duration,
     is_reported_slow: bool,
+    /// False if it has asked for one partition.
+    follows_splits: bool,
 }
 
 /// A subscription that joins new topics, and outlasts the topics that it has joined.
@@ -80,6 +86,8 @@ enum Event {
     ResolvedTopics(Arc<SubscribeTopics>, Result<(MemberId, Vec<Join>), Refused>),
     /// New topics match a pattern.
     Matched(Result<Vec<Join>, Refused>),
+    /// The cached catalog has this version, and had another at the last look. It concerns every call.
+    Catalog(u64),
     Timer,
     Room,
     /// The open deliveries in each partition.
@@ -105,6 +113,7 @@ impl Subscriptions {
             members: BTreeMap::new(),
             following: BTreeMap::new(),
             settling: 0,
+            is_watching: false,
         }
     }
 
@@ -245,6 +254,7 @@ impl Subscriptions {
                     self.end(shared, call, Some(error), true);
                 }
             }
+            (Event::Catalog(version), _) => return self.follow_splits(shared, call, version),
             (Event::Timer, Some(subscription)) => subscription.timer = None,
             (Event::Room, Some(subscription)) => subscription.blocked = None,
             (Event::Recounted(views), Some(subscription)) => {
@@ -287,9 +297,47 @@ impl Subscriptions {
             recount_pause: RECOUNT_PAUSE_MIN,
             refresh_at: Duration::ZERO,
             is_reported_slow: false,
+            follows_splits: topics::means_all(&shared.config, request.partition_id),
         };
         self.open.insert(call, subscription);
         shared.responses.send(&mut shared.scheduler, call, Item::Opened);
+        if !std::mem::replace(&mut self.is_watching, true) {
+            self.watch_catalog(shared, call, None);
+        }
+        self.join_children(shared, call)
+    }
+
+    fn watch_catalog(&mut self, shared: &mut Shared, call: CallId, seen: Option<u64>) {
+        self.tasks.spawn(
+            shared,
+            move |cx| await_catalog(cx, seen),
+            move |version| (call, Event::Catalog(version.unwrap_or_default())),
+        );
+    }
+
+    /// Lets all subscriptions join the partitions that splits have added.
+    fn follow_splits(&mut self, shared: &mut Shared, watcher: CallId, version: u64) {
+        for call in self.open.keys().copied().collect::<Vec<_>>() {
+            self.join_children(shared, call)
+                .unwrap_or_else(|error| self.end(shared, call, Some(error), true));
+        }
+        self.is_watching = !self.open.is_empty();
+        if self.is_watching {
+            self.watch_catalog(shared, watcher, Some(version));
+        }
+    }
+
+    fn join_children(&mut self, shared: &mut Shared, call: CallId) -> Result<(), Refused> {
+        let Some(subscription) = self.open.get(&call).filter(|open| open.follows_splits) else {
+            return Ok(());
+        };
+        let joins: Vec<_> =
+            subscription.feeds.iter().map(|feed| Arc::clone(&self.feeds.get(*feed).join)).collect();
+        let added = added_joins(shared, joins.iter().map(Arc::as_ref));
+        if !added.is_empty() {
+            self.add_feeds(shared, call, added, false)?;
+            self.pump(shared, call);
+        }
         Ok(())
     }
 
@@ -332,14 +380,25 @@ impl Subscriptions {
         joined.retain(|number| shared.catalog.by_number(*number).is_some());
         joined.extend(joins.iter().map(topic_number));
         topic_set::check_count(joined.len())?;
+        self.add_feeds(shared, call, joins, request.options.constrains())?;
+        self.follow(shared, call, (request, member), joined);
+        self.join_children(shared, call)
+    }
+
+    fn add_feeds(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        joins: Vec<Join>,
+        requires_same_options: bool,
+    ) -> Result<(), Refused> {
         self.check_room(shared, joins.len())?;
         self.take_over(shared, call, &joins);
         let Some(subscription) = self.open.get_mut(&call) else { return Ok(()) };
         // The next pump gives every feed its share of the credits.
-        let terms = (0, request.options.constrains());
+        let terms = (0, requires_same_options);
         subscription.feeds.extend(joins.into_iter().map(|join| self.feeds.open(shared, call, join, terms)));
         subscription.granted_size = 0;
-        self.follow(shared, call, (request, member), joined);
         Ok(())
     }
 
@@ -582,57 +641,6 @@ impl Subscriptions {
     }
 }
 
-/// Validates a request, and returns its member in each partition.
-fn resolve(cx: &mut Context<'_>, request: &Subscribe) -> Step<Vec<Join>> {
-    let Subscribe { topic, group, .. } = request;
-    check(request)?;
-    let topic = topics::get(cx, topic)?;
-    let partitions = topics::some_partitions(cx, &topic, request.partition_id)?;
-    let options = resolve_options(cx, &topic, group, &request.options)?;
-    let member = member_id(cx, &request.subscription_id)?;
-    Ok(partitions
-        .into_iter()
-        .map(|partition| Join::new(partition, group.clone(), member, options.clone()))
-        .collect())
-}
-
-/// Waits until the broker knows topics that match a pattern and are not `joined`. Returns the member
-/// in each of their partitions.
-fn await_matches(
-    cx: &mut Context<'_>,
-    request: &SubscribeTopics,
-    member: MemberId,
-    joined: &BTreeSet<u32>,
-) -> Step<Vec<Join>> {
-    // All events of a new topic are later than the subscription, also those from before the join.
-    let start =
-        request.options.start.map(|start| if start == Start::Latest { Start::Earliest } else { start });
-    let options = GroupRequest { start, ..request.options.clone() };
-    let (_, joins) = cx.collect(None, |cx, searched, joins| {
-        cx.sleep(cx.config().timeouts.reconcile / 2)?;
-        let (version, found) = cx.once(|shared| {
-            let version = Some(shared.catalog.version());
-            let all = (version != *searched).then(|| shared.catalog.topics()).into_iter().flatten();
-            let new = all.filter(|known| {
-                !joined.contains(&known.topic.number)
-                    && topic_set::matches_pattern(&request.topics, &known.name)
-            });
-            (version, new.cloned().collect::<Vec<_>>())
-        })?;
-        match topic_set::joins(cx, &found, (&request.group, &options), member).catch()? {
-            Ok(found) => {
-                joins.extend(found);
-                *searched = version;
-            }
-            Err(error) => {
-                cx.report(Report::Retrying { action: "join a topic that matches a subscription", error })?
-            }
-        }
-        Ok(Next::again_if(joins.is_empty()))
-    })?;
-    Ok(joins.to_vec())
-}
-
 /// Returns half of a feed's ack timeout, which may be shorter than those of other topics.
 fn half_lease(feed: &Feed<CallId>, longest: Duration) -> Duration {
     feed.options.as_ref().map_or(longest, |options| duration(options.ack_timeout)) / 2
@@ -640,20 +648,6 @@ fn half_lease(feed: &Feed<CallId>, longest: Duration) -> Duration {
 
 fn topic_number(join: &Join) -> u32 {
     join.partition.topic.topic.number
-}
-
-fn check(request: &Subscribe) -> Result<(), Refused> {
-    if request.group.is_empty() {
-        return Err(Refused::Invalid("consumer_group is required".to_owned()));
-    }
-    check_credits(request.credits).map(drop)
-}
-
-fn check_credits(credits: u32) -> Result<usize, Refused> {
-    if !(1..=CREDITS_MAX).contains(&credits) {
-        return Err(Refused::Invalid(format!("the credits are {credits}: they must be 1 to {CREDITS_MAX}")));
-    }
-    Ok(usize_of(credits))
 }
 
 const RECOUNT_PAUSE_MIN: Duration = Duration::from_millis(5);

@@ -35,7 +35,7 @@ impl Controllers {
     pub(crate) fn start(shared: &mut Shared) -> Self {
         let mut tasks = Tasks::new(Owner::Controllers);
         tasks.spawn(shared, topic::follow_catalog, |ended| ended);
-        tasks.spawn(shared, topic::finish_deletions, |ended| ended);
+        tasks.spawn(shared, topic::finish_changes, |ended| ended);
         tasks.spawn(shared, topic::survey, |ended| ended);
         tasks.spawn(shared, balancer::run, |ended| ended);
         if !shared.config.assumes_no_placement {

@@ -3,25 +3,25 @@
 //!
 //! A call changes the catalog first and then each partition, and its broker may crash in between.
 //! The primary of each partition therefore applies any newer configuration, and the catalog's primary
-//! finishes any deletion.
+//! finishes any deletion or split.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::events::{EventsQuery, EventsView};
 use chronon_core::node::Freshness;
-use chronon_core::types::GroupId;
+use chronon_core::types::{GroupId, Op};
 
-use crate::api::{Refused, topic_of};
+use crate::api::{KnownTopic, Refused, topic_of};
 use crate::report::{GroupSurvey, Report};
-use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
 use crate::topics;
 
 /// Keeps the broker's cache of the catalog close to the local replica.
 pub(super) fn follow_catalog(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat(None, |cx, listed| {
-        let applied = cx.once(|shared| applied_catalog_op(shared))?;
+        let applied = cx.once(|shared| shared.catalog_op())?;
         if applied != *listed && cx.attempt("read the catalog", topics::list_stale)?.is_some() {
             *listed = applied;
         }
@@ -31,11 +31,11 @@ pub(super) fn follow_catalog(cx: &mut Context<'_>) -> Step<()> {
     Ok(())
 }
 
-/// Finishes interrupted deletions while this node leads the catalog.
-pub(super) fn finish_deletions(cx: &mut Context<'_>) -> Step<()> {
+/// Finishes interrupted deletions and splits while this node leads the catalog.
+pub(super) fn finish_changes(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat(None, |cx, clean_at| {
         cx.sleep(cx.config().timeouts.reconcile * 2)?;
-        let applied = cx.once(|shared| applied_catalog_op(shared))?;
+        let applied = cx.once(|shared| shared.catalog_op())?;
         if applied == *clean_at || !cx.leads(cx.placement().catalog)? {
             return Ok(Next::Again);
         }
@@ -45,7 +45,13 @@ pub(super) fn finish_deletions(cx: &mut Context<'_>) -> Step<()> {
         cx.each(&deleting, |cx, topic| {
             cx.attempt("finish deleting a topic", |cx| topics::finish_deletion(cx, topic))
         })?;
-        if deleting.is_empty() {
+        let is_splitting =
+            |known: &&Arc<KnownTopic>| !known.topic.is_going && !known.layout.pending.is_empty();
+        let splitting = cx.once(|_| all.iter().filter(is_splitting).cloned().collect::<Arc<[_]>>())?;
+        cx.each(&splitting, |cx, topic| {
+            cx.attempt("finish splitting a topic", |cx| topics::settled(cx, topic))
+        })?;
+        if deleting.is_empty() && splitting.is_empty() {
             *clean_at = applied;
         }
         Ok(Next::Again)
@@ -56,13 +62,20 @@ pub(super) fn finish_deletions(cx: &mut Context<'_>) -> Step<()> {
 /// Applies the catalog's configuration to the partitions of a group while this node leads it.
 pub(super) fn reconcile_partitions(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     // A delayed command may open a partition with an old configuration, so check periodically too.
-    cx.repeat((0, Duration::ZERO), |cx, (checked_version, due)| {
+    cx.repeat((0, Duration::ZERO, None), |cx, (checked_version, due, clean_at)| {
         cx.sleep(cx.config().timeouts.reconcile * 2)?;
         let (version, now) = cx.once(|shared| (shared.catalog.version(), shared.now()))?;
         if cx.leads(group)?
             && (version != *checked_version || now >= *due)
             && cx
-                .attempt("apply a topic's configuration to a partition", |cx| reconcile(cx, group))?
+                .attempt("apply a topic's configuration to a partition", |cx| {
+                    let state = Some((version, topics::applied_op(cx, group)?));
+                    if state != *clean_at {
+                        reconcile(cx, group)?;
+                        *clean_at = state;
+                    }
+                    Ok(())
+                })?
                 .is_some()
         {
             (*checked_version, *due) = (version, now + cx.config().timeouts.survey);
@@ -82,20 +95,39 @@ pub(super) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<()> 
     })
 }
 
-/// Reports the partitions of all local replicas periodically, for the metrics and the quotas.
+/// Reads partitions periodically: those of the local replicas for the metrics, and all for the quotas. A
+/// group that is unchanged or unavailable keeps its last survey.
 pub(super) fn survey(cx: &mut Context<'_>) -> Step<()> {
-    let groups = Arc::clone(&cx.placement().groups);
-    cx.repeat((), |cx, ()| {
-        cx.attempt("update the metrics of topics", |cx| {
-            let surveys = cx.each(&groups, |cx, group| survey_group(cx, *group))?;
-            cx.once(|shared| {
-                shared.scheduler.report(Report::Survey(surveys.to_vec()));
-                shared.survey = (shared.survey.0 + 1, surveys);
-            })
+    cx.repeat(Arc::new(BTreeMap::<GroupId, (Op, GroupSurvey)>::new()), |cx, last| {
+        let (local, groups) = cx.once(|shared| {
+            let has_quotas = shared.access.state.is_enabled();
+            (
+                shared.local_event_groups(),
+                if has_quotas { shared.event_groups() } else { shared.local_event_groups() },
+            )
+        })?;
+        let surveys = cx.each(&groups, |cx, group| {
+            let known = last.get(group);
+            let newer = cx.attempt("update the metrics of topics", |cx| {
+                let op = topics::applied_op(cx, *group)?;
+                if known.is_some_and(|(at, _)| *at == op) {
+                    return Ok(None);
+                }
+                Ok(Some((op, survey_group(cx, *group)?)))
+            })?;
+            Ok(newer.flatten().or_else(|| known.cloned()))
+        })?;
+        *last = cx.once(|shared| {
+            let all: Vec<_> = surveys.iter().flatten().map(|(_, survey)| survey.clone()).collect();
+            let own = all.iter().filter(|survey| local.contains(&survey.group));
+            shared.scheduler.report(Report::Survey(own.cloned().collect()));
+            shared.survey = (shared.survey.0 + 1, Arc::new(all));
+            Arc::new(surveys.iter().flatten().map(|known| (known.1.group, known.clone())).collect())
         })?;
         cx.sleep(cx.config().timeouts.survey)?;
         Ok(Next::Again)
-    })
+    })?;
+    Ok(())
 }
 
 fn reconcile(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
@@ -138,8 +170,4 @@ fn survey_group(cx: &mut Context<'_>, group: GroupId) -> Step<GroupSurvey> {
         Ok(Next::Again)
     })?;
     Ok(GroupSurvey { group, next_alarm, partitions })
-}
-
-fn applied_catalog_op(shared: &Shared) -> Option<u64> {
-    shared.status.group(shared.placement.catalog).map(|report| report.applied)
 }

@@ -70,9 +70,25 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
     Ok(())
 }
 
-fn write_topic(cx: &mut Context<'_>, call: CallId, KnownTopic { name, topic }: &KnownTopic) -> Step<()> {
+fn write_topic(
+    cx: &mut Context<'_>,
+    call: CallId,
+    KnownTopic { name, topic, layout, .. }: &KnownTopic,
+) -> Step<()> {
     let key_hash = cx.config().policy.key_hash;
-    write(cx, call, BackupRecord::Topic { topic: name.clone(), partitions: topic.partitions, key_hash })?;
+    let partitions = layout.original_count(topic.partitions);
+    write(cx, call, BackupRecord::Topic { topic: name.clone(), partitions, key_hash })?;
+    cx.each(&layout.splits, |cx, split| {
+        write(
+            cx,
+            call,
+            BackupRecord::Split {
+                topic: name.clone(),
+                parent: split.parent,
+                moves_keys: split.half.moves_keys,
+            },
+        )
+    })?;
     write(cx, call, BackupRecord::Limits(AlterTopic::to(name.clone(), &topic.config)))?;
     if topic.config.is_paused {
         write(cx, call, BackupRecord::PausedTopic(PauseTopic { topic: name.clone(), pauses: true }))?;

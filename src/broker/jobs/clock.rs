@@ -52,7 +52,7 @@ pub(crate) fn cluster_time(cx: &mut Context<'_>) -> Step<ClusterTime> {
 
 pub(crate) fn advance_clock(cx: &mut Context<'_>, AdvanceClock { by }: &AdvanceClock) -> Step<ClusterTime> {
     cx.once(|shared| check(shared, *by))??;
-    let (groups, now) = (Arc::clone(&cx.placement().groups), cx.now()?);
+    let (groups, now) = (cx.once(|shared| shared.event_groups())?, cx.now()?);
     let start = Advance { remaining: *by, jumped_at: now, changed_at: now, ..Advance::default() };
     cx.repeat(start, |cx, advance| {
         let ignored = advance.left_behind.iter().cloned().collect();

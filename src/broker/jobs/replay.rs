@@ -85,6 +85,10 @@ pub(crate) fn tail(cx: &mut Context<'_>, call: CallId, request: &Tail) -> Step<(
         let now = cx.now()?;
         let is_due = now >= *polled + TAIL_INTERVAL;
         if is_due {
+            if let Some(grown) = cx.once(|shared| shared.catalog.grown(&topic).cloned())? {
+                let added = cx.placement().partitions(&grown).into_iter().skip(cursors.len());
+                cursors.extend(added.map(start));
+            }
             cursors
                 .iter_mut()
                 .filter(|cursor| cursor.rows().is_empty())

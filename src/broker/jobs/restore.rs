@@ -10,8 +10,8 @@ use chronon_core::events::{
 };
 
 use crate::api::{
-    BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, error_text,
-    event_bytes, routing_key,
+    BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
+    error_text, event_bytes,
 };
 use crate::config::KeyHash;
 use crate::operations::{self, endpoints, groups, schedules};
@@ -40,6 +40,9 @@ pub(crate) fn restore(
         match record {
             BackupRecord::Topic { topic, partitions, key_hash } => {
                 create_topic(cx, progress, topic, (*partitions, *key_hash))?
+            }
+            BackupRecord::Split { topic, parent, moves_keys } => {
+                split(cx, progress, topic, (*parent, *moves_keys))?
             }
             BackupRecord::Limits(limits) => drop(operations::topics::alter(cx, limits)?),
             BackupRecord::PausedTopic(pause) => drop(operations::topics::pause(cx, pause)?),
@@ -89,6 +92,33 @@ fn create_topic(
     Ok(())
 }
 
+/// Repeats a split, so that each event and id returns to its partition. If the cluster cannot have
+/// another partition, the events are placed anew.
+fn split(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    topic: &String,
+    (parent, moves_keys): (u32, bool),
+) -> Step<()> {
+    if progress.repartitioned.contains_key(topic) {
+        return Ok(());
+    }
+    let call = SplitTopic {
+        topic: topic.clone(),
+        partition_ids: vec![parent.cast_signed()],
+        moves_keys,
+        from: None,
+    };
+    match operations::split::split(cx, &call).catch()? {
+        Ok(_) => {}
+        Err(Refused::Invalid(_)) => {
+            progress.repartitioned.insert(topic.clone(), ());
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
 /// Returns the leading events of `records` that belong to one topic and fit into one command.
 fn batch<'a>(first: &'a BackedUpEvent, records: &'a [BackupRecord]) -> Vec<&'a BackedUpEvent> {
     let (mut events, mut bytes) = (Vec::new(), 0);
@@ -117,9 +147,13 @@ fn restore_events(
         let mut by_partition: BTreeMap<i32, (Partition, Vec<Prepared>)> = BTreeMap::new();
         // The restored schedule plans its future occurrences again.
         for record in events.iter().filter(|record| record.planned_by.is_empty() || record.due_ms <= now_ms) {
-            let key =
-                if record.planned_by.is_empty() { routing_key(&record.event) } else { &record.planned_by };
-            let partition = partition_of(cx, progress, &known, (record.partition_id, key))?;
+            let partition = if !progress.repartitioned.contains_key(&known.name) {
+                original_partition(cx, &known, record.partition_id)?
+            } else if record.planned_by.is_empty() {
+                cx.placement().partition_for(&known, &record.event)
+            } else {
+                cx.placement().partition_of(&known, &record.planned_by)
+            };
             by_partition
                 .entry(partition.id)
                 .or_insert_with(|| (partition, Vec::new()))
@@ -212,7 +246,7 @@ fn remember(
     let partitions = if progress.repartitioned.contains_key(topic) {
         cx.placement().partitions(&known)
     } else {
-        vec![partition_of(cx, progress, &known, (partition_id, ""))?]
+        vec![original_partition(cx, &known, partition_id)?]
     };
     let counts = cx.each(&partitions, |cx, partition| {
         let remember = ExtendedCommand::Remember { topic: partition.state_name(), names: ids.to_vec() };
@@ -229,16 +263,12 @@ fn remember(
     Ok(())
 }
 
-/// Returns an event's original partition, or the partition of its key if the topic was repartitioned.
-fn partition_of(
+/// Returns the partition at the position that an id had in the backup.
+fn original_partition(
     cx: &Context<'_>,
-    progress: &RestoreProgress,
     topic: &Arc<KnownTopic>,
-    (original_id, key): (i32, &str),
+    original_id: i32,
 ) -> Result<Partition, Refused> {
-    if progress.repartitioned.contains_key(&topic.name) {
-        return Ok(cx.placement().partition_of(topic, key));
-    }
     let position = u32::try_from(original_id).unwrap_or_default() % PARTITIONS_MAX;
     let found = (position < topic.topic.partitions).then(|| cx.placement().nth(topic, position));
     found.ok_or_else(|| Refused::Invalid(format!("topic {} has no partition {position}", topic.name)))

@@ -36,9 +36,10 @@ pub(crate) fn set(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint>
     let known = topics::change(cx, &request.topic, &command)?;
     // Create the group now, so that events that become ready before posting starts are not missed.
     // It may also be left over from an earlier endpoint of the same name.
-    let partitions = cx.placement().partitions(&known);
-    topics::alter_endpoint_groups(cx, &partitions, &endpoint)?;
-    groups::make(cx, &partitions, &endpoint.group(), &endpoint.group_options())?;
+    topics::across_splits(cx, &known, |cx, partitions| {
+        topics::alter_endpoint_groups(cx, partitions, &endpoint)?;
+        groups::make(cx, partitions, &endpoint.group(), &endpoint.group_options())
+    })?;
     Ok(endpoint)
 }
 

@@ -18,24 +18,22 @@ use crate::{consumer, topics};
 pub(crate) fn create(cx: &mut Context<'_>, CreateGroup { topic, group, options }: &CreateGroup) -> Step<()> {
     let topic = topics::get(cx, topic)?;
     let options = consumer::resolve_options(cx, &topic, group, options)?;
-    make(cx, &cx.placement().partitions(&topic), group, &options)
+    topics::across_splits(cx, &topic, |cx, partitions| make(cx, partitions, group, &options))
 }
 
 pub(crate) fn alter(cx: &mut Context<'_>, AlterGroup { topic, group, change }: &AlterGroup) -> Step<()> {
     let known = topics::existing(cx, topic)?;
     check_no_endpoint(&known, group)?;
-    let partitions = everywhere(cx, &known, group)?;
+    everywhere(cx, &known, group)?;
     let alter = |topic| EventsCommand::AlterGroup { topic, group: group.clone(), change: *change };
-    topics::commands(cx, &partitions, alter)?;
-    Ok(())
+    topics::across_splits(cx, &known, |cx, partitions| topics::commands(cx, partitions, alter).map(drop))
 }
 
 pub(crate) fn pause(cx: &mut Context<'_>, PauseGroup { topic, group, pauses }: &PauseGroup) -> Step<()> {
     let known = topics::existing(cx, topic)?;
-    let partitions = everywhere(cx, &known, group)?;
+    everywhere(cx, &known, group)?;
     let pause = |topic| EventsCommand::PauseGroup { topic, group: group.clone(), pauses: *pauses };
-    topics::commands(cx, &partitions, pause)?;
-    Ok(())
+    topics::across_splits(cx, &known, |cx, partitions| topics::commands(cx, partitions, pause).map(drop))
 }
 
 pub(crate) fn seek(cx: &mut Context<'_>, request: &SeekGroup) -> Step<Vec<Sought>> {
@@ -92,6 +90,12 @@ pub(crate) fn delete(
             Err(error) => return Err(error.into()),
         }
     }
+    // The child of a concurrent split may have inherited the group.
+    topics::across_splits(cx, &known, |cx, partitions| {
+        let added = &partitions[partitions.partition_point(|of| of.position() < known.topic.partitions)..];
+        let mut errors = topics::try_commands(cx, added, delete)?.into_iter().filter_map(Result::err);
+        errors.find(|error| !matches!(error, Refused::NotFound(_))).map_or(Ok(()), |error| Err(error.into()))
+    })?;
     Ok(deleted)
 }
 

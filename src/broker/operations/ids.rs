@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use chronon_core::events::{
     BATCH_MAX, Due, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError, Expires,
-    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published, Stored,
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published, SplitKey, Stored,
 };
 
 use super::page::Found;
 use crate::api::{
     CallId, CancelEvents, GetScheduled, KnownTopic, Partition, Receipt, Refused, ReplaceEvent, Replaced,
-    RescheduleEvents, Rescheduled, StoredEvent, error_text, routing_key,
+    RescheduleEvents, Rescheduled, StoredEvent, error_text,
 };
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics;
+use crate::topics::{self, Routed};
 use crate::units::u64_of;
 
 /// The events of one id in all partitions of a topic.
@@ -30,6 +30,13 @@ pub(super) struct Named {
     /// True if some of those are scheduled.
     more_scheduled: bool,
     under_other_keys: Vec<(Partition, Stored)>,
+}
+
+/// A new event, and the events that its id has so far.
+struct Replacement<'a> {
+    event: NewEvent,
+    rearms: bool,
+    named: &'a Named,
 }
 
 pub(crate) fn cancel(cx: &mut Context<'_>, CancelEvents { topic, event }: &CancelEvents) -> Step<u64> {
@@ -82,7 +89,7 @@ pub(super) fn replace_in(
     rearms: bool,
 ) -> Step<Replaced> {
     let topic = &known.name;
-    let (partition, name) = (cx.placement().partition_of(known, routing_key(event)), &event.name);
+    let (partition, name) = (cx.placement().partition_for(known, event), &event.name);
     let named = find(cx, topic, name)?;
     let with_scheduled = named.partitions_with_scheduled();
     if name.partition_key.is_empty()
@@ -98,15 +105,8 @@ pub(super) fn replace_in(
     // A backup restores the event as it was logged, perhaps beside another event of its id.
     let mut event = event.clone();
     event.allow_duplicate = true;
-    let (published, mut count) = match topics::extended(
-        cx,
-        &partition,
-        &ExtendedCommand::Replace { topic: partition.state_name(), event, rearms },
-    )? {
-        Some(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled.len()),
-        Some(other) => return Err(Refused::unexpected(&other).into()),
-        None => return Err(Refused::needs_upgrade("replacing an event").into()),
-    };
+    let (partition, published, mut count) =
+        topics::route(cx, &partition, &Replacement { event, rearms, named: &named })?.swap_remove(0);
     let is_accepted = matches!(published, Published::Accepted { .. });
     for other in with_scheduled.iter().filter(|other| is_accepted && other.id != partition.id) {
         let cancelled = cancel_in(cx, other, name).catch()?.map_err(|error| {
@@ -231,6 +231,40 @@ fn reschedule_one(
     match topics::extended_or(cx, partition, &command, plain)? {
         EventsAnswer::Rescheduled { offset, due_ms } => Ok(Rescheduled { offset, due_ms }),
         other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+impl Routed for Replacement<'_> {
+    /// The partition that has judged it, its verdict, and the number of events that it has cancelled.
+    type Result = (Partition, Published, usize);
+
+    fn keys(&self) -> Vec<SplitKey> {
+        vec![SplitKey::of(&self.event)]
+    }
+
+    /// The lookup may be older than the fence, so only a scheduled event in a younger partition lets the
+    /// replacement pass a former owner.
+    fn concerns(&self, _: &mut Context<'_>, former: &Partition, _: &[usize]) -> Step<Vec<bool>> {
+        let child = |position: &u32| former.topic.layout.child_with(*position, SplitKey::of(&self.event));
+        let scheduled = self.named.partitions_with_scheduled();
+        let mut younger = std::iter::successors(child(&former.position()), child);
+        Ok(vec![!younger.any(|position| scheduled.iter().any(|of| of.position() == position))])
+    }
+
+    fn send(
+        &self,
+        cx: &mut Context<'_>,
+        to: &Partition,
+        _: Option<&[usize]>,
+    ) -> Step<Vec<Option<Self::Result>>> {
+        let (event, rearms) = (self.event.clone(), self.rearms);
+        match topics::extended(cx, to, &ExtendedCommand::Replace { topic: to.state_name(), event, rearms })? {
+            Some(ExtendedAnswer::Replaced { published, cancelled }) => {
+                Ok(vec![(!published.is_moved()).then(|| (to.clone(), published, cancelled.len()))])
+            }
+            Some(other) => Err(Refused::unexpected(&other).into()),
+            None => Err(Refused::needs_upgrade("replacing an event").into()),
+        }
     }
 }
 

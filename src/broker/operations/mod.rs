@@ -11,5 +11,6 @@ pub(crate) mod page;
 pub(crate) mod partitions;
 pub(crate) mod schedules;
 pub(crate) mod search;
+pub(crate) mod split;
 pub(crate) mod topics;
 pub(crate) mod webhooks;

@@ -102,7 +102,7 @@ pub(crate) fn trigger(
     let (partition, schedule) = existing(cx, topic, name)?;
     let template = cx.event(partition.group, schedule.made)?;
     let event = NewEvent { due: Due::In(0), ..occurrence(&schedule, &template, cx.wall_ms()?) };
-    Ok(topics::publish_all(cx, &partition, vec![event])?.swap_remove(0))
+    Ok(topics::publish_occurrences(cx, &partition, vec![event])?.swap_remove(0))
 }
 
 pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfilled> {
@@ -128,7 +128,7 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
             .into());
         }
         let events = instants.iter().map(|at| occurrence(&schedule, &template, *at)).collect();
-        for receipt in topics::publish_all(cx, &partition, events)? {
+        for receipt in topics::publish_occurrences(cx, &partition, events)? {
             match receipt.published {
                 Published::Accepted { .. } => total.published += 1,
                 Published::Duplicate { .. } => total.duplicates += 1,

@@ -2,19 +2,29 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::CatalogCommand;
+use chronon_core::catalog::{CatalogCommand, LayoutCommand};
 
 use crate::access::Viewer;
 use crate::api::{
-    AlterTopic, CreateTopic, DeleteTopic, DeletedCounts, DescribeTopics, KnownTopic, PartitionState,
-    PauseTopic, Refused, TopicState,
+    AlterTopic, CreateTopic, Dedicated, DeleteTopic, DeletedCounts, DescribeTopics, KnownTopic,
+    PartitionState, PauseTopic, Refused, TopicState,
 };
 use crate::task::{Context, Step};
 use crate::topics;
 
 pub(crate) fn create(cx: &mut Context<'_>, request: &CreateTopic) -> Step<Arc<KnownTopic>> {
-    prepare_partitions(cx, &request.topic, request.partitions)?;
-    topics::create(cx, &request.topic, request.partitions, request.config.clone())
+    let CreateTopic { topic: name, partitions, config, dedicated } = request.clone();
+    prepare_partitions(cx, &name, partitions)?;
+    let Some(Dedicated { protocol }) = dedicated else {
+        return topics::create(cx, &name, partitions, config);
+    };
+    let partitions = topics::check_new(cx, &name, partitions)?;
+    super::access::activate_for(cx, "create a topic with dedicated groups")?;
+    let create = LayoutCommand::CreateDedicated { name, partitions, config, protocol };
+    let known = topics::change_layout(cx, &request.topic, &create)?;
+    // This waits until the groups have started.
+    topics::open_all(cx, &cx.placement().partitions(&known))?;
+    Ok(known)
 }
 
 /// Makes sure that every node can serve a topic with this many partitions.
@@ -83,7 +93,7 @@ pub(crate) fn delete(cx: &mut Context<'_>, DeleteTopic { topic }: &DeleteTopic) 
 /// completes it.
 fn change_everywhere(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
     let topic = topics::change(cx, name, command)?;
-    topics::open_all(cx, &cx.placement().partitions(&topic))?;
+    topics::open_all(cx, &cx.placement().planned_partitions(&topic))?;
     Ok(topic)
 }
 

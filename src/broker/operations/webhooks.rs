@@ -42,7 +42,7 @@ pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<
             WebhookOutcome::Once(match request.if_known {
                 IfKnown::Replace { rearms } => ids::replace_in(cx, &topic, &event, rearms)?,
                 IfKnown::Duplicate => {
-                    let partition = cx.placement().partition_of(&topic, &id);
+                    let partition = cx.placement().partition_for(&topic, &event);
                     Replaced {
                         receipt: topics::publish_all(cx, &partition, vec![event])?.swap_remove(0),
                         count: 0,

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronon_core::catalog::{PARTITIONS_MAX, Topic};
+use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
+use chronon_core::events::{NewEvent, SplitKey};
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::{KnownTopic, Partition, read_state_name};
+use crate::api::{KnownTopic, Partition, read_state_name, routing_key};
 use crate::config::{Config, KeyHash};
-use crate::units::{u32_of, usize_of};
+use crate::units::usize_of;
 
 /// The topics that the broker knows. Every record carries the catalog op that it reflects, so a late
 /// or stale answer never replaces a newer one.
@@ -19,6 +20,9 @@ pub(crate) struct Catalog {
     by_number: BTreeMap<u32, Arc<KnownTopic>>,
     /// The op of the last complete listing.
     listed_at: Op,
+    /// The split partitions that have forgotten all ids of moved keys, by topic number and position, with
+    /// the topic's partition count for which that holds.
+    drained: BTreeMap<(u32, u32), u32>,
 }
 
 /// Maps topics to partitions.
@@ -26,7 +30,7 @@ pub(crate) struct Catalog {
 pub(crate) struct Placement {
     /// The group that holds the catalog.
     pub catalog: GroupId,
-    /// The groups that hold partitions, in ascending order.
+    /// The `events` groups with which the cluster was formatted, in ascending order.
     pub groups: Arc<[GroupId]>,
     numbers_from_zero: bool,
     key_hash: KeyHash,
@@ -48,6 +52,22 @@ impl Catalog {
     /// Returns a number that grows when a listing has brought changes.
     pub(crate) fn version(&self) -> u64 {
         self.listed_at.get()
+    }
+
+    /// Returns the cached state of a topic if it has been split since `known` was read.
+    pub(crate) fn grown(&self, known: &KnownTopic) -> Option<&Arc<KnownTopic>> {
+        self.by_number(known.topic.number).filter(|now| now.topic.partitions > known.topic.partitions)
+    }
+
+    /// Returns true if a partition is known to hold no id of a key that its children have taken.
+    pub(crate) fn is_drained(&self, parent: &Partition) -> bool {
+        let Topic { number, partitions, .. } = parent.topic.topic;
+        self.drained.get(&(number, parent.position())).is_some_and(|count| *count >= partitions)
+    }
+
+    pub(crate) fn note_drained(&mut self, parent: &Partition) {
+        let Topic { number, partitions, .. } = parent.topic.topic;
+        self.drained.insert((number, parent.position()), partitions);
     }
 
     /// Records the state of a topic as of `op`. A topic that is being deleted counts as absent.
@@ -74,6 +94,7 @@ impl Catalog {
         self.topics.retain(|name, (at, _)| *at > op || names.contains(name.as_str()));
         let topics = self.topics.values().filter_map(|(_, known)| known.as_ref());
         self.by_number = topics.map(|known| (known.topic.number, Arc::clone(known))).collect();
+        self.drained.retain(|(number, _), _| self.by_number.contains_key(number));
         self.listed_at = op;
     }
 }
@@ -85,14 +106,43 @@ impl Placement {
         (!groups.is_empty()).then(|| Self { catalog, groups: groups.into(), numbers_from_zero, key_hash })
     }
 
+    /// Resolves the routes of a topic that the catalog has returned.
+    pub(crate) fn known(&self, name: String, topic: Topic, layout: Layout) -> Arc<KnownTopic> {
+        let (positions, mut used) = (0..layout.planned_count(topic.partitions), BTreeSet::new());
+        let group =
+            |position| layout.group(topic.number, position, &self.groups).expect("a broker has a group");
+        let routes = positions.map(group).map(|group| (group, used.insert(group))).collect();
+        Arc::new(KnownTopic { name, topic, layout, routes })
+    }
+
     /// Returns the partitions of a topic, in order.
     pub(crate) fn partitions(&self, topic: &Arc<KnownTopic>) -> Vec<Partition> {
         (0..topic.topic.partitions).map(|position| self.nth(topic, position)).collect()
     }
 
-    /// Returns the partition that a routing key maps to.
+    /// Like [`Self::partitions`], with the children of pending splits.
+    pub(crate) fn planned_partitions(&self, topic: &Arc<KnownTopic>) -> Vec<Partition> {
+        (0..topic.layout.planned_count(topic.topic.partitions))
+            .map(|position| self.nth(topic, position))
+            .collect()
+    }
+
+    /// Returns the partition that takes a new event.
+    pub(crate) fn partition_for(&self, topic: &Arc<KnownTopic>, event: &NewEvent) -> Partition {
+        let original = self.partition_of(topic, routing_key(event));
+        if topic.layout.splits.is_empty() {
+            return original;
+        }
+        let (key, mut position) = (SplitKey::of(event), original.position());
+        while let Some(child) = topic.layout.child_with(position, key) {
+            position = child;
+        }
+        self.nth(topic, position)
+    }
+
+    /// Returns the original partition of a routing key, or the partition of a recurring schedule's name.
     pub(crate) fn partition_of(&self, topic: &Arc<KnownTopic>, key: &str) -> Partition {
-        let position = match topic.topic.partitions {
+        let position = match topic.layout.original_count(topic.topic.partitions) {
             0 | 1 => 0,
             count => self.key_hash.of(key) % u64::from(count),
         };
@@ -106,12 +156,12 @@ impl Placement {
         group: GroupId,
         name: &str,
     ) -> Option<Partition> {
-        let first_round = 0..u32_of(self.groups.len());
-        let positions = read_state_name(name).1.map_or(first_round, |only| only..only.saturating_add(1));
-        let partitions = positions.filter(|position| *position < topic.topic.partitions);
-        partitions
-            .map(|position| self.nth(topic, position))
-            .find(|partition| partition.group == group && partition.state_name() == name)
+        let first =
+            || (0..).zip(&topic.routes).find(|(_, (of, _))| *of == group).map(|(position, _)| position);
+        let position =
+            read_state_name(name).1.or_else(first).filter(|at| usize_of(*at) < topic.routes.len())?;
+        Some(self.nth(topic, position))
+            .filter(|partition| partition.group == group && partition.state_name() == name)
     }
 
     /// Returns the most partitions that one group holds of a topic with `count` partitions.
@@ -121,11 +171,10 @@ impl Placement {
 
     pub(crate) fn nth(&self, topic: &Arc<KnownTopic>, position: u32) -> Partition {
         let Topic { number, .. } = topic.topic;
-        // Each topic starts at a different group, which spreads single-partition topics.
-        let group = self.groups[usize_of(number + position) % self.groups.len()];
+        let (group, is_first_in_group) = topic.routes[usize_of(position)];
         let id = i32::try_from(number * PARTITIONS_MAX + position).unwrap_or(i32::MAX);
         let shown_id = if self.numbers_from_zero { position.cast_signed() } else { id };
-        let is_first_in_group = usize_of(position) < self.groups.len();
+
         Partition { topic: Arc::clone(topic), id, shown_id, group, is_first_in_group }
     }
 }
@@ -134,7 +183,7 @@ impl Placement {
 mod tests {
     use std::sync::Arc;
 
-    use chronon_core::catalog::Topic;
+    use chronon_core::catalog::{Layout, Topic};
     use chronon_core::events::TopicConfig;
     use chronon_core::types::{GroupId, Op};
 
@@ -148,13 +197,17 @@ mod tests {
     fn topic_with(name: &str, number: u32, partitions: u32) -> Arc<KnownTopic> {
         let config = TopicConfig::default();
         let topic = Topic { number, partitions, config, endpoints: Vec::new(), is_going: false };
-        Arc::new(KnownTopic { name: name.to_owned(), topic })
+        placement().known(name.to_owned(), topic, Layout::default())
+    }
+
+    fn placement() -> Placement {
+        let (catalog, groups) = (GroupId::new(3), [4, 5, 6].map(GroupId::new).into());
+        Placement { catalog, groups, numbers_from_zero: false, key_hash: KeyHash::Blake3 }
     }
 
     #[test]
     fn each_partition_has_a_name_of_its_own_in_its_group_and_the_first_ones_have_the_topic_s() {
-        let (catalog, groups) = (GroupId::new(3), [4, 5, 6].map(GroupId::new).into());
-        let placement = Placement { catalog, groups, numbers_from_zero: false, key_hash: KeyHash::Blake3 };
+        let placement = placement();
         let (wide, narrow) = (topic_with("a", 7, 1000), topic_with("a", 8, 2));
         for (position, partition) in placement.partitions(&wide).into_iter().enumerate() {
             let (group, name) = (partition.group, partition.state_name());

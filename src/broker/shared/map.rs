@@ -47,7 +47,6 @@ impl Shared {
     }
 
     /// Returns an op that the catalog has applied. It changes soon after any topic does.
-    #[expect(dead_code, reason = "the topic controller is about to use it")]
     pub(crate) fn catalog_op(&self) -> Option<u64> {
         let local = self.status.group(self.placement.catalog).map(|report| report.applied);
         local.max(self.is_placed().then(|| self.placed.catalog_op.get()))

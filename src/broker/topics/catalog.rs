@@ -1,14 +1,17 @@
 //! Looks up and changes topics in the catalog, and keeps the broker's cache of it current.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::catalog::{CatalogCommand, CatalogQuery, PARTITIONS_MAX, Topic};
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::catalog::{
+    CatalogCommand, CatalogError, CatalogQuery, Layout, LayoutCommand, LayoutError, PARTITIONS_MAX, Topic,
+};
 use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
 use chronon_core::node::Freshness;
-use chronon_core::types::Op;
+use chronon_core::types::{Blob, GroupId, Op};
 
-use crate::api::{DeletedCounts, KnownTopic, POSITION_MARK, Partition, Refused};
+use crate::api::{DeletedCounts, KnownTopic, POSITION_MARK, Partition, Refused, error_text};
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, encoded, refused};
 use crate::units::{u32_of, usize_of};
@@ -75,31 +78,42 @@ pub(crate) fn create(
     partitions: u32,
     config: TopicConfig,
 ) -> Step<Arc<KnownTopic>> {
+    let partitions = check_new(cx, name, partitions)?;
+    change(cx, name, &CatalogCommand::Create { name: name.to_owned(), partitions, config })
+}
+
+/// Checks the name and the partition count of a new topic. Returns the count, with the default for 0.
+pub(crate) fn check_new(cx: &mut Context<'_>, name: &str, partitions: u32) -> Step<u32> {
     check_name(name)?;
     let one_each = u32_of(cx.placement().groups.len()).min(PARTITIONS_MAX);
     let partitions = if partitions == 0 { one_each } else { partitions };
-    check_partitions(cx, name, partitions)?;
-    change(cx, name, &CatalogCommand::Create { name: name.to_owned(), partitions, config })
+    check_partitions(cx, name, partitions).map(|()| partitions)
 }
 
 /// Checks that the groups can name and hold the partitions of a new topic.
 pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> Step<()> {
-    let (groups, wanted) = (cx.placement().groups.len(), cx.placement().most_in_a_group(count));
+    let formatted = cx.placement().groups.len();
     let name_bytes_max = usize_of(NAME_BYTES_MAX) - format!("{POSITION_MARK}{}", PARTITIONS_MAX - 1).len();
-    let (topics, held) = cx.once(|Shared { catalog, placement, .. }| {
-        let others = catalog.topics().filter(|known| known.name != name);
-        let counts = others.map(|known| placement.most_in_a_group(known.topic.partitions));
-        counts.fold((0, 0), |(topics, held), count| (topics + 1, held + count))
+    let (groups, topics, held) = cx.once(|Shared { catalog, placed, .. }| {
+        let others = || catalog.topics().filter(|known| known.name != name);
+        let mut held = BTreeMap::<GroupId, usize>::new();
+        others().flat_map(|known| &known.routes).for_each(|(group, _)| *held.entry(*group).or_default() += 1);
+        (
+            placed.map.shared_groups().count().max(formatted),
+            others().count(),
+            held.into_values().max().unwrap_or(0),
+        )
     })?;
+    let wanted = usize_of(count).div_ceil(groups);
     // The catalog limits the topics, which suffices while each has one partition in a group.
     let is_full = held + wanted > GROUP_PARTITIONS_MAX.max(topics + 1);
     let why = if count > PARTITIONS_MAX {
         format!("cannot create {count} partitions: a topic has at most {PARTITIONS_MAX}")
     } else if name.contains(POSITION_MARK) {
         format!("a topic's name must not contain {POSITION_MARK:?}")
-    } else if wanted > 1 && name.len() > name_bytes_max {
+    } else if usize_of(count) > formatted && name.len() > name_bytes_max {
         format!(
-            "a topic with more than {groups} partitions has a name of at most {name_bytes_max} bytes; use a shorter one"
+            "a topic with more than {formatted} partitions has a name of at most {name_bytes_max} bytes; use a shorter one"
         )
     } else if is_full {
         format!(
@@ -114,13 +128,39 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
 
 /// Executes a catalog command, and returns the topic as it is afterwards.
 pub(crate) fn change(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
-    let executed = cx.execute::<Topic>(cx.placement().catalog, || encoded(command))?;
-    let (op, topic) = executed.map_err(|failure| refused(&failure))?;
+    let (_, changed) = execute(cx, command)?;
+    // The answer has no room for the layout.
+    let (op, found) = ask(cx, CatalogQuery::Topic(name.to_owned()), Freshness::Linearizable)?;
+    cx.once(|shared| shared.catalog.note(op, name, found.first()))?;
+    let same = found.first().filter(|known| known.topic.number == changed.number);
+    Ok(same.cloned().ok_or_else(|| Refused::NotFound(format!("topic {name} has just been deleted")))?)
+}
+
+/// Like [`change`], for a command that needs the catalog's schema 2.
+pub(crate) fn change_layout(
+    cx: &mut Context<'_>,
+    name: &str,
+    command: &LayoutCommand,
+) -> Step<Arc<KnownTopic>> {
+    let executed = cx.execute::<Result<(Topic, Layout), LayoutError>>(cx.placement().catalog, || {
+        Blob::from(command.body())
+    })?;
+    let (op, answer) = executed.map_err(|failure| refused(&failure))?;
+    let (topic, layout) = answer.map_err(|error| match error {
+        LayoutError::Catalog(CatalogError::UnknownTopic(_)) => Refused::no_topic(name),
+        LayoutError::Catalog(error) => Refused::Invalid(error_text::of_catalog(&error)),
+        LayoutError::Pending => Refused::Unavailable(error.to_string()),
+        other => Refused::Invalid(other.to_string()),
+    })?;
     cx.once(|shared| {
-        let known = Arc::new(KnownTopic { name: name.to_owned(), topic });
+        let known = shared.placement.known(name.to_owned(), topic, layout);
         shared.catalog.note(op, name, Some(&known));
         known
     })
+}
+
+fn execute(cx: &mut Context<'_>, command: &CatalogCommand) -> Step<(Op, Topic)> {
+    Ok(cx.execute(cx.placement().catalog, || encoded(command))?.map_err(|failure| refused(&failure))?)
 }
 
 /// Removes the partitions of a deleted topic, then frees its name. This is idempotent.
@@ -128,7 +168,7 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
     let (name, id) = (&topic.name, topic.topic.number);
     let mut deleted = DeletedCounts::default();
     let close = |of: &Partition| (of.group, encoded(&EventsCommand::Close { topic: of.state_name(), id }));
-    for closed in cx.execute_each(&cx.placement().partitions(topic), close)?.iter() {
+    for closed in cx.execute_each(&cx.placement().planned_partitions(topic), close)?.iter() {
         match closed.as_ref().map_err(refused)? {
             EventsAnswer::Closed { scheduled, ready, dead } => {
                 deleted.scheduled += scheduled;
@@ -143,7 +183,7 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
     if cx.once(|shared| shared.status.nodes.len() > 1)? {
         cx.sleep(cx.config().timeouts.reconcile * 2)?;
     }
-    match change(cx, name, &CatalogCommand::Remove { name: name.clone(), number: id }).catch()? {
+    match execute(cx, &CatalogCommand::Remove { name: name.clone(), number: id }).catch()? {
         // Another broker may have finished first.
         Ok(_) | Err(Refused::NotFound(_)) => Ok(deleted),
         Err(error) => Err(error.into()),
@@ -164,14 +204,20 @@ fn list_as(cx: &mut Context<'_>, freshness: Freshness) -> Step<Listing> {
 }
 
 fn ask(cx: &mut Context<'_>, query: CatalogQuery, freshness: Freshness) -> Step<(Op, Listing)> {
+    let placement = cx.placement().clone();
     cx.query(
-        (cx.placement().catalog, freshness),
-        || BuiltinQuery::Catalog(query),
-        |view| match view {
-            BuiltinView::Topics(topics) => Ok(Arc::new(
-                topics.into_iter().map(|(name, topic)| Arc::new(KnownTopic { name, topic })).collect(),
-            )),
-            other => Err(Refused::Unavailable(format!("the catalog answered {other:?}"))),
+        (placement.catalog, freshness),
+        || BuiltinQuery::layouts(&query),
+        |view| {
+            let topics = view
+                .layouts()
+                .ok_or_else(|| Refused::Unavailable(format!("the catalog answered {view:?}")))?;
+            Ok(Arc::new(
+                topics
+                    .into_iter()
+                    .map(|(name, topic, layout)| placement.known(name, topic, layout))
+                    .collect(),
+            ))
         },
     )
 }

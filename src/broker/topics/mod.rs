@@ -5,20 +5,25 @@ mod catalog;
 mod endpoint_groups;
 mod partition;
 mod publish;
+mod routing;
 mod schema;
 mod selection;
+mod split;
 
 pub(crate) use activation::{activate_schema, fates_as, request_activation};
 pub(crate) use catalog::{
-    change, check_partitions, create, existing, find, finish_deletion, get, list, list_stale, named_or_all,
+    change, change_layout, check_new, check_partitions, create, existing, find, finish_deletion, get, list,
+    list_stale, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use partition::{
-    command, commands, execute, group_view, log_time_ms, long_poll, open, open_all, partition_view,
-    partition_views, read, try_commands, view, views,
+    applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,
+    partition_view, partition_views, read, try_commands, view, views,
 };
-pub(crate) use publish::{PublishCommand, publish, publish_all};
+pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
+pub(crate) use routing::{Routed, may_know, route};
 pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{
-    at_most_one, partition, replayed_partitions, select, select_all, some_partitions,
+    at_most_one, means_all, partition, replayed_partitions, select, select_all, some_partitions,
 };
+pub(crate) use split::{across_splits, finish_split, settled};

@@ -79,7 +79,7 @@ pub(crate) fn commands(
 
 /// Returns a topic as it is now. It may have been changed, deleted, or even created again since it
 /// was cached.
-fn current(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<KnownTopic>> {
+pub(super) fn current(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<KnownTopic>> {
     let current = existing(cx, &cached.name)?;
     if current.topic.number != cached.topic.number {
         let why = format!("topic {} was deleted and created again; try again", current.name);
@@ -143,6 +143,12 @@ pub(crate) fn read(
             other => Err(Refused::unexpected(&other)),
         },
     )
+}
+
+/// Returns the last op that a replica of a group has applied. Until that changes, no answer does.
+pub(crate) fn applied_op(cx: &mut Context<'_>, group: GroupId) -> Step<Op> {
+    // No topic has the empty name, so the answer costs nothing.
+    Ok(read(cx, group, Freshness::Stale, EventsQuery::Partition { topic: String::new() })?.0)
 }
 
 /// Queries a partition with a linearizable read.

@@ -1,14 +1,17 @@
-//! Publishes events to one partition, and turns the results into receipts.
+//! Publishes events that were routed to one partition, and turns the results into receipts.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronon_core::events::{
-    BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, NAME_BYTES_MAX, NewEvent, Published,
+    BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
+    NewEvent, Published, PublishedEvents, RestoredEvent, SplitKey,
 };
 use chronon_core::types::Blob;
 
 use super::partition::execute;
+use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::fates;
 use crate::api::{Partition, Receipt, Refused, event_bytes};
 use crate::task::{Catch, Context, Step, encoded};
@@ -27,17 +30,53 @@ pub(crate) struct PublishCommand {
 impl PublishCommand {
     /// Encodes events in their order, in as few commands as hold them.
     pub(crate) fn of(partition: &Partition, events: Vec<NewEvent>) -> Vec<Self> {
-        let encode = |events: Vec<NewEvent>| {
-            let traced =
-                events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
-            let (traced, count) = (traced.collect(), events.len());
-            Self {
-                body: encoded(&EventsCommand::Publish { topic: partition.state_name(), events }),
-                count,
-                traced,
-            }
-        };
-        split(events).into_iter().map(encode).collect()
+        split(events).into_iter().map(|events| Self::new(partition, events)).collect()
+    }
+
+    fn new(partition: &Partition, events: Vec<NewEvent>) -> Self {
+        let traced = events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
+        let (traced, count) = (traced.collect(), events.len());
+        Self {
+            body: encoded(&EventsCommand::Publish { topic: partition.state_name(), events }),
+            count,
+            traced,
+        }
+    }
+
+    /// Decodes some of the events, once the iterator is used.
+    fn events(
+        &self,
+        indexes: impl ExactSizeIterator<Item = usize>,
+    ) -> impl ExactSizeIterator<Item = NewEvent> {
+        let all = LazyCell::new(|| PublishedEvents::of(&self.body.0));
+        indexes
+            .map(move |index| all.as_ref().and_then(|all| all.get(index)).expect("the body has these events"))
+    }
+}
+
+impl Routed for PublishCommand {
+    type Result = Receipt;
+
+    fn keys(&self) -> Vec<SplitKey> {
+        self.events(0..self.count).map(|event| SplitKey::of(&event)).collect()
+    }
+
+    fn concerns(&self, cx: &mut Context<'_>, former: &Partition, subset: &[usize]) -> Step<Vec<bool>> {
+        let moved = |event: NewEvent| MovedEvent { name: NameHash::of(&event.name), grant: None };
+        may_know(cx, former, None, self.events(subset.iter().copied()).map(moved))
+    }
+
+    fn send(
+        &self,
+        cx: &mut Context<'_>,
+        to: &Partition,
+        subset: Option<&[usize]>,
+    ) -> Step<Vec<Option<Receipt>>> {
+        let part = subset
+            .map(|subset| cx.once(|_| Self::new(to, self.events(subset.iter().copied()).collect())))
+            .transpose()?;
+        let receipts = publish_one(cx, to, part.as_ref().unwrap_or(self))?;
+        Ok(receipts.into_iter().map(|receipt| (!receipt.published.is_moved()).then_some(receipt)).collect())
     }
 }
 
@@ -49,17 +88,11 @@ pub(crate) fn publish(
 ) -> Step<Vec<Receipt>> {
     let mut receipts = Vec::new();
     for command in commands {
-        match publish_one(cx, partition, command).catch()? {
+        match route(cx, partition, command).catch()? {
             Ok(published) if receipts.is_empty() => receipts = published,
             Ok(published) => receipts.extend(published),
             Err(error) if receipts.is_empty() => return Err(error.into()),
-            // Any other error would tell the client that nothing was stored.
-            Err(error) => {
-                return Err(Refused::Unavailable(format!(
-                    "only a part of the batch was stored; publish it again with the same message ids: {error}"
-                ))
-                .into());
-            }
+            Err(error) => return Err(partly_stored(&error).into()),
         }
     }
     Ok(receipts)
@@ -75,6 +108,33 @@ pub(crate) fn publish_all(
     publish(cx, partition, &commands)
 }
 
+/// Publishes occurrences to the partition of their schedule, even if a split has moved their keys.
+pub(crate) fn publish_occurrences(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    events: Vec<NewEvent>,
+) -> Step<Vec<Receipt>> {
+    let commands = cx.once(|_| Arc::new(PublishCommand::of(partition, events)))?;
+    let receipts = cx.each(&commands, |cx, command| {
+        let mut receipts = publish_one(cx, partition, command)?;
+        for (index, receipt) in receipts.iter_mut().enumerate().filter(|(_, of)| of.published.is_moved()) {
+            // The fence does not apply to a restore.
+            let restore = || {
+                let events = command
+                    .events(index..index + 1)
+                    .map(|event| RestoredEvent { event, endings: Vec::new() });
+                encoded(&EventsCommand::Restore { topic: partition.state_name(), events: events.collect() })
+            };
+            receipt.published = match execute(cx, partition, restore)?.1 {
+                EventsAnswer::Published(mut results) if results.len() == 1 => results.swap_remove(0),
+                other => return Err(Refused::unexpected(&other).into()),
+            };
+        }
+        Ok(receipts)
+    })?;
+    Ok(receipts.concat())
+}
+
 fn publish_one(cx: &mut Context<'_>, partition: &Partition, command: &PublishCommand) -> Step<Vec<Receipt>> {
     let results = match execute(cx, partition, || command.body.clone())?.1 {
         EventsAnswer::Published(results) if results.len() == command.count => results,
@@ -82,7 +142,7 @@ fn publish_one(cx: &mut Context<'_>, partition: &Partition, command: &PublishCom
     };
     if !command.traced.is_empty() {
         cx.once(|shared| {
-            for (index, traced) in &command.traced {
+            for (index, traced) in command.traced.iter().filter(|(index, _)| !results[*index].is_moved()) {
                 shared.report_publish(traced.clone(), partition, &results[*index]);
             }
         })?;

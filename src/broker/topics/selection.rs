@@ -7,6 +7,7 @@ use chronon_core::types::GroupId;
 
 use super::catalog::{list, named_or_all};
 use crate::api::{KnownTopic, Partition, Refused, Selected};
+use crate::config::Config;
 use crate::task::{Context, Step};
 
 /// Returns the partition with the cluster-wide `id`.
@@ -15,8 +16,9 @@ pub(crate) fn partition(cx: &mut Context<'_>, id: i32) -> Step<Partition> {
     let id = u32::try_from(id).map_err(|_| unknown())?;
     let (number, position) = (id / PARTITIONS_MAX, id % PARTITIONS_MAX);
     let topic = match cx.once(|shared| shared.catalog.by_number(number).cloned())? {
-        Some(topic) => Some(topic),
-        None => list(cx)?.iter().find(|known| known.topic.number == number).cloned(),
+        Some(topic) if position < topic.topic.partitions => Some(topic),
+        // The topic or the partition may be newer than the cache.
+        _ => list(cx)?.iter().find(|known| known.topic.number == number).cloned(),
     };
     let topic = topic.filter(|known| position < known.topic.partitions).ok_or_else(unknown)?;
     Ok(cx.placement().nth(&topic, position))
@@ -31,14 +33,19 @@ pub(crate) fn some_partitions(
     id: i32,
 ) -> Result<Vec<Partition>, Refused> {
     let all = cx.placement().partitions(topic);
-    // An unset protobuf field reads as 0, which is not a partition id.
-    if id == -1 || (id == 0 && !cx.config().policy.numbers_from_zero) {
+    if means_all(cx.config(), id) {
         return Ok(all);
     }
     let by_position = usize::try_from(id).ok().and_then(|position| all.get(position)).cloned();
     let found = all.into_iter().find(|partition| partition.id == id).or(by_position);
     let unknown = || Refused::NotFound(format!("topic {} has no partition {id}", topic.name));
     Ok(vec![found.ok_or_else(unknown)?])
+}
+
+/// Returns true if a call that names a topic and this id concerns all of its partitions.
+pub(crate) fn means_all(config: &Config, id: i32) -> bool {
+    // An unset protobuf field reads as 0, which is not a partition id.
+    id == -1 || (id == 0 && !config.policy.numbers_from_zero)
 }
 
 /// Like [`some_partitions`], but a listed id beyond the topic's partitions is empty instead of

@@ -12,6 +12,7 @@ mod event;
 mod fate;
 mod hint;
 mod import;
+mod layout;
 mod letters;
 mod pairs;
 

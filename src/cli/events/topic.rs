@@ -2,24 +2,28 @@
 
 use std::time::Duration;
 
+use chronon_core::types::Protocol;
 use chronon_text::format_span;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::consumers::{GroupName, describe};
 use super::hint::with_endpoint_hint;
+use super::layout::{self, SplitArgs, partition_count};
 use super::{ServerArgs, block_on, connect};
 use crate::output::Answer;
 use crate::output::rows;
 use crate::output::warn;
 use crate::output::{counted, table};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
+use chronon_client::events::{Events, EventsError};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::consumer_group_service_client::ConsumerGroupServiceClient;
 use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::layout_service_client::LayoutServiceClient;
 use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
-/// Create, inspect, change, pause and delete topics.
+/// Create, inspect, change, split, pause and delete topics.
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon topic create orders\n\
@@ -40,10 +44,16 @@ enum TopicVerb {
     Create {
         /// The topic.
         topic: String,
-        /// The number of partitions, up to 1000, which cannot be changed later [default: one for each `events`
-        /// group of the cluster].
-        #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+        /// The number of partitions, up to 1000; only `topic split` raises it later [default: one for each
+        /// `events` group with which the cluster was formatted].
+        #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true, value_parser = partition_count)]
         partitions: u32,
+        /// Give each partition a new consensus group. This needs `chronon cluster placement`.
+        #[arg(long)]
+        dedicated: bool,
+        /// The protocol of the dedicated groups: vsr or raft [default: the cluster's].
+        #[arg(long, value_name = "PROTOCOL", requires = "dedicated")]
+        consensus: Option<Protocol>,
         /// Remember message ids for this long, to detect duplicates [default: 7d].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         dedup_window: Option<Duration>,
@@ -77,6 +87,17 @@ enum TopicVerb {
         /// The topic.
         topic: String,
     },
+    /// Show the consensus group of each partition.
+    #[command(after_help = "chronon topic layout orders")]
+    Layout {
+        /// The topic.
+        topic: String,
+    },
+    /// Split partitions in two while the topic is in use; this cannot be undone.
+    #[command(after_help = "\
+        chronon topic split orders\n\
+        chronon topic split clicks --partition 2000 --move-keys")]
+    Split(SplitArgs),
     /// Change a topic's limits; omitted settings keep their values.
     #[command(override_usage = "chronon topic alter <OPTIONS> <TOPIC>")]
     #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
@@ -177,6 +198,8 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
             TopicVerb::Create {
                 topic,
                 partitions,
+                dedicated,
+                consensus,
                 dedup_window,
                 dedup_ids,
                 strict,
@@ -197,11 +220,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                     retain_bytes: *retain_bytes,
                     expires_unsettled: *expire_unsettled,
                 };
-                let made = events
-                    .call(request.clone(), |channel, request| async move {
-                        TopicServiceClient::new(channel).create_topic(request).await
-                    })
-                    .await?;
+                let made = create(&events, request.clone(), *dedicated, *consensus).await?;
                 warn_of_unapplied(&request, &made);
                 Ok(Answer::line(format!("topic {} exists", made.topic), json!({ "topic": made.topic })))
             }
@@ -267,6 +286,8 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 };
                 Ok(settings_answer(&events.call(request, alter).await?))
             }
+            TopicVerb::Layout { topic } => layout::show(&events, topic).await,
+            TopicVerb::Split(split) => layout::split(&events, split).await,
             TopicVerb::Lag(of) => describe(&events, of.clone()).await,
             TopicVerb::Pause { topic } => {
                 let request = ext::PauseTopicRequest { topic: topic.clone() };
@@ -301,6 +322,23 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
             }
         }
     })
+}
+
+async fn create(
+    events: &Events,
+    request: ext::CreateTopicRequest,
+    is_dedicated: bool,
+    protocol: Option<Protocol>,
+) -> Result<ext::TopicInfo, EventsError> {
+    let create = |channel, request| async move {
+        if !is_dedicated {
+            return TopicServiceClient::new(channel).create_topic(request).await;
+        }
+        let consensus = protocol.map(|protocol| protocol.to_string()).unwrap_or_default();
+        let request = ext::CreateDedicatedRequest { topic: Some(request), consensus };
+        LayoutServiceClient::new(channel).create_dedicated(request).await
+    };
+    events.call(request, create).await
 }
 
 /// Describes a topic's settings and limits.

@@ -83,7 +83,7 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
             ("GetSchedulerStatus", Sight, message!(pb::GetSchedulerStatusRequest { partition_id: 1000 })),
             ("Compact", Sight, message!(pb::CompactRequest { partition_id: 1000 })),
             ("RunRetention", Manage, message!(pb::RetentionRequest { partition_id: 1000, max_age_hours: 1 })),
-            ("SplitPartition", Sight, message!(pb::SplitPartitionRequest { source_partition_id: 1000 })),
+            ("SplitPartition", Manage, message!(pb::SplitPartitionRequest { source_partition_id: 1000 })),
         ]),
         ("cronos_db.ReplicationService", vec![
             ("Append", Identity, Vec::new()),
@@ -159,6 +159,11 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
         ("cronos_db.ext.v1.MultiTopicService", vec![
             ("Subscribe", Consume, message!(ext::SubscribeTopicsRequest { topics: [String::from("t")], subscription: member })),
             ("Claim", ConsumePattern, message!(ext::ClaimTopicsRequest { topics: ["t".to_owned(), "t*".to_owned()], claim: claim })),
+        ]),
+        ("cronos_db.ext.v1.LayoutService", vec![
+            ("Describe", Sight, message!(ext::DescribeTopicRequest { topic: "t" })),
+            ("Split", Manage, message!(ext::SplitTopicRequest { topic: "t", from_partitions: 999 })),
+            ("CreateDedicated", Admin, message!(ext::CreateDedicatedRequest { topic: ext::CreateTopicRequest { topic: "t".to_owned(), ..Default::default() } })),
         ]),
         ("cronos_db.ext.v1.ClockService", vec![
             ("Get", Identity, Vec::new()),

@@ -12,11 +12,11 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::folder::{CHRONON, Folder};
 
-fn on_a_runtime<T>(work: impl Future<Output = T>) -> T {
+pub(super) fn on_a_runtime<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
 }
 
-fn cluster(folder: &Folder, size: u16) -> LocalCluster {
+pub(super) fn cluster(folder: &Folder, size: u16) -> LocalCluster {
     let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), size).unwrap().for_events();
     cluster.format_all().unwrap();
     cluster.start_all().unwrap();
@@ -28,7 +28,7 @@ fn cluster(folder: &Folder, size: u16) -> LocalCluster {
     cluster
 }
 
-async fn events(cluster: &LocalCluster) -> Events {
+pub(super) async fn events(cluster: &LocalCluster) -> Events {
     let addresses = (0..cluster.size()).map(|node| format!("http://{}", cluster.grpc_address(node)));
     Events::connect(addresses, Duration::from_secs(30)).await.unwrap()
 }

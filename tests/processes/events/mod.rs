@@ -10,5 +10,6 @@ mod flow_control;
 mod limits;
 mod node;
 mod renewal;
+mod split;
 mod webhooks;
 mod workers;

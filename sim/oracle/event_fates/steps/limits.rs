@@ -51,6 +51,12 @@ impl Limits {
             if matches!(result, Published::Refused(_)) && repeats.contains(&&event.name) {
                 continue;
             }
+            // `fences.rs` checks these.
+            if result.is_moved()
+                && matches!(said.0, EventsCommand::Publish { .. } | EventsCommand::Forward { .. })
+            {
+                continue;
+            }
             compared.refusals += 1;
             let due_ms = due_ms(event.due, now);
             let waits = nanos(due_ms) > now;

@@ -288,17 +288,13 @@ impl Endpoints {
             (Verdict::Settle(disposition) | Verdict::Rest(_, disposition), _) => disposition,
             (Verdict::Gone { why }, Some(served)) if !served.is_pausing => {
                 served.is_pausing = true;
-                let (partitions, group) =
-                    (shared.placement.partitions(&served.topic), served.endpoint.group());
+                let (topic, group) = (Arc::clone(&served.topic), served.endpoint.group());
                 let pause = move |cx: &mut Context<'_>| {
-                    for partition in &partitions {
-                        let (topic, group) = (partition.state_name(), group.clone());
-                        topics::command(
-                            cx,
-                            partition,
-                            &EventsCommand::PauseGroup { topic, group, pauses: true },
-                        )?;
-                    }
+                    let pause =
+                        |topic| EventsCommand::PauseGroup { topic, group: group.clone(), pauses: true };
+                    topics::across_splits(cx, &topic, |cx, partitions| {
+                        topics::commands(cx, partitions, pause).map(drop)
+                    })?;
                     Ok(why.clone())
                 };
                 let key = key.clone();

@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::{
-    Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, NewEvent,
-    Published, Source,
+    Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, MovedEvent,
+    NameHash, NewEvent, Published, Source, SplitKey,
 };
 
-use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes, routing_key};
+use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes};
 use crate::batches::Batches;
 use crate::io::PostId;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
-use crate::task::{Tasks, encoded};
-use crate::topics;
+use crate::task::{Context, Step, Tasks, encoded};
+use crate::topics::{self, Routed};
 use crate::units::usize_of;
 
 /// All forwards in flight.
@@ -56,7 +56,14 @@ struct Queue {
 enum Event {
     TargetFound(Box<Forward>, Result<Arc<KnownTopic>, Refused>),
     /// The route's command has ended, or with `None`, its first batch is complete.
-    Sent(Route, Option<Result<EventsAnswer, Refused>>),
+    Sent(Route, Option<Result<Vec<Option<Published>>, Refused>>),
+}
+
+/// The forwards of one batch.
+struct Command {
+    source: Source,
+    settled: GrantId,
+    events: Vec<Forwarded>,
 }
 
 impl Forwarder {
@@ -98,7 +105,7 @@ impl Forwarder {
     }
 
     fn enqueue(&mut self, shared: &mut Shared, topic: &Arc<KnownTopic>, forward: Forward) {
-        let target = shared.placement.partition_of(topic, routing_key(&forward.forwarded.event));
+        let target = shared.placement.partition_for(topic, &forward.forwarded.event);
         let queue = self.queues.entry((Arc::clone(&forward.source), target.id)).or_insert_with_key(|route| {
             self.tasks.timer(shared, shared.now(), Event::Sent(route.clone(), None));
             Queue { target, waiting: Batches::default(), in_flight: Vec::new() }
@@ -116,23 +123,66 @@ impl Forwarder {
         let source = Source { partition: route.0.partition.unsigned_abs(), group: route.0.group.clone() };
         let (target, events) =
             (queue.target.clone(), batch.into_iter().map(|forward| forward.forwarded).collect());
-        let body = encoded(&EventsCommand::Forward { topic: target.state_name(), source, settled, events });
+        let command = Command { source, settled, events };
         self.queues.insert(route.clone(), queue);
         self.tasks.spawn(
             shared,
-            move |cx| Ok(topics::execute(cx, &target, || body.clone())?.1),
+            move |cx| topics::route(cx, &target, &command),
             move |answer| Event::Sent(route.clone(), Some(answer)),
         );
         ended
     }
 }
 
-fn arrivals(ids: Vec<PostId>, answer: Result<EventsAnswer, Refused>) -> Vec<(PostId, Arrival)> {
-    let error = match answer {
-        Ok(EventsAnswer::Forwarded(results)) if results.len() == ids.len() => {
-            return ids.into_iter().zip(results.into_iter().map(Ok)).collect();
+impl Routed for Command {
+    type Result = Option<Published>;
+
+    fn keys(&self) -> Vec<SplitKey> {
+        self.events.iter().map(|forwarded| SplitKey::of(&forwarded.event)).collect()
+    }
+
+    fn concerns(&self, cx: &mut Context<'_>, former: &Partition, subset: &[usize]) -> Step<Vec<bool>> {
+        let moved = |Forwarded { grant, event }: &Forwarded| MovedEvent {
+            name: NameHash::of(&event.name),
+            grant: Some(*grant),
+        };
+        topics::may_know(
+            cx,
+            former,
+            Some(&self.source),
+            subset.iter().map(|index| moved(&self.events[*index])),
+        )
+    }
+
+    fn send(
+        &self,
+        cx: &mut Context<'_>,
+        to: &Partition,
+        subset: Option<&[usize]>,
+    ) -> Step<Vec<Option<Self::Result>>> {
+        let body = || {
+            let some = |subset: &[usize]| subset.iter().map(|index| self.events[*index].clone()).collect();
+            let (source, settled, events) =
+                (self.source.clone(), self.settled, subset.map_or_else(|| self.events.clone(), some));
+            encoded(&EventsCommand::Forward { topic: to.state_name(), source, settled, events })
+        };
+        match topics::execute(cx, to, body)?.1 {
+            EventsAnswer::Forwarded(results)
+                if results.len() == subset.map_or(self.events.len(), <[_]>::len) =>
+            {
+                let unless_moved = |result: Self::Result| {
+                    (!result.as_ref().is_some_and(Published::is_moved)).then_some(result)
+                };
+                Ok(results.into_iter().map(unless_moved).collect())
+            }
+            other => Err(Refused::unexpected(&other).into()),
         }
-        Ok(other) => Refused::unexpected(&other),
+    }
+}
+
+fn arrivals(ids: Vec<PostId>, answer: Result<Vec<Option<Published>>, Refused>) -> Vec<(PostId, Arrival)> {
+    let error = match answer {
+        Ok(results) => return ids.into_iter().zip(results.into_iter().map(Ok)).collect(),
         // The error concerns the whole batch, so retry instead of dead-lettering each event.
         Err(Refused::Invalid(why)) if ids.len() > 1 => Refused::Unavailable(why),
         Err(error) => error,

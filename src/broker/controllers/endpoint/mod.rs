@@ -225,6 +225,7 @@ impl Endpoints {
             released_until: Duration::ZERO,
             timer: None,
         });
+        served.topic = Arc::clone(&led[0].topic);
         if *served.endpoint != endpoint {
             // A changed endpoint gets a closed circuit.
             (served.throttle, served.endpoint) =

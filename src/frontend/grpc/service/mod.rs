@@ -49,6 +49,7 @@ use chronon_wire::proto::ext::effect_service_server::EffectServiceServer;
 use chronon_wire::proto::ext::event_id_service_server::EventIdServiceServer;
 use chronon_wire::proto::ext::event_stream_server::EventStreamServer;
 use chronon_wire::proto::ext::group_service_server::GroupServiceServer;
+use chronon_wire::proto::ext::layout_service_server::LayoutServiceServer;
 use chronon_wire::proto::ext::lifecycle_service_server::LifecycleServiceServer;
 use chronon_wire::proto::ext::multi_topic_service_server::MultiTopicServiceServer;
 use chronon_wire::proto::ext::recurring_service_server::RecurringServiceServer;
@@ -151,6 +152,7 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(RaftServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(TransactionServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(TopicServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(LayoutServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(EffectServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(GroupServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(LifecycleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))

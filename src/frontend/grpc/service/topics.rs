@@ -21,29 +21,7 @@ impl TopicService for Api {
         &self,
         request: Request<CreateTopicRequest>,
     ) -> Result<Response<TopicInfo>, Status> {
-        let wanted = request.into_inner();
-        let usual = TopicConfig::default();
-        let or = |value: u64, usual: u64| if value == 0 { usual } else { value };
-        let window = u64::try_from(wanted.dedup_window_ms).map_err(|_| {
-            let window = wanted.dedup_window_ms;
-            Status::invalid_argument(format!("dedup_window_ms is {window}: it must not be negative"))
-        })?;
-        let config = TopicConfig {
-            payload_bytes_max: match wanted.payload_bytes_max {
-                0 => usual.payload_bytes_max,
-                max => max.min(usual.payload_bytes_max),
-            },
-            dedup_window: if window == 0 { usual.dedup_window } else { span(window) },
-            dedup_ids_max: or(wanted.dedup_ids_max, usual.dedup_ids_max),
-            pending_max: or(wanted.pending_max, usual.pending_max),
-            strict: wanted.strict,
-            retain_age: retain_age(wanted.retain_age_ms).map_err(|error| status(&error))?,
-            retain_bytes: Some(wanted.retain_bytes).filter(|bytes| *bytes > 0),
-            expires_unsettled: wanted.expires_unsettled,
-            ..usual
-        };
-        let topic =
-            self.ask(CreateTopic { topic: wanted.topic, partitions: wanted.partitions, config }).await?;
+        let topic = self.ask(read_creation(request.into_inner())?).await?;
         Ok(Response::new(info(&topic, Vec::new())))
     }
 
@@ -111,6 +89,30 @@ impl TopicService for Api {
     }
 }
 
+pub(super) fn read_creation(wanted: CreateTopicRequest) -> Result<CreateTopic, Status> {
+    let usual = TopicConfig::default();
+    let or = |value: u64, usual: u64| if value == 0 { usual } else { value };
+    let window = u64::try_from(wanted.dedup_window_ms).map_err(|_| {
+        let window = wanted.dedup_window_ms;
+        Status::invalid_argument(format!("dedup_window_ms is {window}: it must not be negative"))
+    })?;
+    let config = TopicConfig {
+        payload_bytes_max: match wanted.payload_bytes_max {
+            0 => usual.payload_bytes_max,
+            max => max.min(usual.payload_bytes_max),
+        },
+        dedup_window: if window == 0 { usual.dedup_window } else { span(window) },
+        dedup_ids_max: or(wanted.dedup_ids_max, usual.dedup_ids_max),
+        pending_max: or(wanted.pending_max, usual.pending_max),
+        strict: wanted.strict,
+        retain_age: retain_age(wanted.retain_age_ms).map_err(|error| status(&error))?,
+        retain_bytes: Some(wanted.retain_bytes).filter(|bytes| *bytes > 0),
+        expires_unsettled: wanted.expires_unsettled,
+        ..usual
+    };
+    Ok(CreateTopic { topic: wanted.topic, partitions: wanted.partitions, config, dedicated: None })
+}
+
 pub(super) fn read_limits(wanted: AlterTopicRequest) -> Result<AlterTopic, Refused> {
     let dedup_window = |ms: i64| match u64::try_from(ms) {
         Ok(ms @ 1..=DEDUP_WINDOW_MS_MAX) => Ok(span(ms)),
@@ -157,7 +159,10 @@ fn retain_age(ms: i64) -> Result<Option<Nanos>, Refused> {
     }
 }
 
-fn info(KnownTopic { name, topic }: &KnownTopic, partitions: Vec<PartitionState>) -> TopicInfo {
+pub(super) fn info(
+    KnownTopic { name, topic, .. }: &KnownTopic,
+    partitions: Vec<PartitionState>,
+) -> TopicInfo {
     let config = &topic.config;
     TopicInfo {
         topic: name.clone(),

@@ -5,4 +5,5 @@ mod backup;
 pub(super) mod backup_statuses;
 pub(super) mod cluster;
 mod consensus;
+mod layout;
 pub(crate) mod records;

@@ -29,6 +29,13 @@ pub(crate) fn write(record: BackupRecord) -> What {
                 ..CreateTopicRequest::default()
             })
         }
+        BackupRecord::Split { topic, parent, moves_keys } => What::Topic(CreateTopicRequest {
+            topic,
+            partitions: parent,
+            dedup_window_ms: SPLIT_MARK,
+            strict: moves_keys,
+            ..CreateTopicRequest::default()
+        }),
         BackupRecord::Limits(limits) => What::Limits(topics::write_limits(limits)),
         BackupRecord::PausedTopic(PauseTopic { topic, .. }) => What::PausedTopic(PauseTopicRequest { topic }),
         BackupRecord::Group(CreateGroup { topic, group, options }) => {
@@ -77,6 +84,9 @@ pub(crate) fn write(record: BackupRecord) -> What {
 /// Reverses [`write`]. Returns `None` for the record that ends a backup.
 pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
     Ok(Some(match what {
+        What::Topic(CreateTopicRequest {
+            topic, partitions, dedup_window_ms: SPLIT_MARK, strict, ..
+        }) => BackupRecord::Split { topic, parent: partitions, moves_keys: strict },
         What::Topic(CreateTopicRequest { topic, partitions, dedup_window_ms, .. }) => {
             let key_hash = if dedup_window_ms == FNV_MARK { KeyHash::Fnv1a } else { KeyHash::Blake3 };
             BackupRecord::Topic { topic, partitions, key_hash }
@@ -140,6 +150,9 @@ fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
 /// Marks a topic whose keys are hashed with FNV-1a. It stands in a limit field that restores ignore,
 /// because the real limits follow in the next record.
 const FNV_MARK: i64 = -1;
+/// Marks a split, for which the format has no record. An earlier release, which would misplace the
+/// topic's keys, stops at it because the topic exists.
+const SPLIT_MARK: i64 = -2;
 /// The size of the records in one call of a restore, unless a single one is larger.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 /// The memory of a decoded record beside its encoded size.

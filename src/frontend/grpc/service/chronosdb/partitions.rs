@@ -1,5 +1,6 @@
-//! ChronosDB's `PartitionService`: partition, scheduler and WAL status, and retention.
+//! ChronosDB's `PartitionService`: partition, scheduler and WAL status, retention and splits.
 
+use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::types::Nanos;
 use tonic::{Request, Response, Status};
 
@@ -7,7 +8,7 @@ use crate::grpc::service::convert::signed;
 use crate::grpc::service::{Api, given, status};
 use crate::grpc::timestamps::unix_ms;
 use chronon_broker::api::{
-    DescribePartitions, Partition, Refused, RunRetention, SelectPartition, SelectedState,
+    DescribePartitions, Refused, RunRetention, SelectPartition, SelectedState, SplitTopic,
 };
 use chronon_server::disk::usage::JournalUsage;
 use chronon_wire::proto::cronos_db::partition_service_server::PartitionService;
@@ -104,24 +105,55 @@ impl PartitionService for Api {
         &self,
         request: Request<SplitPartitionRequest>,
     ) -> Result<Response<SplitPartitionResponse>, Status> {
-        let SelectedState { selected, next_offset, .. } =
-            self.selected(request.into_inner().source_partition_id).await?;
-        let error = match selected.partitions.as_slice() {
-            [Partition { topic: of, .. }] => {
-                format!(
-                    "topic {} has {} partitions, and that number cannot be changed",
-                    of.name, of.topic.partitions
-                )
-            }
-            _ => "the number of partitions is fixed when the data directory is formatted".to_owned(),
+        let wanted = request.into_inner();
+        let state = self.selected(wanted.source_partition_id).await?;
+        let error = match split_call(&wanted, &state) {
+            Ok(call) => match self.call(call).await {
+                Ok(_) => String::new(),
+                Err(Refused::Invalid(why)) => why,
+                Err(error) => return Err(status(&error)),
+            },
+            Err(why) => why,
         };
         Ok(Response::new(SplitPartitionResponse {
-            success: false,
+            success: error.is_empty(),
             error,
-            source_high_watermark: signed(next_offset),
+            source_high_watermark: signed(state.next_offset),
             new_first_offset: 0,
         }))
     }
+}
+
+/// Translates a request to split one partition. The error says why that is impossible.
+fn split_call(wanted: &SplitPartitionRequest, state: &SelectedState) -> Result<SplitTopic, String> {
+    let SplitPartitionRequest { source_partition_id: id, new_partition_id: new_id, split_offset } = *wanted;
+    let [parent] = state.selected.partitions.as_slice() else {
+        return Err(format!(
+            "a split needs one topic, and {} topics have a partition {id}; use `chronon topic split`",
+            state.selected.partitions.len()
+        ));
+    };
+    if ![0, signed(state.next_offset)].contains(&split_offset) {
+        return Err(format!(
+            "split_offset is {split_offset}: a split moves no event and takes effect at once, so it must be 0 or the high watermark, {}",
+            state.next_offset
+        ));
+    }
+    let (topic, new) = (&parent.topic.topic, new_id.cast_unsigned());
+    // Naming the child makes the call safe to repeat.
+    let from = (new_id != 0).then_some(new % PARTITIONS_MAX);
+    let is_child =
+        |child| child == topic.partitions || parent.topic.layout.parent(child) == Some(parent.position());
+    if ![0, topic.number].contains(&(new / PARTITIONS_MAX)) || !from.is_none_or(is_child) {
+        let next = parent.shown_id + (topic.partitions - parent.position()).cast_signed();
+        return Err(format!("new_partition_id is {new_id}: it must be 0 or the topic's next id, {next}"));
+    }
+    Ok(SplitTopic {
+        topic: parent.topic.name.clone(),
+        partition_ids: vec![parent.id],
+        moves_keys: false,
+        from,
+    })
 }
 
 type RetentionBounds = (Option<Nanos>, Option<u64>, Option<u64>);

@@ -150,12 +150,7 @@ async fn transfer(cx: Context, _: Nothing, input: TransferInput) -> Result<(), P
 
 async fn add(cx: Context, _: Nothing, input: AddNodeInput) -> Result<Json<MembershipChanges>, Problem> {
     let (node, address) = (node_id("node", cx.path("node").parse().ok())?, input.address);
-    if address.parse::<SocketAddr>().is_err() {
-        return Err(Problem::invalid(
-            "address",
-            format_args!("{address:?} is not IP:PORT, as in 10.0.0.4:9200"),
-        ));
-    }
+    check_address(&address)?;
     let votes = input.learner != Some(true);
     let change = match input.replaces.map(|voter| node_id("replaces", Some(voter.0))).transpose()? {
         None => NodeChange::Join { node, address, votes },
@@ -194,7 +189,13 @@ async fn change_nodes(
     Ok(Json(MembershipChanges { changes }))
 }
 
-fn node_id(field: &str, number: Option<u64>) -> Result<NodeId, Problem> {
+pub(super) fn check_address(address: &str) -> Result<(), Problem> {
+    let invalid =
+        |_| Problem::invalid("address", format_args!("{address:?} is not IP:PORT, as in 10.0.0.4:9200"));
+    address.parse::<SocketAddr>().map(drop).map_err(invalid)
+}
+
+pub(super) fn node_id(field: &str, number: Option<u64>) -> Result<NodeId, Problem> {
     let invalid = || Problem::invalid(field, "a node id must be a whole number from 1");
     number.filter(|number| *number > 0).map(NodeId::new).ok_or_else(invalid)
 }

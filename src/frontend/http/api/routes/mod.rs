@@ -9,6 +9,8 @@ mod deliveries;
 mod endpoints;
 mod events;
 mod groups;
+mod layout;
+mod placement;
 mod publish;
 mod schedules;
 mod settlements;
@@ -26,12 +28,14 @@ pub(super) fn all() -> Vec<Route> {
         ("events", streams::routes()),
         ("schedules", schedules::routes()),
         ("topics", topics::routes()),
+        ("topics", layout::routes()),
         ("groups", groups::routes()),
         ("deliveries", deliveries::routes()),
         ("deliveries", settlements::routes()),
         ("dead letters", dead_letters::routes()),
         ("endpoints", endpoints::routes()),
         ("cluster", cluster::routes()),
+        ("cluster", placement::routes()),
         ("cluster", clock::routes()),
         ("cluster", backup::routes()),
         ("access", access::routes()),

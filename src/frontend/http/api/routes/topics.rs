@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use chronon_core::events::{PartitionView, TopicConfig};
+use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -14,7 +15,8 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::{
-    AlterTopic, CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, PauseTopic, Refused, TopicState,
+    AlterTopic, CreateTopic, Dedicated, DeleteTopic, DescribeTopics, KnownTopic, PauseTopic, Refused,
+    TopicState,
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -40,9 +42,14 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct TopicInput {
-    /// The number of partitions, up to 1,000, which cannot change. The default is one for each events group.
+    /// The number of partitions, up to 1,000. Only a split raises it later. The default is one for each
+    /// events group with which the cluster was formatted.
     #[schema(minimum = 1)]
     partitions: Option<u32>,
+    /// True to give each partition of a new topic a consensus group of its own. It needs placement.
+    dedicated: Option<bool>,
+    /// The protocol of dedicated groups: `vsr` or `raft`. The default is the cluster's.
+    consensus: Option<String>,
     max_payload_bytes: Option<u32>,
     /// The limit of events that are not due yet.
     max_pending: Option<Count>,
@@ -166,6 +173,7 @@ async fn create(cx: Context, _: Nothing, input: TopicInput) -> Result<Json<Topic
     if input.partitions == Some(0) {
         return Err(Problem::invalid("partitions", "it must be 1 or more"));
     }
+    let dedicated = input.dedicated()?;
     let wanted = input.change(cx.topic())?;
     let config = wanted.apply(&TopicConfig::default())?;
     let partitions = match input.partitions {
@@ -177,7 +185,7 @@ async fn create(cx: Context, _: Nothing, input: TopicInput) -> Result<Json<Topic
             Err(refused) => return Err(refused.into()),
         },
     };
-    let known = cx.call(CreateTopic { topic: cx.topic(), partitions, config }).await?;
+    let known = cx.call(CreateTopic { topic: cx.topic(), partitions, config, dedicated }).await?;
     if wanted.apply(&known.topic.config)? != known.topic.config {
         let why = format!("topic {} exists with other settings; change them with PATCH", known.name);
         return Err(Problem::new(Code::Conflict, why));
@@ -187,7 +195,13 @@ async fn create(cx: Context, _: Nothing, input: TopicInput) -> Result<Json<Topic
 
 async fn alter(cx: Context, _: Nothing, input: TopicInput) -> Result<Json<TopicSettings>, Problem> {
     if input.partitions.is_some() {
-        return Err(Problem::invalid("partitions", "the number of partitions cannot be changed"));
+        return Err(Problem::invalid(
+            "partitions",
+            "the number of partitions cannot be changed here; POST to the topic's /split",
+        ));
+    }
+    if input.dedicated.is_some() || input.consensus.is_some() {
+        return Err(Problem::invalid("dedicated", "the groups of a topic are chosen when it is created"));
     }
     Ok(Json(TopicSettings::of(&*cx.call(input.change(cx.topic())?).await?)))
 }
@@ -217,6 +231,20 @@ async fn delete(cx: Context, query: DeleteQuery, _: Nothing) -> Result<Json<Dele
 }
 
 impl TopicInput {
+    fn dedicated(&self) -> Result<Option<Dedicated>, Problem> {
+        match (self.dedicated == Some(true), &self.consensus) {
+            (is_dedicated, None) => Ok(is_dedicated.then(Dedicated::default)),
+            (true, Some(text)) => text
+                .parse::<Protocol>()
+                .map(|of| Some(Dedicated { protocol: Some(of) }))
+                .map_err(|error| Problem::invalid("consensus", error)),
+            (false, Some(_)) => Err(Problem::invalid(
+                "consensus",
+                "it needs `dedicated`, because shared groups have their protocols",
+            )),
+        }
+    }
+
     fn change(&self, topic: String) -> Result<AlterTopic, Problem> {
         let count = |given: Option<Count>| given.map(|count| count.0);
         let retain_age = if is_zero(self.retain_age) {
@@ -241,7 +269,7 @@ impl TopicInput {
 }
 
 impl TopicSettings {
-    fn of(KnownTopic { name, topic }: &KnownTopic) -> Self {
+    fn of(KnownTopic { name, topic, .. }: &KnownTopic) -> Self {
         let config = &topic.config;
         Self {
             name: name.clone(),

@@ -1,0 +1,108 @@
+//! Checks that partitions keep their groups, and that each split takes effect once and is finished.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronon_broker::api::{Partition, Refused, Request, Response, TopicState};
+use chronon_core::types::GroupId;
+
+use super::super::names::VAULT;
+use super::findings::Findings;
+
+#[derive(Clone, Default)]
+pub(crate) struct Splits {
+    /// The group of each partition that a user has seen.
+    groups: BTreeMap<i32, GroupId>,
+    topics: BTreeMap<String, Growth>,
+    is_calling: bool,
+    /// True from a call until a later description of all topics shows no pending split.
+    is_unsettled: bool,
+    /// The confirmed children of each topic when the open description began, unless a call overlaps it.
+    describing: Option<BTreeMap<String, usize>>,
+}
+
+#[derive(Clone, Default)]
+struct Growth {
+    /// The number of children that calls have asked for, without their repetitions.
+    asked: usize,
+    /// The partition count and the parents of each call that is safe to repeat.
+    repeatable: BTreeSet<(u32, Vec<i32>)>,
+    confirmed: BTreeSet<i32>,
+}
+
+impl Splits {
+    pub(crate) fn are_over(&self) -> bool {
+        !self.is_unsettled
+    }
+
+    pub(super) fn owed(&self, findings: &mut Findings) {
+        if !self.topics.is_empty() {
+            findings.check("PartitionsConverge", self.are_over(), || {
+                "expected every split that has begun to finish, but one stays pending".to_owned()
+            });
+        }
+    }
+
+    pub(super) fn asked(&mut self, request: &Request) {
+        match request {
+            Request::SplitTopic(call) => {
+                (self.is_calling, self.is_unsettled, self.describing) = (true, true, None);
+                let growth = self.topics.entry(call.topic.clone()).or_default();
+                if call.from.is_none_or(|from| growth.repeatable.insert((from, call.partition_ids.clone()))) {
+                    growth.asked += call.partition_ids.len();
+                }
+            }
+            Request::DescribeTopics(_) if !self.is_calling => {
+                self.describing =
+                    Some(self.topics.iter().map(|(name, of)| (name.clone(), of.confirmed.len())).collect());
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn answered(
+        &mut self,
+        request: &Request,
+        result: &Result<Response, Refused>,
+        findings: &mut Findings,
+    ) {
+        self.is_calling &= !matches!(request, Request::SplitTopic(_));
+        match result {
+            Ok(Response::SplitTopic(split)) => {
+                let growth = self.topics.entry(split.topic.name.clone()).or_default();
+                growth.confirmed.extend(split.splits.iter().map(|(_, child)| child));
+            }
+            Ok(Response::DescribeTopics(states)) => {
+                states
+                    .iter()
+                    .flat_map(|state| &state.partitions)
+                    .for_each(|of| self.seen(&of.partition, findings));
+                if let Some(confirmed) = self.describing.take() {
+                    self.is_unsettled &= states.iter().any(|state| !state.topic.layout.pending.is_empty());
+                    // A restore repeats the vault's splits one by one, and its own part checks them.
+                    for state in states.iter().filter(|state| state.topic.name != VAULT) {
+                        self.check_count(state, &confirmed, findings);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn seen(&mut self, Partition { id, group, .. }: &Partition, findings: &mut Findings) {
+        let first = *self.groups.entry(*id).or_insert(*group);
+        findings.check("RouteStable", first == *group, || {
+            format!("expected partition {id} to stay in group {first}, but it is in group {group}")
+        });
+    }
+
+    fn check_count(&self, state: &TopicState, confirmed: &BTreeMap<String, usize>, findings: &mut Findings) {
+        let (name, children) = (&state.topic.name, state.topic.layout.splits.len());
+        let (least, most) =
+            (confirmed.get(name).copied().unwrap_or(0), self.topics.get(name).map_or(0, |of| of.asked));
+        findings.check("RouteStable", (least..=most).contains(&children), || {
+            format!(
+                "expected splits to add {least} to {most} partitions to {name}, but they added {children}"
+            )
+        });
+    }
+}

@@ -1,0 +1,112 @@
+//! Finishes the splits that the catalog has recorded as pending.
+//!
+//! Every step is idempotent, so any broker that needs the result may take them: the one that began the
+//! split, one that has met a fence, or the topic controller.
+
+use std::sync::Arc;
+
+use chronon_core::catalog::{LayoutCommand, Split};
+use chronon_core::events::{ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup};
+use chronon_core::types::Blob;
+
+use super::activation::activate_schema;
+use super::catalog::change_layout;
+use super::partition::{current, open_all, partition_views};
+use crate::api::{KnownTopic, Partition, Refused};
+use crate::task::{Context, Next, Step, refused};
+
+/// Opens the children of the pending splits, fences their parents, and puts the splits in force.
+/// Returns the topic as it is afterwards.
+pub(crate) fn finish_split(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<Arc<KnownTopic>> {
+    if topic.layout.pending.is_empty() {
+        return Ok(Arc::clone(topic));
+    }
+    let (number, splits) = (topic.topic.number, &topic.layout.pending);
+    let (parents, children): (Vec<_>, Vec<_>) = splits
+        .iter()
+        .map(|Split { parent, child, .. }| {
+            (cx.placement().nth(topic, *parent), cx.placement().nth(topic, *child))
+        })
+        .unzip();
+    cx.scope(|cx| open_with_schema(cx, &[&parents[..], &children[..]].concat()))?;
+    cx.scope(|cx| {
+        let views = partition_views(cx, &parents)?;
+        execute_all(cx, &children, |index, topic| {
+            let groups = views[index].iter().flat_map(|view| &view.groups).map(inherited).collect();
+            ExtendedCommand::Inherit { topic, id: number, groups }
+        })
+    })?;
+    execute_all(cx, &parents, |index, topic| ExtendedCommand::Fence {
+        topic,
+        id: number,
+        half: splits[index].half,
+    })?;
+    let (name, from) = (topic.name.clone(), topic.topic.partitions);
+    change_layout(cx, &topic.name, &LayoutCommand::EndSplit { name, number, from })
+}
+
+/// Returns a topic with every split in force that has begun so far.
+pub(crate) fn settled(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<KnownTopic>> {
+    cx.scope(|cx| {
+        let topic = current(cx, cached)?;
+        finish_split(cx, &topic)
+    })
+}
+
+/// Applies a change of consumer groups to all partitions of a topic, and then to those that concurrent
+/// splits have added. The child of a later split inherits the change.
+pub(crate) fn across_splits(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+    change: impl Fn(&mut Context<'_>, &[Partition]) -> Step<()>,
+) -> Step<()> {
+    cx.repeat((Arc::clone(topic), 0), |cx, (topic, done)| {
+        let partitions = cx.placement().partitions(topic);
+        change(cx, &partitions[*done..])?;
+        let before = topic.topic.partitions;
+        (*topic, *done) = (settled(cx, topic)?, partitions.len());
+        Ok(Next::again_if(topic.topic.partitions > before))
+    })?;
+    Ok(())
+}
+
+fn open_with_schema(cx: &mut Context<'_>, partitions: &[Partition]) -> Step<()> {
+    open_all(cx, partitions)?;
+    // The members of a group that was just founded need a moment to report their schemas.
+    let deadline = cx.now()? + cx.config().timeouts.attempt;
+    cx.repeat(0, |cx, index| {
+        let Some(Partition { group, .. }) = partitions.get(*index) else { return Ok(Next::Done) };
+        if activate_schema(cx, *group)? {
+            *index += 1;
+            return Ok(Next::Again);
+        }
+        if cx.now()? < deadline {
+            return cx.sleep(cx.config().timeouts.reconcile / 2).map(|()| Next::Again);
+        }
+        Err(Refused::Unavailable(format!(
+            "a split of the topic waits for group {group} to activate schema 2, which needs all of its nodes"
+        ))
+        .into())
+    })?;
+    Ok(())
+}
+
+/// Executes a command in each partition. `command` gets its index and its name in the state.
+fn execute_all(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    command: impl Fn(usize, String) -> ExtendedCommand,
+) -> Step<()> {
+    let indexed: Vec<_> = partitions.iter().enumerate().collect();
+    let answers = cx.execute_each::<_, ExtendedAnswer>(&indexed, |(index, of)| {
+        (of.group, Blob::from(command(*index, of.state_name()).body()))
+    })?;
+    answers
+        .iter()
+        .find_map(|answer| answer.as_ref().err())
+        .map_or(Ok(()), |failure| Err(refused(failure).into()))
+}
+
+fn inherited(GroupView { name, options, is_paused, .. }: &GroupView) -> InheritedGroup {
+    InheritedGroup { name: name.clone(), options: options.clone(), is_paused: *is_paused }
+}
