@@ -27,6 +27,8 @@ pub(super) struct Review {
     /// The schedules of the current review, and the number that it has looked at.
     schedules: Arc<Vec<RecurringView>>,
     reviewed: usize,
+    /// An op of the group that `schedules` reflects.
+    listed_at: Option<Op>,
     /// Schedules that need no further review, by topic and name, with the revision and the zone table
     /// for which that holds. This keeps the primary from replacing a plan again and again when the
     /// partition refuses one of its occurrences. Each review carries over those that still exist.
@@ -48,10 +50,12 @@ impl Review {
         let (now, table) = cx.once(|shared| (shared.now(), Arc::clone(&shared.zones.table)))?;
         if self.reviewed == self.schedules.len() && now >= self.due {
             self.due = now + cx.config().timeouts.review;
-            if let Some(schedules) =
-                cx.attempt("list recurring schedules for a review", |cx| list(cx, group))?
-            {
-                (self.schedules, self.reviewed) = (schedules, 0);
+            let current = |cx: &mut Context<'_>| {
+                let op = Some(topics::applied_op(cx, group)?);
+                Ok((op, if op == self.listed_at { Arc::clone(&self.schedules) } else { list(cx, group)? }))
+            };
+            if let Some((op, schedules)) = cx.attempt("list recurring schedules for a review", current)? {
+                (self.listed_at, self.schedules, self.reviewed) = (op, schedules, 0);
                 self.settled_before = std::mem::take(&mut self.settled);
             }
         }
