@@ -167,6 +167,17 @@ class Pages(ConsoleTest):
         for chart in ("Rates", "Lateness"):
             expect(self.card(chart).locator(".line").first).to_have_attribute("d", above_axis)
 
+    def test_the_cluster_page_shows_zones_and_moves_under_placement(self):
+        self.api.patch("/v1/placement", {"replicas": 1, "zones": {"1": "west"}}, 204)
+        self.open("cluster")
+        expect(self.row("west")).to_contain_text("Active")
+        # A single node has nowhere to move a replica.
+        move = {"group": 4, "from": "1", "to": "2", "reason": "drain", "stage": "copying", "lag": 1200}
+        moving = self.api.get("/v1/placement") | {"settled": False, "moves": [move]}
+        self.page.route("**/v1/placement", lambda route: route.fulfill(json=moving))
+        self.shows("Rebalancing", "1 in progress, 0 planned")
+        expect(self.row("Copying")).to_contain_text("1,200")
+
     def test_the_cluster_page_works_without_a_quorum(self):
         # The answers of a node whose two peers are down.
         cluster = self.api.get("/v1/cluster") | {"silent_nodes": ["2", "3"]}

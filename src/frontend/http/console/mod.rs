@@ -103,6 +103,7 @@ const ASSETS: &[(&str, &str)] = assets![
     "ui/icons.js",
     "ui/line-chart.js",
     "ui/payload.js",
+    "ui/placement.js",
     "ui/shell.js",
     "ui/states.js",
     "ui/table.js",

@@ -194,6 +194,39 @@ declare namespace Api {
     members: { node: string; votes: boolean; lag: number | null }[];
   }
 
+  interface PlacementSettings {
+    replicas: number;
+    replace_after: string;
+  }
+
+  interface PlacedNode {
+    node: string;
+    address: string;
+    zone: string | null;
+    state: string;
+    alive: boolean;
+    replicas: number;
+    leads: number;
+    partitions: number;
+  }
+
+  interface ReplicaMove {
+    group: number;
+    from: string | null;
+    to: string | null;
+    reason: string;
+    stage: string;
+    lag: number | null;
+  }
+
+  interface Placement {
+    settings: PlacementSettings | null;
+    settled: boolean;
+    nodes: PlacedNode[];
+    moves: ReplicaMove[];
+    warnings: string[];
+  }
+
   interface Cluster {
     node: string;
     silent_nodes: string[];

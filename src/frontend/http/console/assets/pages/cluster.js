@@ -1,12 +1,13 @@
-// The nodes and the consensus groups.
+// The nodes, the consensus groups and their placement.
 
-import { get } from "../lib/api.js";
+import { Problem, get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { count, plural } from "../lib/format.js";
+import { count, plural, sentence } from "../lib/format.js";
 import { getMetrics } from "../lib/metrics.js";
 import { refusal } from "../lib/rights.js";
-import { badge, card, facts, heading, refused } from "../ui/blocks.js";
+import { badge, card, facts, heading, notice, refused } from "../ui/blocks.js";
 import { hasQuorum, healthNotice, nodesOf } from "../ui/health.js";
+import { placementCards } from "../ui/placement.js";
 import { pagedTable } from "../ui/table.js";
 
 /** @returns {Page} */
@@ -20,10 +21,11 @@ export function cluster() {
       if (reason) return () => [title(), h("section.card", {}, refused(reason))];
       /** @type {[Api.Cluster, import("../lib/metrics.js").Metrics]} */
       const [status, metrics] = await Promise.all([get("v1/cluster", signal), getMetrics(signal)]);
+      const nodes = await loadNodes(status, signal);
       return () => [
         title(),
         healthNotice(status, metrics),
-        h("div.nodes", {}, nodesOf(status).map((node) => nodeCard(status, node))),
+        nodes(),
         card("Consensus groups", pagedTable(status.groups, ({ group }) => [String(group)], [
           { title: "Group", cell: ({ group }) => h("strong", {}, group) },
           { title: "Kind", cell: ({ kind }) => kind },
@@ -36,6 +38,26 @@ export function cluster() {
       ];
     },
   };
+}
+
+/**
+ * Shows the nodes with their placement if that is on, and if the catalog can answer.
+ * @param {Api.Cluster} status
+ * @param {AbortSignal} signal
+ * @returns {Promise<View>}
+ */
+async function loadNodes(status, signal) {
+  const cards = () => h("div.nodes", {}, nodesOf(status).map((node) => nodeCard(status, node)));
+  if (!status.groups.some((group) => group.kind === "catalog" && hasQuorum(status, group))) return cards;
+  try {
+    /** @type {Api.Placement} */
+    const placement = await get("v1/placement", signal);
+    const { settings } = placement;
+    return settings ? () => placementCards(placement, settings) : cards;
+  } catch (error) {
+    if (!(error instanceof Problem && error.isTemporary)) throw error;
+    return () => [notice("warn", "The placement is unknown.", sentence(error.message)), cards()];
+  }
 }
 
 /**
