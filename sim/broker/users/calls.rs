@@ -19,6 +19,7 @@ pub(super) enum Caller {
     Operator,
     Placer,
     Load,
+    Splitter,
     /// The two users of the topic that is backed up.
     VaultWriter,
     VaultReader,

@@ -15,6 +15,7 @@ mod operator;
 mod placer;
 mod publisher;
 mod setup;
+mod splitter;
 mod tenants;
 
 use chronon_broker::api::{CallId, Item, Refused, Request, Response};
@@ -37,6 +38,7 @@ use officer::Officer;
 use operator::Operator;
 use placer::Placer;
 use publisher::Publisher;
+use splitter::Splitter;
 use tenants::Tenants;
 
 /// All users of a run.
@@ -51,6 +53,7 @@ pub(crate) struct Users {
     operator: Operator,
     publisher: Publisher,
     editor: Editor,
+    splitter: Splitter,
     keeper: Keeper,
     auditor: Auditor,
     consumers: Vec<Consumer>,
@@ -96,6 +99,7 @@ impl Users {
             operator: Operator::new(setup, nodes),
             publisher: Publisher::new(setup),
             editor: Editor::new(setup),
+            splitter: Splitter::new(setup),
             keeper: Keeper::new(setup),
             auditor: Auditor::new(setup),
             consumers: Consumer::all(setup),
@@ -140,6 +144,7 @@ impl Users {
             operator,
             publisher,
             editor,
+            splitter,
             keeper,
             auditor,
             consumers,
@@ -163,6 +168,7 @@ impl Users {
             operator,
             publisher,
             editor,
+            splitter,
             keeper,
             auditor,
             consumers,
@@ -205,6 +211,7 @@ struct Scene<'a> {
     operator: &'a mut Operator,
     publisher: &'a mut Publisher,
     editor: &'a mut Editor,
+    splitter: &'a mut Splitter,
     keeper: &'a mut Keeper,
     auditor: &'a mut Auditor,
     consumers: &'a mut [Consumer],
@@ -238,7 +245,11 @@ impl Scene<'_> {
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
-            self.keeper.tick(&mut self.turn);
+            self.splitter.tick(self.publisher, &mut self.turn);
+            // A split must not reach the vault between its last backup and the check of its restore.
+            if !self.turn.is_healed || self.turn.history.splits.are_over() {
+                self.keeper.tick(&mut self.turn);
+            }
             self.auditor.tick(&mut self.turn);
             self.officer.tick(&mut self.turn);
             self.customer.tick(&mut self.turn);
@@ -333,6 +344,7 @@ impl Scene<'_> {
             }
             Caller::Placer => self.placer.ended(&result, turn),
             Caller::Load => self.load.ended(&result, turn),
+            Caller::Splitter => self.splitter.ended(request, &result, turn),
             Caller::Editor => self.editor.ended(request, &result, turn),
             Caller::Operator => {
                 if matches!((&request, &result), (Request::PauseTopic(_), Ok(_))) {
