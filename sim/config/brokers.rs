@@ -130,7 +130,7 @@ impl BrokerSetup {
             setup.partitions = setup.groups.len() as u32 + draw.below(4) as u32;
             world.limits.queue_requests_max = world.limits.queue_requests_max.max(64 * setup.partitions);
         }
-        if draw.coin() && world.protocol == ProtocolVersion::LATEST {
+        if (draw.coin() || world.is_placed_seed()) && world.protocol == ProtocolVersion::LATEST {
             setup.splits = draw.between(1, 4) as u32;
             world.limits.queue_requests_max =
                 world.limits.queue_requests_max.max(64 * setup.partitions_max());

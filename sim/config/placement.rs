@@ -34,6 +34,8 @@ pub struct PlacementSetup {
     pub move_rate: u64,
     /// The number of zones. A node's zone is its id modulo this number.
     pub zones: u32,
+    /// True to add a user who creates, writes and deletes topics with groups of their own.
+    pub dedicated: bool,
     /// The number of publishers that send large events to a topic of their own without a pause.
     pub writers: u32,
     /// The changes, ordered by time.
@@ -102,8 +104,10 @@ impl WorldConfig {
             return;
         }
         let mut count = Randomness::new(self.seed, 0).draw(Purpose::Config, 1, &[PLACEMENT]).between(4, 7);
+        // The brokers are the subject, so the run does not wait for the other clients.
+        (self.faults_ns, self.operations_min) = (self.faults_ns / 2, 0);
         if LARGE.contains(&self.seed) {
-            (count, self.faults_ns, self.operations_min) = (30, 20 * SECOND, 0);
+            (count, self.faults_ns) = (30, 15 * SECOND);
         }
         self.nodes = (1..=count.max(self.nodes.len() as u64)).map(NodeId::new).collect();
         (self.changes, self.beyond_budget, self.protocol) = (Vec::new(), false, ProtocolVersion::LATEST);
@@ -172,6 +176,7 @@ fn draw_settings(draw: &mut Draw, world: &WorldConfig, founders: usize) -> Place
         replace_after_ns: draw.between(1000, 10_000) * MILLISECOND,
         move_rate: *draw.pick(&[0, 256 << 10, 64 << 20]),
         zones: draw.between(1, 3) as u32,
+        dedicated: draw.below(3) == 0,
         writers: 0,
         steps,
     }
@@ -212,13 +217,13 @@ fn enlarge(world: &mut WorldConfig, broker: &mut BrokerSetup, placement: &mut Pl
     world.limits.queue_requests_max = 1024;
     (world.limits.batch_commands_max, world.engine.segment_bytes) = (4096, 1 << 20);
     (placement.at, placement.users_at) = (WorldTime::ZERO, WorldTime::from_nanos(GROWTH_NS));
-    (placement.replicas_per_node, placement.zones) = (16, 3);
+    (placement.replicas_per_node, placement.zones, placement.dedicated) = (16, 3, false);
     placement.steps =
         world.nodes[3..].iter().map(|node| (WorldTime::ZERO, PlacementStep::Add(*node))).collect();
     let (groups, publish_every_ns) = (broker.groups.clone(), broker.publish_every_ns / 10);
     *broker = BrokerSetup { groups, partitions: 1000, publish_every_ns, fast: 1, ..BrokerSetup::default() };
 }
 
-const GROWTH_NS: u64 = 20 * SECOND;
+const GROWTH_NS: u64 = 15 * SECOND;
 /// Draw key for the placement.
 const PLACEMENT: u64 = 0xb1;

@@ -331,6 +331,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("RightsNeeded", "no call succeeds, stream goes on or topic is listed without the caller's right"),
     ("RightsSuffice", "no broker refuses a caller who has held the right since before the call"),
     ("ScheduleOptionsHold", "a schedule keeps to its start, end, count, jitter and catch-up policy"),
+    ("RouteStable", "a partition never changes its group, and each split takes effect once"),
     ("SecretsHidden", "no listing, delivery or fate shows the value of a custom header"),
     ("TopicPauseHolds", "an event that was published to a paused topic waits until the topic is resumed"),
     ("UsersServed", "the calls of publishers and operators succeed once the faults have ended"),

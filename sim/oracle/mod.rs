@@ -439,7 +439,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 56] = [
+pub(crate) const OF_THE_WORLD: [&str; 57] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "Addressed",
@@ -484,6 +484,7 @@ pub(crate) const OF_THE_WORLD: [&str; 56] = [
     "RetryAfterRests",
     "RightsNeeded",
     "RightsSuffice",
+    "RouteStable",
     "ScheduleOptionsHold",
     "SecretsHidden",
     "SpaceReturns",

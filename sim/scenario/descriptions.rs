@@ -616,6 +616,7 @@ const BROKER: &[Description] = &[
         "false",
         "cancels, moves, replaces and describes events; pauses and backfills schedules",
     ),
+    ("splits", "count", "0", "calls that split partitions of the main topics"),
     ("drain_every", "span", "\"0s\"", "mean time between graceful restarts of a broker; zero disables them"),
     (
         "outage_every",
@@ -646,6 +647,7 @@ const PLACEMENT: &[Description] = &[
     ("replace_after", "span", "\"10m\"", "time after which a silent node is replaced"),
     ("move_rate", "bytes", "67108864", "bytes a second at which a move copies an archive; 0 is any rate"),
     ("zones", "count", "1", "number of zones; a node's zone is its id modulo this"),
+    ("dedicated", "bool", "false", "a user who creates, writes and deletes topics with groups of their own"),
     ("writers", "count", "0", "publishers that send 2 KiB events without a pause"),
     ("steps", "[{ at, ... }]", "(none)", "changes of nodes; the operator skips one that the cluster refuses"),
 ];

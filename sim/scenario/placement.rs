@@ -23,6 +23,8 @@ pub(super) struct PlacementShape {
     replace_after: Option<Ns>,
     move_rate: Option<u64>,
     zones: Option<Number<1, 100>>,
+    #[serde(default)]
+    dedicated: bool,
     writers: Option<Number<0, 10_000>>,
     #[serde(default)]
     steps: Vec<StepShape>,
@@ -60,6 +62,7 @@ impl PlacementShape {
             replace_after_ns: self.replace_after.map_or(usual.replace_after.as_nanos(), |span| span.0),
             move_rate: self.move_rate.unwrap_or(usual.move_rate),
             zones: self.zones.map_or(1, Number::get),
+            dedicated: self.dedicated,
             writers: self.writers.map_or(0, Number::get),
             steps: self.steps.iter().map(|step| step.read(scope)).collect::<Result<Vec<_>, _>>()?.concat(),
         };
@@ -123,6 +126,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &PlacementSetup) -> fmt::
         replace_after_ns,
         move_rate,
         zones,
+        dedicated,
         writers,
         steps,
     } = setup;
@@ -133,7 +137,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &PlacementSetup) -> fmt::
         writeln!(f, "{key} = \"{}\"", show_span(ns))?;
     }
     writeln!(f, "replicas = {replicas}\nreplicas_per_node = {replicas_per_node}\nmove_rate = {move_rate}")?;
-    writeln!(f, "zones = {zones}\nwriters = {writers}\nsteps = [")?;
+    writeln!(f, "zones = {zones}\ndedicated = {dedicated}\nwriters = {writers}\nsteps = [")?;
     for (at, step) in steps {
         let change = match step {
             PlacementStep::Add(node) => format!("add = [{node}]"),

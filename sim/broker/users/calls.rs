@@ -19,6 +19,7 @@ pub(super) enum Caller {
     Operator,
     Placer,
     Load,
+    Dedicated,
     Splitter,
     /// The two users of the topic that is backed up.
     VaultWriter,
@@ -107,7 +108,7 @@ impl Turn<'_> {
             Caller::Officer | Caller::Tenant => {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)
             }
-            Caller::Auditor | Caller::Placer | Caller::Load => {}
+            Caller::Auditor | Caller::Placer | Caller::Load | Caller::Dedicated => {}
             Caller::Customer => self.history.customer.asked(&request),
             _ => self.history.asked(self.now, call, &request),
         }

@@ -7,6 +7,7 @@ mod auditor;
 mod calls;
 mod consumer;
 mod customer;
+mod dedicated;
 mod editor;
 mod keeper;
 mod load;
@@ -31,6 +32,7 @@ use auditor::Auditor;
 use calls::{Caller, Calls, Turn};
 use consumer::Consumer;
 use customer::Customer;
+use dedicated::DedicatedUser;
 use editor::Editor;
 use keeper::Keeper;
 use load::Load;
@@ -50,6 +52,7 @@ pub(crate) struct Users {
     is_healed: bool,
     placer: Placer,
     load: Load,
+    dedicated: DedicatedUser,
     operator: Operator,
     publisher: Publisher,
     editor: Editor,
@@ -96,6 +99,7 @@ impl Users {
             is_healed: false,
             placer: setup.placement.as_ref().map(|of| Placer::new(of, &catalog.voters)).unwrap_or_default(),
             load: Load::new(setup),
+            dedicated: DedicatedUser::new(setup),
             operator: Operator::new(setup, nodes),
             publisher: Publisher::new(setup),
             editor: Editor::new(setup),
@@ -111,7 +115,8 @@ impl Users {
 
     /// Checks that the users of a run with placement have finished.
     pub(crate) fn owed(&self, findings: &mut Findings) {
-        let pending = self.placer.pending();
+        let pending = self.placer.pending().map(|change| format!("{change:?}"));
+        let pending = pending.or(self.dedicated.pending().map(|call| call.name().to_owned()));
         findings.check("UsersServed", pending.is_none(), || {
             format!("expected an answer to {pending:?}, but the call keeps failing")
         });
@@ -141,6 +146,7 @@ impl Users {
             is_healed,
             placer,
             load,
+            dedicated,
             operator,
             publisher,
             editor,
@@ -165,6 +171,7 @@ impl Users {
             turn,
             placer,
             load,
+            dedicated,
             operator,
             publisher,
             editor,
@@ -208,6 +215,7 @@ struct Scene<'a> {
     turn: Turn<'a>,
     placer: &'a mut Placer,
     load: &'a mut Load,
+    dedicated: &'a mut DedicatedUser,
     operator: &'a mut Operator,
     publisher: &'a mut Publisher,
     editor: &'a mut Editor,
@@ -241,6 +249,7 @@ impl Scene<'_> {
             return;
         }
         self.load.tick(&mut self.turn);
+        self.dedicated.tick(&mut self.turn);
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
@@ -334,7 +343,7 @@ impl Scene<'_> {
             turn.history.ledger.answered(&request, &open.items, &result, &mut turn.history.findings);
         } else if open.caller == Caller::Customer {
             turn.history.customer.answered(&request, &result, &mut turn.history.findings);
-        } else if !matches!(open.caller, Caller::Placer | Caller::Load) {
+        } else if !matches!(open.caller, Caller::Placer | Caller::Load | Caller::Dedicated) {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
         match open.caller {
@@ -345,6 +354,7 @@ impl Scene<'_> {
             Caller::Placer => self.placer.ended(&result, turn),
             Caller::Load => self.load.ended(&result, turn),
             Caller::Splitter => self.splitter.ended(request, &result, turn),
+            Caller::Dedicated => self.dedicated.ended(&result, turn),
             Caller::Editor => self.editor.ended(request, &result, turn),
             Caller::Operator => {
                 if matches!((&request, &result), (Request::PauseTopic(_), Ok(_))) {

@@ -104,6 +104,8 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
     let all: &[Reset] = &[
         |config| with(config, |own, _| own.broker = None),
         |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| _ = of.steps.pop())),
+        |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| of.dedicated = false)),
+        |config| with_brokers(config, |own| own.splits = 0),
         |config| with_brokers(config, |own| own.tuning = 0),
         |config| with_brokers(config, |own| own.publish_every_ns = 0),
         |config| with_brokers(config, |own| own.schedules.clear()),

@@ -40,7 +40,7 @@ pub(super) struct Brokers {
     boots: Vec<u64>,
     users: Users,
     placed: Option<PlacementHistory>,
-    /// The routes of the commands that have reached a node.
+    /// The routes of the commands and remote queries that have reached a node.
     commands: BTreeSet<u64>,
     outage: Option<Outage>,
     draws: u64,

@@ -71,8 +71,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if self.machines[to].process.is_none() {
             return self.answer_broker(to, asker, Err("connection refused".to_owned()));
         }
-        // A broker takes a refusal as final, which holds because TCP repeats no request.
-        if let (NodeRequest::Command(_), Some(brokers)) = (&request, &mut self.brokers)
+        // TCP repeats no request. So a broker takes a refusal as final, and a route names one query.
+        let is_remote_query = matches!(request, NodeRequest::Query(_)) && asker.machine != to;
+        if let Some(brokers) = &mut self.brokers
+            && (is_remote_query || matches!(request, NodeRequest::Command(_)))
             && !brokers.commands.insert(asker.route().0)
         {
             return;

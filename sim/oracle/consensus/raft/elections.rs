@@ -114,6 +114,10 @@ impl RaftModel {
         term: View,
         vote: Option<NodeId>,
     ) -> Result<(), Broken> {
+        // A new replica passes through old terms without a vote. A second vote in one is still found.
+        if vote.is_none() && Some(term) <= self.replicas.or_default(node).voted_before {
+            return Ok(());
+        }
         self.check_same_vote(node, term, vote)?;
         let Some(candidate) = vote else { return Ok(()) };
         self.votes.insert((term, node), candidate);

@@ -49,6 +49,8 @@ struct Replica {
     /// while the own log has not changed since the first request.
     requests: SmallMap<NodeId, (View, Option<LogEnd>)>,
     journal: truncation::Journal,
+    /// The last term in which a dropped replica on the same node voted.
+    voted_before: Option<View>,
 }
 
 /// The knowledge that a restart loses.
@@ -103,7 +105,8 @@ impl RaftModel {
 
     /// Starts anew for another replica on the same node. Its votes still count.
     pub(in crate::oracle) fn forget(&mut self, node: NodeId) {
-        self.replicas.insert(node, Replica::default());
+        let voted_before = self.votes.keys().rfind(|(_, voter)| *voter == node).map(|(term, _)| *term);
+        self.replicas.insert(node, Replica { voted_before, ..Replica::default() });
     }
 
     /// Records a new epoch. `led` is the leader that committed its membership, with its term.
