@@ -73,7 +73,7 @@ pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
     let mut why = anyhow::Error::from(ClientError::NoAddress);
     // With placement, none of the given nodes may hold the group.
     let find =
-        |address: &_| args.nodes.connector().find_holder(*address, args.nodes.timeout(), args.group).ok();
+        |address: &_| args.nodes.connector().find_holder(*address, args.nodes.timeout(), args.group).ok()?;
     let mut addresses = std::collections::VecDeque::from(args.nodes.nodes.clone());
     while let Some(address) = &addresses.pop_front() {
         let look_up = LookUp { group: args.group, sought: at.into() };

@@ -125,7 +125,7 @@ impl Connector {
                     why
                 }
                 Ok(Some(Answer::UnknownGroup)) => {
-                    primary_at = Some(self.find_holder(address, patience, order.group)?);
+                    primary_at = self.find_holder(address, patience, order.group)?;
                     format!("{address} does not hold the group")
                 }
                 Ok(Some(Answer::NotPrimary { primary, .. })) => {
@@ -168,27 +168,36 @@ impl Connector {
     /// node holds only some groups.
     ///
     /// # Errors
-    /// [`ClientError::UnknownGroup`] if no peer that answers holds it.
+    /// [`ClientError::UnknownGroup`] if no node holds it. The result is `None` if a node that may hold it
+    /// does not answer.
     pub fn find_holder(
         &self,
         address: SocketAddr,
         timeout: Duration,
         group: GroupId,
-    ) -> Result<SocketAddr, ClientError> {
-        let holds = |at: &SocketAddr| {
-            self.status(*at, timeout).is_ok_and(|report| {
-                report.groups.iter().any(|own| own.group == group.get() && own.role != "outside")
-            })
-        };
-        let peers = self
-            .status(address, timeout)
-            .into_iter()
-            .flat_map(|report| report.peers)
-            .filter(|peer| peer.linked);
-        peers
-            .filter_map(|peer| peer.requests?.parse().ok())
-            .find(holds)
-            .ok_or(ClientError::UnknownGroup { group: group.get() })
+    ) -> Result<Option<SocketAddr>, ClientError> {
+        let Ok(own) = self.status(address, timeout) else { return Ok(None) };
+        let mut is_certain = true;
+        for peer in &own.peers {
+            let at = peer.requests.as_ref().filter(|_| peer.linked).and_then(|at| at.parse().ok());
+            match at.map(|at| self.status(at, timeout / 4)) {
+                Some(Ok(report))
+                    if report.groups.iter().any(|of| of.group == group.get() && of.role != "outside") =>
+                {
+                    return Ok(at);
+                }
+                Some(Ok(_)) => {}
+                // Without placement, a peer is a member of the same groups.
+                Some(Err(_)) | None => {
+                    is_certain &= !own.groups.is_empty()
+                        && own
+                            .groups
+                            .iter()
+                            .all(|of| of.members.iter().any(|member| member.node == peer.node))
+                }
+            }
+        }
+        if is_certain { Err(ClientError::UnknownGroup { group: group.get() }) } else { Ok(None) }
     }
 
     fn query_about<A: Decode<()>>(
@@ -218,7 +227,7 @@ impl Connector {
                         .map_err(|error| ClientError::Protocol { what: error.to_string() });
                 }
                 Ok(Some(QueryAnswer::UnknownGroup)) => {
-                    holder = Some(self.find_holder(address, config.attempt_timeout, group)?);
+                    holder = self.find_holder(address, config.attempt_timeout, group)?;
                     format!("{address} does not hold the group")
                 }
                 Ok(Some(QueryAnswer::Malformed)) => {

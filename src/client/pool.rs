@@ -258,7 +258,7 @@ impl SessionPool {
             return false;
         };
         self.fail_over(None, "the node does not hold the group");
-        self.address = self.config.index_of(found);
+        self.address = found.map_or(self.address, |found| self.config.index_of(found));
         true
     }
 

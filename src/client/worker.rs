@@ -125,7 +125,7 @@ impl Worker {
                 }
                 Ok(WorkAnswer::UnknownGroup) => {
                     let holder = self.connector.find_holder(address, self.config.attempt_timeout, group)?;
-                    self.config.index_of(holder);
+                    self.config.index_of(holder.unwrap_or(address));
                     format!("{address} does not hold the group")
                 }
                 Ok(WorkAnswer::Halted(halt)) => {

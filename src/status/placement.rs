@@ -1,6 +1,6 @@
 //! The report of a cluster's placement, as shown by `chronon cluster plan` and the console.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::placement::{Controller, Map, MapView, Members, Move, NodeState, Observation, Usage, plan};
@@ -244,5 +244,21 @@ fn warnings(map: &Map, seen: &Observation, is_idle: bool) -> Vec<String> {
         (2 * silent >= voters.len())
             .then(|| format!("group {id} has no quorum: {silent} of its {} voters are silent", voters.len()))
     });
-    of_nodes.chain(of_groups).collect()
+    of_nodes.chain(of_groups).chain(shortfalls(map).filter(|_| is_idle)).collect()
+}
+
+/// Describes the groups that have fewer voters or zones than they should.
+fn shortfalls(map: &Map) -> impl Iterator<Item = String> {
+    let zones = |nodes: &[NodeId]| {
+        nodes.iter().filter_map(|node| Some(&map.nodes.get(node)?.zone)).collect::<BTreeSet<_>>().len()
+    };
+    let (replicas, all) =
+        (map.settings.unwrap_or_default().replicas as usize, zones(&Vec::from_iter(map.active_nodes())));
+    let voters = || map.groups.values().map(|group| &group.members.voters);
+    let short = voters().filter(|voters| voters.len() < replicas).count();
+    let crowded = voters().filter(|voters| zones(voters) < voters.len().min(all)).count();
+    [(short, "too few replicas"), (crowded, "several replicas in one zone")]
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, what)| format!("groups with {what}: {count}; start the silent nodes, or add nodes"))
 }

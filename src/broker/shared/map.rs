@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::placement::{GroupEntry, Map, NodeReport, NodeState};
+use chronon_core::placement::{GroupEntry, Map, NodeReport};
 use chronon_core::types::{GroupId, Op};
 use chronon_status::CutOff;
 
@@ -89,7 +89,7 @@ impl Shared {
     /// Has the node keep its unreferenced archive chunks while any broker reads logs.
     pub(crate) fn set_reading_logs(&mut self, reads_logs: bool) {
         let mut others = self.placed.map.nodes.iter().filter(|(node, _)| **node != self.config.node);
-        let holds = reads_logs || others.any(|(_, entry)| entry.reads_logs && entry.state != NodeState::Dead);
+        let holds = reads_logs || others.any(|(_, entry)| entry.reads_logs);
         self.placed.reads_logs = reads_logs;
         if std::mem::replace(&mut self.placed.holds_archives, holds) != holds {
             self.scheduler.effects.push(Effect::HoldArchives(holds));

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use chronon_core::node::{AdminOp, AdminRequest};
+use crate::status::map::Catalog;
+use chronon_core::node::{AdminOp, AdminRequest, Freshness};
 use chronon_core::placement::{Map, PlacementError};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use clap::{Args, Subcommand};
@@ -190,20 +191,28 @@ pub(super) fn run(verb: &ClusterVerb, output: Format) -> anyhow::Result<Answer> 
     }
 }
 
-/// Returns the placement map, if the cluster has one. Otherwise refuses the flag that needs it.
-fn placement_map(wait: &WaitArgs) -> anyhow::Result<Option<Map>> {
-    let view = status::map::of(&Survey::of_connected(&wait.nodes).require_an_answer()?, &wait.nodes);
-    anyhow::ensure!(view.is_some() || !wait.no_wait, "--no-wait: {}", PlacementError::Off);
+/// Returns the placement map, if the cluster has one. Otherwise refuses the flags that need it.
+fn placement_map(wait: &WaitArgs, has_zone: bool) -> anyhow::Result<Option<Map>> {
+    let flag = has_zone.then_some("--zone").or(wait.no_wait.then_some("--no-wait"));
+    let view = match Catalog::find(&Survey::of_connected(&wait.nodes).require_an_answer()?, &wait.nodes) {
+        Ok(catalog) => Some(catalog.read(Freshness::Stale)?).filter(|view| view.map.settings.is_some()),
+        Err(error) if flag.is_some() => return Err(error),
+        // A cluster needs no catalog. Nodes with placement decline the changes that follow.
+        Err(_) => None,
+    };
+    if let (None, Some(flag)) = (&view, flag) {
+        anyhow::bail!("{flag}: {}", PlacementError::Off);
+    }
     Ok(view.map(|view| view.map))
 }
 
 fn add(args: &AddArgs) -> anyhow::Result<Answer> {
     let (node, address) = (args.node, args.address.to_string());
-    if placement_map(&args.wait)?.is_some() {
+    if placement_map(&args.wait, args.zone.is_some())?.is_some() {
         anyhow::ensure!(!args.learner, "a cluster with placement has no lasting learners; omit --learner");
         return placement::add(node, address, args.zone.clone(), None, &args.wait);
     }
-    anyhow::ensure!(args.zone.is_none(), "--zone: {}", PlacementError::Off);
+
     let mut done = Vec::new();
     for (_, group) in groups(&args.wait.nodes)? {
         let by = GroupAdmin {
@@ -221,7 +230,7 @@ fn add(args: &AddArgs) -> anyhow::Result<Answer> {
 
 fn remove(args: &RemoveArgs) -> anyhow::Result<Answer> {
     let node = args.node;
-    if placement_map(&args.wait)?.is_some() {
+    if placement_map(&args.wait, false)?.is_some() {
         if args.lost {
             force_removal(&args.wait.nodes, args.wait.catch_up, node)?;
         }
@@ -300,7 +309,7 @@ fn force_removal(nodes: &NodesArgs, catch_up: CatchUpArgs, lost: NodeId) -> anyh
 
 fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
     let (node, new, address) = (args.node, args.by, args.address.to_string());
-    let map = placement_map(&args.wait)?;
+    let map = placement_map(&args.wait, false)?;
     let mut done = if args.lost {
         force_removal(&args.wait.nodes, args.wait.catch_up, node)?
     } else {

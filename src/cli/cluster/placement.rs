@@ -88,7 +88,9 @@ pub(super) fn configure(args: &PlacementArgs) -> anyhow::Result<Answer> {
     }
     let (replace_after, zones) = (replace_after.map(Nanos::from_secs), zones.clone());
     let change = Change::Configure { replicas, replicas_per_node, replace_after, move_rate, zones };
-    wait.carry_out(&[change], |report| report.settled.then(|| plan::summary(report)))
+    wait.carry_out(&[change], |report| {
+        (report.settled && !(replicas.is_some() && plan::is_short(report))).then(|| plan::summary(report))
+    })
 }
 
 pub(super) fn drain(DrainArgs { node, cancel, wait }: &DrainArgs) -> anyhow::Result<Answer> {
@@ -106,11 +108,18 @@ pub(super) fn decommission(args: &DecommissionArgs) -> anyhow::Result<Answer> {
 }
 
 pub(super) fn remove(node: NodeId, wait: &WaitArgs) -> anyhow::Result<Answer> {
-    wait.carry_out(&[Change::Decommission(node)], |report| {
+    let answer = wait.carry_out(&[Change::Decommission(node)], |report| {
         find(report, node)
             .is_none()
             .then(|| format!("node {node} has left the cluster; stop it, and delete its data directory"))
-    })
+    });
+    match answer {
+        Err(error) if error.downcast_ref() == Some(&PlacementError::UnknownNode(node)) => {
+            let text = format!("node {node} is not in the cluster; no change was needed");
+            Ok(Answer { text, ..plan::show(&wait.nodes, false)? })
+        }
+        answer => answer,
+    }
 }
 
 /// Adds a node, in place of `old` if that is given.

@@ -47,11 +47,20 @@ pub(super) fn show(nodes: &NodesArgs, lists_groups: bool) -> anyhow::Result<Answ
 pub(super) fn summary(report: &PlacementReport) -> String {
     let (groups, replicas) = (counted(report.groups.len(), "group"), counted(report.replicas, "replica"));
     let state = match report.moves.len() {
+        0 if report.settled && is_short(report) => {
+            return format!("blocked: not all of {groups} have {replicas} on active nodes");
+        }
         0 if report.settled => "settled".to_owned(),
         0 => "updating the nodes".to_owned(),
         moves => format!("{} left", counted(moves, "move")),
     };
     format!("{state}: {groups} with {replicas} each, on {}", counted(report.nodes.len(), "node"))
+}
+
+/// Returns true if some group does not have exactly its replicas, all on active nodes.
+pub(super) fn is_short(report: &PlacementReport) -> bool {
+    report.groups.iter().any(|group| group.voters.len() != report.replicas as usize)
+        || report.nodes.iter().any(|node| node.state != "active" && node.replicas > 0)
 }
 
 /// Describes the remaining work in one line.

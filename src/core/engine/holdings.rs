@@ -19,6 +19,9 @@ pub(in crate::engine) struct Holdings {
     pub groups: Vec<(AssignedGroup, Ordinal)>,
     /// Dropped groups whose archives may still have files.
     pub removing: Vec<GroupId>,
+    /// The journal's last ordinal at the time of the assignment. New records exceed it, even if a crash
+    /// has lost the records up to it, or a node without groups has freed them all.
+    pub last_ordinal: Ordinal,
 }
 
 impl Holdings {
@@ -33,10 +36,5 @@ impl Holdings {
     /// Returns true if a record belongs to a replica that the directory holds.
     pub(in crate::engine) fn owns(&self, group: GroupId, ordinal: Ordinal) -> bool {
         !self.is_assigned() || self.get(group).is_some_and(|(_, after)| ordinal > *after)
-    }
-
-    /// Returns the ordinal that new records must exceed, even if a crash has lost the records up to it.
-    pub(in crate::engine) fn last_ordinal(&self) -> Ordinal {
-        self.groups.iter().map(|(_, after)| *after).max().unwrap_or_default()
     }
 }

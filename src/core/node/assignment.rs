@@ -19,6 +19,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let latest = running.assignment.as_ref().map_or(self.engine.assignment_version(), |of| of.version);
         if assignment.version >= latest {
+            if running.assignment.as_ref().is_some_and(|old| old.copy_rate != assignment.copy_rate) {
+                running.copies_from = self.now.monotonic;
+            }
             running.assignment = Some(assignment);
         }
     }

@@ -246,7 +246,12 @@ impl Map {
                 if let Some(other) = self.active_nodes().find(has_it).filter(|_| !address.is_empty()) {
                     return Err(PlacementError::AddressInUse(other));
                 }
-                self.enter(node)?.address = address;
+                // A mistyped id would otherwise cut a working node off from its peers.
+                let entry = self.enter(node)?;
+                let is_in_use =
+                    entry.confirmed > 0 && entry.state != NodeState::Dead && !entry.address.is_empty();
+                ensure(!is_in_use || entry.address == address, PlacementError::OtherAddress(node))?;
+                entry.address = address;
                 zone.map_or(Ok(()), |zone| self.set_zone(node, &zone))?;
                 self.activate(node)
             }

@@ -15,7 +15,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::commands::PlacementCommand;
+use super::commands::{NodeReport, PlacementCommand};
 use super::layout::Layout;
 use super::map::{GroupEntry, Map, Members, Move, NodeState};
 use super::planner::{Conditions, plan};
@@ -25,6 +25,8 @@ use crate::types::{Epoch, GroupId, MembershipChange, Monotonic, Nanos, NodeId};
 #[derive(Clone, Debug, Default)]
 pub struct Controller {
     silent_since: BTreeMap<NodeId, Monotonic>,
+    /// The last time at which each node's disk was full.
+    full_at: BTreeMap<NodeId, Monotonic>,
     /// The time since which no node has failed or returned, and no replica or leader has moved.
     calm_since: Option<Monotonic>,
 }
@@ -61,6 +63,7 @@ impl Controller {
         if core::mem::replace(&mut self.silent_since, since) != self.silent_since {
             self.calm_since = None;
         }
+        let seen = &self.with_recently_full(now, map, seen);
         let mut commands = self.node_changes(now, map);
         if commands.is_empty() {
             commands.extend(next_work(map, seen));
@@ -85,10 +88,30 @@ impl Controller {
         3 * silent >= map.active_nodes().count() || mates.len() > 1 && mates.into_iter().all(is_silent)
     }
 
+    /// Counts a disk as full for `replace_after` longer. Cancelling the move that filled it frees the
+    /// space, and the same move would start again at once.
+    fn with_recently_full(&mut self, now: Monotonic, map: &Map, seen: &Observation) -> Observation {
+        self.full_at.extend(seen.conditions.full.iter().map(|node| (*node, now)));
+        self.full_at.retain(|_, at| now.since(*at) < map.settings.unwrap_or_default().replace_after);
+        let mut seen = seen.clone();
+        seen.conditions.full.extend(self.full_at.keys());
+        seen
+    }
+
     fn node_changes(&self, now: Monotonic, map: &Map) -> Vec<PlacementCommand> {
         let is_silent = |node| self.silent_since.contains_key(&node);
         let replace_after = map.settings.unwrap_or_default().replace_after;
         let changes = map.nodes.iter().filter_map(|(&node, entry)| match entry.state {
+            // All nodes would keep their archives for a backup that died with its node.
+            _ if entry.reads_logs && self.is_silent_for(now, node, replace_after) => {
+                Some(PlacementCommand::Report(NodeReport {
+                    node,
+                    version: 0,
+                    reads_logs: false,
+                    has_lost_disk: false,
+                    addresses: Vec::new(),
+                }))
+            }
             NodeState::Active if self.is_silent_for(now, node, replace_after) => {
                 (!Self::is_mass_outage(map, node, is_silent)).then_some(PlacementCommand::Fail(node))
             }

@@ -27,6 +27,8 @@ pub enum PlacementError {
     BadAddress,
     #[error("node {0} already has that address")]
     AddressInUse(NodeId),
+    #[error("node {0} is in the cluster already, with another address; a new node needs a new id")]
+    OtherAddress(NodeId),
     #[error("node {0} is not in the cluster; `chronon cluster plan` lists the nodes")]
     UnknownNode(NodeId),
     #[error("node {0} has lost its disk; decommission it, and add a node with a new id")]

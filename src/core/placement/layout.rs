@@ -24,7 +24,7 @@ impl<'a> Layout<'a> {
         layout
     }
 
-    /// Chooses the voters of new groups, as long as the active nodes have room.
+    /// Chooses the voters of new groups, as long as each zone that they need has room.
     pub(super) fn founders(
         map: &'a Map,
         groups: impl Iterator<Item = GroupId>,
@@ -37,7 +37,13 @@ impl<'a> Layout<'a> {
         let nodes: Vec<NodeId> = map.active_nodes().filter(is_usable).collect();
         let choose = |group| {
             for _ in 0..map.replicas() {
-                layout.add(group, layout.best_target(group, None, &nodes)?);
+                let node = layout.best_target(group, None, &nodes)?;
+                if layout.in_zone(group, node, None) > 0
+                    && nodes.iter().any(|other| layout.in_zone(group, *other, None) == 0)
+                {
+                    return None;
+                }
+                layout.add(group, node);
             }
             Some((group, layout.voters(group).to_vec()))
         };

@@ -33,7 +33,14 @@ struct Planner<'a> {
 
 /// Returns the moves to make after those in progress, most urgent first.
 pub fn plan(map: &Map, conditions: &Conditions) -> Vec<(GroupId, Move)> {
-    let targets = map.active_nodes().filter(|node| conditions.can_take(*node)).collect();
+    // A move without a quorum cannot end, and its target takes no other replica meanwhile.
+    let stuck: Vec<_> = map
+        .moves()
+        .filter(|(id, _)| !conditions.is_majority(&map.groups[id].members.voters))
+        .filter_map(|(_, step)| step.to)
+        .collect();
+    let targets =
+        map.active_nodes().filter(|node| conditions.can_take(*node) && !stuck.contains(node)).collect();
     let mut planner = Planner { map, conditions, layout: Layout::of(map), targets, moves: Vec::new() };
     for (id, group) in &map.groups {
         let stays = |node: &&NodeId| group.moving.is_none_or(|step| step.from != Some(**node));
@@ -55,6 +62,10 @@ pub fn plan(map: &Map, conditions: &Conditions) -> Vec<(GroupId, Move)> {
 }
 
 impl Conditions {
+    fn is_majority(&self, voters: &[NodeId]) -> bool {
+        2 * voters.iter().filter(|voter| self.alive.contains(voter)).count() > voters.len()
+    }
+
     pub(super) fn can_take(&self, node: NodeId) -> bool {
         self.alive.contains(&node) && !self.full.contains(&node)
     }
@@ -107,7 +118,7 @@ impl Planner<'_> {
         let mut nodes: Vec<_> =
             nodes.map(|node| (self.layout.load(node), self.partitions_on(node), node)).collect();
         nodes.sort_unstable();
-        for &(load, has, to) in nodes.iter().filter(|(.., node)| self.conditions.can_take(*node)) {
+        for &(load, has, to) in nodes.iter().filter(|(.., node)| self.targets.contains(node)) {
             for &(_, source_has, from) in nodes.iter().rev().take_while(|(fuller, ..)| *fuller >= load + 2) {
                 let may_move = |group: &GroupId| {
                     let in_zone = |node| self.layout.in_zone(*group, node, Some(from));
@@ -133,8 +144,7 @@ impl Planner<'_> {
     }
 
     fn has_majority(&self, group: GroupId) -> bool {
-        let voters = self.layout.voters(group);
-        2 * voters.iter().filter(|voter| self.is_alive(**voter)).count() > voters.len()
+        self.conditions.is_majority(self.layout.voters(group))
     }
 
     /// Returns true if all voters are alive. Only then is a group moved without need.

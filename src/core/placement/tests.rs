@@ -16,6 +16,7 @@ struct Cluster {
     groups: BTreeMap<GroupId, Membership>,
     partitions: BTreeMap<GroupId, u32>,
     silent: BTreeSet<NodeId>,
+    fills_once: BTreeSet<NodeId>,
     zones: u64,
     moved: usize,
 }
@@ -70,6 +71,7 @@ impl Cluster {
     /// Runs one round, a minute after the last. Returns false if the controller did nothing.
     fn round(&mut self) -> bool {
         let mut seen = Observation::default();
+        seen.conditions.full = core::mem::take(&mut self.fills_once);
         seen.conditions.partitions = self.partitions.clone();
         for (node, entry) in self.map.nodes.iter_mut().filter(|(node, _)| !self.silent.contains(node)) {
             entry.confirmed = entry.assigned;
@@ -198,4 +200,39 @@ fn impossible_requests_change_nothing() {
     cluster.settle();
     assert_eq!(cluster.map.nodes.len(), 1);
     assert_eq!(cluster.change(Change::Drain(node(3))), Err(PlacementError::LastHolder(node(3))));
+}
+
+#[test]
+fn a_working_node_keeps_its_address() {
+    let (mut cluster, node) = (Cluster::of(3, 1), NodeId::new(4));
+    let add = |address: &str| Change::Add { node, address: address.into(), zone: None };
+    assert_eq!([cluster.change(add("typo:1")), cluster.change(add("right:1"))], [Ok(()), Ok(())]);
+    cluster.settle();
+    assert_eq!(cluster.change(add("other:1")), Err(PlacementError::OtherAddress(node)));
+}
+
+#[test]
+fn no_group_is_founded_once_a_zone_is_full() {
+    let mut cluster = Cluster::of(3, 3);
+    [4, 7, 10].into_iter().for_each(|node| cluster.add(node));
+    cluster.settle();
+    assert_eq!((cluster.map.groups.len(), cluster.load(2), cluster.load(3)), (28, 28, 28));
+}
+
+#[test]
+fn the_backup_of_a_silent_node_stops_holding_the_archives() {
+    let (mut cluster, node) = (Cluster::of(3, 1), NodeId::new(1));
+    cluster.map.nodes.get_mut(&node).unwrap().reads_logs = true;
+    cluster.silent.insert(node);
+    cluster.settle();
+    assert!(!cluster.map.nodes[&node].reads_logs);
+}
+
+#[test]
+fn a_node_gets_no_replica_for_a_while_after_its_disk_was_full() {
+    let mut cluster = Cluster::of(3, 1);
+    cluster.add(4);
+    cluster.fills_once.insert(NodeId::new(4));
+    assert!((0..10).all(|_| !cluster.round()));
+    assert_eq!(cluster.settle(), 12);
 }

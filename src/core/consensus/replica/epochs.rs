@@ -369,7 +369,13 @@ impl Replica {
     /// Switches to `membership` and moves the per-member state to the new indexes.
     fn take_membership(&mut self, membership: Membership) {
         let members = self.members.succeeded_by(membership);
-        let before = |index: usize| self.members.index(members.node(index));
+        // A former member that returns may have dropped its replica since it last reported.
+        let before = |index: usize| {
+            let is_same = |old: &usize| {
+                index == members.me() || self.members.takes_part(*old) || !members.takes_part(index)
+            };
+            self.members.index(members.node(index)).filter(is_same)
+        };
         let released = |index| before(index).map_or(Op::GENESIS, |index| self.released[index]);
         self.released = (0..members.len()).map(released).collect();
         let left = |index: &usize| before(*index).is_some_and(|index| self.left_behind.contains(&index));

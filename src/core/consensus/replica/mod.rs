@@ -324,8 +324,11 @@ impl Replica {
 
     fn handle_heartbeat(&mut self, ctx: &mut StepContext<'_>, from: NodeId, beat: Beat) {
         let Some(from) = self.members.index(from) else { return };
-        self.note_released(from, beat.released, ctx.marks);
-        self.note_complete(from, &beat);
+        // A learner's report of an earlier epoch may be a late one, from a replica that it has dropped.
+        if self.members.is_voter(from) || beat.view.epoch() >= self.membership().epoch {
+            self.note_released(from, beat.released, ctx.marks);
+            self.note_complete(from, &beat);
+        }
         if beat.leads && self.last_heartbeat.is_none_or(|(_, last)| last.view <= beat.view) {
             self.last_heartbeat = Some((self.members.node(from), beat));
         }

@@ -537,15 +537,17 @@ impl Chain {
         let names = records.iter().map(|(ordinal, found)| (*ordinal, RecordName::of_found(found)));
         self.contents[segment].note(number, place, names, &self.holdings);
         self.last_ordinal = self.last_ordinal.max(self.contents[segment].last_ordinal());
-        records.retain(|(ordinal, found)| {
-let (RecordName::Entry(group, _) | RecordName::Promise(group) | RecordName::Truncation(group, _)) = RecordName::of_found(found);
-self.holdings.owns(group, *ordinal) });
+        records.retain(|(ordinal, found)| match RecordName::of_found(found) {
+            RecordName::Entry(group, _) | RecordName::Promise(group) | RecordName::Truncation(group, _) => {
+                self.holdings.owns(group, *ordinal)
+            }
+        });
         self.records.append(&mut records);
         self.expected = number + 1;
     }
 
     fn finish(self) -> Result<ReadLog, String> {
-        let last_ordinal = self.last_ordinal.max(self.holdings.last_ordinal());
+        let last_ordinal = self.last_ordinal.max(self.holdings.last_ordinal);
         let groups = fold(self.records, self.commits)?;
         let promise = |(group, log): (&GroupId, &RecoveredLog)| Some((*group, log.hard_state.as_ref()?.0));
         let promised = groups.iter().filter_map(promise).collect();

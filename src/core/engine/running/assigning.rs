@@ -27,8 +27,12 @@ impl Running {
             }
             None => (group, self.writer.last()),
         };
-        let mut next =
-            Holdings { version, groups: groups.into_iter().map(hold).collect(), removing: Vec::new() };
+        let mut next = Holdings {
+            version,
+            groups: groups.into_iter().map(hold).collect(),
+            removing: Vec::new(),
+            last_ordinal: self.writer.last(),
+        };
         next.removing =
             before.iter().map(|held| held.init.group).filter(|id| next.get(*id).is_none()).collect();
         if self.snapshots.incoming().is_some_and(|incoming| next.removing.contains(&incoming.meta().group)) {

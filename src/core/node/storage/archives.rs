@@ -229,7 +229,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return self.ask_for_piece(effects);
         }
         running.is_storing_fetched = true;
-        if let Some(rate) = running.assignment.as_ref().map(|of| of.copy_rate).filter(|rate| *rate > 0) {
+        let is_move = running.groups.iter().any(|group| group.id() == fetch.group && !group.replica.votes());
+        if let Some(rate) =
+            running.assignment.as_ref().map(|of| of.copy_rate).filter(|rate| is_move && *rate > 0)
+        {
             // A fetch that had to wait starts only at a heartbeat, so that much time counts as credit.
             let earliest =
                 self.now.monotonic.as_nanos().saturating_sub(self.config.timeouts.heartbeat.as_nanos());
