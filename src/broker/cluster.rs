@@ -21,7 +21,8 @@ pub(crate) fn state(cx: &mut Context<'_>) -> Step<ClusterState> {
     let groups = inits
         .filter_map(|init| Some((latest_report(&statuses, init.group).ok()?.clone(), init.kind.clone())));
     let silent = statuses.iter().filter(|(_, status)| status.is_none()).map(|(node, _)| *node);
-    Ok(ClusterState { groups: groups.collect(), silent: silent.collect() })
+    let protocols = map.groups.iter().map(|(id, group)| (id.get(), group.protocol)).collect();
+    Ok(ClusterState { groups: groups.collect(), silent: silent.collect(), protocols })
 }
 
 /// Transfers leadership of `group` to `to`, retrying until that node reports being primary.

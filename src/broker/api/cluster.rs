@@ -1,9 +1,10 @@
 //! Calls about the cluster itself: its status, its primaries and its members.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::types::{GroupId, MembershipChange, NodeId};
+use chronon_core::types::{GroupId, MembershipChange, NodeId, Protocol};
 use chronon_status::GroupReport;
 
 /// Asks every node for its status.
@@ -19,6 +20,8 @@ pub struct ClusterState {
     pub groups: Vec<(GroupReport, String)>,
     /// The nodes that did not answer.
     pub silent: Vec<NodeId>,
+    /// The protocol of each group, by its number. It is empty without placement.
+    pub protocols: BTreeMap<u32, Protocol>,
 }
 
 /// Makes a voter the primary of a consensus group.

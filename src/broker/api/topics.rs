@@ -6,6 +6,7 @@ use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{PartitionView, TopicConfig};
 use chronon_core::types::{GroupId, Nanos, Protocol};
+use chronon_status::GroupReport;
 
 use super::Refused;
 
@@ -187,6 +188,8 @@ pub struct SelectedState {
     pub ready: u64,
     /// The maximum over the partitions, since each topic has its own offsets.
     pub next_offset: u64,
+    /// A holder's report of the group, if the local node has no replica of it.
+    pub remote: Option<GroupReport>,
 }
 
 /// Deletes the ready events of a partition that exceed any of the bounds.

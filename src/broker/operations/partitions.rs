@@ -9,7 +9,7 @@ use crate::api::{
     DescribePartitions, Refused, Retained, RunRetention, SelectPartition, Selected, SelectedState,
 };
 use crate::task::{Context, Next, Step};
-use crate::topics;
+use crate::{cluster, topics};
 
 pub(crate) fn select(cx: &mut Context<'_>, viewer: &Viewer, request: &SelectPartition) -> Step<Selected> {
     Ok(visible(viewer, topics::select(cx, request.partition_id)?))
@@ -32,6 +32,9 @@ pub(crate) fn describe(
             }
         }))
     })?;
+    let is_remote =
+        cx.once(|shared| shared.is_placed() && all.iter().any(|of| shared.status.group(of.group).is_none()))?;
+    let statuses = if is_remote { Some(cx.statuses()?) } else { None };
     let partitions: Vec<_> = all.iter().flat_map(|selected| selected.partitions.iter().cloned()).collect();
     let mut views = topics::partition_views(cx, &partitions)?.into_iter();
     let state = |selected: &Selected| {
@@ -41,6 +44,9 @@ pub(crate) fn describe(
             scheduled: views.iter().map(|view| view.scheduled).sum(),
             ready: views.iter().map(|view| view.ready).sum(),
             next_offset: views.iter().map(|view| view.next_offset).max().unwrap_or_default(),
+            remote: statuses
+                .as_ref()
+                .and_then(|all| cluster::latest_report(all, selected.group).ok().cloned()),
         }
     };
     Ok(all.iter().map(state).collect())

@@ -58,6 +58,12 @@ impl RaftService for Api {
                 None => self.0.config.groups_of("events").first().copied(),
             };
             let unknown = || {
+                if self.0.status.get().phase == "running" {
+                    return Refused::NotFound(
+                        "this node holds no replica of the partition; ask one that GetPartition lists"
+                            .to_owned(),
+                    );
+                }
                 Refused::Unavailable(
                     "the node has not recovered yet: it is still loading its data after a start; retry \
                  shortly"

@@ -176,9 +176,9 @@ impl Api {
         Ok(self.ask(DescribePartitions::Id(partition_id)).await?.swap_remove(0))
     }
 
-    fn info(&self, SelectedState { selected, next_offset, .. }: &SelectedState) -> PartitionInfo {
+    fn info(&self, SelectedState { selected, next_offset, remote, .. }: &SelectedState) -> PartitionInfo {
         let next_offset = signed(*next_offset);
-        let report = self.group_report(selected.group);
+        let report = self.group_report(selected.group).or_else(|| remote.clone());
         let primary = report.as_ref().and_then(|report| report.primary);
         let members = report.map(|report| report.members).unwrap_or_default();
         PartitionInfo {

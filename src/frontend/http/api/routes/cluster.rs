@@ -125,7 +125,11 @@ async fn status(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Cluster>, Pr
         ConsensusGroup {
             group: report.group,
             kind,
-            protocol: consensus.protocol(report.group).to_string(),
+            protocol: state
+                .protocols
+                .get(&report.group)
+                .unwrap_or(&consensus.protocol(report.group))
+                .to_string(),
             primary: report.primary.map(Uint64),
             view: Uint64(report.view),
             commit: report.commit.map(Uint64),
