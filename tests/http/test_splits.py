@@ -51,8 +51,10 @@ class Splits(SharedNodeTest):
         self.assertEqual(self.send(keyed("a")), {("duplicate", self.first)})
         self.assertEqual(self.send(keyed("b")), {("accepted", self.first), ("accepted", self.first + 2)})
         for schedule in schedules:
-            receipt = self.api.send("POST", f"{schedule}/trigger").json
-            self.assertEqual((receipt["status"], receipt["partition"]), ("accepted", self.first))
+            self.assertTrue(self.api.post(f"{schedule}/trigger")["accepted"])
+        with self.api.stream(f"{self.topic}/replay") as events:
+            places = [data["partition"] for kind, _, data in events if kind is None and "@" in data["id"]]
+        self.assertEqual(places, [self.first] * len(schedules))
 
     def test_an_endpoint_a_tail_and_a_paused_group_extend_to_the_child(self):
         receiver, group, events = Receiver(self.addCleanup), f"{self.topic}/groups/g", batch("e")

@@ -40,6 +40,7 @@ def of_one_node(client):
     paused_and_deleted_topics(client)
     listed_by_state(client)
     watched(client)
+    split_partition(client)
 
 
 def partitions(client):
@@ -62,19 +63,25 @@ def partitions(client):
     assert wal.oldest_segment_ts <= wal.newest_segment_ts <= now_ms() + 1000, wal
     compacted = asked.Compact(pb.CompactRequest(partition_id=used.partition_id), timeout=WAIT_S)
     assert not compacted.success and "by itself" in compacted.error, compacted
-    split = pb.SplitPartitionRequest(source_partition_id=used.partition_id, new_partition_id=7)
+    unknown = lambda: asked.GetWALStatus(pb.GetWALStatusRequest(partition_id=-5), timeout=WAIT_S)
+    assert "-5" in refused_with(grpc.StatusCode.NOT_FOUND, unknown)
+
+
+def split_partition(client):
+    topics, asked = ext_rpc.TopicServiceStub(client.channel), rpc.PartitionServiceStub(client.channel)
+    topics.CreateTopic(ext.CreateTopicRequest(topic="halves", partitions=1), timeout=WAIT_S)
+    parent = client.publish("first", topic="halves").partition_id
+    split = pb.SplitPartitionRequest(source_partition_id=parent, new_partition_id=7)
     answer = asked.SplitPartition(split, timeout=WAIT_S)
     assert not answer.success and "the topic's next id" in answer.error, answer
-    split.new_partition_id, split.split_offset = used.partition_id // 1000 * 1000 + 2, 5
+    split.new_partition_id, split.split_offset = parent + 1, 5
     assert "high watermark, 1" in asked.SplitPartition(split, timeout=WAIT_S).error
     split.split_offset = 1
     for _ in range(2):
         answer = asked.SplitPartition(split, timeout=WAIT_S)
         assert (answer.success, answer.source_high_watermark) == (True, 1), answer
-    listed = asked.ListPartitions(pb.ListPartitionsRequest(topic="parts"), timeout=WAIT_S).partitions
-    assert [of.partition_id for of in listed[2:]] == [split.new_partition_id], listed
-    unknown = lambda: asked.GetWALStatus(pb.GetWALStatusRequest(partition_id=-5), timeout=WAIT_S)
-    assert "-5" in refused_with(grpc.StatusCode.NOT_FOUND, unknown)
+    listed = asked.ListPartitions(pb.ListPartitionsRequest(topic="halves"), timeout=WAIT_S).partitions
+    assert [of.partition_id for of in listed] == [parent, parent + 1], listed
 
 
 def consensus(client):
