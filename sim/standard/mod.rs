@@ -31,6 +31,10 @@ pub struct Standard;
 
 /// The state of a group.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a group has one state, and the variants are a released interface"
+)]
 pub enum StandardState {
     /// The state of a built-in application.
     Builtin(BuiltinState),
