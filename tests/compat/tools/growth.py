@@ -106,9 +106,11 @@ def plan(cluster: Cluster) -> Any:
 
 
 def archived_bytes(cluster: Cluster, node: int) -> int:
+    """Returns the bytes in the archives of the node's `events` groups, whose ids start at 4."""
     while True:
         try:
-            return sum(chunk.stat().st_size for chunk in cluster.data_dir(node).glob("archive/*.chunk"))
+            chunks = cluster.data_dir(node).glob("archive/*-*.chunk")
+            return sum(chunk.stat().st_size for chunk in chunks if int(chunk.name.split("-")[0]) >= 4)
         except FileNotFoundError:
             continue
 

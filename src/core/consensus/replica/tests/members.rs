@@ -380,6 +380,27 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
 }
 
 #[test]
+fn a_member_that_returns_is_not_promoted_on_the_reports_of_its_dropped_replica() {
+    let (mut primary, node) = (leader_of_a_learner(), NodeId::new(4));
+    let (view, commit, head) = (a_learner().first_view, CommitIndex::None, Op::new(9));
+    let old = Beat { view, leads: false, commit, head, released: Op::GENESIS, complete_to: head };
+    let returns = MembershipChange::AddLearner { node, address: String::new() };
+    for change in [MembershipChange::Remove { node }, returns] {
+        primary.step(|replica, ctx| replica.on_beat(ctx, node, old));
+        let (proposed, messages) = primary.changes(&change);
+        let Some((_, VsrMessage::Prepare { view, entry, .. })) = messages.into_iter().next() else {
+            panic!("{proposed:?}")
+        };
+        primary.sync();
+        let ok = VsrMessage::PrepareOk { view, from: entry.op(), to: entry.op(), hash: entry.hash() };
+        assert_eq!(primary.hear(2, ok).0, Ok(()));
+        primary.sync();
+    }
+    primary.step(|replica, ctx| replica.on_beat(ctx, node, old));
+    assert_eq!(primary.changes(&MembershipChange::Promote { node }).0, Err(NotNow::Lags { ops: 3 }));
+}
+
+#[test]
 fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
     let mut primary = Harness::begun(1);
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
