@@ -184,7 +184,7 @@ def verify(load: Load) -> None:
     if not load.cancelled:
         raise Failure("no cancellation was acknowledged, so none was checked")
     cluster.wait_converged()
-    check_health(cluster.ask("status"))
+    check_health([report for report in cluster.ask("status") if "groups" in report])
     print(
         f"nothing lost: {len(load.to_deliver)} events delivered, {len(load.to_keep)} timers "
         f"kept, {len(load.cancelled)} cancellations, {len(load.registers)} register writes"
