@@ -145,7 +145,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/rust
       - name: Check that the simulator finds every mutant
-        run: cargo run --release --locked -p chronon-sim -- mutants
+        run: cargo run --release --locked -p chronon-sim -- mutants --for 30m
 
   exhausted-mutants:
     runs-on: ubuntu-latest

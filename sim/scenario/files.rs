@@ -205,12 +205,12 @@ mod tests {
     }
 
     #[test]
-    fn the_repository_runs_every_subfolder_except_crashes_and_days() {
+    fn the_repository_runs_every_subfolder_except_the_long_ones() {
         let listed = files_of(&repository()).expect("files");
         for entry in fs::read_dir(repository()).expect("a folder") {
             let folder = entry.expect("an entry").path();
             let is_included = listed.iter().any(|file| file.starts_with(&folder));
-            let is_separate = folder.ends_with("crashes") || folder.ends_with("days");
+            let is_separate = ["crashes", "days", "scale"].iter().any(|name| folder.ends_with(name));
             assert!(!folder.is_dir() || is_included != is_separate, "{}", folder.display());
         }
     }

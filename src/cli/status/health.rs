@@ -4,7 +4,7 @@ use chronon_core::types::Protocol;
 use chronon_wire::status::GroupReport;
 use clap::Args;
 
-use super::survey::Survey;
+use super::map;
 use super::verdict::{Health, Verdict};
 use super::{or_dash, view, warn_of_unanswered};
 use crate::args::NodesArgs;
@@ -35,7 +35,7 @@ pub(crate) struct HealthArgs {
 
 /// Returns the verdict and the exit status.
 pub(crate) fn run(args: &HealthArgs) -> (Answer, i32) {
-    let survey = Survey::of_all(&args.nodes);
+    let survey = map::survey(&args.nodes);
     warn_of_unanswered(&survey, &args.nodes);
     let verdict = Verdict::of(&survey);
     let status = match verdict.health {

@@ -45,8 +45,15 @@ impl Catalog {
     }
 }
 
-/// Returns the map of a cluster that is known to use placement.
-pub(crate) fn of(survey: &Survey, nodes: &NodesArgs) -> Option<MapView> {
-    let read = Catalog::find(survey, nodes).and_then(|catalog| catalog.read(Freshness::Stale));
-    read.inspect_err(|error| tracing::debug!("{error:#}")).ok().filter(|view| view.map.settings.is_some())
+/// Like [`Survey::of_all`], and also reads the map if some group is not on every node.
+pub(super) fn survey(nodes: &NodesArgs) -> Survey {
+    let mut survey = Survey::of_all(nodes);
+    let known = survey.reports().map(|report| report.peers.len() + 1).max().unwrap_or_default();
+    if survey.groups().iter().any(|(_, group)| group.members.len() < known) {
+        match Catalog::find(&survey, nodes).and_then(|catalog| catalog.read(Freshness::Stale)) {
+            Ok(view) => survey.map = view.map,
+            Err(error) => tracing::debug!("{error:#}"),
+        }
+    }
+    survey
 }

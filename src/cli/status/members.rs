@@ -4,14 +4,14 @@ use chronon_text::escape_line;
 use chronon_wire::status::MemberReport;
 use serde_json::{Value, json};
 
-use super::survey::Survey;
+use super::map;
 use super::verdict::Verdict;
 use super::{headings, kinds, or_dash, view, warn_of_unanswered};
 use crate::args::NodesArgs;
 use crate::output::{Answer, Format, print, table};
 
 pub(crate) fn run(nodes: &NodesArgs, output: Format) -> anyhow::Result<Answer> {
-    let survey = Survey::of_all(nodes);
+    let survey = map::survey(nodes);
     let verdict = Verdict::of(&survey);
     let survey = survey.require_an_answer().inspect_err(|_| {
         if output == Format::Text {

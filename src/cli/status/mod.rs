@@ -43,7 +43,7 @@ pub(crate) struct StatusArgs {
 
 /// Returns the answer, and true if any node answered.
 pub(crate) fn run(args: &StatusArgs) -> (Answer, bool) {
-    let survey = Survey::of_all(&args.nodes);
+    let survey = map::survey(&args.nodes);
     let (verdict, kinds) = (Verdict::of(&survey), kinds::of(&survey));
     // Long messages go below the table, where they widen no column.
     let (mut rows, mut notes, mut json) = (Vec::new(), Vec::new(), Vec::new());

@@ -30,12 +30,7 @@ impl Survey {
     /// A discovered peer gets a quarter of the timeout, because its host may be down, or its
     /// address may be reachable only from inside the cluster.
     pub(crate) fn of_all(nodes: &NodesArgs) -> Self {
-        let mut survey = Self::take(nodes, nodes.timeout() / 4, |_| true);
-        let nodes_known = survey.reports().map(|report| report.peers.len() + 1).max().unwrap_or_default();
-        if survey.groups().iter().any(|(_, group)| group.members.len() < nodes_known) {
-            survey.map = super::map::of(&survey, nodes).unwrap_or_default().map;
-        }
-        survey
+        Self::take(nodes, nodes.timeout() / 4, |_| true)
     }
 
     /// Asks the given nodes, and the peers that they are connected to.

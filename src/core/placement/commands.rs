@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::error::PlacementError;
+use super::error::{PlacementError, ZONE_BYTES_MAX};
 use super::layout::Layout;
 use super::map::{GROUPS_MAX, GroupEntry, Map, Members, Move, NodeEntry, NodeState, Settings, Usage};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -450,7 +450,6 @@ fn ensure(condition: bool, error: PlacementError) -> Done {
     if condition { Ok(()) } else { Err(error) }
 }
 
-pub(super) const ZONE_BYTES_MAX: usize = 63;
 /// A node fetches one snapshot and one archive chunk at a time, so a second move would only wait.
 const MOVES_IN_MAX: usize = 1;
 const MOVES_OUT_MAX: usize = 2;

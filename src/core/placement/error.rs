@@ -1,6 +1,5 @@
 //! The reasons for refusing a placement command.
 
-use super::commands::ZONE_BYTES_MAX;
 use super::map::GROUPS_MAX;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{ADDRESS_BYTES_MAX, NODE_REPLICAS_MAX, NodeId, PLACED_NODES_MAX, VOTERS_MAX};
@@ -56,3 +55,5 @@ pub enum PlacementError {
     #[error("the map has changed since the controller read it")]
     Outdated,
 }
+
+pub(super) const ZONE_BYTES_MAX: usize = 63;

@@ -202,9 +202,11 @@ fn a_group_stands_still_over_a_panic_until_its_event_is_skipped() {
     let mut cluster = running(&folder);
     divide(&cluster, GROUP, 10, 30).unwrap();
 
-    let refused = divide(&cluster, GROUP, 0, 3).unwrap_err();
-    assert!(refused.contains("is halted"), "{refused}");
+    // A node that is printing the panic's backtrace may not answer the first call in time.
+    divide(&cluster, GROUP, 0, 3).unwrap_err();
     let (op, event) = wait_for_halt(&cluster);
+    let refused = divide(&cluster, GROUP, 1, 3).unwrap_err();
+    assert!(refused.contains("is halted"), "{refused}");
     assert!(refused.contains(&format!("op {op}, event {event}")), "{refused}");
     divide(&cluster, ANOTHER, 2, 30).unwrap();
 

@@ -9,7 +9,7 @@ use super::{Layout, LayoutCommand, LayoutError};
 use crate::catalog::{Catalog, CatalogCommand, CatalogState, Topic};
 use crate::events::{Due, EventName, NewEvent, SplitKey, TopicConfig};
 use crate::kernel::{ChrApplication, Cursor, Schema};
-use crate::placement::{Change, Members, PlacementCommand, PlacementError};
+use crate::placement::{Change, Members, NodeReport, PlacementCommand, PlacementError};
 use crate::types::{ClusterId, GroupId, GroupInit, NodeId, Protocol};
 
 type Changed = Result<(Topic, Layout), LayoutError>;
@@ -42,7 +42,16 @@ fn place(state: &mut CatalogState) {
         (init, Protocol::Vsr, Members { voters: voters.clone(), ..Members::default() })
     };
     let enable = PlacementCommand::Change { change, nodes: voters.clone(), groups: 2 };
-    for command in [enable, PlacementCommand::Adopt(vec![group(4), group(5)]), PlacementCommand::Grow] {
+    let confirm = PlacementCommand::Report(NodeReport {
+        node: voters[0],
+        version: 2,
+        reads_logs: false,
+        has_lost_disk: false,
+        addresses: Vec::new(),
+    });
+    for command in
+        [enable, PlacementCommand::Adopt(vec![group(4), group(5)]), confirm, PlacementCommand::Grow]
+    {
         state.placement.execute(command, &BTreeMap::new()).expect("a valid command");
     }
 }

@@ -11,7 +11,14 @@ fn a_group_that_is_dropped_and_taken_up_again_recovers_only_its_new_records() {
     for (version, groups) in [(1, Vec::new()), (2, harness.engine.held())] {
         assert!(harness.engine.can_assign());
         harness.engine.assign(version, groups.clone());
-        (0..3).for_each(|_| harness.flush());
+        for _ in 0..3 {
+            let mut ops = Vec::new();
+            harness
+                .engine
+                .keep_space(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks })
+                .unwrap();
+            harness.drain(ops).unwrap();
+        }
         assert_eq!((harness.engine.assignment_version(), harness.engine.held()), (version, groups));
     }
     harness.write_entries(2);

@@ -91,6 +91,8 @@ const WITH_A_NODE: &[Step] = &[
     run("cluster backup orders.backup --topic orders", "/events", "orders.backup"),
     run("topic delete orders --confirm orders", "/topic", "orders"),
     run("cluster restore orders.backup", "/events", ""),
+    run("topic split jobs", "/partitions", "jobs"),
+    run("topic layout jobs", "/partitions/0/group", "group"),
 
     run("kv set greeting hello", "/written", ""),
     run("kv cas greeting goodbye --expected hello", "/written", ""),
@@ -116,6 +118,12 @@ const WITH_A_NODE: &[Step] = &[
     run("status", "/0/groups/5/kind", "catalog"),
     run("cluster status", "/0/members/0", ""),
     run("cluster transfer 1 1", "/primary", "1"),
+    refused("cluster drain 1", 1, "placement is off"),
+    run("cluster placement --replicas 1 --replicas-per-node 8", "/groups/7", "settled: 8 groups"),
+    run("cluster plan --groups", "/nodes/0/replicas", "catalog"),
+    refused("cluster drain 1", 1, "last active node"),
+    run("cluster drain 1 --cancel", "/settled", "holds 8 of 8"),
+    run("cluster decommission 2", "/nodes/0", "no change was needed"),
     run("log entry --consensus-group 1 --op 1", "/hash", ""),
     // No build knows schema 3.
     refused("group activate --group 1 --schema 3", 1, "at most"),
