@@ -13,10 +13,7 @@ fn a_group_that_is_dropped_and_taken_up_again_recovers_only_its_new_records() {
         harness.engine.assign(version, groups.clone());
         for _ in 0..3 {
             let mut ops = Vec::new();
-            harness
-                .engine
-                .keep_space(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks })
-                .unwrap();
+            harness.engine.maintain(&mut DiskOut { ops: &mut ops, marks: &mut NoMarks }).unwrap();
             harness.drain(ops).unwrap();
         }
         assert_eq!((harness.engine.assignment_version(), harness.engine.held()), (version, groups));
