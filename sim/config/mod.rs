@@ -8,6 +8,7 @@ mod consensus;
 mod cron;
 mod forks;
 mod habits;
+mod placed_seeds;
 mod placement;
 mod setup;
 mod staged;
@@ -30,7 +31,8 @@ pub use brokers::{BrokerSetup, TimedPublish};
 pub use cron::{Cron, SimZone};
 pub use forks::Ahead;
 pub use habits::{Habits, TopicModel};
-pub use placement::{LARGE, PLACED, PlacementSetup, PlacementStep};
+pub use placed_seeds::{LARGE, PLACED};
+pub use placement::{PlacementSetup, PlacementStep};
 pub use setup::Setup;
 
 /// Maximum number of nodes in a run without placement.

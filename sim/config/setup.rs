@@ -17,7 +17,7 @@ use std::ops::{Deref, DerefMut};
 use chronon_core::types::Protocols;
 
 use super::staged::draw_staged;
-use super::{BrokerSetup, Habits, TopicModel, WorldConfig};
+use super::{BrokerSetup, Habits, PlacementSetup, TopicModel, WorldConfig};
 use crate::faults::staged::StagedFault;
 use crate::random::{Purpose, Randomness};
 use crate::time::{MICROSECOND, SECOND};
@@ -100,6 +100,11 @@ impl Setup {
     /// Returns the number of faults. Those of `plan` are numbered first, then those of `staged`.
     pub fn fault_count(&self) -> usize {
         self.plan.len() + self.staged.len()
+    }
+
+    /// Returns the placement of the brokers' groups, if the run has one.
+    pub fn placement(&self) -> Option<&PlacementSetup> {
+        self.broker.as_ref()?.placement.as_ref()
     }
 
     /// Gives the run brokers if its seed draws them.

@@ -17,6 +17,7 @@ mod clients;
 mod execution;
 mod faults;
 mod fork;
+mod founding;
 mod links;
 mod machine;
 mod members;

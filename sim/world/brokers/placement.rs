@@ -1,11 +1,9 @@
 //! Follows the groups that placement founds, moves and retires, and destroys machines for good.
 
-use std::sync::Arc;
-
 use chronon_core::engine::FileId;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Phase;
-use chronon_core::types::{GroupId, GroupInit, Membership, NodeId, Protocol, View};
+use chronon_core::types::{GroupId, GroupInit, Membership, NodeId, Protocol};
 
 use super::Brokers;
 use crate::broker::history::Findings;
@@ -14,13 +12,14 @@ use crate::config::PlacementStep;
 use crate::oracle::Observed;
 use crate::record::trace::Entity;
 use crate::time::WorldTime;
-use crate::words::Words;
 use crate::workload::Workload;
 use crate::world::World;
-use crate::world::execution::Execution;
-use crate::world::members::Memberships;
 
 impl Brokers {
+    pub(in crate::world) fn take_founded(&mut self) -> Vec<(GroupInit, Protocol)> {
+        self.placed.as_mut().map(|placed| std::mem::take(&mut placed.founded)).unwrap_or_default()
+    }
+
     pub(in crate::world) fn entered(&mut self, group: GroupId, next: &Membership) {
         if let Some(placed) = &mut self.placed {
             placed.entered(group, next, &mut self.users.history.findings);
@@ -79,43 +78,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         self.changed.iter().for_each(|status| placed.shown(node, status, findings));
         findings.violations.drain(..).for_each(|found| self.oracles.report(found));
-    }
-
-    /// Starts to check the groups that the catalog has just founded.
-    pub(in crate::world) fn note_founded_groups(&mut self) {
-        let Some(Brokers { placed: Some(placed), .. }) = &mut self.brokers else { return };
-        let founded: Vec<(GroupInit, Protocol)> = std::mem::take(&mut placed.founded);
-        if founded.is_empty() {
-            return;
-        }
-        let first = self.groups.len();
-        for (init, protocol) in founded {
-            self.trace.note(
-                self.now,
-                Entity::World,
-                "found",
-                [init.group.get().into(), 0],
-                format_args!("group {}", init.group),
-            );
-            let words = Words::new(W::describe, std::slice::from_ref(&init));
-            self.executions.push(Execution::new(
-                self.application.clone(),
-                self.workload.invariant(&init),
-                words,
-                &init,
-            ));
-            self.memberships.push(Memberships::new(&init));
-            self.operators.push(false);
-            self.views.push(View::new(0));
-            self.protocols.set(init.group, protocol);
-            Arc::make_mut(&mut self.groups).push(init);
-        }
-        let (limits, timeouts) = (&self.config.limits, &self.config.timeouts);
-        self.oracles.see_protocols(&self.protocols);
-        self.oracles.see(
-            self.now,
-            &Observed::Begin { nodes: &self.nodes, groups: &self.groups[first..], limits, timeouts },
-        );
     }
 
     /// Destroys the machines that are due, once no group loses its quorum by that.

@@ -1,0 +1,147 @@
+//! Draws the placement of a seed.
+
+use std::ops::Range;
+
+use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::types::NodeId;
+
+use super::brokers::keeps_data;
+use super::{BrokerSetup, PlacementSetup, PlacementStep, Setup, WorldConfig};
+use crate::faults::plan::FaultKind;
+use crate::random::{Draw, Purpose, Randomness};
+use crate::time::{MILLISECOND, SECOND, WorldTime};
+
+/// The seeds that always use placement. About one in twenty other seeds does.
+pub const PLACED: Range<u64> = 0x91ac_0000_0000_0000..0x91ad_0000_0000_0000;
+/// The seeds that grow to 30 nodes and 160 groups, and have a topic of 1,000 partitions.
+pub const LARGE: Range<u64> = 0xb160_0000_0000_0000..0xb161_0000_0000_0000;
+
+impl WorldConfig {
+    pub(super) fn is_placed_seed(&self) -> bool {
+        PLACED.contains(&self.seed) || LARGE.contains(&self.seed)
+    }
+
+    /// Gives a seed of [`PLACED`] or [`LARGE`] its nodes, and faults that brokers can run under.
+    pub(crate) fn prepare_for_placement(&mut self) {
+        if !self.is_placed_seed() {
+            return;
+        }
+        let mut count = Randomness::new(self.seed, 0).draw(Purpose::Config, 1, &[PLACEMENT]).between(4, 7);
+        // The brokers are the subject, so the run does not wait for the other clients.
+        (self.faults_ns, self.operations_min) = (self.faults_ns / 2, 0);
+        if LARGE.contains(&self.seed) {
+            (count, self.faults_ns) = (30, 15 * SECOND);
+        }
+        self.nodes = (1..=count.max(self.nodes.len() as u64)).map(NodeId::new).collect();
+        (self.changes, self.beyond_budget, self.protocol) = (Vec::new(), false, ProtocolVersion::LATEST);
+        self.plan = self.plan_of_branch(0);
+        self.plan.retain(|fault| !matches!(fault.what, FaultKind::Install { .. }));
+    }
+
+    /// Returns the step limit of a run with placement, in which a node has many peers and groups.
+    pub(crate) fn placed_steps_max(&self) -> u64 {
+        self.nodes.len() as u64 * 1_000_000
+    }
+}
+
+impl Setup {
+    /// Turns placement on in some of the seeds that have brokers.
+    pub(super) fn draw_placement(&mut self) {
+        let Self { world, broker: Some(broker), staged, .. } = self else { return };
+        let mut draw = Randomness::new(world.seed, 0).draw(Purpose::Config, 0, &[PLACEMENT]);
+        let is_suitable =
+            world.nodes.len() >= 3 && world.protocol == ProtocolVersion::LATEST && !broker.remove_node;
+        if !(world.is_placed_seed() || is_suitable && draw.below(3) == 0) {
+            return;
+        }
+        let is_large = LARGE.contains(&world.seed);
+        let founders =
+            if is_large { 3 } else { world.nodes.len().min(*draw.pick(&[1, 2, 3, 3, 3, 3, 4, 7])) };
+        for init in world.groups.iter_mut().filter(|init| broker.groups.contains(&init.group)) {
+            init.voters.truncate(founders);
+        }
+        let mut placement = draw_settings(&mut draw, world, founders);
+        if is_large {
+            enlarge(world, broker, &mut placement);
+            staged.iter_mut().for_each(|fault| fault.at = fault.at.after(GROWTH_NS));
+        }
+        draw_departures(&mut draw, world, &mut placement);
+        placement.steps.sort_by_key(|(at, _)| *at);
+        world.plan.retain(|fault| {
+            keeps_data(&fault.what) || placement.keeps_copies() && !fault.what.loses_a_disk()
+        });
+        world.steps_max = world.placed_steps_max();
+        (broker.remove_node, broker.placement) = (false, Some(placement));
+    }
+}
+
+fn draw_settings(draw: &mut Draw, world: &WorldConfig, founders: usize) -> PlacementSetup {
+    let at = WorldTime::from_nanos(draw.below(world.faults_ns / 6));
+    let add = |node: &NodeId| (at.after(draw.below(world.faults_ns / 3)), PlacementStep::Add(*node));
+    let mut steps: Vec<_> = world.nodes[founders..].iter().map(add).collect();
+    if founders < 3 || draw.below(4) == 0 {
+        let replicas = (world.nodes.len() as u32).min(*draw.pick(&[1, 2, 3, 3, 3, 4, 5]));
+        steps.push((
+            at.after(draw.between(world.faults_ns / 3, world.faults_ns / 2)),
+            PlacementStep::Replicas(replicas),
+        ));
+    }
+    PlacementSetup {
+        at,
+        users_at: if draw.coin() { WorldTime::ZERO } else { at.after(draw.below(world.faults_ns / 3)) },
+        replicas: founders.min(3) as u32,
+        replicas_per_node: draw.between(1, 6) as u32,
+        replace_after_ns: draw.between(1000, 10_000) * MILLISECOND,
+        move_rate: *draw.pick(&[0, 256 << 10, 64 << 20]),
+        zones: draw.between(1, 3) as u32,
+        dedicated: draw.below(3) == 0,
+        writers: 0,
+        steps,
+    }
+}
+
+/// Takes up to three nodes away, and leaves enough for every replication factor of the run.
+fn draw_departures(draw: &mut Draw, world: &WorldConfig, placement: &mut PlacementSetup) {
+    let factors = placement
+        .steps
+        .iter()
+        .map(|(_, step)| if let PlacementStep::Replicas(count) = step { *count } else { 0 });
+    let spare = world.nodes.len() - factors.fold(placement.replicas, u32::max) as usize;
+    let mut nodes = world.nodes.clone();
+    draw.shuffle(&mut nodes);
+    for node in nodes.into_iter().take(spare.min(draw.between(1, 3) as usize)) {
+        let at = WorldTime::from_nanos(draw.between(world.faults_ns / 2, world.faults_ns - 1));
+        let is_expendable = world.hosted_by(node).all(|init| init.voters.len() >= 3);
+        match draw.below(5) {
+            0 | 1 if is_expendable && placement.keeps_copies() => {
+                placement.steps.push((at, PlacementStep::Destroy(node)))
+            }
+            2 => placement.steps.push((at, PlacementStep::Decommission(node))),
+            3 => placement.steps.push((at, PlacementStep::Drain(node))),
+            _ => {
+                let back = at.after(draw.below(world.faults_ns - at.as_nanos()));
+                placement
+                    .steps
+                    .extend([(at, PlacementStep::Drain(node)), (back, PlacementStep::Resume(node))]);
+            }
+        }
+    }
+}
+
+/// Lets the cluster grow before the faults and the users start, so that its topic uses all groups.
+fn enlarge(world: &mut WorldConfig, broker: &mut BrokerSetup, placement: &mut PlacementSetup) {
+    world.faults_ns += GROWTH_NS;
+    world.plan.iter_mut().for_each(|fault| fault.at = fault.at.after(GROWTH_NS));
+    world.limits.queue_requests_max = 1024;
+    (world.limits.batch_commands_max, world.engine.segment_bytes) = (4096, 1 << 20);
+    (placement.at, placement.users_at) = (WorldTime::ZERO, WorldTime::from_nanos(GROWTH_NS));
+    (placement.replicas_per_node, placement.zones, placement.dedicated) = (16, 3, false);
+    placement.steps =
+        world.nodes[3..].iter().map(|node| (WorldTime::ZERO, PlacementStep::Add(*node))).collect();
+    let (groups, publish_every_ns) = (broker.groups.clone(), broker.publish_every_ns / 10);
+    *broker = BrokerSetup { groups, partitions: 1000, publish_every_ns, fast: 1, ..BrokerSetup::default() };
+}
+
+const GROWTH_NS: u64 = 15 * SECOND;
+/// Draw key for the placement.
+const PLACEMENT: u64 = 0xb1;
