@@ -15,6 +15,7 @@ pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> 
     let mut config = Config::new(node, groups.cloned().collect(), TopicPolicy::default());
     config.assumes_no_access_control = !setup.access;
     config.assumes_no_placement = setup.placement.is_none();
+config.assumes_no_coordinator = true;
     if setup.tuning != 0 {
         let draw = &mut draw(setup, 0);
         config.policy.key_hash = *draw.pick(&[KeyHash::Blake3, KeyHash::Fnv1a]);

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::access::Viewer;
-use crate::api::{CallId, Refused, Request, Response, event_bytes};
+use crate::api::{CallId, Refused, Request, Response, Stage, event_bytes};
 
+use crate::coordination::{groups as kafka_groups, producers, transactions};
 use crate::operations::{
     access, dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, search, split,
     topics, webhooks,
@@ -12,7 +13,7 @@ use crate::operations::{
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Context, Step, TaskId, Tasks};
-use crate::{cluster, consumer, jobs, placement};
+use crate::{cluster, consumer, jobs, logs, placement};
 
 /// The calls that run as tasks.
 #[derive(Clone)]
@@ -49,6 +50,12 @@ impl Calls {
         let kind = match &request {
             Request::ReplaceEvent(replace) => Kind::Publish(event_bytes(&replace.event)),
             Request::ScheduleWebhook(webhook) => Kind::Publish(webhook.bytes()),
+            Request::Produce(call) => Kind::Publish(call.bytes()),
+            Request::Transact(work) | Request::Stage(Stage { work, .. }) => Kind::Publish(work.bytes()),
+            Request::Fetch(_)
+            | Request::ListOffset(_)
+            | Request::JoinKafkaGroup(_)
+            | Request::SyncKafkaGroup(_) => Kind::Stream,
             Request::AdvanceClock(_) => Kind::ClockAdvance,
             Request::WatchEvent(_) | Request::Tail(_) => Kind::Watcher,
             Request::Replay(_) | Request::Backup(_) | Request::SyncPartition(_) => Kind::LogReader,
@@ -215,5 +222,36 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         CreateToken(request) => access::create_token(cx, request),
         ListTokens(_) => access::list_tokens(cx),
         RevokeToken(request) => access::revoke_token(cx, request),
+        SetScramKeys(request) => access::set_scram_keys(cx, request),
+        GetScramKeys(request) => access::scram_keys(cx, request),
+
+        AdvertiseKafka(at) => cx.once(|shared| shared.kafka_address = Some((at.host.clone(), at.port))),
+        DescribeLogs(request) => logs::describe(cx, viewer, request),
+        CreateLog(request) => logs::admin::create(cx, request),
+        ConfigureLog(request) => logs::admin::configure(cx, request),
+        GrowLog(request) => logs::admin::grow(cx, request),
+        TruncateLog(request) => logs::admin::truncate(cx, request),
+        Produce(request) => logs::produce(cx, viewer, request),
+        Fetch(request) => logs::fetch(cx, call, viewer, request),
+        ListOffset(request) => logs::list_offset(cx, request),
+
+        JoinKafkaGroup(request) => kafka_groups::join(cx, viewer, request),
+        SyncKafkaGroup(request) => kafka_groups::sync(cx, viewer, request),
+        KafkaHeartbeat(request) => kafka_groups::heartbeat(cx, request),
+        LeaveKafkaGroup(request) => kafka_groups::leave(cx, viewer, request),
+        CommitOffsets(request) => kafka_groups::commit(cx, viewer, request),
+        DescribeKafkaGroup(request) => kafka_groups::describe(cx, viewer, request),
+        ListKafkaGroups(_) => kafka_groups::list(cx, viewer),
+        DeleteKafkaGroup(request) => kafka_groups::delete(cx, viewer, request),
+
+        Transact(request) => transactions::transact(cx, viewer, request),
+        BeginTransaction(request) => transactions::begin(cx, viewer, request),
+        Stage(request) => transactions::stage(cx, viewer, request),
+        EndTransaction(request) => transactions::end(cx, viewer, request),
+        Handshake(_) => producers::handshake(cx),
+        InitProducer(request) => producers::init(cx, viewer, request),
+        AddToTransaction(request) => producers::add(cx, viewer, request),
+        StageOffsets(request) => producers::stage_offsets(cx, viewer, request),
+        EndKafkaTransaction(request) => producers::end(cx, viewer, request),
     }
 }

@@ -23,6 +23,8 @@ pub struct Config {
     pub assumes_no_access_control: bool,
     /// Likewise, true if the cluster is known never to turn placement on.
     pub assumes_no_placement: bool,
+    /// Likewise, true if it is known to have no Kafka clients and no transactions.
+    pub assumes_no_coordinator: bool,
     /// Set on a development node, whose time may be advanced: the sum of the advances before this start.
     /// The driver passes the machine's time, and the broker adds the advances.
     pub clock_ahead: Option<Duration>,
@@ -143,6 +145,7 @@ impl Config {
             timeouts,
             assumes_no_access_control: false,
             assumes_no_placement: false,
+            assumes_no_coordinator: false,
             clock_ahead: None,
         }
     }

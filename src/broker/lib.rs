@@ -15,10 +15,10 @@
 //! | Layer | Modules |
 //! |---|---|
 //! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`], [`recording`] |
-//! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer` |
+//! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer`, `logs`, `coordination` |
 //! | Background work | `controllers` |
 //! | Procedures | `topics`, `cluster`, `placement`, `recurrence` |
-//! | Foundation | `task`, `shared`, `private_meta`, `router`, `scheduler` |
+//! | Foundation | `task`, `shared`, [`records`], `private_meta`, `router`, `scheduler` |
 //!
 //! This crate is internal and has no stable API. `docs/internals/broker.md` explains the design.
 
@@ -31,14 +31,17 @@ mod cluster;
 pub mod config;
 mod consumer;
 mod controllers;
+mod coordination;
 pub mod drain;
 pub mod io;
 mod jobs;
+mod logs;
 mod operations;
 mod placement;
 mod private_meta;
 mod publisher;
 pub mod recording;
+pub mod records;
 mod recurrence;
 pub mod report;
 mod router;

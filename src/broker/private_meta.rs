@@ -8,6 +8,7 @@ use chronon_core::codec;
 use chronon_core::events::NewEvent;
 
 use crate::api::{Header, Item, Response};
+use crate::records;
 use crate::units::usize_of;
 
 /// Overwrites the headers of scheduled webhooks in the body of any command, for display.
@@ -75,6 +76,7 @@ pub(crate) fn hide_in_response(response: &mut Response) {
 
 fn hide(event: &mut NewEvent) {
     event.meta.retain(|(key, _)| key != HEADERS_KEY);
+    records::reveal(event);
 }
 
 const HEADERS_KEY: &str = "\0chronon-headers";

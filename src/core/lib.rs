@@ -32,6 +32,7 @@ pub mod types;
 pub mod builtin;
 pub mod catalog;
 pub mod consensus;
+pub mod coordinator;
 pub mod demos;
 pub mod engine;
 pub mod events;

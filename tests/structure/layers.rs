@@ -12,14 +12,15 @@ use crate::module::{Kind, Mention, SourceFile, attributes};
 use crate::sources::{product_files, read, root};
 
 /// The top-level modules of the core and their layers.
-const LAYERS: [(&str, u8); 13] = [
+const LAYERS: [(&str, u8); 14] = [
     ("codec", 0),
     ("collections", 0),
     ("types", 1),
     ("engine", 2),
     ("consensus", 3),
     ("kernel", 4),
-    ("demos", 5),
+    ("coordinator", 5),
+("demos", 5),
     ("events", 5),
     ("placement", 5),
     ("catalog", 6),

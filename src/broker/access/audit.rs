@@ -37,7 +37,9 @@ impl Audit {
         (call, credential, request): (CallId, &Credential, &Request),
         caller: Option<Principal<'_>>,
     ) -> Option<Report> {
-        let changes = |need: &Need<'_>| matches!(need, Need::Admin | Need::Right(Action::Manage, ..));
+        let changes = |need: &Need<'_>| {
+            matches!(need, Need::Admin | Need::Right(Action::Manage, ..) | Need::Somewhere(Action::Manage, _))
+        };
         let dropped_before = match caller {
             None => access_change(request).map(|_| 0)?,
             Some(caller) => {
@@ -151,7 +153,8 @@ fn subject(request: &Request) -> String {
         (Request::ChangeNodes(call), _) => format!("{:?}", call.change),
         (_, Some(Need::Right(_, target, Some(group)))) => format!("consumer group {group:.255} of {target}"),
         (_, Some(Need::Right(_, target, None) | Need::Sight(target))) => target.to_string(),
-        (_, Some(Need::Identity | Need::Admin) | None) => String::new(),
+        (_, Some(Need::Somewhere(_, group))) => format!("Kafka group {group:.255}"),
+        (_, Some(Need::Identity | Need::Worker | Need::Admin) | None) => String::new(),
     }
 }
 

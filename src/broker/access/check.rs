@@ -110,7 +110,7 @@ pub(super) fn authenticate<'a>(
 pub(super) fn names_unknown_partition(shared: &Shared, request: &Request) -> bool {
     let is_unknown = |need: &Need<'_>| match need {
         Need::Sight(target) | Need::Right(_, target, _) => topic_of(shared, *target).is_err(),
-        Need::Identity | Need::Admin => false,
+        Need::Identity | Need::Somewhere(..) | Need::Worker | Need::Admin => false,
     };
     find_need(request, is_unknown).is_some()
 }
@@ -140,6 +140,8 @@ pub(super) fn authorize(
     let is_met = match need {
         _ if identity.is_admin => true,
         Need::Identity => true,
+        Need::Somewhere(action, group) => identity.may_somewhere(action, Some(group)),
+        Need::Worker => identity.rights.iter().any(|right| right.action != Action::Read),
         Need::Sight(target) => topic_of(shared, target)?.is_none_or(|topic| identity.sees_topic(&topic)),
         Need::Right(action, target, group) => match topic_of(shared, target)? {
             Some(topic) => identity.may(action, &topic, group),
@@ -187,6 +189,10 @@ impl Viewer {
 
     pub(crate) fn reads(&self, topic: &str) -> bool {
         self.caller().is_none_or(|(_, identity)| identity.may(Action::Read, topic, None))
+    }
+
+    pub(crate) fn fetches(&self, topic: &str) -> bool {
+        self.caller().is_none_or(|(_, identity)| identity.may_fetch(topic))
     }
 
     pub(crate) fn manages(&self, topic: &str) -> bool {

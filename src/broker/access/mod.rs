@@ -274,6 +274,9 @@ fn budget_bytes(request: &Request) -> usize {
         Request::PublishBatch(call) => call.events.iter().map(|(_, event)| event_bytes(event)).sum(),
         Request::ReplaceEvent(call) => event_bytes(&call.event),
         Request::ScheduleWebhook(call) => call.bytes(),
+        Request::Produce(call) => call.bytes(),
+        Request::Transact(work) => work.bytes(),
+        Request::Stage(call) => call.work.bytes(),
         _ => 0,
     }
 }
@@ -284,6 +287,9 @@ fn can_stay_open(request: &Request) -> bool {
         request,
         Request::Subscribe(_)
             | Request::Claim(_)
+            | Request::Fetch(_)
+            | Request::JoinKafkaGroup(_)
+            | Request::SyncKafkaGroup(_)
             | Request::SubscribeTopics(_)
             | Request::ClaimTopics(_)
             | Request::AdvanceClock(_)

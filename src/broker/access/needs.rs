@@ -6,7 +6,9 @@ use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_core::events::EventStatus;
 
-use crate::api::{ClaimTopics, DescribePartitions, Request, SubscribeTopics, WebhookTiming, WebhookUrl};
+use crate::api::{
+    ClaimTopics, DescribePartitions, Request, Stage, StageOffsets, SubscribeTopics, WebhookTiming, WebhookUrl,
+};
 
 /// One condition on the caller.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -17,6 +19,10 @@ pub(super) enum Need<'a> {
     Sight(Target<'a>),
     /// An action on a consumer group, or with `None`, on a whole topic.
     Right(Action, Target<'a>, Option<&'a str>),
+    /// An action on the consumer group of this name, in at least one topic.
+    Somewhere(Action, &'a str),
+    /// The right to publish or to consume somewhere.
+    Worker,
     Admin,
 }
 
@@ -144,7 +150,53 @@ pub(super) fn each_need<'a, E>(
         | Request::Restore(_)
         | Request::Administer(_) => Need::Admin,
 
-        Request::GetJwtIssuer(_) => return Ok(()),
+        Request::CreateLog(call) => topic(Manage, &call.topic),
+        Request::ConfigureLog(call) => topic(Manage, &call.topic),
+        Request::GrowLog(call) => topic(Manage, &call.topic),
+        Request::TruncateLog(call) => topic(Manage, &call.partition.0),
+        Request::Produce(call) => topic(Publish, &call.partition.0),
+        Request::ListOffset(call) => listing(Some(&call.partition.0)),
+        // These judge each topic or group by itself.
+        Request::DescribeLogs(_)
+        | Request::Fetch(_)
+        | Request::DescribeKafkaGroup(_)
+        | Request::ListKafkaGroups(_) => Need::Identity,
+        Request::JoinKafkaGroup(call) => {
+            call.join.topics.iter().try_for_each(|name| check(group(Consume, name, &call.group)))?;
+            Need::Somewhere(Consume, &call.group)
+        }
+        Request::CommitOffsets(commit) | Request::StageOffsets(StageOffsets { commit, .. }) => {
+            commit
+                .offsets
+                .iter()
+                .try_for_each(|((name, _), _)| check(group(Consume, name, &commit.group)))?;
+            Need::Somewhere(Consume, &commit.group)
+        }
+        Request::SyncKafkaGroup(call) => Need::Somewhere(Consume, &call.group),
+        Request::KafkaHeartbeat(call) => Need::Somewhere(Consume, &call.group),
+        Request::LeaveKafkaGroup(call) => Need::Somewhere(Consume, &call.group),
+        Request::DeleteKafkaGroup(call) => Need::Somewhere(Manage, &call.group),
+
+        Request::Transact(work) | Request::Stage(Stage { work, .. }) => {
+            work.events.iter().try_for_each(|(name, _)| check(topic(Publish, name)))?;
+            let mut members = work.acks.iter().map(|ack| &ack.membership);
+            members.try_for_each(|of| check(consuming(Target::Partition(of.partition), &of.group)))?;
+            Need::Worker
+        }
+        Request::AddToTransaction(call) => {
+            call.partitions.iter().try_for_each(|(name, _)| check(topic(Publish, name)))?;
+            Need::Worker
+        }
+        // The coordinator checks that a transaction is the caller's own.
+        Request::BeginTransaction(_)
+        | Request::EndTransaction(_)
+        | Request::InitProducer(_)
+        | Request::EndKafkaTransaction(_) => Need::Worker,
+
+        Request::GetJwtIssuer(_)
+        | Request::GetScramKeys(_)
+        | Request::AdvertiseKafka(_)
+        | Request::Handshake(_) => return Ok(()),
         Request::Authorize(call) if call.shows_cluster => OVERVIEW,
         Request::Authorize(_) | Request::WatchCredential(_) | Request::DescribeAccess(_) => Need::Identity,
         Request::EnableAccess(_)
@@ -155,6 +207,7 @@ pub(super) fn each_need<'a, E>(
         | Request::CreateToken(_)
         | Request::ListTokens(_)
         | Request::RevokeToken(_)
+        | Request::SetScramKeys(_)
         | Request::SetJwtIssuer(_) => Need::Admin,
     };
     check(need)
@@ -174,6 +227,10 @@ impl fmt::Display for Need<'_> {
             Self::Right(action, target, Some(group)) => {
                 write!(f, "the right `{}` on consumer group {group:.255} of {target}", action.word())
             }
+            Self::Somewhere(action, group) => {
+                write!(f, "the right `{}` on consumer group {group:.255}", action.word())
+            }
+            Self::Worker => f.write_str("the right `publish` or `consume`"),
             Self::Admin => f.write_str("an administrator's rights"),
         }
     }

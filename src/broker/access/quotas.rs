@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronon_core::catalog::access::{AccessState, Action, Quota};
+use chronon_core::events::LOG_KEPT_MAX;
 
 use super::bucket::Bucket;
 use super::check::Principal;
-use crate::api::{ConnectionId, Refused, Request, event_bytes, topic_of};
+use crate::api::{ConnectionId, Refused, Request, Stage, event_bytes, topic_of};
 use crate::shared::Shared;
 use crate::units::u64_of;
 
@@ -68,6 +69,10 @@ impl Quotas {
             Request::Publish(call) => Some(event_bytes(&call.event)),
             Request::ReplaceEvent(call) => Some(event_bytes(&call.event)),
             Request::ScheduleWebhook(call) => Some(call.bytes()),
+            Request::Produce(call) => Some(call.bytes()),
+            Request::Transact(work) | Request::Stage(Stage { work, .. }) => {
+                (!work.events.is_empty()).then(|| work.bytes())
+            }
             Request::PublishBatch(call) => {
                 Some(call.events.iter().map(|(_, event)| event_bytes(event)).sum())
             }
@@ -110,7 +115,15 @@ impl Usage {
             let partitions = groups.iter().flat_map(|group| group.partitions.iter());
             let own =
                 partitions.filter(|(name, _)| caller.identity.may(Action::Publish, topic_of(name), None));
-            self.pending = (*number, own.map(|(_, view)| view.scheduled + view.ready).sum());
+            self.pending = (
+                *number,
+                own.map(|(_, view)| {
+                    // The records of a log without native consumers wait for nobody.
+                    let is_log = view.config.kept_max == LOG_KEPT_MAX && view.groups.is_empty();
+                    view.scheduled + if is_log { 0 } else { view.ready }
+                })
+                .sum(),
+            );
         }
         self.pending.1
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::access::{Identity, JwtIssuer, JwtKey, TokenId};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::types::{Hash, Nanos, Timestamp};
+use chronon_core::types::{Blob, Hash, Nanos, Timestamp};
 
 /// The proof of identity that comes with a call.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -154,4 +154,20 @@ pub struct ListTokens;
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct RevokeToken {
     pub id: TokenId,
+}
+
+/// Stores the salted keys with which a token authenticates by SASL SCRAM.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct SetScramKeys {
+    pub id: TokenId,
+    pub keys: Blob,
+}
+
+/// Reads the unexpired tokens with SCRAM keys whose id or identity is `user`, newest first. It needs no
+/// credential, so a front end must never show the reply.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct GetScramKeys {
+    pub user: String,
 }

@@ -2,6 +2,7 @@
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
+use chronon_core::coordinator::{CommittedOffset, TopicPartition};
 use chronon_core::events::{Ending, EventStatus, NewEvent, PastName};
 
 use super::consumers::{CreateGroup, PauseGroup};
@@ -48,6 +49,27 @@ pub enum BackupRecord {
         topic: String,
         parent: u32,
         moves_keys: bool,
+    },
+    Kafka(KafkaRecord),
+}
+
+/// The state of Kafka clients in a backup. Backups hold its encoding, so variants are only appended.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum KafkaRecord {
+    Settings {
+        topic: String,
+        settings: Vec<(String, String)>,
+    },
+    /// It follows the partition's events below `end`.
+    Bounds {
+        partition: TopicPartition,
+        start: u64,
+        end: u64,
+    },
+    Offsets {
+        group: String,
+        offsets: Vec<(TopicPartition, CommittedOffset)>,
     },
 }
 

@@ -5,7 +5,7 @@
 
 use chronon_core::builtin::BuiltinError;
 use chronon_core::catalog::CatalogError;
-use chronon_core::events::{EventsError, Refusal};
+use chronon_core::events::{EventsError, Refusal, STAGED_MAX};
 
 use super::topics::topic_of;
 
@@ -46,6 +46,12 @@ pub(crate) fn of_events(error: &EventsError) -> String {
 /// Returns the message for an event that a partition has rejected.
 pub fn of_refusal(refusal: &Refusal) -> String {
     match refusal {
+        &Refusal::ID_IS_STAGED => {
+            "an open transaction has this message id; try again when it has ended".to_owned()
+        }
+        &Refusal::TOO_MANY_STAGED => format!(
+            "the partition has reached its limit of {STAGED_MAX} events in open transactions; commit more often"
+        ),
         Refusal::ExpiresTooEarly => {
             "expires_ts must be later than both schedule_ts and the current time".to_owned()
         }

@@ -13,10 +13,14 @@ mod error;
 pub mod error_text;
 mod events;
 mod headers;
+mod kafka_groups;
+mod log_settings;
+mod logs;
 mod placement;
 mod schedules;
 mod search;
 mod topics;
+mod transactions;
 mod webhooks;
 
 use std::sync::Arc;
@@ -24,6 +28,7 @@ use std::sync::Arc;
 use chronon_core::catalog::Endpoint;
 use chronon_core::catalog::access::{Identity, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, ProducerEpoch};
 
 pub use access::*;
 pub use backup::*;
@@ -34,10 +39,14 @@ pub use endpoints::*;
 pub use error::Refused;
 pub use events::*;
 pub use headers::Header;
+pub use kafka_groups::*;
+pub use log_settings::*;
+pub use logs::*;
 pub use placement::*;
 pub use schedules::*;
 pub use search::*;
 pub use topics::*;
+pub use transactions::*;
 pub use webhooks::*;
 
 use crate::drain::CallClass;
@@ -209,6 +218,37 @@ calls! {
     CreateToken -> Token,
     ListTokens -> Vec<Token>,
     RevokeToken -> Token,
+    SetScramKeys -> Token,
+    GetScramKeys -> Vec<Token>,
+
+    AdvertiseKafka -> (),
+    DescribeLogs -> LogDirectory,
+    CreateLog -> Result<CreatedLog, LogError>,
+    ConfigureLog -> Result<(), LogError>,
+    GrowLog -> Result<(), LogError>,
+    TruncateLog -> Result<u64, LogError>,
+    Produce -> Vec<Result<Option<u64>, LogError>>,
+    Fetch -> Vec<Result<Fetched, LogError>>,
+    ListOffset -> Option<(u64, i64)>,
+
+    JoinKafkaGroup -> Verdict<Generation>,
+    SyncKafkaGroup -> Verdict<Assigned>,
+    KafkaHeartbeat -> Verdict<()>,
+    LeaveKafkaGroup -> Verdict<Vec<Verdict<()>>>,
+    CommitOffsets -> Verdict<Vec<Verdict<()>>>,
+    DescribeKafkaGroup -> Option<KafkaGroupState>,
+    ListKafkaGroups -> Vec<KafkaGroup>,
+    DeleteKafkaGroup -> Verdict<()>,
+
+    Transact -> Staged,
+    BeginTransaction -> (),
+    Stage -> Staged,
+    EndTransaction -> (),
+    Handshake -> Link,
+    InitProducer -> Verdict<ProducerEpoch>,
+    AddToTransaction -> Verdict<u64>,
+    StageOffsets -> Verdict<()>,
+    EndKafkaTransaction -> Verdict<()>,
 }
 
 /// An item of a streaming call.
@@ -239,7 +279,7 @@ impl Request {
     pub fn class(&self) -> CallClass {
         match self {
             Self::Subscribe(_) | Self::SubscribeTopics(_) => CallClass::Stream,
-            Self::Administer(_) => CallClass::Node,
+            Self::Administer(_) | Self::AdvertiseKafka(_) => CallClass::Node,
             Self::ClusterStatus(_)
             | Self::TransferLeader(_)
             | Self::ChangeNodes(_)

@@ -4,7 +4,9 @@
 //! closes the gap. None keeps durable state, so a new primary continues where a crashed one stopped.
 
 mod balancer;
+mod cleaner;
 mod compaction;
+mod coordinator;
 mod endpoint;
 mod placement;
 mod recurring;
@@ -43,6 +45,11 @@ impl Controllers {
                 tasks.spawn(shared, task, |ended| ended);
             }
         }
+        if !shared.config.assumes_no_coordinator {
+            for task in [coordinator::resolve, coordinator::advertise] {
+                tasks.spawn(shared, task, |ended| ended);
+            }
+        }
         let mut controllers = Self { tasks, of_groups: BTreeMap::new(), version: None };
         controllers.follow_groups(shared);
         controllers
@@ -57,9 +64,16 @@ impl Controllers {
         let ended = self.of_groups.extract_if(.., |group, _| !groups.contains(group));
         ended.flat_map(|(_, tasks)| tasks).for_each(|task| self.tasks.cancel(shared, task));
         for &group in groups.iter() {
-            let all = [topic::activate_schema, topic::reconcile_partitions, recurring::run, compaction::run];
+            let all = [
+                topic::activate_schema,
+                topic::reconcile_partitions,
+                recurring::run,
+                compaction::run,
+                cleaner::run,
+            ];
+            let wanted = all.into_iter().take(all.len() - usize::from(shared.config.assumes_no_coordinator));
             self.of_groups.entry(group).or_insert_with(|| {
-                all.map(|run| self.tasks.spawn(shared, move |cx| run(cx, group), |ended| ended)).into()
+                wanted.map(|run| self.tasks.spawn(shared, move |cx| run(cx, group), |ended| ended)).collect()
             });
         }
     }

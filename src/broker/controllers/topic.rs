@@ -16,12 +16,12 @@ use chronon_core::types::{GroupId, Op};
 use crate::api::{KnownTopic, Refused, topic_of};
 use crate::report::{GroupSurvey, Report};
 use crate::task::{Context, Next, Step};
-use crate::topics;
+use crate::{coordination, topics};
 
 /// Keeps the broker's cache of the catalog close to the local replica.
 pub(super) fn follow_catalog(cx: &mut Context<'_>) -> Step<()> {
-    cx.repeat(None, |cx, listed| {
-        let applied = cx.once(|shared| shared.catalog_op())?;
+    cx.repeat((None, Seen::default()), |cx, (listed, seen)| {
+        let applied = catalog_version(cx, seen)?;
         if applied != *listed && cx.attempt("read the catalog", topics::list_stale)?.is_some() {
             *listed = applied;
         }
@@ -33,9 +33,9 @@ pub(super) fn follow_catalog(cx: &mut Context<'_>) -> Step<()> {
 
 /// Finishes interrupted deletions and splits while this node leads the catalog.
 pub(super) fn finish_changes(cx: &mut Context<'_>) -> Step<()> {
-    cx.repeat(None, |cx, clean_at| {
+    cx.repeat((None, Seen::default()), |cx, (clean_at, seen)| {
         cx.sleep(cx.config().timeouts.reconcile * 2)?;
-        let applied = cx.once(|shared| shared.catalog_op())?;
+        let applied = catalog_version(cx, seen)?;
         if applied == *clean_at || !cx.leads(cx.placement().catalog)? {
             return Ok(Next::Again);
         }
@@ -128,6 +128,28 @@ pub(super) fn survey(cx: &mut Context<'_>) -> Step<()> {
         Ok(Next::Again)
     })?;
     Ok(())
+}
+
+/// The catalog's op at the last call of [`catalog_version`], and its result.
+type Seen = (Option<u64>, Option<(bool, u64)>);
+
+/// Returns a value that changes soon after any topic does. That is the catalog's op, until the heartbeats
+/// and offsets of Kafka groups begin to raise it all the time.
+fn catalog_version(cx: &mut Context<'_>, (op, version): &mut Seen) -> Step<Option<(bool, u64)>> {
+    let (applied, asks) = cx.once(|shared| {
+        (shared.catalog_op(), shared.access.is_active && !shared.config.assumes_no_coordinator)
+    })?;
+    if std::mem::replace(op, applied) != applied {
+        let summary = if asks {
+            cx.attempt("read the catalog", |cx| coordination::summary(cx, Freshness::Stale))?
+        } else {
+            None
+        };
+        let counted =
+            summary.filter(|summary| summary.revision > 0).map(|summary| (true, summary.catalog_changes));
+        *version = counted.or(applied.map(|op| (false, op)));
+    }
+    Ok(*version)
 }
 
 fn reconcile(cx: &mut Context<'_>, group: GroupId) -> Step<()> {

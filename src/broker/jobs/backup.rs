@@ -22,9 +22,11 @@ use chronon_core::kernel::commands;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, Entry, Op};
 
+use super::kafka_backup;
 use crate::api::{
-    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KnownTopic,
-    Partition, PauseGroup, PauseSchedule, PauseTopic, ScheduleOptions, SetEndpoint, SetSchedule, event_bytes,
+    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KafkaRecord,
+    KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, ScheduleOptions, SetEndpoint, SetSchedule,
+    event_bytes,
 };
 use crate::operations::ids::is_scheduled;
 use crate::task::{Context, Next, Step};
@@ -37,10 +39,12 @@ struct Reading<'a> {
     partition: &'a Partition,
     /// The planned occurrences of recurring schedules, each with its schedule's name.
     planned: Arc<BTreeMap<EventName, String>>,
+    /// True if a restore must keep the Kafka offsets.
+    is_numbered: bool,
 }
 
-/// The time at which an event became ready, and the groups that have finished with it.
-type Ready = (i64, Vec<(Ending, EventStatus)>);
+/// A ready event's sequence number, the time at which it became ready, and the groups that have finished with it.
+type Ready = (u64, i64, Vec<(Ending, EventStatus)>);
 
 pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<()> {
     let all = if request.topics.is_empty() {
@@ -48,6 +52,8 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
     } else {
         cx.each(&request.topics, |cx, name| topics::existing(cx, name))?
     };
+    let committed = kafka_backup::committed_offsets(cx, &all)?;
+    let numbered = cx.once(|_| Arc::new(kafka_backup::numbered_topics(&all, &committed)))?;
     // Write all topics first, because an endpoint may forward events to another topic.
     cx.each(&all, |cx, known| write_topic(cx, call, known))?;
     cx.each(&all, |cx, known| {
@@ -58,7 +64,7 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         })?;
         cx.each(&partitions, |cx, partition| {
             let planned = cx.scope(|cx| write_schedules(cx, call, partition))?;
-            Reading { call, partition, planned }.write_events(cx)
+            Reading { call, partition, planned, is_numbered: numbered.contains(&known.name) }.write_events(cx)
         })?;
         Ok(())
     })?;
@@ -67,6 +73,7 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         cx.each(&cx.placement().partitions(known), |cx, partition| write_ids(cx, call, partition))?;
         Ok(())
     })?;
+    cx.each(&committed, |cx, record| write(cx, call, BackupRecord::Kafka(record.clone())))?;
     Ok(())
 }
 
@@ -89,6 +96,10 @@ fn write_topic(
             },
         )
     })?;
+    if !layout.settings.is_empty() {
+        let settings = layout.settings.clone().into_iter().collect();
+        write(cx, call, BackupRecord::Kafka(KafkaRecord::Settings { topic: name.clone(), settings }))?;
+    }
     write(cx, call, BackupRecord::Limits(AlterTopic::to(name.clone(), &topic.config)))?;
     if topic.config.is_paused {
         write(cx, call, BackupRecord::PausedTopic(PauseTopic { topic: name.clone(), pauses: true }))?;
@@ -196,7 +207,9 @@ fn write_ids(cx: &mut Context<'_>, call: CallId, partition: &Partition) -> Step<
 impl Reading<'_> {
     fn write_events(&self, cx: &mut Context<'_>) -> Step<()> {
         let Some(began) = self.current_op(cx)? else { return Ok(()) };
+        let bounds = self.is_numbered.then(|| kafka_backup::bounds(cx, self.partition)).transpose()?;
         let next_seq = self.write_ready(cx, 0)?;
+        bounds.into_iter().try_for_each(|bounds| write(cx, self.call, BackupRecord::Kafka(bounds)))?;
         cx.repeat(None, |cx, after| {
             let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
             let view = topics::view(cx, self.partition, query)?;
@@ -231,7 +244,11 @@ impl Reading<'_> {
                     return Ok(Next::Done);
                 };
                 let endings = endings.iter().cloned().zip(statuses.deliveries.iter().copied()).collect();
-                self.write_event(cx, (row.offset, row.due_ms, row.stored), Some((millis(row.at), endings)))?;
+                self.write_event(
+                    cx,
+                    (row.offset, row.due_ms, row.stored),
+                    Some((row.seq, millis(row.at), endings)),
+                )?;
                 *index += 1;
                 Ok(Next::Again)
             })?;
@@ -282,8 +299,12 @@ impl Reading<'_> {
         ready: Option<Ready>,
     ) -> Step<()> {
         cx.emit(self.call, |cx| {
-            let (_, event) = cx.next_event(self.partition.group, stored)?;
-            let (start_ms, endings) = ready.clone().unwrap_or((due_ms, Vec::new()));
+            let (_, mut event) = cx.next_event(self.partition.group, stored)?;
+            kafka_backup::set_seq(
+                &mut event,
+                ready.as_ref().filter(|_| self.is_numbered).map(|(seq, ..)| *seq),
+            );
+            let (_, start_ms, endings) = ready.clone().unwrap_or((0, due_ms, Vec::new()));
             let (expires_ms, ttl_ms) = match event.expires {
                 Some(Expires::At(at)) => (Some(at), None),
                 Some(Expires::After(ttl_ms)) => {

@@ -2,6 +2,7 @@
 
 mod backup;
 mod clock;
+mod kafka_backup;
 mod membership;
 mod redrive;
 mod replay;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::events::{
-    Due, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedCommand, NewEvent, PastName, Published,
-    Refusal, RestoredEvent, TopicConfig,
+    Due, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedCommand, LogAnswer, LogCommand, NewEvent,
+    PastName, Published, Refusal, RestoredEvent, TopicConfig,
 };
 
+use super::kafka_backup;
 use crate::api::{
     BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
     error_text, event_bytes,
@@ -24,6 +25,8 @@ use crate::units::{u32_of, u64_of};
 struct Prepared {
     /// Its partition and offset in the cluster that was backed up.
     origin: (i32, u64),
+    /// The Kafka offset that it must keep.
+    seq: Option<u64>,
     event: RestoredEvent,
     /// The status of each of its endings.
     statuses: Vec<EventStatus>,
@@ -54,6 +57,7 @@ pub(crate) fn restore(
             BackupRecord::Ids { topic, partition_id, ids } => {
                 remember(cx, progress, (topic, *partition_id), ids)?
             }
+            BackupRecord::Kafka(record) => kafka_backup::restore(cx, progress, record)?,
             BackupRecord::Event(first) => {
                 let events = batch(first, rest);
                 *done += events.len() - 1;
@@ -181,10 +185,11 @@ fn prepare(record: &BackedUpEvent, now_ms: i64) -> Prepared {
         (Some(ttl_ms), _) => Some(Expires::After(ttl_ms)),
         (None, at) => at.map(Expires::At),
     };
-    let event = NewEvent { due: Due::At(record.due_ms), expires, ..record.event.clone() };
+    let mut event = NewEvent { due: Due::At(record.due_ms), expires, ..record.event.clone() };
     let (endings, statuses) = record.endings.iter().cloned().unzip();
     Prepared {
         origin: (record.partition_id, record.offset),
+        seq: kafka_backup::take_seq(&mut event),
         event: RestoredEvent { event, endings },
         statuses,
     }
@@ -198,16 +203,7 @@ fn accept(
     partition: &Partition,
     prepared: &[Prepared],
 ) -> Step<Vec<Prepared>> {
-    let events = prepared.iter().map(|one| (one.event.clone(), one.statuses.clone())).collect();
-    let restore = ExtendedCommand::Restore { topic: partition.state_name(), events };
-    let plain = || EventsCommand::Restore {
-        topic: partition.state_name(),
-        events: prepared.iter().map(|one| one.event.clone()).collect(),
-    };
-    let results = match topics::extended_or(cx, partition, &restore, plain)? {
-        EventsAnswer::Published(results) => results,
-        other => return Err(Refused::unexpected(&other).into()),
-    };
+    let results = send(cx, partition, prepared)?;
     let mut again = Vec::new();
     for (one, result) in prepared.iter().zip(results) {
         match result {
@@ -232,6 +228,31 @@ fn accept(
         }
     }
     Ok(again)
+}
+
+fn send(cx: &mut Context<'_>, partition: &Partition, prepared: &[Prepared]) -> Step<Vec<Published>> {
+    if prepared.iter().any(|one| one.seq.is_some()) {
+        let placed = |one: &Prepared| kafka_backup::placed(one.seq, one.event.clone(), one.statuses.clone());
+        let command = || LogCommand::Restore {
+            log: topics::log_id(partition),
+            events: prepared.iter().map(placed).collect(),
+            end: 0,
+        };
+        return match topics::log_command(cx, std::slice::from_ref(partition), command)? {
+            LogAnswer::Restored(results) => Ok(results),
+            other => Err(Refused::unexpected(&other).into()),
+        };
+    }
+    let events = prepared.iter().map(|one| (one.event.clone(), one.statuses.clone())).collect();
+    let restore = ExtendedCommand::Restore { topic: partition.state_name(), events };
+    let plain = || EventsCommand::Restore {
+        topic: partition.state_name(),
+        events: prepared.iter().map(|one| one.event.clone()).collect(),
+    };
+    match topics::extended_or(cx, partition, &restore, plain)? {
+        EventsAnswer::Published(results) => Ok(results),
+        other => Err(Refused::unexpected(&other).into()),
+    }
 }
 
 /// Restores message ids into their original partition. In a repartitioned topic an id's hash does not

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use chronon_core::catalog::access::{
-    ACCESS_SCHEMA, AccessAnswer, AccessCommand, AccessError, Identity, JwtIssuer, Token,
+    ACCESS_SCHEMA, AccessAnswer, AccessCommand, AccessError, Identity, JwtIssuer, Token, TokenId,
 };
 use chronon_core::node::Answer;
 use chronon_core::placement::Change;
@@ -12,10 +12,11 @@ use chronon_core::types::{Blob, NodeId};
 
 use crate::access::{Viewer, refresh};
 use crate::api::{
-    AccessDescription, ChangePlacement, CreateToken, DeleteIdentity, EnableAccess, ListIdentities, Page,
-    Refused, RevokeToken, SetIdentity, SetJwtIssuer,
+    AccessDescription, ChangePlacement, CreateToken, DeleteIdentity, EnableAccess, GetScramKeys,
+    ListIdentities, Page, Refused, RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys,
 };
 use crate::task::{Catch, Context, Next, Step, refused};
+use crate::units::millis;
 use crate::{cluster, placement, topics};
 
 /// Turns checking on. Every member must first have applied the activation: from then on its broker
@@ -97,6 +98,21 @@ pub(crate) fn revoke_token(cx: &mut Context<'_>, RevokeToken { id }: &RevokeToke
     Ok(revoked.ok_or_else(unknown)?)
 }
 
+pub(crate) fn set_scram_keys(cx: &mut Context<'_>, SetScramKeys { id, keys }: &SetScramKeys) -> Step<Token> {
+    let token = execute(cx, &AccessCommand::SetScramKeys(*id, keys.clone()))?;
+    Ok(token.ok_or_else(|| Refused::NotFound(format!("no such token: {id}")))?)
+}
+
+pub(crate) fn scram_keys(cx: &mut Context<'_>, GetScramKeys { user }: &GetScramKeys) -> Step<Vec<Token>> {
+    let (state, now_ms, named) = (refresh(cx)?.state, cx.wall_ms()?, TokenId::parse(user));
+    let own = state.tokens().iter().filter(|(id, token)| Some(**id) == named || token.identity == *user);
+    let is_usable =
+        |token: &&Token| !token.scram.0.is_empty() && token.expires.is_none_or(|at| millis(at) > now_ms);
+    let mut tokens: Vec<Token> = own.map(|(_, token)| token).filter(is_usable).cloned().collect();
+    tokens.sort_by_key(|token| std::cmp::Reverse(token.created));
+    Ok(tokens)
+}
+
 /// Answers from the broker's copy, because anybody can make this call.
 pub(crate) fn jwt_issuer(cx: &mut Context<'_>) -> Step<Option<JwtIssuer>> {
     let copy = cx.once(|shared| shared.access.current_at.map(|_| shared.access.clone()))?;
@@ -123,7 +139,7 @@ pub(crate) fn activate_for_placement(cx: &mut Context<'_>, request: &ChangePlace
 }
 
 /// Like [`activate`], for any feature of that schema.
-pub(super) fn activate_for(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
+pub(crate) fn activate_for(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
     let activated = request_until_active(cx, purpose).catch()?;
     if let Err(Refused::Invalid(_)) = activated
         && let Some(why) = absent_member(cx)?

@@ -55,7 +55,7 @@ impl Router {
     }
 
     /// Returns the last known primary, or another holder if that has lost the group or its link.
-    pub(super) fn likely_primary(&mut self, group: GroupId) -> NodeId {
+    pub(crate) fn likely_primary(&mut self, group: GroupId) -> NodeId {
         let primary = self.pool(group).primary;
         if self.holders.is_some() && !self.reachable_holders(group).contains(&primary) {
             self.try_next_node(group, primary);
@@ -74,7 +74,7 @@ impl Router {
     }
 
     /// Returns the nodes that may hold a group, ascending.
-    pub(super) fn holders_of(&self, group: GroupId) -> Vec<NodeId> {
+    pub(crate) fn holders_of(&self, group: GroupId) -> Vec<NodeId> {
         match self.holders.as_ref().and_then(|holders| holders.map.groups.get(&group)) {
             Some(entry) => entry.holders.keys().copied().collect(),
             None => self.nodes.clone(),

@@ -23,7 +23,7 @@ use crate::trace_context::Traced;
 pub(crate) use access::AccessCopy;
 pub(crate) use catalog::{Catalog, Placement};
 use map::MapCopy;
-pub(crate) use payloads::PayloadCache;
+pub(crate) use payloads::{CachedEntry, PayloadCache};
 pub(crate) use responses::Responses;
 
 /// The state that all parts of the broker use.
@@ -51,6 +51,8 @@ pub(crate) struct Shared {
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: BTreeMap<(i32, String), Nanos>,
     pub dev_clock: DevClock,
+    /// The host and port at which Kafka clients reach this node.
+    pub kafka_address: Option<(String, u16)>,
 }
 
 /// The state that only a development node has, for advancing its clock.
@@ -96,6 +98,7 @@ impl Shared {
             claims: 0,
             ack_timeouts: BTreeMap::new(),
             dev_clock: DevClock::default(),
+            kafka_address: None,
             config,
         })
     }

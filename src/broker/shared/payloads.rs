@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use chronon_core::codec;
-use chronon_core::events::{EventsCommand, ExtendedCommand, NewEvent, PublishedEvents, Stored};
+use chronon_core::events::{
+    EventsCommand, ExtendedCommand, LogCommand, NewEvent, PublishedEvents, RecordBatch, Stored,
+};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
-use crate::units::usize_of;
+use crate::api::Refused;
+use crate::records::{self, Record, Records, UNNAMED_PREFIX};
+use crate::units::{u32_of, usize_of};
 
 /// The most recently read log entries. It always holds the last one, however large that is.
 #[derive(Clone, Debug)]
@@ -21,7 +25,8 @@ pub(crate) struct PayloadCache {
 }
 
 #[derive(Debug)]
-struct CachedEntry {
+pub(crate) struct CachedEntry {
+    group: GroupId,
     at: Timestamp,
     bytes: usize,
     /// Each command is decoded on first use, because many are only for consumers on other nodes.
@@ -34,6 +39,16 @@ enum Events {
     Published(PublishedEvents),
     /// Events with the time at which each was accepted.
     Others(Vec<(Timestamp, NewEvent)>),
+    Batches(Vec<CachedBatch>),
+}
+
+#[derive(Debug)]
+struct CachedBatch {
+    /// The `Stored::item` of its first record.
+    first: u32,
+    batch: RecordBatch,
+    /// Decoded on first use, because Kafka consumers get most batches as they are.
+    records: OnceLock<Option<Records>>,
 }
 
 impl PayloadCache {
@@ -43,12 +58,11 @@ impl PayloadCache {
 
     /// Returns an event and the time at which it was accepted, if its entry is cached.
     pub(crate) fn get(&self, group: GroupId, stored: Stored) -> Option<(Timestamp, NewEvent)> {
-        let entry = self.entries.get(&(group, stored.op))?;
-        let (body, events) = entry.commands.get(usize_of(stored.index))?;
-        match events.get_or_init(|| Events::of(body, entry.at)) {
-            Events::Published(events) => events.get(usize_of(stored.item)).map(|event| (entry.at, event)),
-            Events::Others(events) => events.get(usize_of(stored.item)).cloned(),
-        }
+        self.entries.get(&(group, stored.op))?.event(stored)
+    }
+
+    pub(crate) fn entry(&self, group: GroupId, op: Op) -> Option<Arc<CachedEntry>> {
+        self.entries.get(&(group, op)).cloned()
     }
 
     /// Adds the result of a lookup. The entry that was asked for comes first there, and is added last
@@ -57,7 +71,7 @@ impl PayloadCache {
         for entry in entries.iter().rev() {
             let key = (group, entry.op());
             if !self.entries.contains_key(&key)
-                && let Some(cached) = CachedEntry::of(entry)
+                && let Some(cached) = CachedEntry::of(group, entry)
             {
                 self.make_room(cached.bytes);
                 self.bytes += cached.bytes;
@@ -78,14 +92,116 @@ impl PayloadCache {
 
 impl CachedEntry {
     /// Returns `None` if the entry holds no commands.
-    fn of(entry: &Entry) -> Option<Self> {
-        let commands = commands(entry.payload()).map(|command| Some((command.ok()?.body, OnceLock::new())));
-        let commands = commands.collect::<Option<_>>()?;
-        Some(Self { at: entry.header().timestamp(), bytes: entry.payload().len() + ENTRY_BYTES, commands })
+    fn of(group: GroupId, entry: &Entry) -> Option<Self> {
+        let (at, mut bytes) = (entry.header().timestamp(), entry.payload().len() + ENTRY_BYTES);
+        let mut cached = |body: Blob| {
+            let Some(Ok(command)) = LogCommand::read(body.as_slice()) else { return (body, OnceLock::new()) };
+            // The cache must have room for the records after decompression.
+            if let LogCommand::Append { batches, .. } = &command {
+                bytes += batches
+                    .iter()
+                    .flat_map(|batch| &batch.records)
+                    .map(|(_, size)| usize_of(*size) + 8)
+                    .sum::<usize>();
+            }
+            (Blob::default(), OnceLock::from(Events::of_log(command, at)))
+        };
+        let commands = commands(entry.payload())
+            .map(|command| Some(cached(command.ok()?.body)))
+            .collect::<Option<_>>()?;
+        Some(Self { group, at, bytes, commands })
+    }
+
+    /// Returns the batch that starts at `stored` with its record count, if a consumer may get it unchanged.
+    pub(crate) fn whole_batch(&self, stored: Stored) -> Option<(&Blob, u32)> {
+        let CachedBatch { batch, .. } = self.batch(stored).filter(|cached| cached.first == stored.item)?;
+        batch
+            .marked
+            .iter()
+            .all(|mark| mark.due.is_none())
+            .then(|| (&batch.bytes, u32_of(batch.records.len())))
+    }
+
+    /// Passes `read` the record that Kafka clients see for the event at `stored`.
+    pub(crate) fn with_record<T>(
+        &self,
+        stored: Stored,
+        due_ms: i64,
+        read: impl FnOnce(&Record<'_>) -> T,
+    ) -> Result<T, Refused> {
+        let result = match self.batch(stored) {
+            Some(cached) => cached
+                .record(stored)
+                .map(|record| read(&records::scheduled_view(record, due_ms, &mut Vec::new()))),
+            None => self.event(stored).map(|(_, event)| records::with_record(&event, due_ms, read)),
+        };
+        result
+            .ok_or_else(|| Refused::Unavailable(format!("group {} has no record at {stored:?}", self.group)))
+    }
+
+    fn event(&self, stored: Stored) -> Option<(Timestamp, NewEvent)> {
+        match self.events(stored)? {
+            Events::Published(events) => events.get(usize_of(stored.item)).map(|event| (self.at, event)),
+            Events::Others(events) => events.get(usize_of(stored.item)).cloned(),
+            Events::Batches(_) => {
+                let cached = self.batch(stored)?;
+                let marks = &cached.batch.marked;
+                let mark = marks
+                    .binary_search_by_key(&(stored.item - cached.first), |mark| mark.index)
+                    .ok()
+                    .map(|at| &marks[at]);
+                let unnamed = || {
+                    format!(
+                        "{UNNAMED_PREFIX}{}-{:x}-{}-{}",
+                        self.group,
+                        self.at.as_nanos(),
+                        stored.index,
+                        stored.item
+                    )
+                };
+                Some((self.at, records::event_of(&cached.record(stored)?, mark, unnamed)))
+            }
+        }
+    }
+
+    fn events(&self, stored: Stored) -> Option<&Events> {
+        let (body, events) = self.commands.get(usize_of(stored.index))?;
+        Some(events.get_or_init(|| Events::of(body, self.at)))
+    }
+
+    fn batch(&self, stored: Stored) -> Option<&CachedBatch> {
+        let Events::Batches(batches) = self.events(stored)? else { return None };
+        batches[..batches.partition_point(|cached| cached.first <= stored.item)].last()
+    }
+}
+
+impl CachedBatch {
+    fn record(&self, stored: Stored) -> Option<Record<'_>> {
+        let records = self.records.get_or_init(|| Records::parse(&self.batch.bytes.0).ok()).as_ref()?;
+        records.get(usize_of(stored.item - self.first)).map(|(_, record)| record)
     }
 }
 
 impl Events {
+    fn of_log(command: LogCommand, at: Timestamp) -> Self {
+        match command {
+            LogCommand::Append { batches, .. } => {
+                let cached = |next: &mut u32, batch: RecordBatch| {
+                    let first = std::mem::replace(next, next.saturating_add(u32_of(batch.records.len())));
+                    Some(CachedBatch { first, batch, records: OnceLock::new() })
+                };
+                Self::Batches(batches.into_iter().scan(0, cached).collect())
+            }
+            LogCommand::Stage { parts, .. } => Self::Others(
+                parts.into_iter().flat_map(|part| part.events).map(|event| (at, event)).collect(),
+            ),
+            LogCommand::Restore { events, .. } => {
+                Self::Others(events.into_iter().map(|placed| (at, placed.restored.event)).collect())
+            }
+            _ => Self::Others(Vec::new()),
+        }
+    }
+
     fn of(Blob(body): &Blob, at: Timestamp) -> Self {
         let now = |events: Vec<NewEvent>| events.into_iter().map(|event| (at, event)).collect();
         let others = || match codec::decode(body) {

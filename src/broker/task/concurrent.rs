@@ -22,20 +22,21 @@ impl Context<'_> {
         query: impl Fn(&I) -> (GroupId, BuiltinQuery),
         select: impl Fn(BuiltinView) -> Result<T, Refused>,
     ) -> Step<Arc<Vec<T>>> {
-        self.in_rounds(
-            items,
-            |shared, waiter, item| {
-                let (group, query) = query(item);
-                shared.router.query(
-                    &mut shared.scheduler,
-                    waiter,
-                    group,
-                    encoded(&query),
-                    Freshness::Linearizable,
-                );
-            },
-            |answer| select(decoded_answer(answer).map_err(|failure| refused(&failure))?.1),
-        )
+        self.in_rounds(items, querying(query), |answer| {
+            select(decoded_answer(answer).map_err(|failure| refused(&failure))?.1)
+        })
+    }
+
+    /// Like [`Self::query_each`], with a result for each item.
+    pub(crate) fn try_query_each<I, T: Value>(
+        &mut self,
+        items: &[I],
+        query: impl Fn(&I) -> (GroupId, BuiltinQuery),
+        select: impl Fn(BuiltinView) -> Result<T, Refused>,
+    ) -> Step<Arc<Vec<Result<T, Refused>>>> {
+        self.in_rounds(items, querying(query), |answer| {
+            Ok(decoded_answer(answer).map_err(|failure| refused(&failure)).and_then(|(_, view)| select(view)))
+        })
     }
 
     /// Executes a command for each item, in any order. Returns each answer, or the application's
@@ -45,18 +46,22 @@ impl Context<'_> {
         items: &[I],
         command: impl Fn(&I) -> (GroupId, Blob),
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
-        self.in_rounds(
-            items,
-            |shared, waiter, item| {
-                let (group, body) = command(item);
-                shared.router.command(&mut shared.scheduler, waiter, group, body);
-            },
-            |answer| match decoded_answer(answer) {
-                Ok((_, answer)) => Ok(Ok(answer)),
-                Err(refusal @ Failure::Refused(_)) => Ok(Err(refusal)),
-                Err(failure) => Err(refused(&failure)),
-            },
-        )
+        self.in_rounds(items, executing(command), |answer| match decoded_answer(answer) {
+            Ok((_, answer)) => Ok(Ok(answer)),
+            Err(refusal @ Failure::Refused(_)) => Ok(Err(refusal)),
+            Err(failure) => Err(refused(&failure)),
+        })
+    }
+
+    /// Like [`Self::execute_each`], but it goes on after every failure.
+    pub(crate) fn try_execute_each<I, A: Decode<()> + Value>(
+        &mut self,
+        items: &[I],
+        command: impl Fn(&I) -> (GroupId, Blob),
+    ) -> Step<Arc<Vec<Result<A, Failure>>>> {
+        self.in_rounds(items, executing(command), |answer| {
+            Ok(decoded_answer(answer).map(|(_, answer)| answer))
+        })
     }
 
     fn in_rounds<I, T: Value>(
@@ -85,6 +90,20 @@ impl Context<'_> {
             Ok(Next::Again)
         })?;
         Ok(all)
+    }
+}
+
+fn querying<I>(query: impl Fn(&I) -> (GroupId, BuiltinQuery)) -> impl Fn(&mut Shared, Waiter, &I) {
+    move |shared, waiter, item| {
+        let (group, query) = query(item);
+        shared.router.query(&mut shared.scheduler, waiter, group, encoded(&query), Freshness::Linearizable);
+    }
+}
+
+fn executing<I>(command: impl Fn(&I) -> (GroupId, Blob)) -> impl Fn(&mut Shared, Waiter, &I) {
+    move |shared, waiter, item| {
+        let (group, body) = command(item);
+        shared.router.command(&mut shared.scheduler, waiter, group, body);
     }
 }
 

@@ -16,7 +16,7 @@ use crate::api::{CallId, Item, Refused, error_text};
 use crate::io::{NodeReply, NodeRequest, Zone};
 use crate::report::Report;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
-use crate::shared::Shared;
+use crate::shared::{CachedEntry, Shared};
 
 impl Context<'_> {
     pub(crate) fn now(&mut self) -> Step<Duration> {
@@ -131,6 +131,20 @@ impl Context<'_> {
     /// Reads an event and the time at which it was accepted, with read-ahead for sequential readers.
     pub(crate) fn next_event(&mut self, group: GroupId, stored: Stored) -> Step<(Timestamp, NewEvent)> {
         self.read_event(group, stored, self.config().limits.read_ahead_bytes)
+    }
+
+    /// Reads the events of a log entry, with read-ahead.
+    pub(crate) fn payloads(&mut self, group: GroupId, op: Op) -> Step<Arc<CachedEntry>> {
+        if let Some(cached) = self.once(|shared| shared.payloads.entry(group, op))? {
+            return Ok(cached);
+        }
+        self.look_up((group, op), self.config().limits.read_ahead_bytes, |shared, entries| {
+            shared.payloads.insert(group, &entries);
+            shared
+                .payloads
+                .entry(group, op)
+                .ok_or_else(|| Refused::Unavailable(format!("group {group} has no events at op {op}")))
+        })
     }
 
     fn read_event(&mut self, group: GroupId, stored: Stored, read_ahead: u32) -> Step<(Timestamp, NewEvent)> {

@@ -149,7 +149,7 @@ pub(crate) fn change_layout(
     let (topic, layout) = answer.map_err(|error| match error {
         LayoutError::Catalog(CatalogError::UnknownTopic(_)) => Refused::no_topic(name),
         LayoutError::Catalog(error) => Refused::Invalid(error_text::of_catalog(&error)),
-        LayoutError::Pending => Refused::Unavailable(error.to_string()),
+        LayoutError::Pending | LayoutError::OtherRevision => Refused::Unavailable(error.to_string()),
         other => Refused::Invalid(other.to_string()),
     })?;
     cx.once(|shared| {

@@ -3,6 +3,7 @@
 mod activation;
 mod catalog;
 mod endpoint_groups;
+mod logs;
 mod partition;
 mod publish;
 mod routing;
@@ -16,6 +17,9 @@ pub(crate) use catalog::{
     list_stale, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
+pub(crate) use logs::{
+    at_position, log_command, log_id, log_queries, log_read, read_log, read_logs, require_logs,
+};
 pub(crate) use partition::{
     applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,
     partition_view, partition_views, read, try_commands, view, views,

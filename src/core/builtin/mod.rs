@@ -9,6 +9,7 @@ use crate::catalog::access::{AccessPage, AccessQuery};
 use crate::catalog::{Catalog, CatalogError, CatalogQuery, CatalogState, Layout, Topic};
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::coordinator::{Coordinated, CoordinatorQuery};
 use crate::demos::bank::{Bank, BankError, BankState};
 use crate::demos::post::{Letter, Post, PostError, PostState};
 use crate::demos::register::{RegisterError, RegisterState, Registers};
@@ -83,6 +84,11 @@ impl BuiltinQuery {
         Self::Value { key: Blob::from(query.layouts_key()) }
     }
 
+    /// Wraps a query for the catalog's coordinator in the same way.
+    pub fn coordinator(query: &CoordinatorQuery) -> Self {
+        Self::Value { key: Blob::from(query.key()) }
+    }
+
     /// Wraps a query for the catalog's access state in the same way.
     pub fn access(query: &AccessQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(query)) }
@@ -123,6 +129,12 @@ impl BuiltinView {
 
     /// Unwraps the answer to [`BuiltinQuery::layouts`]. Returns `None` for any other answer.
     pub fn layouts(&self) -> Option<Vec<(String, Topic, Layout)>> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::coordinator`]. Returns `None` for any other answer.
+    pub fn coordinator(&self) -> Option<Coordinated> {
         let Self::Value(Some(value)) = self else { return None };
         codec::decode(value.as_slice()).ok()
     }
@@ -206,6 +218,11 @@ impl ChrApplication for Builtin {
                 BuiltinView::Value(Some(Blob::from(codec::encode(&state.map_view(query)))))
             }
             (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => {
+                if let Some(query) = CoordinatorQuery::read(key.as_slice()) {
+                    return BuiltinView::Value(Some(Blob::from(codec::encode(
+                        &state.ask_coordinator(&query),
+                    ))));
+                }
                 if let Some(query) = CatalogQuery::read_layouts_key(key.as_slice()) {
                     let topics = state.with_layouts(Catalog.query(state, query, ctx));
                     return BuiltinView::Value(Some(Blob::from(codec::encode(&topics))));
@@ -335,6 +352,9 @@ impl ChrApplication for Builtin {
             }
             (BuiltinState::Events(state), BuiltinQuery::Value { key }) => {
                 codec::decode(key.as_slice()).ok().is_none_or(|query| state.has_fate_news(&query))
+            }
+            (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => {
+                CoordinatorQuery::read(key.as_slice()).is_none_or(|query| state.has_coordinator_news(&query))
             }
             (
                 BuiltinState::Bank(_)

@@ -6,12 +6,15 @@
 //! desired state; the first gateway that publishes to a partition or consumes from it opens it in
 //! its group.
 //!
-//! From schema 2 on, the catalog also holds the cluster's [`access`] state and its placement [`Map`].
+//! From schema 2 on, the catalog also holds the cluster's [`access`] state, its placement [`Map`], and the
+//! [`coordinator`].
 
 pub mod access;
+mod coordination;
 mod endpoint;
 mod layout;
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -22,6 +25,7 @@ use bytes::Bytes;
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
+use crate::coordinator::{self, Coordinator, CoordinatorCommand};
 use crate::events::{NAME_BYTES_MAX, TopicConfig, check_name};
 use crate::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
@@ -186,6 +190,7 @@ pub struct CatalogState {
     last_number: u32,
     access: AccessState,
     placement: Map,
+    coordinator: Box<Coordinator>,
     /// True once [`ACCESS_SCHEMA`] is active.
     has_access: bool,
 }
@@ -200,6 +205,7 @@ enum Row {
     Placement(Map),
     /// A topic with a layout other than the default.
     LaidOut(String, Topic, Layout),
+    Coordinator(coordinator::Row),
 }
 
 /// The position of a snapshot row.
@@ -209,6 +215,7 @@ enum Key {
     Topic(String),
     Access(access::Key),
     Placement,
+    Coordinator(coordinator::Key),
 }
 
 impl ChrApplication for Catalog {
@@ -228,6 +235,10 @@ impl ChrApplication for Catalog {
         event: Event<'_>,
         ctx: &mut ApplyContext<'_>,
     ) -> Result<Bytes, CatalogError> {
+        if matches!(event, Event::Wakeup) && state.has_access {
+            state.coordinator.wake(ctx.timestamp());
+            return Ok(Bytes::new());
+        }
         let Event::Command(body) = event else { return Err(CatalogError::Malformed) };
         state.apply(body, ctx.timestamp()).map(Bytes::from)
     }
@@ -257,11 +268,16 @@ impl ChrApplication for Catalog {
 
     fn snapshot(&self, state: &CatalogState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
         let after = from.get::<Key>();
+        let last = if let Some(Key::Coordinator(key)) = &after { Some(key) } else { None };
+        let coordinator = state
+            .coordinator
+            .rows_after(last)
+            .map(|(key, row)| (Key::Coordinator(key), Row::Coordinator(row)));
         let (topics_from, access_after) = match &after {
             None => (Some(Bound::Unbounded), None),
             Some(Key::Topic(name)) => (Some(Bound::Excluded(name)), None),
             Some(Key::Access(key)) => (None, Some(key)),
-            Some(Key::Placement) => return None,
+            Some(Key::Placement | Key::Coordinator(_)) => return write_rows(coordinator, out),
         };
         // No topic has the empty name.
         let first = after.is_none().then(|| (Key::Topic(String::new()), Row::LastNumber(state.last_number)));
@@ -277,12 +293,15 @@ impl ChrApplication for Catalog {
             state.access.rows_after(access_after).map(|(key, row)| (Key::Access(key), Row::Access(row)));
         let placement = Some(&state.placement).into_iter().filter(|map| map.version > 0);
         let placement = placement.map(|map| (Key::Placement, Row::Placement(map.clone())));
-        write_rows(first.into_iter().chain(topics).chain(access).chain(placement), out)
+        write_rows(first.into_iter().chain(topics).chain(access).chain(placement).chain(coordinator), out)
     }
 
     /// Allows the commands that an operator needs to free space, or to end somebody's access.
     fn allowed_when_disk_full(&self, _state: &CatalogState, command: &[u8]) -> bool {
-        if PlacementCommand::read(command).is_some() {
+        if PlacementCommand::read(command).is_some()
+            || CoordinatorCommand::read(command).is_some()
+            || matches!(LayoutCommand::read(command), Some(Ok(LayoutCommand::Configure { .. })))
+        {
             return true;
         }
         if let Some(command) = AccessCommand::read(command) {
@@ -317,9 +336,14 @@ impl ChrApplication for Catalog {
                 }
                 Row::Access(row) => state.access.insert(row),
                 Row::Placement(map) => state.placement = map,
+                Row::Coordinator(row) => state.coordinator.restore(row),
             }
         }
         Ok(())
+    }
+
+    fn next_wakeup(&self, state: &CatalogState) -> Option<Timestamp> {
+        state.coordinator.next_wakeup()
     }
 
     fn migrate(&self, state: &mut CatalogState, _from: Schema, to: Schema) {
@@ -344,6 +368,16 @@ impl CatalogState {
 
     /// Executes a command body, and returns the encoded answer.
     fn apply(&mut self, body: &[u8], now: Timestamp) -> Result<Vec<u8>, CatalogError> {
+        if let Some(command) = CoordinatorCommand::read(body).filter(|_| self.has_access) {
+            let command = command.map_err(|_| CatalogError::Malformed)?;
+            return Ok(codec::encode(&self.coordinate(command, now)));
+        }
+        let answer = self.change(body, now)?;
+        self.coordinator.note_catalog_change();
+        Ok(answer)
+    }
+
+    fn change(&mut self, body: &[u8], now: Timestamp) -> Result<Vec<u8>, CatalogError> {
         if let Some(command) = AccessCommand::read(body).filter(|_| self.has_access) {
             let command = command.map_err(|_| CatalogError::Malformed)?;
             return Ok(codec::encode(&self.access.execute(command, now)));
@@ -378,6 +412,7 @@ impl CatalogState {
                 Ok(topic.clone())
             }
             CatalogCommand::Delete { name } => {
+                self.coordinator.forget_topic(&name);
                 let topic = self.topics.get_mut(&name).ok_or(CatalogError::UnknownTopic(name))?;
                 topic.is_going = true;
                 topic.endpoints.clear();

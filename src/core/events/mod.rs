@@ -35,6 +35,8 @@ mod forwarding_dedup;
 mod group;
 mod ids;
 mod in_place;
+mod log;
+mod log_state;
 mod name;
 mod partition;
 mod query;
@@ -67,6 +69,11 @@ pub use api::command::{
     Source, Start, Stored,
 };
 pub use api::error::{EventsError, Refusal, check_name};
+pub use api::log_command::{
+    AppendError, Grace, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent, ProducerSequence,
+    RECORDS_MAX, RecordBatch, STAGED_MAX, StagedAck, StagedPart,
+};
+pub use api::log_view::{Cleaning, LogPage, LogRead, LogRun};
 pub use api::view::{
     DeadView, DeliveryState, EventState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace,
     KeptFrom, KeptView, PartitionView, RecurringView, ScheduledView,
@@ -81,7 +88,8 @@ pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, Deliver
 use ids::PREFETCH_MAX;
 pub use in_place::PublishedEvents;
 use in_place::{EventInPlace, PublishInPlace};
-pub use name::{EventName, NameHash};
+use log_state::Participants;
+pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
 use recurring::Plan;
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
@@ -89,7 +97,8 @@ pub use split::{InheritedGroup, KeyHalf, MovedEvent, SPLIT_DEPTH_MAX, SplitKey};
 pub use status::EventStatus;
 pub use timers::Timers;
 pub use topic::{
-    KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, TopicConfig, WHY_BYTES_MAX,
+    KEY_BYTES_MAX, LOG_KEPT_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, RECORD_META_BYTES_MAX,
+    RECORD_META_KEY, TopicConfig, WHY_BYTES_MAX,
 };
 
 /// The former name of [`GrantId`].
@@ -110,6 +119,7 @@ pub struct EventsState {
     agenda: Agenda,
     /// True once schema 2 is active.
     tracks_fates: bool,
+    transactions: Participants,
 }
 
 impl ChrApplication for Events {
@@ -136,6 +146,14 @@ impl ChrApplication for Events {
                     let command = read.map_err(|_| EventsError::Malformed)?;
                     let answer = state.execute_extended(command, ctx.index(), moment)?;
                     return Ok(Bytes::from(codec::encode(&answer)));
+                }
+                if let Some(read) = LogCommand::read(body).filter(|_| state.tracks_fates) {
+                    let command = read.map_err(|_| EventsError::Malformed)?;
+                    return Ok(Bytes::from(codec::encode(&state.execute_log(
+                        command,
+                        ctx.index(),
+                        moment,
+                    )?)));
                 }
                 let answer = if let Some(read) = PublishInPlace::read(body) {
                     let PublishInPlace { topic, events } = read.map_err(|_| EventsError::Malformed)?;
@@ -183,6 +201,9 @@ impl ChrApplication for Events {
     /// Allows the commands that let consumers progress or that free space.
     fn allowed_when_disk_full(&self, _state: &EventsState, command: &[u8]) -> bool {
         if let Some(read) = ExtendedCommand::read(command) {
+            return read.is_ok_and(|command| command.frees_space());
+        }
+        if let Some(read) = LogCommand::read(command) {
             return read.is_ok_and(|command| command.frees_space());
         }
         matches!(

@@ -55,6 +55,11 @@ impl NameHash {
     }
 }
 
+/// Returns the hash by which ordered consumer groups tell ordering keys apart.
+pub fn ordering_hash(key: &[u8]) -> u64 {
+    Hash::of(key).as_bytes().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
 impl NameTag {
     /// Returns the lowest and the highest name with this tag.
     pub(in crate::events) fn names(self) -> (NameHash, NameHash) {

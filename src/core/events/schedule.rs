@@ -98,10 +98,9 @@ pub(in crate::events) struct Schedule(RadixMap<Slot, Waiting>);
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Waiting {
     op: Op,
-    /// The command's index in the entry and the event's index in the command, packed to save
-    /// memory.
-    place: u32,
-    bytes: u32,
+    /// The event's size, the command's index in the entry and the event's index in the command, packed
+    /// to save memory.
+    packed: u64,
     name: NameTag,
     key: u64,
 }
@@ -160,9 +159,9 @@ impl Schedule {
     /// Points an event at a new copy of its payload. Returns the old location.
     pub(in crate::events) fn relocate(&mut self, slot: Slot, stored: Stored) -> Option<Stored> {
         let waiting = self.0.get_mut(&slot)?;
-        let before = waiting.stored();
-        (waiting.op, waiting.place) = place_of(stored);
-        Some(before)
+        let before = waiting.at(slot);
+        *waiting = Waiting::of(Record { stored, ..before }).1;
+        Some(before.stored)
     }
 
     /// Returns the events after `after`, earliest first.
@@ -173,28 +172,26 @@ impl Schedule {
 
 impl Waiting {
     fn of(record: Record) -> (Slot, Self) {
-        let Record { stored, name, key, bytes, .. } = record;
-        let (op, place) = place_of(stored);
-        (record.slot(), Self { op, place, bytes, name, key })
-    }
-
-    fn stored(&self) -> Stored {
-        Stored { op: self.op, index: self.place >> ITEM_BITS, item: self.place & ITEM_MASK }
+        let Record { stored: Stored { op, index, item }, name, key, bytes, .. } = record;
+        let packed = (u64::from(bytes) << INDEX_BITS | u64::from(index)) << ITEM_BITS | u64::from(item);
+        (record.slot(), Self { op, packed, name, key })
     }
 
     fn at(self, slot: Slot) -> Record {
-        let stored = self.stored();
-        let Self { bytes, name, key, .. } = self;
+        let Self { op, packed, name, key } = self;
+        let field =
+            |shift: u32, bits: u32| u32::try_from(packed >> shift & ((1 << bits) - 1)).unwrap_or_default();
+        let stored = Stored { op, index: field(ITEM_BITS, INDEX_BITS), item: field(0, ITEM_BITS) };
+        let bytes = field(ITEM_BITS + INDEX_BITS, BYTES_BITS);
         Record { offset: slot.offset, due_ms: slot.due_ms, stored, name, key, bytes }
     }
 }
 
-fn place_of(Stored { op, index, item }: Stored) -> (Op, u32) {
-    (op, index << ITEM_BITS | item)
-}
-
-/// A command has at most 4,096 events. The other 20 bits can index more commands than fit in an
-/// entry.
-const ITEM_BITS: u32 = 12;
-const ITEM_MASK: u32 = (1 << ITEM_BITS) - 1;
+/// A command has at most 65,536 records.
+const ITEM_BITS: u32 = 16;
+/// These can index more commands than fit in an entry.
+const INDEX_BITS: u32 = 20;
+const BYTES_BITS: u32 = 28;
+/// The largest size that the schedule can hold. No command is that long.
+pub(in crate::events) const EVENT_BYTES_MAX: u32 = (1 << BYTES_BITS) - 1;
 const NANOS_PER_MS: u64 = 1_000_000;

@@ -9,7 +9,8 @@
 //!     for each consumer group: header, members and deliveries
 //! ```
 //!
-//! Schema 2 adds a first row that marks it, and rows for splits and fates before a partition's names.
+//! Schema 2 adds a first row that marks it, rows for transactions after the deleted topics, and rows
+//! for splits, the log state and fates before a partition's names.
 //! A row belongs to the last partition, and to the last source or group, before it. Restoring
 //! rebuilds the agenda from the rows.
 
@@ -26,6 +27,7 @@ use crate::events::backlog::Ready;
 use crate::events::forwarding_dedup::{ForwardDedup, Origin, Received};
 use crate::events::group::{self, Group, GroupRow, GroupRowKey};
 use crate::events::ids::{Named, OlderNames};
+use crate::events::log_state::{LogKey, LogRow, ParticipantKey, ParticipantRow};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::partition::Partition;
 use crate::events::partition::splitting::Splits;
@@ -55,6 +57,8 @@ enum Row {
     Keyed(NameTag, Slot),
     AcknowledgedEarlier(u64),
     Splits(Box<(Splits, OlderNames)>),
+    Log(Box<LogRow>),
+    Transaction(Box<ParticipantRow>),
 }
 
 /// The fields of a partition other than its collections.
@@ -77,6 +81,7 @@ struct Head {
 enum RowKey {
     Head,
     Splits,
+    Log(LogKey),
     Duplicate((NameTag, u64)),
     Keyed((NameTag, u64)),
     AcknowledgedEarlier(u64),
@@ -90,6 +95,8 @@ enum RowKey {
     Group(u32, GroupRowKey),
     /// A deleted topic. These rows use partition number 0, so they come first.
     Closed(u32),
+    /// These rows use partition number 0 too.
+    Transaction(ParticipantKey),
 }
 
 /// Writes one chunk of the rows after `from`. Returns the cursor for the next chunk, if any.
@@ -111,7 +118,12 @@ pub(super) fn read(state: &mut EventsState, slice: &[u8]) -> Result<(), EventsEr
 fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item = ((u32, RowKey), Row)> {
     let (number, place) = after.unwrap_or((NO_PARTITION, RowKey::Head));
     let from = if let RowKey::Closed(id) = place { Bound::Excluded(id) } else { Bound::Unbounded };
-    let closed = (number == NO_PARTITION).then(|| state.closed.range((from, Bound::Unbounded)));
+    let last = if let RowKey::Transaction(last) = place { Some(last) } else { None };
+    let transactions = (number == NO_PARTITION).then(|| state.transactions.saved(last)).into_iter().flatten();
+    let transactions = transactions
+        .map(|(key, row)| ((NO_PARTITION, RowKey::Transaction(key)), Row::Transaction(Box::new(row))));
+    let closed =
+        (number == NO_PARTITION && last.is_none()).then(|| state.closed.range((from, Bound::Unbounded)));
     let closed = closed.into_iter().flatten();
     let closed = closed.map(|(id, op)| ((NO_PARTITION, RowKey::Closed(*id)), Row::Closed(*id, *op)));
     let begun = state.partitions.get(&number).into_iter();
@@ -122,6 +134,7 @@ fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item
     schema
         .into_iter()
         .chain(closed)
+        .chain(transactions)
         .chain(begun)
         .chain(later.flat_map(|(_, partition)| all_rows_of(partition)))
 }
@@ -192,7 +205,7 @@ fn rows_of(partition: &Partition, after: RowKey) -> impl Iterator<Item = ((u32, 
 /// Returns the rows that schema 2 adds to a partition, after `after`.
 fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (RowKey, Row)> {
     let (duplicates, keyed, acknowledged) = match after {
-        RowKey::Head | RowKey::Splits => (Some(None), Some(None), Some(None)),
+        RowKey::Head | RowKey::Splits | RowKey::Log(_) => (Some(None), Some(None), Some(None)),
         RowKey::Duplicate(last) => (Some(Some(last)), Some(None), Some(None)),
         RowKey::Keyed(last) => (None, Some(Some(last)), Some(None)),
         RowKey::AcknowledgedEarlier(last) => (None, None, Some(Some(last))),
@@ -203,8 +216,12 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
     let acknowledged = acknowledged.into_iter().flat_map(|last| partition.acknowledged_earlier.behind(last));
     let splits = (after == RowKey::Head && partition.splits != Splits::default())
         .then(|| (RowKey::Splits, Row::Splits(Box::new((partition.splits.clone(), partition.ids.older)))));
+    let last = if let RowKey::Log(last) = after { Some(last) } else { None };
+    let log =
+        (after <= RowKey::Splits || last.is_some()).then(|| partition.log.saved(last)).into_iter().flatten();
     splits
         .into_iter()
+        .chain(log.map(|(key, row)| (RowKey::Log(key), Row::Log(Box::new(row)))))
         .chain(duplicates.map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, named))))
         .chain(keyed.map(|(id, slot)| (RowKey::Keyed((id, slot.offset)), Row::Keyed(id, slot))))
         .chain(acknowledged.map(|seq| (RowKey::AcknowledgedEarlier(seq), Row::AcknowledgedEarlier(seq))))
@@ -244,6 +261,10 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
         state.closed.insert(id, op);
         return Some(());
     }
+    if let Row::Transaction(row) = row {
+        state.transactions.restore(*row);
+        return Some(());
+    }
     if let Row::Partition(head) = row {
         let Head { number, name, config, next_offset, next_seq, retain_at, id, closes } = *head;
         match closes {
@@ -267,7 +288,13 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
     let last = *last;
     let (partition, agenda) = (state.partitions.get_mut(&last)?, &mut state.agenda);
     match row {
-        Row::Partition(_) | Row::Closed(..) | Row::TracksFates => {}
+        Row::Partition(_) | Row::Closed(..) | Row::TracksFates | Row::Transaction(_) => {}
+        Row::Log(row) => {
+            if let LogRow::Staged(_, event) = &*row {
+                partition.references.add(event.record.stored.op);
+            }
+            partition.log.restore(*row);
+        }
         Row::Duplicate(tag, named) => partition.ids.duplicates.put(tag, named),
         Row::Splits(splits) => (partition.splits, partition.ids.older) = *splits,
         Row::Keyed(id, slot) => partition.ids.keyed.add(id, slot),

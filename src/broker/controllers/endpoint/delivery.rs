@@ -222,6 +222,9 @@ impl Endpoints {
     ) {
         let id = PostId(shared.scheduler.number());
         let own_headers = private_meta::take_headers(&mut event);
+        if attempt.endpoint.topic().is_none() {
+            crate::records::reveal(&mut event);
+        }
         let (Join { partition, membership, .. }, delivery) = (&*attempt.join, &attempt.delivery);
         let sent = match attempt.endpoint.topic() {
             Some(topic) => {

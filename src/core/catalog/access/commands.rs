@@ -7,7 +7,7 @@ use super::error::{AccessError, IDENTITIES_MAX, TOKENS_MAX};
 use super::{AccessState, Identity, JwtIssuer, Token, TokenId};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, CodecError};
-use crate::types::{Hash, Nanos, Timestamp, u64_of};
+use crate::types::{Blob, Hash, Nanos, Timestamp, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`AccessCommand::body`].
 ///
@@ -57,6 +57,8 @@ pub enum AccessCommand {
     RevokeToken(TokenId),
     /// Sets or removes the issuer whose JWTs are accepted.
     SetJwtIssuer(Option<JwtIssuer>),
+    /// Sets the [`Token::scram`] of a token. Does nothing for an unknown one.
+    SetScramKeys(TokenId, Blob),
 }
 
 /// The answer to an [`AccessCommand`]: the token that it has added or revoked, if any. An error is
@@ -97,7 +99,7 @@ impl AccessState {
     fn change(&mut self, command: AccessCommand, now: Timestamp) -> AccessAnswer {
         let token = |hash, identity, lifetime: Option<Nanos>| {
             let expires = lifetime.map(|lifetime| now.after(lifetime));
-            Token { hash, identity, created: now, expires }
+            Token { hash, identity, created: now, expires, scram: Blob::default() }
         };
         match command {
             AccessCommand::Enable { hash } => {
@@ -125,6 +127,15 @@ impl AccessState {
                 return self.add_token(token(hash, name, lifetime), identity);
             }
             AccessCommand::RevokeToken(id) => return Ok(self.revoke(id)),
+            AccessCommand::SetScramKeys(_, keys) if keys.0.len() > 512 => {
+                return Err(AccessError::Invalid("SCRAM keys have at most 512 bytes".into()));
+            }
+            AccessCommand::SetScramKeys(id, keys) => {
+                return Ok(self.tokens.get_mut(&id).map(|token| {
+                    token.scram = keys;
+                    token.clone()
+                }));
+            }
             AccessCommand::SetJwtIssuer(issuer) => {
                 issuer.iter().try_for_each(JwtIssuer::check)?;
                 self.settings.jwt = issuer;

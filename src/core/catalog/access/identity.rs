@@ -86,6 +86,19 @@ impl Identity {
         self.holds(action, group, Pattern::is_all)
     }
 
+    /// Like [`Self::may`], for at least one possible topic.
+    pub fn may_somewhere(&self, action: Action, group: Option<&str>) -> bool {
+        self.holds(action, group, |_| true)
+    }
+
+    /// Returns true if the identity may read a topic as a log, which names no consumer group.
+    pub fn may_fetch(&self, topic: &str) -> bool {
+        let consumes = |right: &Right| {
+            matches!(right.action, Action::Consume | Action::Manage) && right.topics.matches(topic)
+        };
+        self.may(Action::Read, topic, None) || self.rights.iter().any(consumes)
+    }
+
     /// Returns true if the identity has any right on the topic.
     pub fn sees_topic(&self, topic: &str) -> bool {
         self.is_admin || self.rights.iter().any(|right| right.topics.matches(topic))

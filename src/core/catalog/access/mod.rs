@@ -5,7 +5,7 @@
 //!
 //! * Until the first [`AccessCommand`], snapshots are byte for byte those of schema 1.
 //! * Every token belongs to an existing identity.
-//! * The state holds only the hash of a token.
+//! * The state holds only hashes of a token.
 //! * A delayed retry of a token's creation cannot undo its revocation.
 
 mod commands;
@@ -24,7 +24,7 @@ use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::kernel::Schema;
-use crate::types::{Hash, Timestamp};
+use crate::types::{Blob, Hash, Timestamp};
 pub use commands::{ADMIN, AccessAnswer, AccessCommand};
 pub use error::AccessError;
 pub use identity::{Action, Identity, Pattern, Quota, Right};
@@ -64,6 +64,8 @@ pub struct Token {
     pub created: Timestamp,
     /// The time from which it is refused.
     pub expires: Option<Timestamp>,
+    /// The salted keys for SASL SCRAM, as the Kafka front end encodes them. Empty if it has none.
+    pub scram: Blob,
 }
 
 /// The public name of a token: the first 8 bytes of its hash.

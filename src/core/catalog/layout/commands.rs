@@ -1,5 +1,6 @@
-//! The catalog's commands that split partitions and create topics with groups of their own.
+//! The catalog's commands that split partitions, and give topics settings or groups of their own.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -12,7 +13,7 @@ use crate::placement::PlacementError;
 use crate::types::{Protocol, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`LayoutCommand::body`], and its answer is a
-/// `Result<(Topic, Layout), LayoutError>`. Each command is idempotent.
+/// `Result<(Topic, Layout), LayoutError>`. Each command is safe to repeat.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 #[non_exhaustive]
@@ -49,6 +50,28 @@ pub enum LayoutCommand {
         number: u32,
         /// The number of partitions before these splits.
         from: u32,
+    },
+    /// Creates a topic with [`Layout::settings`]. An existing topic is an error.
+    CreateWithSettings {
+        /// Its name.
+        name: String,
+        /// The number of partitions.
+        partitions: u32,
+        /// Its configuration.
+        config: TopicConfig,
+        /// Its settings.
+        settings: BTreeMap<String, String>,
+    },
+    /// Replaces a topic's configuration and settings.
+    Configure {
+        /// The topic's name.
+        name: String,
+        /// The topic's number.
+        number: u32,
+        /// The new configuration, with the revision of the one that it replaces.
+        config: TopicConfig,
+        /// The new settings.
+        settings: BTreeMap<String, String>,
     },
 }
 
@@ -92,6 +115,9 @@ pub enum LayoutError {
         "the keys of the partition at position {0} have been halved {SPLIT_DEPTH_MAX} times, which is the limit; split another"
     )]
     TooDeep(u32),
+    /// The configuration has another revision.
+    #[error("the topic was changed concurrently; try again")]
+    OtherRevision,
 }
 
 impl LayoutCommand {
@@ -132,6 +158,22 @@ impl CatalogState {
                     }
                 }
                 (name, topic, layout)
+            }
+            LayoutCommand::CreateWithSettings { name, partitions, config, settings } => {
+                if let Some(Topic { partitions, .. }) = self.check_new(&name, partitions)? {
+                    return Err(CatalogError::Exists { name, partitions }.into());
+                }
+                let mut layout = Layout { settings, ..Layout::default() };
+                self.route(self.last_number + 1, &mut layout, 0..partitions);
+                return Ok((self.insert_new(name, partitions, config, layout.clone()), layout));
+            }
+            LayoutCommand::Configure { name, number, config, settings } => {
+                let (topic, layout) = self.laid_out(&name, number)?;
+                if config.revision != topic.config.revision {
+                    return Err(LayoutError::OtherRevision);
+                }
+                let config = TopicConfig { revision: config.revision + 1, ..config };
+                (name, Topic { config, ..topic }, Layout { settings, ..layout })
             }
             LayoutCommand::EndSplit { name, number, from } => {
                 let (mut topic, mut layout) = self.laid_out(&name, number)?;

@@ -13,6 +13,7 @@ mod routes;
 mod tests;
 
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -34,6 +35,8 @@ pub struct Layout {
     pub splits: Vec<Split>,
     /// The splits that have begun. Their children do not count as partitions yet.
     pub pending: Vec<Split>,
+    /// The configuration that Kafka clients have given and `TopicConfig` has no field for, by Kafka's keys.
+    pub settings: BTreeMap<String, String>,
 }
 
 /// The split of one partition.
@@ -81,7 +84,7 @@ impl Layout {
     }
 
     /// Returns the number of times that the keys of a partition have been halved.
-    fn depth(&self, position: u32) -> u8 {
+    pub fn depth(&self, position: u32) -> u8 {
         let last = self.splits.iter().rfind(|split| split.parent == position || split.child == position);
         last.map_or(0, |split| split.half.bit + 1)
     }

@@ -3,4 +3,6 @@
 pub(super) mod answer;
 pub(super) mod command;
 pub(super) mod error;
+pub(super) mod log_command;
+pub(super) mod log_view;
 pub(super) mod view;

@@ -28,6 +28,10 @@ impl EventsState {
                 partition.tracks_fates = true;
                 partition.groups.values_mut().for_each(|group| group.records_attempts = true);
                 partition.adopt_duplicates();
+                partition
+                    .backlog
+                    .saved(None)
+                    .for_each(|(seq, ready)| partition.log.times.note(seq, ready.record.due_ms));
             }
         }
     }

@@ -7,6 +7,7 @@ use super::EventStatus;
 use super::activity::Activity;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Source, Stored};
+use crate::events::api::log_view::{LogPage, LogRead};
 use crate::events::api::view::{EventView, EventsQuery, EventsView};
 use crate::events::group::DeliveryAttempt;
 use crate::events::name::EventName;
@@ -60,6 +61,13 @@ pub enum FateQuery {
         /// The events.
         events: Vec<MovedEvent>,
     },
+    /// Reads partitions as logs. As a long poll, it waits until one has grown beyond its read's start.
+    Logs {
+        /// The reads.
+        reads: Vec<LogRead>,
+        /// Once the runs have this size, further reads get none.
+        bytes_max: u32,
+    },
 }
 
 /// The answer to a [`FateQuery`].
@@ -88,6 +96,8 @@ pub enum FateView {
         /// False once the parent has forgotten every message id of a moved key.
         holds_moved_ids: bool,
     },
+    /// One page for each read.
+    Logs(Vec<LogPage>),
 }
 
 /// The events that one partition knows under a name.

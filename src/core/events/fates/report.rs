@@ -27,6 +27,7 @@ impl EventsState {
                 FateView::Cancelled(cancelled.copied().collect())
             }),
             FateQuery::Rows(query) => self.rows(query),
+            FateQuery::Logs { reads, bytes_max } => Some(FateView::Logs(self.read_logs(reads, *bytes_max))),
             FateQuery::MayKnow { topic, source, events } => {
                 self.partition_of(topic).map(|partition| FateView::MayKnow {
                     events: events.iter().map(|event| partition.may_know(source.as_ref(), event)).collect(),
@@ -40,6 +41,9 @@ impl EventsState {
 
     /// Returns true once a long poll with this query has something to report.
     pub fn has_fate_news(&self, query: &FateQuery) -> bool {
+        if let FateQuery::Logs { reads, .. } = query {
+            return reads.iter().any(|read| self.has_log_news(read));
+        }
         let FateQuery::Event { known, .. } = query else { return true };
         !matches!(self.fates(query), FateView::Event(report) if report == *known)
     }

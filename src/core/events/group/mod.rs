@@ -20,6 +20,7 @@ mod members;
 mod outcomes;
 mod saved;
 mod settle;
+mod staged;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

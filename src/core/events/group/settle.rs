@@ -101,7 +101,7 @@ impl Group {
         }
     }
 
-    fn set_late(&mut self, member: MemberId, is_late: bool) {
+    pub(super) fn set_late(&mut self, member: MemberId, is_late: bool) {
         if let Some(known) = self.members.get_mut(&member) {
             known.is_late = is_late;
         }

@@ -124,6 +124,10 @@ pub(in crate::events) struct OlderNames {
 }
 
 impl OlderNames {
+    pub(in crate::events) fn covers(self, offset: u64) -> bool {
+        offset < self.below
+    }
+
     pub(in crate::events) fn is_empty(self) -> bool {
         self.count == 0
     }
@@ -311,6 +315,12 @@ impl Ids {
             return true;
         }
         !config.strict && self.forget_oldest()
+    }
+
+    /// Returns true if `count` more names fit, after the evictions that the topic allows.
+    pub(in crate::events) fn has_room_for(&self, count: u64, config: &TopicConfig) -> bool {
+        let evictable = if config.strict { 0 } else { u64_of(self.ended.len()) };
+        self.len() + count <= config.dedup_ids_max.saturating_add(evictable)
     }
 
     /// Returns the snapshot rows after `after`, in ascending order.

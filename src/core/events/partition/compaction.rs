@@ -15,6 +15,7 @@ use crate::events::api::view::{Held, HeldPlace};
 use crate::events::backlog::Ready;
 use crate::events::partition::Partition;
 use crate::events::schedule::Slot;
+use crate::events::topic::LOG_KEPT_MAX;
 use crate::types::Op;
 
 impl EventsState {
@@ -75,7 +76,12 @@ impl Partition {
         let ready = self.backlog.saved(seq);
         let ready = ready.map(|(seq, ready)| {
             let Ready { record, ended, .. } = ready;
-            (Holder::Ready { seq }, record.stored, record.bytes, ended)
+            (
+                Holder::Ready { seq },
+                record.stored,
+                record.bytes,
+                ended && self.config.kept_max != LOG_KEPT_MAX,
+            )
         });
         recurring.chain(scheduled).chain(ready)
     }
@@ -102,6 +108,7 @@ impl Partition {
         let holders = self.groups_that_hold(seq);
         if let Some(ready) = self.backlog.drop_ended(seq, holders) {
             self.forget(seq, &ready, agenda);
+            self.prune_times(seq);
         }
     }
 }

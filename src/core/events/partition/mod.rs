@@ -1,6 +1,8 @@
 //! One partition of a topic: its message ids, scheduled events, ready events and consumer groups.
 
 pub(super) mod administration;
+mod as_log;
+mod batches;
 pub(super) mod compaction;
 pub(super) mod deletion;
 pub(super) mod expiry;
@@ -9,6 +11,7 @@ pub(super) mod planning;
 pub(super) mod retention;
 mod settlement;
 pub(super) mod splitting;
+mod staging;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -27,13 +30,16 @@ use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::group::{Candidate, Group, GroupKey, Moment};
 use crate::events::ids::{Fate, Ids, Named, PREFETCH_MAX};
 use crate::events::in_place::EventInPlace;
-use crate::events::name::{EventName, NameHash};
+use crate::events::log_state::LogState;
+use crate::events::name::{EventName, NameHash, ordering_hash};
 use crate::events::recurring::Recurring;
 use crate::events::references::References;
 use crate::events::schedule::{self, Record, Schedule, Slot, at_ms};
 use crate::events::status::EventStatus;
-use crate::events::topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, TopicConfig};
-use crate::types::{Hash, Nanos, Timestamp, u64_of};
+use crate::events::topic::{
+    KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, RECORD_META_BYTES_MAX, RECORD_META_KEY, TopicConfig,
+};
+use crate::types::{Nanos, Timestamp, u64_of};
 
 /// A partition. Its consumer groups are numbered in order of creation.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -65,6 +71,7 @@ pub(in crate::events) struct Partition {
     /// Retained events that a group acknowledged before it was deleted or moved.
     pub(in crate::events) acknowledged_earlier: IntervalSet,
     pub(in crate::events) splits: splitting::Splits,
+    pub(in crate::events) log: LogState,
 }
 
 impl Partition {
@@ -93,6 +100,7 @@ impl Partition {
             tracks_fates,
             acknowledged_earlier: IntervalSet::default(),
             splits: splitting::Splits::default(),
+            log: LogState::default(),
         }
     }
 
@@ -127,6 +135,9 @@ impl Partition {
         let known = self.holder_of(name, moment.now).map(|named| named.offset);
         if let Some(offset) = known.filter(|_| !event.allow_duplicate) {
             return Published::Duplicate { offset };
+        }
+        if known.is_none() && self.log.staged_as(name).is_some() {
+            return Published::Refused(Refusal::ID_IS_STAGED);
         }
         if known.is_none() && !self.ids.make_room(&self.config) {
             return Published::Refused(Refusal::TooManyIds { max: self.config.dedup_ids_max });
@@ -443,6 +454,9 @@ impl Partition {
         let record = due.record();
         let expires = self.expiries.remove(&record.offset).map(at_ms);
         let seq = self.backlog.open(due, moment.now, expires);
+        if self.tracks_fates {
+            self.log.times.note(seq, record.due_ms);
+        }
         if let Some(expires) = expires {
             agenda.set(expires, Alarm::Expires { topic: self.number, seq });
         }
@@ -507,7 +521,9 @@ impl Partition {
         if u64_of(event.payload.len()) > u64::from(max) {
             return Some(Refusal::PayloadTooLong { max });
         }
-        (u64_of(event.meta_bytes()) > u64::from(META_BYTES_MAX))
+        let record = event.meta.iter().find(|(key, _)| self.tracks_fates && *key == RECORD_META_KEY);
+        let exempt = record.map_or(0, |(_, value)| value.len().min(RECORD_META_BYTES_MAX));
+        (u64_of(event.meta_bytes() - exempt) > u64::from(META_BYTES_MAX))
             .then_some(Refusal::MetaTooLong { max: META_BYTES_MAX })
     }
 }
@@ -541,9 +557,7 @@ fn key_of(event: &EventInPlace<'_>) -> u64 {
     let EventInPlace { ordering_key, partition_key, message_id, .. } = event;
     let keys = [ordering_key, partition_key, message_id];
     let key = keys.into_iter().find(|key| !key.is_empty());
-    let hash = Hash::of(key.map_or(&[], |key| key.as_bytes()));
-    let (first, _) = hash.as_bytes().split_at(8);
-    first.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+    ordering_hash(key.map_or(&[], |key| key.as_bytes()))
 }
 
 pub(in crate::events) fn check_options(options: &GroupOptions) -> Result<(), EventsError> {

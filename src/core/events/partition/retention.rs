@@ -13,14 +13,19 @@ use crate::events::backlog::Ready;
 use crate::events::bounds::Bounds;
 use crate::events::group::{Ended, Group, Moment};
 use crate::events::ids::PREFETCH_MAX;
+use crate::events::log_state::TIME_PAGE;
 use crate::events::partition::Partition;
 use crate::types::{Timestamp, u64_of};
 
 impl Partition {
     /// Applies the topic's retention to a bounded number of events. Later log entries continue.
     pub(in crate::events) fn apply_retention(&mut self, moment: Moment, agenda: &mut Agenda) {
-        let bounds = Bounds::of(&self.config, moment.now);
-        self.evict(&bounds, EVENTS_AT_ONCE, agenda);
+        let bounds = Bounds { below: Some(self.log.head.floor), ..Bounds::of(&self.config, moment.now) };
+        // A record batch or a truncation can leave more than one log entry removes.
+        if self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE && self.tracks_fates {
+            self.clear_retain_alarm(agenda);
+            agenda.set(*self.retain_at.insert(moment.now.next()), Alarm::Retain { topic: self.number });
+        }
         self.set_retain_alarm(moment, agenda);
     }
 
@@ -42,6 +47,11 @@ impl Partition {
         for some in gone.chunks(PREFETCH_MAX) {
             self.ids.prefetch_fates(some.iter().map(|(_, ready)| ready.record.name));
             some.iter().for_each(|(seq, ready)| self.forget(*seq, ready, agenda));
+        }
+        for neighbours in
+            gone.chunk_by(|(one, _), (next, _)| one + 1 == *next && !next.is_multiple_of(TIME_PAGE))
+        {
+            neighbours.last().into_iter().for_each(|(seq, _)| self.note_evicted(*seq));
         }
         (u64_of(gone.len()), gone.iter().map(|(_, ready)| u64::from(ready.record.bytes)).sum())
     }

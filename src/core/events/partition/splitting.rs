@@ -11,7 +11,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::Published;
 use crate::events::api::command::{Source, Stored};
-use crate::events::api::error::EventsError;
+use crate::events::api::error::{EventsError, Refusal};
 use crate::events::group::Moment;
 use crate::events::in_place::EventInPlace;
 use crate::events::name::NameHash;
@@ -76,6 +76,12 @@ impl Partition {
         let (window, older) = (self.config.dedup_window, self.ids.older);
         // A restore adds ids to a parent that has none at first, so the window must pass too.
         self.splits.holds_moved_since.take_if(|since| older.is_empty() && moment.now.since(*since) >= window);
+        if self.log.staged_count() > 0
+            && self.log.staged_as(name).is_some()
+            && self.holder_of(name, moment.now).is_none()
+        {
+            return Published::Refused(Refusal::ID_IS_STAGED);
+        }
         if !self.has_moved(event) {
             return self.publish((event, name), stored, moment, agenda);
         }
@@ -103,7 +109,7 @@ impl Partition {
 
     /// Returns false once the partition has forgotten every id of a moved key.
     pub(in crate::events) fn holds_moved_ids(&self) -> bool {
-        self.splits.holds_moved_since.is_some()
+        self.splits.holds_moved_since.is_some() || self.log.staged_count() > 0
     }
 
     /// Returns false if a command with this event would certainly be answered with "moved".
@@ -111,6 +117,6 @@ impl Partition {
         let has_arrived = source.zip(event.grant).is_some_and(|(source, grant)| {
             self.sources.values().any(|known| known.from.source == *source && known.may_know(grant))
         });
-        has_arrived || self.ids.get(event.name).is_some()
+        has_arrived || self.ids.get(event.name).is_some() || self.log.staged_as(event.name).is_some()
     }
 }

@@ -1,6 +1,9 @@
 //! Converts the records of a backup between the broker's types and backup format 1.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::catalog::Endpoint;
+use chronon_core::codec;
 use chronon_core::events::Expires;
 
 use super::backup_statuses::{read_ending, read_name, write_ending, write_name};
@@ -74,6 +77,10 @@ pub(crate) fn write(record: BackupRecord) -> What {
             What::PausedRecurring(RecurringRequest { topic, name })
         }
         BackupRecord::Event(event) => What::Event(write_event(event)),
+        BackupRecord::Kafka(record) => What::PausedGroup(GroupRequest {
+            topic: KAFKA_MARK.to_owned(),
+            consumer_group: BASE64.encode(codec::encode(&record)),
+        }),
         BackupRecord::Ids { topic, partition_id, ids } => {
             let names = ids.iter().map(|(past, status)| write_name(past, *status)).collect();
             What::Names(BackedUpNames { topic, partition_id, names })
@@ -96,6 +103,14 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
             BackupRecord::PausedTopic(PauseTopic { topic, pauses: true })
         }
         What::Group(group) => BackupRecord::Group(groups::create_call(group)),
+        What::PausedGroup(GroupRequest { topic, consumer_group }) if topic == KAFKA_MARK => {
+            let record = BASE64.decode(consumer_group).ok().and_then(|bytes| codec::decode(&bytes).ok());
+            BackupRecord::Kafka(record.ok_or_else(|| {
+                Refused::Invalid(
+                    "the backup has Kafka state that this version cannot read; use a newer one".to_owned(),
+                )
+            })?)
+        }
         What::PausedGroup(GroupRequest { topic, consumer_group: group }) => {
             BackupRecord::PausedGroup(PauseGroup { topic, group, pauses: true })
         }
@@ -153,6 +168,9 @@ const FNV_MARK: i64 = -1;
 /// Marks a split, for which the format has no record. An earlier release, which would misplace the
 /// topic's keys, stops at it because the topic exists.
 const SPLIT_MARK: i64 = -2;
+/// Likewise, the topic of a record whose group is a `KafkaRecord` in base64. No topic has this name, so
+/// an earlier release stops at it.
+const KAFKA_MARK: &str = "";
 /// The size of the records in one call of a restore, unless a single one is larger.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 /// The memory of a decoded record beside its encoded size.

@@ -1,0 +1,224 @@
+//! Kafka's topic settings: their defaults, their validation, and their relation to `TopicConfig`.
+
+use std::collections::BTreeMap;
+
+use chronon_core::codec::wire::EncodeDerive as Encode;
+use chronon_core::events::{LOG_KEPT_MAX, TopicConfig};
+use chronon_core::types::Nanos;
+
+use super::topics::KnownTopic;
+
+/// One setting of a topic.
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct LogSetting {
+    pub key: String,
+    pub value: String,
+    pub is_default: bool,
+    /// False for a key about Kafka's files or replication, which is stored because tools always send it.
+    pub has_effect: bool,
+}
+
+/// A topic's configuration, and the settings that it has no field for.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct LogSettings {
+    pub config: TopicConfig,
+    pub stored: BTreeMap<String, String>,
+}
+
+enum Kind {
+    AtLeast(i64),
+    OneOf(&'static [&'static str]),
+    Policy,
+    Ratio,
+}
+
+impl LogSettings {
+    pub fn of(topic: &KnownTopic) -> Self {
+        Self { config: topic.topic.config.clone(), stored: topic.layout.settings.clone() }
+    }
+
+    /// Returns the defaults of a new log, with the other limits of `base`.
+    pub fn new_log(base: &TopicConfig) -> Self {
+        let config = TopicConfig {
+            kept_max: LOG_KEPT_MAX,
+            retain_age: Some(WEEK),
+            retain_bytes: None,
+            ..base.clone()
+        };
+        Self { config, stored: BTreeMap::new() }
+    }
+
+    /// Lists every key.
+    pub fn described(&self) -> Vec<LogSetting> {
+        let describe = |(index, (key, ..)): (usize, &(&str, &str, Kind))| {
+            let value = self.get(key);
+            let is_default = !self.stored.contains_key(*key) && value == self.default_of(key);
+            LogSetting { key: (*key).to_owned(), value, is_default, has_effect: index < EFFECTIVE_KEYS }
+        };
+        KEYS.iter().enumerate().map(describe).collect()
+    }
+
+    /// Returns the settings after some changes, or the reason why one is invalid.
+    pub(crate) fn changed(
+        &self,
+        changes: &[(String, Option<String>)],
+        replaces: bool,
+    ) -> Result<Self, String> {
+        let kept = self.described().into_iter().filter(|setting| !replaces && !setting.is_default);
+        let mut next =
+            Self { config: self.config.clone(), stored: kept.map(|of| (of.key, of.value)).collect() };
+        for (key, value) in changes {
+            let known = KEYS.iter().find(|(known, ..)| known == key);
+            let (.., kind) = known.ok_or_else(|| format!("Unknown topic config name: {key:.100}"))?;
+            match value {
+                Some(value) => next.stored.insert(
+                    key.clone(),
+                    kind.check(value).map_err(|allowed| {
+                        format!("Invalid value {value:.100} for configuration {key}: it must be {allowed}")
+                    })?,
+                ),
+                None => next.stored.remove(key),
+            };
+        }
+        let limit = |key| next.given(key).parse::<u64>().ok().filter(|_| next.has_policy("delete"));
+        let (age, bytes) = (limit(AGE).map(|ms| Nanos::from_millis(1).times(ms)), limit(BYTES));
+        (next.config.retain_age, next.config.retain_bytes) = (age, bytes);
+        if next.is_compacted() {
+            // Otherwise native consumers would remove the last value of a key.
+            next.config.kept_max = LOG_KEPT_MAX;
+        }
+        Ok(next)
+    }
+
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.has_policy("compact")
+    }
+
+    /// Returns a setting that is a number from 0 on.
+    pub(crate) fn number(&self, key: &str) -> u64 {
+        self.given(key).parse().unwrap_or_default()
+    }
+
+    /// Returns `min.cleanable.dirty.ratio` in thousandths.
+    pub(crate) fn dirty_permille(&self) -> u64 {
+        permille(self.given("min.cleanable.dirty.ratio")).unwrap_or_default()
+    }
+
+    /// Returns the value in force. `chronon topic alter` may have changed the retention.
+    fn get(&self, key: &str) -> String {
+        let limit = match key {
+            AGE => self.config.retain_age.map(|age| age.as_nanos() / 1_000_000),
+            BYTES => self.config.retain_bytes,
+            _ => return self.given(key).to_owned(),
+        };
+        let unlimited = if self.has_policy("delete") { "-1" } else { self.given(key) };
+        limit.map_or(unlimited.to_owned(), |limit| limit.to_string())
+    }
+
+    fn given(&self, key: &str) -> &str {
+        self.stored.get(key).map_or_else(|| self.default_of(key), String::as_str)
+    }
+
+    fn default_of(&self, key: &str) -> &'static str {
+        if key == AGE && self.config.kept_max != LOG_KEPT_MAX {
+            return "-1";
+        }
+        KEYS.iter().find(|(known, ..)| *known == key).map_or("", |(_, default, _)| default)
+    }
+
+    fn has_policy(&self, word: &str) -> bool {
+        self.given("cleanup.policy").contains(word)
+    }
+}
+
+impl Kind {
+    /// Returns a value in its stored form, or describes the valid ones.
+    fn check(&self, value: &str) -> Result<String, String> {
+        let value = value.trim();
+        let (is_valid, allowed) = match self {
+            Self::AtLeast(least) => (
+                value.parse().is_ok_and(|number: i64| number >= *least),
+                format!("a whole number, at least {least}"),
+            ),
+            Self::OneOf(words) => {
+                (words.iter().any(|word| word.eq_ignore_ascii_case(value)), words.join(" or "))
+            }
+            Self::Policy => (
+                value.split(',').all(|word| ["compact", "delete"].contains(&word.trim())),
+                "compact, delete or both".to_owned(),
+            ),
+            Self::Ratio => (permille(value).is_some(), "a decimal from 0 to 1".to_owned()),
+        };
+        if is_valid && value.len() <= VALUE_BYTES_MAX { Ok(value.replace(' ', "")) } else { Err(allowed) }
+    }
+}
+
+fn permille(ratio: &str) -> Option<u64> {
+    let ratio = ratio.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio))?;
+    format!("{ratio:.3}").replace('.', "").parse().ok()
+}
+
+const AGE: &str = "retention.ms";
+const BYTES: &str = "retention.bytes";
+const WEEK: Nanos = Nanos::from_secs(7 * 24 * 3600);
+const VALUE_BYTES_MAX: usize = 32;
+const NEVER: &str = "9223372036854775807";
+/// The first keys of the table have an effect.
+const EFFECTIVE_KEYS: usize = 9;
+/// Each key with its default.
+const KEYS: &[(&str, &str, Kind)] = &[
+    ("cleanup.policy", "delete", Kind::Policy),
+    (AGE, "604800000", Kind::AtLeast(-1)),
+    (BYTES, "-1", Kind::AtLeast(-1)),
+    ("delete.retention.ms", "86400000", Kind::AtLeast(0)),
+    ("min.compaction.lag.ms", "0", Kind::AtLeast(0)),
+    ("max.compaction.lag.ms", NEVER, Kind::AtLeast(1)),
+    ("min.cleanable.dirty.ratio", "0.5", Kind::Ratio),
+    ("max.message.bytes", "1048588", Kind::AtLeast(0)),
+    ("message.timestamp.type", "CreateTime", Kind::OneOf(&["CreateTime"])),
+    (
+        "compression.type",
+        "producer",
+        Kind::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+    ),
+    ("file.delete.delay.ms", "60000", Kind::AtLeast(0)),
+    ("flush.messages", NEVER, Kind::AtLeast(1)),
+    ("flush.ms", NEVER, Kind::AtLeast(0)),
+    ("index.interval.bytes", "4096", Kind::AtLeast(0)),
+    ("min.insync.replicas", "1", Kind::AtLeast(1)),
+    ("preallocate", "false", Kind::OneOf(&["true", "false"])),
+    ("segment.bytes", "1073741824", Kind::AtLeast(14)),
+    ("segment.index.bytes", "10485760", Kind::AtLeast(4)),
+    ("segment.jitter.ms", "0", Kind::AtLeast(0)),
+    ("segment.ms", "604800000", Kind::AtLeast(1)),
+    ("unclean.leader.election.enable", "false", Kind::OneOf(&["true", "false"])),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(before: &LogSettings, key: &str, value: &str) -> Result<LogSettings, String> {
+        before.changed(&[(key.to_owned(), Some(value.to_owned()))], false)
+    }
+
+    #[test]
+    fn retention_applies_only_under_the_delete_policy() {
+        let short = set(&LogSettings::new_log(&TopicConfig::default()), AGE, " 5 ").unwrap();
+        let compacted = set(&short, "cleanup.policy", "compact").unwrap();
+        let both = set(&compacted, "cleanup.policy", "compact, delete").unwrap();
+        assert_eq!(
+            (compacted.config.retain_age, both.config.retain_age),
+            (None, Some(Nanos::from_millis(5)))
+        );
+        assert_eq!(both.changed(&[], true).unwrap().config.retain_age, Some(WEEK));
+        assert!(set(&short, AGE, "1h").is_err() && set(&short, "retention", "1").is_err());
+    }
+
+    #[test]
+    fn a_native_topic_gains_no_retention_from_other_changes() {
+        let native = LogSettings { config: TopicConfig::default(), stored: BTreeMap::new() };
+        assert_eq!(set(&native, "segment.ms", "5").unwrap().changed(&[], true), Ok(native));
+    }
+}

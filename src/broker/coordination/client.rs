@@ -1,0 +1,90 @@
+//! Sends commands and queries to the coordinator.
+
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::coordinator::{
+    Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Summary,
+    TransactionKey, TransactionStep, TransactionView,
+};
+use chronon_core::node::Freshness;
+use chronon_core::types::Blob;
+
+use crate::access::Viewer;
+use crate::api::{Refused, Verdict};
+use crate::operations::access::activate_for;
+use crate::task::{Catch, Context, Step, refused};
+
+/// Activates the catalog's schema 2, unless that is known to be active.
+pub(crate) fn activate(cx: &mut Context<'_>) -> Step<()> {
+    if cx.once(|shared| shared.access.is_active)? {
+        return Ok(());
+    }
+    // The obstacle is a node that is down or old, so the client should try again.
+    let activated = activate_for(cx, "use Kafka clients or transactions").catch()?;
+    Ok(activated.map_err(|error| Refused::Unavailable(error.to_string()))?)
+}
+
+pub(crate) fn execute(cx: &mut Context<'_>, command: &CoordinatorCommand) -> Step<Coordinated> {
+    activate(cx)?;
+    let executed = cx.execute(cx.placement().catalog, || Blob::from(command.body()))?;
+    Ok(executed.map_err(|failure| refused(&failure))?.1)
+}
+
+pub(super) fn ask(cx: &mut Context<'_>, freshness: Freshness, query: &CoordinatorQuery) -> Step<Coordinated> {
+    let (_, answer) = cx.query(
+        (cx.placement().catalog, freshness),
+        || BuiltinQuery::coordinator(query),
+        |view| view.coordinator().ok_or_else(|| Refused::unexpected(&view)),
+    )?;
+    Ok(answer)
+}
+
+pub(crate) fn summary(cx: &mut Context<'_>, freshness: Freshness) -> Step<Summary> {
+    match ask(cx, freshness, &CoordinatorQuery::Summary)? {
+        Ok(CoordinatorAnswer::Summary(summary)) => Ok(summary),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+/// Takes a step of a transaction, and returns the transaction as it is afterwards.
+pub(super) fn take_step(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    key: &TransactionKey,
+    step: TransactionStep,
+) -> Step<Verdict<TransactionView>> {
+    let caller = viewer.caller().map(|(name, identity)| (name.clone(), identity.is_admin));
+    unwrap_answer!(
+        execute(cx, &CoordinatorCommand::Transaction { key: key.clone(), caller, step })?,
+        Transaction
+    )
+}
+
+/// Reads a transaction of the caller.
+pub(super) fn transaction(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    key: &TransactionKey,
+) -> Step<Verdict<TransactionView>> {
+    let found: Step<_> = unwrap_answer!(
+        ask(cx, Freshness::Linearizable, &CoordinatorQuery::Transaction(key.clone()))?,
+        Transaction
+    );
+    Ok(found?.and_then(|view: TransactionView| match (viewer.caller(), &view.owner) {
+        (Some((name, identity)), Some(owner)) if name != owner && !identity.is_admin => {
+            Err(CoordinatorError::OtherOwner)
+        }
+        _ => Ok(view),
+    }))
+}
+
+/// Unwraps one variant of the coordinator's answer, and keeps a refusal as a value.
+macro_rules! unwrap_answer {
+    ($answer:expr, $variant:ident) => {
+        match $answer {
+            Ok(CoordinatorAnswer::$variant(value)) => Ok(Ok(value)),
+            Ok(other) => Err(Refused::unexpected(&other).into()),
+            Err(error) => Ok(Err(error)),
+        }
+    };
+}
+pub(super) use unwrap_answer;

@@ -1,0 +1,160 @@
+//! Serves the calls about Kafka groups.
+//!
+//! Rights name a topic and a group, but a Kafka group's name is global. A caller therefore needs its right
+//! for every topic that the group uses. Heartbeats are protected by their random member ids.
+
+use std::collections::BTreeMap;
+
+use chronon_core::catalog::access::Action;
+use chronon_core::coordinator::{
+    Assigned, Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery,
+    Generation, GroupStep, KafkaGroup,
+};
+use chronon_core::node::Freshness;
+
+use super::client::{ask, execute, unwrap_answer};
+use crate::access::Viewer;
+use crate::api::{
+    CommitOffsets, DeleteKafkaGroup, DescribeKafkaGroup, JoinKafkaGroup, KafkaGroupState, KafkaHeartbeat,
+    LeaveKafkaGroup, Refused, SyncKafkaGroup, Verdict,
+};
+use crate::task::{Context, Next, Step};
+use crate::topics;
+use crate::units::nanos;
+
+pub(crate) fn join(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    JoinKafkaGroup { group, join }: &JoinKafkaGroup,
+) -> Step<Verdict<Generation>> {
+    authorize(cx, viewer, Action::Consume, group)?;
+    let prefix = join.member.instance.as_ref().unwrap_or(&join.client_id);
+    let new_id = format!("{prefix:.50}-{:032x}", cx.once(|shared| shared.scheduler.random_id())?);
+    unwrap_answer!(step(cx, group, GroupStep::Join(join.clone(), new_id))?, Joined)
+}
+
+pub(crate) fn sync(cx: &mut Context<'_>, viewer: &Viewer, call: &SyncKafkaGroup) -> Step<Verdict<Assigned>> {
+    authorize(cx, viewer, Action::Consume, &call.group)?;
+    unwrap_answer!(
+        step(cx, &call.group, GroupStep::Sync(call.member.clone(), call.assignments.clone()))?,
+        Synced
+    )
+}
+
+pub(crate) fn heartbeat(cx: &mut Context<'_>, call: &KafkaHeartbeat) -> Step<Verdict<()>> {
+    Ok(step(cx, &call.group, GroupStep::Heartbeat(call.member.clone()))?.map(drop))
+}
+
+pub(crate) fn leave(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    call: &LeaveKafkaGroup,
+) -> Step<Verdict<Vec<Verdict<()>>>> {
+    authorize(cx, viewer, Action::Consume, &call.group)?;
+    unwrap_answer!(step(cx, &call.group, GroupStep::Leave(call.members.clone()))?, Each)
+}
+
+pub(crate) fn commit(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    call: &CommitOffsets,
+) -> Step<Verdict<Vec<Verdict<()>>>> {
+    authorize(cx, viewer, Action::Consume, &call.group)?;
+    unwrap_answer!(step(cx, &call.group, GroupStep::Commit(call.member.clone(), call.offsets.clone()))?, Each)
+}
+
+pub(crate) fn delete(cx: &mut Context<'_>, viewer: &Viewer, call: &DeleteKafkaGroup) -> Step<Verdict<()>> {
+    authorize(cx, viewer, Action::Manage, &call.group)?;
+    if find(cx, &call.group)?.is_none() {
+        return Ok(Err(CoordinatorError::UnknownGroup));
+    }
+    Ok(step(cx, &call.group, GroupStep::Delete)?.map(drop))
+}
+
+pub(crate) fn describe(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    call: &DescribeKafkaGroup,
+) -> Step<Option<KafkaGroupState>> {
+    let Some(group) = find(cx, &call.group)? else { return Ok(None) };
+    if !sees(viewer, &group) {
+        return Err(denied(Action::Read, &call.group).into());
+    }
+    let names: Vec<&String> = group.topics.iter().filter(|_| call.with_bounds).collect();
+    let bounds = cx.each(&names, |cx, name| {
+        let partitions =
+            topics::find(cx, name)?.map(|topic| cx.placement().partitions(&topic)).unwrap_or_default();
+        let reads: Vec<_> = partitions.iter().map(|of| (of.group, topics::log_read(of, 0, 0))).collect();
+        let pages = (0..).zip(topics::read_logs(cx, &reads, 0)?);
+        pages
+            .map(|(position, page)| {
+                Ok((((*name).clone(), position), page.map(|page| (page.start, page.end))?))
+            })
+            .collect::<Step<Vec<_>>>()
+    })?;
+    Ok(Some(KafkaGroupState { bounds: BTreeMap::from_iter(bounds.concat()), group }))
+}
+
+pub(crate) fn list(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<KafkaGroup>> {
+    let (_, all) = cx.collect(String::new(), |cx, after, all| {
+        let page = match ask(cx, Freshness::Linearizable, &CoordinatorQuery::GroupsAfter(after.clone()))? {
+            Ok(CoordinatorAnswer::Groups(page)) => page,
+            other => return Err(Refused::unexpected(&other).into()),
+        };
+        let Some(last) = page.last() else { return Ok(Next::Done) };
+        after.clone_from(&last.name);
+        all.extend(page.into_iter().filter(|group| sees(viewer, group)));
+        Ok(Next::Again)
+    })?;
+    Ok(all.to_vec())
+}
+
+pub(super) fn authorize(cx: &mut Context<'_>, viewer: &Viewer, action: Action, name: &str) -> Step<()> {
+    let Some((_, identity)) = viewer.caller().filter(|(_, of)| !of.may_everywhere(action, Some(name))) else {
+        return Ok(());
+    };
+    let topics = cx.scope(|cx| Ok(find(cx, name)?.unwrap_or_default().topics))?;
+    if topics.iter().all(|topic| identity.may(action, topic, Some(name))) {
+        Ok(())
+    } else {
+        Err(denied(action, name).into())
+    }
+}
+
+/// Takes a step, and waits for the other members if it has to.
+fn step(cx: &mut Context<'_>, group: &str, step: GroupStep) -> Step<Coordinated> {
+    let answer = execute(cx, &CoordinatorCommand::Group(group.to_owned(), step))?;
+    let patience = nanos(cx.config().timeouts.long_poll);
+    // Long polls alternate with linearizable reads, so that a replica that is cut off ends the wait.
+    let (answer, _) = cx.repeat((answer, true), |cx, (answer, polls)| {
+        let Ok(CoordinatorAnswer::Waiting(ticket)) = &*answer else { return Ok(Next::Done) };
+        let freshness = if *polls { Freshness::Awaited { patience } } else { Freshness::Linearizable };
+        (*answer, *polls) = (ask(cx, freshness, &CoordinatorQuery::Resume(ticket.clone()))?, !*polls);
+        Ok(Next::Again)
+    })?;
+    Ok(answer)
+}
+
+fn find(cx: &mut Context<'_>, name: &str) -> Step<Option<KafkaGroup>> {
+    match ask(cx, Freshness::Linearizable, &CoordinatorQuery::Group(name.to_owned()))? {
+        Ok(CoordinatorAnswer::Group(group)) => Ok(Some(group)),
+        Err(CoordinatorError::UnknownGroup) => Ok(None),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+fn sees(viewer: &Viewer, group: &KafkaGroup) -> bool {
+    let sees_name = viewer.caller().is_none_or(|(_, identity)| {
+        [Action::Consume, Action::Read]
+            .into_iter()
+            .any(|action| identity.may_somewhere(action, Some(&group.name)))
+    });
+    sees_name && group.topics.iter().all(|topic| viewer.sees_group(topic, &group.name))
+}
+
+fn denied(action: Action, group: &str) -> Refused {
+    Refused::Denied(format!(
+        "the caller lacks the right `{}` on a topic of Kafka group {group:.255}",
+        action.word()
+    ))
+}

@@ -1,0 +1,11 @@
+//! Procedures that call the catalog's coordinator: Kafka groups, and the transactions of all front ends.
+
+mod client;
+pub(crate) mod groups;
+pub(crate) mod producers;
+mod resolution;
+mod staging;
+pub(crate) mod transactions;
+
+pub(crate) use client::{activate, execute, summary};
+pub(crate) use resolution::resolve_pending;

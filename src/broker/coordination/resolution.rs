@@ -1,0 +1,54 @@
+//! Tells groups the coordinator's decisions. Every step is idempotent, so any broker may take them.
+
+use chronon_core::coordinator::{
+    CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, Decisions, TransactionView,
+};
+use chronon_core::events::{LogAnswer, LogCommand};
+use chronon_core::node::Freshness;
+use chronon_core::types::Blob;
+
+use super::client::{ask, execute};
+use crate::api::Refused;
+use crate::task::{Catch, Context, Step, refused};
+
+/// Completes a transaction, if it is decided.
+pub(super) fn complete(cx: &mut Context<'_>, view: &TransactionView) -> Step<()> {
+    let Some(decisions) = &view.decisions else { return Ok(()) };
+    let is_listed = |group| {
+        decisions.groups.get(group).and_then(|all| all.last()).is_some_and(|last| last.0 == view.number)
+    };
+    // Any other error would tell the client that the decision was not made.
+    let why = match resolve(cx, decisions).catch()? {
+        Ok(()) if view.groups.iter().all(is_listed) => return Ok(()),
+        Ok(()) => "earlier decisions come first".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Refused::Unavailable(format!("the transaction is decided, and the cluster will finish it: {why}"))
+        .into())
+}
+
+/// Completes all decided transactions. Returns false if there were none.
+pub(crate) fn resolve_pending(cx: &mut Context<'_>) -> Step<bool> {
+    match ask(cx, Freshness::Stale, &CoordinatorQuery::Decided)? {
+        Ok(CoordinatorAnswer::Decided(Some(decisions))) => resolve(cx, &decisions).map(|()| true),
+        Ok(CoordinatorAnswer::Decided(None)) => Ok(false),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+/// A group that is unavailable holds up only its own transactions.
+fn resolve(cx: &mut Context<'_>, Decisions { floor, groups, .. }: &Decisions) -> Step<()> {
+    let groups: Vec<_> = groups.iter().collect();
+    let results = cx.try_execute_each::<_, LogAnswer>(&groups, |(group, decisions)| {
+        (**group, Blob::from(LogCommand::Resolve { decisions: decisions.to_vec(), floor: *floor }.body()))
+    })?;
+    let applied = groups.iter().zip(results.iter()).filter(|(_, result)| result.is_ok());
+    let applied = applied
+        .map(|((group, decisions), _)| (**group, decisions.iter().map(|(number, _)| *number).collect()));
+    execute(cx, &CoordinatorCommand::Resolved(applied.collect()))?
+        .map_err(|error| Refused::unexpected(&error))?;
+    results
+        .iter()
+        .find_map(|result| result.as_ref().err())
+        .map_or(Ok(()), |failure| Err(refused(failure).into()))
+}

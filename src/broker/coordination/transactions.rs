@@ -1,0 +1,136 @@
+//! Serves native transactions: those of one call, and named ones.
+
+use std::collections::BTreeSet;
+
+use chronon_core::coordinator::{CoordinatorError, Phase, TransactionKey, TransactionStep, TransactionView};
+use chronon_core::events::{LogAnswer, LogCommand};
+use chronon_core::types::{Blob, GroupId};
+
+use super::client::{take_step, transaction};
+use super::resolution::complete;
+use super::staging::{self, Share};
+use crate::access::Viewer;
+use crate::api::{BeginTransaction, EndTransaction, Refused, Stage, Staged, Transact, TransactionEnd};
+use crate::task::{Catch, Context, Step, refused};
+use crate::units::nanos;
+
+/// A transaction and its caller.
+struct Handle<'a>(&'a Viewer, TransactionKey);
+
+pub(crate) fn transact(cx: &mut Context<'_>, viewer: &Viewer, work: &Transact) -> Step<Staged> {
+    let shares = staging::divide(cx, work)?;
+    if let Some(staged) = cx.scope(|cx| staging::apply_at_once(cx, work, &shares))? {
+        return Ok(staged);
+    }
+    let own = Handle(viewer, TransactionKey::Unnamed(cx.once(|shared| shared.scheduler.random_id())?));
+    let view = own.step(
+        cx,
+        TransactionStep::Begin(nanos(cx.config().timeouts.request * 2), staging::groups(&shares)),
+    )?;
+    let staged = cx.scope(|cx| own.stage(cx, &view, work, &shares)).catch()?;
+    if !staged.as_ref().is_ok_and(Staged::is_accepted) {
+        // Its timeout would abort it too.
+        cx.attempt("abort a transaction", |cx| own.step(cx, TransactionStep::Abort(view.number)))?;
+        return Ok(staged.map_err(|error| not_committed(&error))?);
+    }
+    // Only this call stages, and it has seen every result, so no group needs to be sealed.
+    let decided = take_step(cx, viewer, &own.1, TransactionStep::Commit(view.number, None))?;
+    complete(cx, &decided.map_err(|error| not_committed(&error))?)?;
+    Ok(staged?)
+}
+
+pub(crate) fn begin(cx: &mut Context<'_>, viewer: &Viewer, call: &BeginTransaction) -> Step<()> {
+    Handle::named(viewer, &call.id).step(cx, TransactionStep::Begin(call.timeout, BTreeSet::new())).map(drop)
+}
+
+pub(crate) fn stage(cx: &mut Context<'_>, viewer: &Viewer, Stage { id, work }: &Stage) -> Step<Staged> {
+    let own = Handle::named(viewer, id);
+    let mut view = own.read(cx)?;
+    let shares = staging::divide(cx, work)?;
+    let groups = staging::groups(&shares);
+    if view.phase != Phase::Open || !groups.is_subset(&view.groups) {
+        view = own.step(cx, TransactionStep::Enrol(groups))?;
+    }
+    own.stage(cx, &view, work, &shares)
+}
+
+pub(crate) fn end(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    EndTransaction { id, end }: &EndTransaction,
+) -> Step<()> {
+    let own = Handle::named(viewer, id);
+    let TransactionView { number, phase, groups, .. } = own.read(cx)?;
+    if phase == Phase::Open && *end != TransactionEnd::Abort && !seal(cx, number, &groups)? {
+        own.step(cx, TransactionStep::Abort(number))?;
+        let why =
+            "the transaction has been aborted, because one of its events or acknowledgements was refused";
+        return Err(Refused::Invalid(why.to_owned()).into());
+    }
+    let step = match end {
+        TransactionEnd::Prepare => TransactionStep::Prepare(number, groups),
+        TransactionEnd::Commit => TransactionStep::Commit(number, Some(groups)),
+        TransactionEnd::Abort => TransactionStep::Abort(number),
+    };
+    own.step(cx, step).map(drop)
+}
+
+/// Stops all staging. Returns false if a group has refused something.
+fn seal(cx: &mut Context<'_>, number: u64, groups: &BTreeSet<GroupId>) -> Step<bool> {
+    let answers = cx.execute_each(&Vec::from_iter(groups), |group| {
+        (**group, Blob::from(LogCommand::Seal(number).body()))
+    })?;
+    let answers = answers
+        .iter()
+        .cloned()
+        .collect::<Result<Vec<LogAnswer>, _>>()
+        .map_err(|failure| refused(&failure))?;
+    Ok(!answers.contains(&LogAnswer::Sealed(false)))
+}
+
+impl<'a> Handle<'a> {
+    fn named(viewer: &'a Viewer, id: &str) -> Self {
+        Self(viewer, TransactionKey::Named(id.to_owned()))
+    }
+
+    fn read(&self, cx: &mut Context<'_>) -> Step<TransactionView> {
+        Ok(transaction(cx, self.0, &self.1)?.map_err(|error| for_client(&error))?)
+    }
+
+    fn step(&self, cx: &mut Context<'_>, step: TransactionStep) -> Step<TransactionView> {
+        let view = take_step(cx, self.0, &self.1, step)?.map_err(|error| for_client(&error))?;
+        complete(cx, &view).map(|()| view)
+    }
+
+    fn stage(
+        &self,
+        cx: &mut Context<'_>,
+        view: &TransactionView,
+        work: &Transact,
+        shares: &[Share],
+    ) -> Step<Staged> {
+        let enrol = |cx: &mut Context<'_>, group| {
+            if !view.groups.contains(&group) {
+                self.step(cx, TransactionStep::Enrol(BTreeSet::from([group])))?;
+            }
+            Ok(())
+        };
+        staging::stage(cx, (view.number, &enrol), work, shares)
+    }
+}
+
+fn for_client(error: &CoordinatorError) -> Refused {
+    let kind = match error {
+        CoordinatorError::UnknownTransaction => Refused::NotFound,
+        CoordinatorError::OtherOwner => Refused::Denied,
+        CoordinatorError::Full | CoordinatorError::Concurrent => Refused::Overloaded,
+        _ => Refused::Invalid,
+    };
+    kind(error.to_string())
+}
+
+fn not_committed(cause: &impl std::fmt::Display) -> Refused {
+    Refused::Unavailable(format!(
+        "the transaction was not committed, and its deliveries will come again: {cause}"
+    ))
+}

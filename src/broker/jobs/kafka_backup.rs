@@ -1,0 +1,132 @@
+//! The part of backups and restores that concerns Kafka clients: settings, offsets and committed offsets.
+//!
+//! Committed offsets are read before the events and restored after them. A restored group may therefore
+//! read a record again, but skips none.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronon_core::coordinator::MemberRef;
+use chronon_core::events::{EventStatus, LOG_KEPT_MAX, LogCommand, NewEvent, PlacedEvent, RestoredEvent};
+
+use crate::access::Viewer;
+use crate::api::{
+    CommitOffsets, ConfigureLog, DescribeKafkaGroup, KafkaRecord, KnownTopic, Partition, Refused,
+    RestoreProgress, TruncateLog,
+};
+use crate::coordination::groups;
+use crate::logs::admin;
+use crate::task::{Context, Step};
+use crate::{records, topics};
+
+/// Returns the committed offsets in some topics.
+pub(super) fn committed_offsets(
+    cx: &mut Context<'_>,
+    topics: &[Arc<KnownTopic>],
+) -> Step<Arc<Vec<KafkaRecord>>> {
+    if cx.config().assumes_no_coordinator {
+        return Ok(Arc::default());
+    }
+    cx.scope(|cx| {
+        let all = cx.scope(|cx| groups::list(cx, &Viewer::default()).map(Arc::new))?;
+        let records = cx.each(&all, |cx, group| {
+            let call = DescribeKafkaGroup { group: group.name.clone(), with_bounds: false };
+            let mut offsets = Vec::from_iter(
+                groups::describe(cx, &Viewer::default(), &call)?.into_iter().flat_map(|of| of.group.offsets),
+            );
+            offsets.retain(|((name, at), _)| {
+                topics.iter().any(|known| known.name == *name && *at < known.topic.partitions)
+            });
+            Ok((!offsets.is_empty()).then_some(KafkaRecord::Offsets { group: call.group, offsets }))
+        })?;
+        Ok(Arc::new(records.iter().flatten().cloned().collect()))
+    })
+}
+
+/// Returns the topics whose offsets a restore keeps: logs, and those in which a group has committed.
+pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaRecord]) -> BTreeSet<String> {
+    let logs =
+        topics.iter().filter(|known| known.topic.config.kept_max == LOG_KEPT_MAX).map(|known| &known.name);
+    let offsets = committed
+        .iter()
+        .flat_map(|of| if let KafkaRecord::Offsets { offsets, .. } = of { &offsets[..] } else { &[] });
+    logs.chain(offsets.map(|((name, _), _)| name)).cloned().collect()
+}
+
+pub(super) fn bounds(cx: &mut Context<'_>, partition: &Partition) -> Step<KafkaRecord> {
+    let page = topics::read_log(cx, partition.group, topics::log_read(partition, 0, 0))?;
+    Ok(KafkaRecord::Bounds {
+        partition: (partition.topic.name.clone(), partition.position()),
+        start: page.start,
+        end: page.end,
+    })
+}
+
+/// Gives a backup's event its Kafka offset, or none. Backup format 1 has no field for it.
+pub(super) fn set_seq(event: &mut NewEvent, seq: Option<u64>) {
+    take_seq(event);
+    event.meta.extend(seq.map(|seq| (SEQ_KEY.to_owned(), seq.to_string())));
+}
+
+/// Reverses [`set_seq`].
+pub(super) fn take_seq(event: &mut NewEvent) -> Option<u64> {
+    event.meta.extract_if(.., |(key, _)| key == SEQ_KEY).last()?.1.parse().ok()
+}
+
+pub(super) fn placed(
+    seq: Option<u64>,
+    mut restored: RestoredEvent,
+    statuses: Vec<EventStatus>,
+) -> PlacedEvent {
+    // A second attempt under a shared id would come too late for the offset.
+    restored.event.allow_duplicate |= seq.is_some();
+    let (timestamp, is_named) = records::with_record(&restored.event, 0, |record| {
+        (
+            record.timestamp,
+            record.has_id() || !restored.event.name.message_id.starts_with(records::UNNAMED_PREFIX),
+        )
+    });
+    PlacedEvent { seq: seq.unwrap_or(0), timestamp, is_named, restored, statuses }
+}
+
+pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: &KafkaRecord) -> Step<()> {
+    let outcome = match record.clone() {
+        KafkaRecord::Settings { topic, settings } => {
+            let settings = settings.into_iter().map(|(key, value)| (key, Some(value))).collect();
+            admin::configure(cx, &ConfigureLog { topic, settings, replaces: false, validates_only: false })?
+                .map_err(|error| error.to_string())
+        }
+        KafkaRecord::Bounds { partition: (topic, _), .. } if progress.repartitioned.contains_key(&topic) => {
+            Err(format!(
+                "topic {topic} cannot keep its partitions; restore into a cluster with the partition ids and key hash of the original"
+            ))
+        }
+        KafkaRecord::Bounds { partition, start, end } => {
+            let found = [topics::at_position(cx, &partition)?];
+            topics::log_command(cx, &found, || LogCommand::Restore {
+                log: topics::log_id(&found[0]),
+                events: Vec::new(),
+                end,
+            })?;
+            admin::truncate(cx, &TruncateLog { partition, below: Some(start) })?
+                .map(drop)
+                .map_err(|error| error.to_string())
+        }
+        KafkaRecord::Offsets { group, offsets } => {
+            let call = CommitOffsets {
+                group,
+                member: MemberRef { generation: -1, ..MemberRef::default() },
+                offsets,
+            };
+            let stored =
+                groups::commit(cx, &Viewer::default(), &call)?.and_then(|each| each.into_iter().collect());
+            stored.map_err(|error| {
+                format!("group {} refuses its offsets ({error}); stop its consumers first", call.group)
+            })
+        }
+    };
+    Ok(outcome
+        .map_err(|why| Refused::Invalid(format!("cannot restore the state of Kafka clients: {why}")))?)
+}
+
+const SEQ_KEY: &str = "\0chronon-offset";

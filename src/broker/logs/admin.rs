@@ -1,0 +1,126 @@
+//! Creates, configures, grows and truncates logs.
+
+use chronon_core::catalog::{LayoutCommand, PARTITIONS_MAX};
+use chronon_core::events::{LogAnswer, LogCommand};
+
+use crate::api::{
+    ConfigureLog, CreateLog, CreatedLog, GrowLog, LogError, LogSettings, Refused, SplitTopic, TruncateLog,
+};
+use crate::operations::split::split;
+use crate::operations::topics::prepare_partitions;
+use crate::task::{Catch, Context, Next, Step};
+use crate::units::usize_of;
+use crate::{coordination, topics};
+
+pub(crate) fn create(cx: &mut Context<'_>, call: &CreateLog) -> Step<Result<CreatedLog, LogError>> {
+    let name = &call.topic;
+    if !is_kafka_name(name) {
+        return Ok(Err(LogError::BadName));
+    }
+    if topics::find(cx, name)?.is_some() {
+        return Ok(Err(LogError::Exists));
+    }
+    let wanted = match LogSettings::new_log(&cx.config().policy.config).changed(&call.settings, false) {
+        Ok(wanted) => wanted,
+        Err(why) => return Ok(Err(LogError::BadSetting(why))),
+    };
+    coordination::activate(cx)?;
+    let partitions = match check_count(cx, name, call.partitions)? {
+        Ok(count) => count,
+        Err(error) => return Ok(Err(error)),
+    };
+    let created = CreatedLog { partitions, settings: wanted.described() };
+    let create = LayoutCommand::CreateWithSettings {
+        name: name.clone(),
+        partitions,
+        config: wanted.config,
+        settings: wanted.stored,
+    };
+    if !call.validates_only
+        && let Err(error) = topics::change_layout(cx, name, &create).catch()?
+    {
+        let has_lost_race = matches!(error, Refused::Invalid(_)) && topics::find(cx, name)?.is_some();
+        return if has_lost_race { Ok(Err(LogError::Exists)) } else { Err(error.into()) };
+    }
+    Ok(Ok(created))
+}
+
+pub(crate) fn configure(cx: &mut Context<'_>, call: &ConfigureLog) -> Step<Result<(), LogError>> {
+    let known = topics::existing(cx, &call.topic)?;
+    let LogSettings { config, stored: settings } =
+        match LogSettings::of(&known).changed(&call.settings, call.replaces) {
+            Ok(wanted) => wanted,
+            Err(why) => return Ok(Err(LogError::BadSetting(why))),
+        };
+    if !call.validates_only {
+        coordination::activate(cx)?;
+        let command = LayoutCommand::Configure {
+            name: call.topic.clone(),
+            number: known.topic.number,
+            config,
+            settings,
+        };
+        let changed = topics::change_layout(cx, &call.topic, &command)?;
+        topics::open_all(cx, &cx.placement().planned_partitions(&changed))?;
+    }
+    Ok(Ok(()))
+}
+
+pub(crate) fn grow(cx: &mut Context<'_>, call: &GrowLog) -> Step<Result<(), LogError>> {
+    let known = topics::existing(cx, &call.topic)?;
+    if call.partitions <= known.topic.partitions {
+        return Ok(Err(LogError::BadPartitions(format!(
+            "the topic already has {} partitions",
+            known.topic.partitions
+        ))));
+    }
+    coordination::activate(cx)?;
+    let checked = check_count(cx, &call.topic, Some(call.partitions))?;
+    if checked.is_ok() && !call.validates_only {
+        cx.repeat(known, |cx, known| {
+            let from = known.topic.partitions;
+            let mut parents: Vec<u32> = (0..from).collect();
+            parents.sort_by_cached_key(|position| known.layout.depth(*position));
+            let partition_ids =
+                parents.into_iter().take(usize_of(call.partitions - from)).map(u32::cast_signed).collect();
+            *known = split(
+                cx,
+                &SplitTopic { topic: call.topic.clone(), partition_ids, moves_keys: false, from: Some(from) },
+            )?
+            .topic;
+            Ok(Next::again_if(known.topic.partitions < call.partitions))
+        })?;
+    }
+    Ok(checked.map(drop))
+}
+
+pub(crate) fn truncate(cx: &mut Context<'_>, call: &TruncateLog) -> Step<Result<u64, LogError>> {
+    let partition = topics::at_position(cx, &call.partition)?;
+    let command = || LogCommand::Truncate { log: topics::log_id(&partition), below: call.below };
+    match topics::log_command(cx, std::slice::from_ref(&partition), command)? {
+        LogAnswer::Truncated(Some(start)) => Ok(Ok(start)),
+        LogAnswer::Truncated(None) => {
+            let page = topics::read_log(cx, partition.group, topics::log_read(&partition, 0, 0))?;
+            Ok(Err(LogError::OutOfRange { start: page.start, end: page.end }))
+        }
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+/// Returns true if Kafka's clients accept this name for a topic.
+pub(super) fn is_kafka_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    (1..=249).contains(&name.len()) && name.bytes().all(is_allowed) && ![".", ".."].contains(&name)
+}
+
+/// Checks that the cluster can hold a topic's partitions. Returns their number.
+fn check_count(cx: &mut Context<'_>, name: &str, count: Option<u32>) -> Step<Result<u32, LogError>> {
+    if count == Some(0) {
+        return Ok(Err(LogError::BadPartitions(format!("a topic has 1 to {PARTITIONS_MAX} partitions"))));
+    }
+    let count = count.unwrap_or(0);
+    match prepare_partitions(cx, name, count).and_then(|()| topics::check_new(cx, name, count)).catch()? {
+        Err(Refused::Invalid(why)) => Ok(Err(LogError::BadPartitions(why))),
+        other => Ok(Ok(other?)),
+    }
+}

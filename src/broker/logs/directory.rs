@@ -1,0 +1,91 @@
+//! Describes nodes and topics for Kafka's Metadata request.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronon_core::catalog::access::Action;
+use chronon_core::node::Freshness;
+use chronon_core::types::{GroupId, NodeId};
+
+use super::admin::{create, is_kafka_name};
+use crate::access::Viewer;
+use crate::api::{CreateLog, DescribeLogs, KnownTopic, LogDirectory, LogError, LogRoutes, Refused};
+use crate::shared::Shared;
+use crate::task::{Catch, Context, Step};
+use crate::{coordination, topics};
+
+type Addresses = BTreeMap<NodeId, (String, u16)>;
+
+pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer, call: &DescribeLogs) -> Step<LogDirectory> {
+    let mut addresses = coordination::summary(cx, Freshness::Stale)?.addresses;
+    let found = match &call.topics {
+        Some(names) => {
+            cx.each(names, |cx, name| Ok((name.clone(), look_up(cx, viewer, name, call.creates)?)))?.to_vec()
+        }
+        None => {
+            let all = topics::list(cx)?;
+            let visible =
+                all.iter().filter(|known| is_kafka_name(&known.name) && viewer.sees_topic(&known.name));
+            visible.map(|known| (known.name.clone(), Ok(Arc::clone(known)))).collect()
+        }
+    };
+    cx.once(|shared| {
+        addresses.retain(|node, _| shared.status.report.reaches(node.get()));
+        addresses.insert(shared.config.node, shared.kafka_address.clone().unwrap_or_default());
+        let coordinator = closest(shared, &addresses, shared.placement.catalog)[0];
+        let mut routes = |topic: Arc<KnownTopic>| {
+            let partitions = shared
+                .placement
+                .partitions(&topic)
+                .iter()
+                .map(|of| closest(shared, &addresses, of.group))
+                .collect();
+            LogRoutes { topic, partitions }
+        };
+        let topics = found.into_iter().map(|(name, topic)| (name, topic.map(&mut routes))).collect();
+        LogDirectory {
+            nodes: addresses.into_iter().map(|(node, (host, port))| (node, host, port)).collect(),
+            coordinator,
+            topics,
+        }
+    })
+}
+
+fn look_up(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    name: &str,
+    creates: bool,
+) -> Step<Result<Arc<KnownTopic>, LogError>> {
+    if !is_kafka_name(name) {
+        return Ok(Err(LogError::BadName));
+    }
+    if !viewer.sees_topic(name) {
+        return Ok(Err(Refused::Denied(format!("the caller has no right on topic {name}")).into()));
+    }
+    let mut found = topics::find(cx, name)?;
+    let may_create = viewer.caller().is_none_or(|(_, identity)| identity.may(Action::Publish, name, None));
+    if found.is_none() && creates && may_create && cx.config().policy.creates_topics {
+        let call = CreateLog {
+            topic: name.to_owned(),
+            partitions: None,
+            settings: Vec::new(),
+            validates_only: false,
+        };
+        match create(cx, &call).catch()?.map_err(LogError::from).flatten() {
+            Ok(_) | Err(LogError::Exists) => found = topics::find(cx, name)?,
+            Err(error) => return Ok(Err(error)),
+        }
+    }
+    Ok(found.ok_or_else(|| Refused::no_topic(name).into()))
+}
+
+/// Returns the holders of a group that serve Kafka clients, with the primary first, or else the local node.
+fn closest(shared: &mut Shared, addresses: &Addresses, group: GroupId) -> Vec<NodeId> {
+    let reported = shared.status.group(group).and_then(|report| report.primary).map(NodeId::new);
+    let primary = reported.unwrap_or_else(|| shared.router.likely_primary(group));
+    let mut nodes = shared.router.holders_of(group);
+    nodes.retain(|node| addresses.contains_key(node));
+    nodes.sort_by_key(|node| *node != primary);
+    if nodes.is_empty() { vec![shared.config.node] } else { nodes }
+}

@@ -1,0 +1,212 @@
+//! Serves Kafka's Fetch: waits for records, reads them from the log, and packs them into batches.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::events::{LogPage, LogRun};
+use chronon_core::types::{Blob, GroupId};
+
+use super::scan::{first_entry, nth};
+use crate::access::Viewer;
+use crate::api::{CallId, Fetch, FetchFrom, Fetched, LogError, Partition, Refused};
+use crate::records::{BatchWriter, copy_batch};
+use crate::shared::CachedEntry;
+use crate::task::{Catch, Context, Next, Step};
+use crate::topics;
+use crate::units::{u32_of, usize_of};
+
+/// A partition with its page, in the order of the call.
+type Listed = Result<(Partition, Arc<LogPage>), LogError>;
+
+/// The room in one partition's answer.
+#[derive(Clone, Copy)]
+struct Room {
+    bytes: usize,
+    /// True until the whole reply has a record. That one is sent whatever its size.
+    takes_any: bool,
+    is_full: bool,
+}
+
+pub(crate) fn fetch(
+    cx: &mut Context<'_>,
+    id: CallId,
+    viewer: &Viewer,
+    call: &Fetch,
+) -> Step<Vec<Result<Fetched, LogError>>> {
+    let bytes_max = usize_of(call.bytes_max).min(cx.config().limits.page_bytes).max(1);
+    let listed = wait_for_records(cx, viewer, call, bytes_max)?;
+    // The reservation comes before the reads, so that concurrent fetches stay within the budget.
+    let size = |run: &LogRun| usize_of(run.bytes) + usize_of(run.count) * RECORD_OVERHEAD + BATCH_OVERHEAD;
+    let runs =
+        || listed.iter().flatten().filter(|(_, page)| !page.is_paused).flat_map(|(_, page)| &page.runs);
+    let first = runs().next().map_or(0, |run| usize_of(run.bytes));
+    let bytes_max = cx.once(|_| runs().map(size).sum::<usize>().min(bytes_max))?;
+    if bytes_max > 0 {
+        cx.reserved(id, |_| Ok(((), bytes_max.max(first))))?;
+    }
+    let (_, results) = cx.collect((bytes_max, true), |cx, (left, takes_any), results| {
+        let Some((from, listed)) = call.partitions.get(results.len()).zip(listed.get(results.len())) else {
+            return Ok(Next::Done);
+        };
+        results.push(match listed {
+            Ok((partition, page)) => {
+                let room = Room {
+                    bytes: usize_of(from.bytes_max).min(*left),
+                    takes_any: *takes_any,
+                    is_full: false,
+                };
+                let batches = read(cx, partition.group, (from.offset.cast_unsigned(), page), room).catch()?;
+                batches.map_err(LogError::from).map(|batches| {
+                    *left = left.saturating_sub(batches.0.len());
+                    *takes_any &= batches.0.is_empty();
+                    Fetched { start: page.start, end: page.end, batches }
+                })
+            }
+            Err(error) => Err(error.clone()),
+        });
+        Ok(Next::Again)
+    })?;
+    Ok(results.to_vec())
+}
+
+fn wait_for_records(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    call: &Fetch,
+    bytes_max: usize,
+) -> Step<Arc<Vec<Listed>>> {
+    let deadline = cx.now()? + call.wait.min(WAIT_MAX);
+    let partitions = cx.each(&call.partitions, |cx, FetchFrom { partition, .. }| {
+        if !viewer.fetches(&partition.0) {
+            return Ok(Err(Refused::Denied(format!(
+                "the caller lacks the right `read` or `consume` on topic {:.255}",
+                partition.0
+            ))));
+        }
+        match topics::at_position(cx, partition).catch()? {
+            Err(error @ Refused::Unavailable(_)) => Err(error.into()),
+            found => Ok(found),
+        }
+    })?;
+    cx.repeat(Arc::default(), |cx, listed: &mut Arc<Vec<Listed>>| {
+        *listed = cx.scope(|cx| list(cx, call, &partitions, bytes_max).map(Arc::new))?;
+        if is_enough(call, listed) || cx.now()? >= deadline {
+            return Ok(Next::Done);
+        }
+        let polls = listed.iter().flatten().map(|(partition, page)| {
+            // A paused partition reports news as soon as it is resumed.
+            (partition.group, topics::log_read(partition, if page.is_paused { 0 } else { page.end }, 0))
+        });
+        cx.long_poll_any(&topics::log_queries(polls, 0), deadline)?;
+        Ok(Next::again_if(cx.now()? < deadline))
+    })
+}
+
+fn list(
+    cx: &mut Context<'_>,
+    call: &Fetch,
+    partitions: &[Result<Partition, Refused>],
+    bytes_max: usize,
+) -> Step<Vec<Listed>> {
+    let pairs = || call.partitions.iter().zip(partitions);
+    let reads = pairs().filter_map(|(from, partition)| {
+        let partition = partition.as_ref().ok()?;
+        Some((
+            partition.group,
+            topics::log_read(partition, from.offset.cast_unsigned(), from.bytes_max.max(1)),
+        ))
+    });
+    let mut pages = topics::read_logs(cx, &reads.collect::<Vec<_>>(), u32_of(bytes_max))?.into_iter();
+    let check = |(from, partition): (&FetchFrom, &Result<Partition, Refused>)| {
+        let (partition, page) = (partition.clone()?, pages.next().expect("each partition was read")?);
+        if !(page.start..=page.end).contains(&from.offset.cast_unsigned()) {
+            return Err(LogError::OutOfRange { start: page.start, end: page.end });
+        }
+        Ok((partition, page))
+    };
+    Ok(pairs().map(check).collect())
+}
+
+/// Returns true if waiting is of no use: there is an error, a hole, a full page, or `bytes_min`.
+fn is_enough(call: &Fetch, listed: &[Listed]) -> bool {
+    let mut bytes = 0;
+    for (from, listed) in call.partitions.iter().zip(listed) {
+        match listed {
+            Ok((_, page)) if page.is_paused || page.end == from.offset.cast_unsigned() => {}
+            Ok((_, page)) if page.next == page.end && !page.runs.is_empty() => {
+                bytes += page.runs.iter().map(|run| run.bytes).sum::<u64>()
+            }
+            _ => return true,
+        }
+    }
+    bytes >= u64::from(call.bytes_min)
+}
+
+fn read(cx: &mut Context<'_>, group: GroupId, (from, page): (u64, &LogPage), room: Room) -> Step<Blob> {
+    if page.is_paused {
+        return Ok(Blob::default());
+    }
+    let ((_, room), pieces) = cx.collect((0, room), |cx, (done, room), pieces| {
+        let Some(runs) = first_entry(&page.runs[*done..]) else { return Ok(Next::Done) };
+        room.is_full = room.bytes < BATCH_OVERHEAD && !room.takes_any;
+        if !room.is_full {
+            pieces.push(Blob::from(pack(&*cx.payloads(group, runs[0].stored.op)?, runs, room)?));
+        }
+        *done += runs.len();
+        Ok(Next::again_if(!room.is_full))
+    })?;
+    let mut pieces = pieces.to_vec();
+    // Without a batch for a hole at the end, a consumer would never reach the high watermark.
+    if !room.is_full && page.runs.last().map_or(from, |run| nth(run, run.count).0) < page.next {
+        let mut hole = Vec::new();
+        BatchWriter::new(page.next - 1).finish(&mut hole);
+        pieces.push(hole.into());
+    }
+    Ok(if let [only] = &pieces[..] {
+        only.clone()
+    } else {
+        pieces.iter().map(Blob::as_slice).collect::<Vec<_>>().concat().into()
+    })
+}
+
+/// Packs runs of one log entry, as far as there is room. Whole batches are copied as they came.
+fn pack(entry: &CachedEntry, runs: &[LogRun], room: &mut Room) -> Result<Vec<u8>, Refused> {
+    let (mut out, mut writer) = (Vec::new(), None::<BatchWriter>);
+    for run in runs {
+        let mut index = 0;
+        while index < run.count && !room.is_full {
+            let (offset, stored) = nth(run, index);
+            let whole = entry.whole_batch(stored).filter(|(_, count)| index + count <= run.count);
+            if let Some(writer) = writer.take_if(|writer| whole.is_some() || !writer.has_room_for(offset)) {
+                writer.finish(&mut out);
+            }
+            index += whole.map_or(1, |(_, count)| count);
+            match whole {
+                Some((batch, _)) if room.take(batch.0.len()) => copy_batch(&batch.0, offset, &mut out),
+                Some(_) => {}
+                None => entry.with_record(stored, run.due_ms, |record| {
+                    if room.take(record.bytes_max() + if writer.is_none() { BATCH_OVERHEAD } else { 0 }) {
+                        writer.get_or_insert_with(|| BatchWriter::new(offset)).push(offset, record);
+                    }
+                })?,
+            }
+        }
+    }
+    writer.into_iter().for_each(|writer| writer.finish(&mut out));
+    Ok(out)
+}
+
+impl Room {
+    /// Returns true if this many bytes fit. After the first that do not, nothing may follow.
+    fn take(&mut self, bytes: usize) -> bool {
+        self.is_full = !std::mem::take(&mut self.takes_any) && bytes > self.bytes;
+        self.bytes = self.bytes.saturating_sub(bytes);
+        !self.is_full
+    }
+}
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The header of a batch.
+const BATCH_OVERHEAD: usize = 61;
+/// An estimate of the bytes by which a record exceeds its event's payload and meta: keys, ids and lengths.
+const RECORD_OVERHEAD: usize = 512;

@@ -1,0 +1,14 @@
+//! Procedures that serve topics as Kafka's logs. `docs/internals/kafka.md` explains the design.
+
+pub(crate) mod admin;
+mod directory;
+mod fetch;
+mod offsets;
+mod produce;
+mod scan;
+
+pub(crate) use directory::describe;
+pub(crate) use fetch::fetch;
+pub(crate) use offsets::list_offset;
+pub(crate) use produce::produce;
+pub(crate) use scan::map_records;

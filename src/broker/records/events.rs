@@ -1,0 +1,130 @@
+//! Converts between records and events.
+//!
+//! The event of a record has a private meta pair with the exact key, headers and timestamp. The record
+//! therefore survives archive compaction, forwarding and backups, which all copy events.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MarkedRecord, NewEvent, RECORD_META_KEY};
+
+use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, is_header};
+use super::record::{Headers, Record};
+use crate::units::usize_of;
+
+/// Returns the event of a record. `unnamed` makes the message id of a record that has none.
+pub(crate) fn event_of(
+    record: &Record<'_>,
+    mark: Option<&MarkedRecord>,
+    unnamed: impl FnOnce() -> String,
+) -> NewEvent {
+    let mut exact = Vec::new();
+    Record { value: record.value.map(|_| &[][..]), ..*record }.put(0, 0, &mut exact);
+    let mut meta = plain_meta(record);
+    meta.push((RECORD_META_KEY.to_owned(), BASE64.encode(exact)));
+    let message_id = mark.and_then(|mark| mark.message_id.clone()).unwrap_or_else(unnamed);
+    NewEvent {
+        name: EventName { partition_key: String::new(), message_id },
+        ordering_key: match (record.key, plain_key(record)) {
+            (Some(key), None) => format!("key-{:016x}", chronon_core::events::ordering_hash(key)),
+            (_, key) => key.unwrap_or_default().to_owned(),
+        },
+        due: mark.and_then(|mark| mark.due).unwrap_or(Due::In(0)),
+        expires: None,
+        payload: record.value.unwrap_or_default().to_vec().into(),
+        meta,
+        allow_duplicate: false,
+    }
+}
+
+/// Passes `read` the record that Kafka clients see for an event with this due time.
+pub(crate) fn with_record<T>(event: &NewEvent, due_ms: i64, read: impl FnOnce(&Record<'_>) -> T) -> T {
+    let (exact, payload, mut buffer) = (exact_bytes(event), event.payload.as_slice(), Vec::new());
+    if let Some((_, record)) = Record::take(&mut &exact[..], 0) {
+        let value = Some(payload).filter(|payload| record.value.is_some() || !payload.is_empty());
+        return read(&scheduled_view(Record { value, ..record }, due_ms, &mut buffer));
+    }
+    let meta = event.meta.iter().filter(|(name, _)| !name.starts_with('\0') && !is_own(name.as_bytes()));
+    let pairs = meta.map(|(name, value)| (name.as_str(), value)).chain([(ID_HEADER, &event.name.message_id)]);
+    let headers: Vec<_> = pairs.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
+    let key = [&event.ordering_key, &event.name.partition_key].into_iter().find(|key| !key.is_empty());
+    let headers = Headers::encode(&headers, &mut buffer);
+    read(&Record { timestamp: due_ms.max(0), key: key.map(String::as_bytes), value: Some(payload), headers })
+}
+
+/// Gives a scheduled record its due time as timestamp and header, so that a copy is not delayed again.
+pub(crate) fn scheduled_view<'a>(record: Record<'a>, due_ms: i64, buffer: &'a mut Vec<u8>) -> Record<'a> {
+    if !record.headers.iter().any(|(name, _)| is_timing(name)) {
+        return record;
+    }
+    let text = due_ms.max(0).to_string();
+    let due = (DUE_HEADER.as_bytes(), Some(text.as_bytes()));
+    let headers: Vec<_> =
+        record.headers.iter().map(|header| if is_timing(header.0) { due } else { header }).collect();
+    Record { timestamp: due_ms.max(0), headers: Headers::encode(&headers, buffer), ..record }
+}
+
+/// Removes the private pair for a native consumer. If the event's fields cannot show the whole record,
+/// [`RECORD_DETAILS_KEY`] takes its place.
+pub(crate) fn reveal(event: &mut NewEvent) {
+    let exact = exact_bytes(event);
+    event.meta.retain(|(key, _)| key != RECORD_META_KEY);
+    let Some((_, record)) = Record::take(&mut &exact[..], 0) else { return };
+    let has_plain_headers =
+        record.headers.iter().filter(|(name, _)| !is_own(name)).count() == plain_meta(&record).len();
+    if has_plain_headers && record.value.is_some() && record.key.is_some() == plain_key(&record).is_some() {
+        return;
+    }
+    let json = |bytes: Option<&[u8]>| {
+        bytes.map_or("null".to_owned(), |bytes| format!("\"{}\"", BASE64.encode(bytes)))
+    };
+    let headers: Vec<_> = record
+        .headers
+        .iter()
+        .map(|(name, value)| format!("[{},{}]", json(Some(name)), json(value)))
+        .collect();
+    let (key, is_null, headers) = (json(record.key), record.value.is_none(), headers.join(","));
+    event.meta.push((
+        RECORD_DETAILS_KEY.to_owned(),
+        format!(r#"{{"key":{key},"null_value":{is_null},"headers":[{headers}]}}"#),
+    ));
+}
+
+/// Returns the content of the private pair. A publisher may have written it, so it may be invalid.
+fn exact_bytes(event: &NewEvent) -> Vec<u8> {
+    let pair = event.meta.iter().find(|(key, _)| key == RECORD_META_KEY);
+    pair.and_then(|(_, text)| BASE64.decode(text).ok()).unwrap_or_default()
+}
+
+fn plain_key<'a>(record: &Record<'a>) -> Option<&'a str> {
+    str::from_utf8(record.key?).ok().filter(|key| (1..=usize_of(KEY_BYTES_MAX)).contains(&key.len()))
+}
+
+/// Returns the last value of each UTF-8 header, as far as they fit an event's meta.
+fn plain_meta(record: &Record<'_>) -> Vec<(String, String)> {
+    // In gRPC and in backups, the meta key `partition_key` is part of an event's name.
+    let is_reserved = |name: &[u8]| is_own(name) || name.starts_with(&[0]) || name == b"partition_key";
+    let others = record.headers.iter().filter(|(name, _)| !is_reserved(name));
+    let texts: BTreeMap<_, _> = others
+        .filter_map(|(name, value)| Some((str::from_utf8(name).ok()?, str::from_utf8(value?).ok()?)))
+        .collect();
+    let mut room = PLAIN_BYTES_MAX;
+    let fitting = texts.into_iter().filter(|(name, value)| {
+        room.checked_sub(name.len() + value.len() + 16).map(|left| room = left).is_some()
+    });
+    fitting.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+fn is_timing(name: &[u8]) -> bool {
+    is_header(name, DUE_HEADER) || is_header(name, DELAY_HEADER)
+}
+
+fn is_own(name: &[u8]) -> bool {
+    is_timing(name) || is_header(name, ID_HEADER)
+}
+
+/// The meta key with the exact key, headers and nulls of a record, as JSON with base64 strings.
+pub const RECORD_DETAILS_KEY: &str = "chronon-record";
+/// Leaves room within `META_BYTES_MAX` for the pairs that the broker adds.
+const PLAIN_BYTES_MAX: usize = 60 << 10;

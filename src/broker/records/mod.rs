@@ -1,0 +1,41 @@
+//! Kafka's record batches (magic 2): verification, decoding and encoding, and their relation to events.
+
+mod batch;
+mod codecs;
+mod events;
+mod produced;
+mod record;
+#[cfg(test)]
+mod tests;
+
+use chronon_core::codec::wire::EncodeDerive as Encode;
+
+pub(crate) use batch::copy_batch;
+pub use batch::{BatchWriter, Records, split_batch};
+pub use events::RECORD_DETAILS_KEY;
+pub(crate) use events::{event_of, reveal, scheduled_view, with_record};
+pub use produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, ProducedBatch};
+pub use record::{Headers, Record};
+
+/// The reason why a batch is not accepted.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum BatchError {
+    #[error("the record batch is truncated, or its checksum is wrong")]
+    Corrupt,
+    #[error("the records have a format older than Kafka 0.11; upgrade the client")]
+    OldFormat,
+    #[error("the record batch has an unknown compression codec")]
+    UnknownCodec,
+    #[error("{0}")]
+    TooLarge(String),
+    #[error("{0}")]
+    Invalid(String),
+}
+
+/// The size of a batch as it is sent, and of all batches of one call.
+pub const BATCH_BYTES_MAX: usize = 4 << 20;
+/// The size of a batch's records after decompression.
+pub const EXPANDED_BYTES_MAX: usize = 16 << 20;
+/// The start of the message id that native clients see for a record without one.
+pub(crate) const UNNAMED_PREFIX: &str = "record-";

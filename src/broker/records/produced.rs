@@ -1,0 +1,146 @@
+//! Verifies a producer's batch, and reads its scheduling headers.
+
+use bytes::Bytes;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::events::{Due, MESSAGE_ID_BYTES_MAX, MarkedRecord, RecordBatch, ordering_hash};
+
+use super::batch::{CODEC, CONTROL, HEADER_BYTES, Header, Records, TRANSACTIONAL, split_batch};
+use super::record::Record;
+use super::{BATCH_BYTES_MAX, BatchError};
+use crate::units::{u64_of, usize_of};
+
+/// A verified batch, ready for the log.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ProducedBatch {
+    pub batch: RecordBatch,
+    pub is_transactional: bool,
+    /// True if a record has a null key, which a compacted topic refuses.
+    pub has_null_key: bool,
+}
+
+impl ProducedBatch {
+    /// Verifies the records that a Produce request has for one partition.
+    ///
+    /// # Errors
+    /// They are not one valid batch, exceed a limit, or have an invalid scheduling header.
+    pub fn parse(bytes: &Bytes) -> Result<Self, BatchError> {
+        if bytes.len() > BATCH_BYTES_MAX {
+            return Err(BatchError::TooLarge(format!("a batch has at most {BATCH_BYTES_MAX} bytes")));
+        }
+        let mut rest = bytes.clone();
+        let parsed = Records::parse(&split_batch(&mut rest).ok_or(BatchError::Corrupt)?)?;
+        let header = parsed.header;
+        check_header(&header, rest.is_empty()).map_err(|why| BatchError::Invalid(why.to_owned()))?;
+        let (mut records, mut marked) = (Vec::with_capacity(usize_of(header.count)), Vec::new());
+        let (mut timestamp_max, mut has_null_key) = (-1, false);
+        // Records without a key have no order, so each gets a hash of its own.
+        let salt = ordering_hash(&bytes[..HEADER_BYTES]);
+        for ((index, (offset, record)), size) in (0_u32..).zip(parsed.iter()).zip(parsed.sizes()) {
+            let invalid = |why: &str| BatchError::Invalid(format!("record {index}: {why}"));
+            if offset.wrapping_sub(header.base) != i64::from(index) {
+                return Err(invalid("its offset does not follow the previous one"));
+            }
+            if record.key.map_or(0, <[u8]>::len) + record.headers.0.len() > DETAILS_BYTES_MAX {
+                return Err(BatchError::TooLarge(format!(
+                    "a record's key and headers have at most {DETAILS_BYTES_MAX} bytes"
+                )));
+            }
+            marked.extend(mark_of(index, &record).map_err(invalid)?);
+            records.push((record.key.map_or(salt.wrapping_add(index.into()), ordering_hash), size));
+            (timestamp_max, has_null_key) =
+                (timestamp_max.max(record.timestamp), has_null_key || record.key.is_none());
+        }
+        let mut stored = Vec::new();
+        Header { base: 0, attributes: header.attributes & CODEC, timestamp_max, producer: None, ..header }
+            .put(&bytes[HEADER_BYTES..], &mut stored);
+        let batch =
+            RecordBatch { bytes: stored.into(), producer: header.producer, timestamp_max, records, marked };
+        Ok(Self { batch, is_transactional: header.attributes & TRANSACTIONAL != 0, has_null_key })
+    }
+
+    /// Returns an upper bound on the batch's size in a command.
+    pub fn bytes(&self) -> usize {
+        let marks = self.batch.marked.iter().map(|mark| 26 + mark.message_id.as_ref().map_or(0, String::len));
+        48 + self.batch.bytes.0.len() + 12 * self.batch.records.len() + marks.sum::<usize>()
+    }
+
+    /// Returns the size of its records after decompression.
+    pub fn expanded_bytes(&self) -> usize {
+        self.batch.records.iter().map(|(_, size)| usize_of(*size)).sum()
+    }
+}
+
+impl Record<'_> {
+    pub(crate) fn has_id(&self) -> bool {
+        self.headers.iter().any(|(name, _)| is_header(name, ID_HEADER))
+    }
+}
+
+fn check_header(header: &Header, is_alone: bool) -> Result<(), &'static str> {
+    if !is_alone {
+        Err("a request has one batch for each partition")
+    } else if header.count == 0 || i64::from(header.last_delta) + 1 != i64::from(header.count) {
+        Err("the batch is empty, or its last offset does not match its record count")
+    } else if header.attributes & CONTROL != 0 {
+        Err("clients cannot write control batches")
+    } else if header
+        .producer
+        .map_or(header.attributes & TRANSACTIONAL != 0, |of| of.epoch < 0 || of.first < 0)
+    {
+        Err("the batch lacks its producer's id, epoch or sequence number")
+    } else {
+        Ok(())
+    }
+}
+
+/// Reads the scheduling headers. As usual in Kafka, the last header of a name counts.
+fn mark_of(index: u32, record: &Record<'_>) -> Result<Option<MarkedRecord>, &'static str> {
+    let mut values = [None; 3];
+    for (name, value) in record.headers.iter() {
+        if let Some(at) = [DUE_HEADER, DELAY_HEADER, ID_HEADER].iter().position(|own| is_header(name, own)) {
+            values[at] = Some(value.and_then(|value| str::from_utf8(value).ok()).unwrap_or_default());
+        }
+    }
+    let number = |text: &str| text.trim().parse::<i64>().ok().filter(|ms| (0..=MS_MAX).contains(ms));
+    let due = match values {
+        [Some(_), Some(_), _] => return Err("give chronon-deliver-at or chronon-delay-ms, not both"),
+        [Some(text), None, _] => {
+            let at = number(text)
+                .ok_or("chronon-deliver-at must be decimal milliseconds since 1970, before the year 2500")?;
+            if LIKE_SECONDS.contains(&at) {
+                return Err("chronon-deliver-at looks like seconds; give milliseconds since 1970");
+            }
+            // Backups cannot hold the time 0.
+            Some(Due::At(at.max(1)))
+        }
+        [None, Some(text), _] => Some(Due::In(
+            number(text)
+                .ok_or("chronon-delay-ms must be a whole decimal number of milliseconds, 0 or more")?
+                .cast_unsigned(),
+        )),
+        [None, None, _] => None,
+    };
+    if values[2].is_some_and(|id| id.is_empty() || u64_of(id.len()) > u64::from(MESSAGE_ID_BYTES_MAX)) {
+        return Err("chronon-id must be 1 to 128 bytes of UTF-8");
+    }
+    Ok((values != [None; 3]).then(|| MarkedRecord { index, due, message_id: values[2].map(str::to_owned) }))
+}
+
+/// Compares a name with one of Chronon's. Another case must not deliver a record early.
+pub(super) fn is_header(name: &[u8], own: &str) -> bool {
+    name.eq_ignore_ascii_case(own.as_bytes())
+}
+
+/// The header with a record's due time, in milliseconds since the Unix epoch.
+pub const DUE_HEADER: &str = "chronon-deliver-at";
+/// The header with a record's delay, in milliseconds.
+pub const DELAY_HEADER: &str = "chronon-delay-ms";
+/// The header with a record's message id.
+pub const ID_HEADER: &str = "chronon-id";
+/// The size of a record's key and headers. In base64 they fit `RECORD_META_BYTES_MAX`.
+const DETAILS_BYTES_MAX: usize = 512 << 10;
+/// The start of the year 2500.
+const MS_MAX: i64 = 16_725_225_600_000;
+/// The years 2001 to 2286 in seconds, which as milliseconds would all be in 1970.
+const LIKE_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;

@@ -1,0 +1,118 @@
+//! Commands and queries that use partitions as logs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronon_core::builtin::{BuiltinError, BuiltinQuery};
+use chronon_core::codec;
+use chronon_core::coordinator::TopicPartition;
+use chronon_core::events::{
+    EventsError, FateQuery, FateView, LogAnswer, LogCommand, LogId, LogPage, LogRead,
+};
+use chronon_core::types::{Blob, GroupId};
+
+use super::activation::activate_schema;
+use super::catalog::existing;
+use super::partition::{current, open_all};
+use crate::api::{Partition, Refused};
+use crate::scheduler::Failure;
+use crate::task::{Context, Step, refused};
+
+/// Returns the partition at a position of an existing topic.
+pub(crate) fn at_position(cx: &mut Context<'_>, (name, position): &TopicPartition) -> Step<Partition> {
+    let cached = cx.once(|shared| {
+        shared.catalog.get(name).filter(|known| *position < known.topic.partitions).cloned()
+    })?;
+    let topic = cached.map_or_else(|| existing(cx, name), Ok)?;
+    if *position >= topic.topic.partitions {
+        return Err(Refused::NotFound(format!("topic {name} has no partition {position}")).into());
+    }
+    Ok(cx.placement().nth(&topic, *position))
+}
+
+pub(crate) fn log_id(partition: &Partition) -> LogId {
+    LogId { topic: partition.state_name(), id: partition.topic.topic.number }
+}
+
+pub(crate) fn log_read(partition: &Partition, from: u64, bytes_max: u32) -> LogRead {
+    LogRead { log: log_id(partition), from, since_ms: None, bytes_max }
+}
+
+/// Makes sure that a group accepts a [`LogCommand`]. The client may retry a failure.
+pub(crate) fn require_logs(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+    if activate_schema(cx, group)? {
+        return Ok(());
+    }
+    Err(Refused::Overloaded(Refused::needs_upgrade("a Kafka client or a transaction").to_string()).into())
+}
+
+/// Executes a command that concerns some partitions of one group, and opens them if necessary.
+pub(crate) fn log_command(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    command: impl Fn() -> LogCommand,
+) -> Step<LogAnswer> {
+    let (group, body) = (partitions[0].group, || Blob::from(command().body()));
+    require_logs(cx, group)?;
+    let mut executed = cx.execute(group, body)?;
+    if let Err(Failure::Refused(error)) = &executed
+        && let Ok(BuiltinError::Events(EventsError::UnknownTopic(_) | EventsError::OtherTopic { .. })) =
+            codec::decode(error.as_slice())
+    {
+        let renewed =
+            cx.each(partitions, |cx, of| Ok(Partition { topic: current(cx, &of.topic)?, ..of.clone() }))?;
+        open_all(cx, &renewed)?;
+        executed = cx.execute(group, body)?;
+    }
+    Ok(executed.map_err(|failure| refused(&failure))?.1)
+}
+
+/// Reads partitions linearizably, with one query for each group. Each group lists about `bytes_max`.
+pub(crate) fn read_logs(
+    cx: &mut Context<'_>,
+    reads: &[(GroupId, LogRead)],
+    bytes_max: u32,
+) -> Step<Vec<Result<Arc<LogPage>, Refused>>> {
+    cx.scope(|cx| {
+        let queries = log_queries(reads.iter().cloned(), bytes_max);
+        let answers = cx.try_query_each(&queries, Clone::clone, |view| match view.fates() {
+            Some(FateView::Logs(pages)) => Ok(pages.into_iter().map(Arc::new).collect::<Vec<_>>()),
+            _ => Err(Refused::unexpected(&view)),
+        })?;
+        let mut pages: BTreeMap<_, _> = queries
+            .iter()
+            .zip(answers.iter())
+            .map(|((group, _), of)| (*group, of.as_ref().map(|all| all.iter())))
+            .collect();
+        let page = |(group, read): &(GroupId, LogRead)| {
+            let own = pages
+                .get_mut(group)
+                .expect("each group was asked")
+                .as_mut()
+                .map_err(|error| (*error).clone())?;
+            own.next()
+                .filter(|page| !page.is_deleted)
+                .cloned()
+                .ok_or_else(|| Refused::no_topic(crate::api::topic_of(&read.log.topic)))
+        };
+        Ok(reads.iter().map(page).collect())
+    })
+}
+
+/// Like [`read_logs`], for one partition.
+pub(crate) fn read_log(cx: &mut Context<'_>, group: GroupId, read: LogRead) -> Step<Arc<LogPage>> {
+    Ok(read_logs(cx, &[(group, read)], u32::MAX)?.swap_remove(0)?)
+}
+
+/// Combines reads into one query for each group.
+pub(crate) fn log_queries(
+    reads: impl Iterator<Item = (GroupId, LogRead)>,
+    bytes_max: u32,
+) -> Vec<(GroupId, BuiltinQuery)> {
+    let mut groups = BTreeMap::<GroupId, Vec<LogRead>>::new();
+    reads.for_each(|(group, read)| groups.entry(group).or_default().push(read));
+    groups
+        .into_iter()
+        .map(|(group, reads)| (group, BuiltinQuery::fates(&FateQuery::Logs { reads, bytes_max })))
+        .collect()
+}

@@ -1,0 +1,196 @@
+//! The coordinator's commands, and the types that they carry.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::codec::{self, CodecError};
+use crate::types::{Blob, GroupId, Nanos, NodeId};
+
+/// A command of the catalog's schema 2. Its log form is [`CoordinatorCommand::body`], and its answer is
+/// a `Result<CoordinatorAnswer, CoordinatorError>`.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum CoordinatorCommand {
+    /// Sets or removes the host and port at which Kafka clients reach a node.
+    Advertise(NodeId, Option<(String, u16)>),
+    /// Acts on the Kafka group of this name.
+    Group(String, GroupStep),
+    /// Issues the id of an idempotent producer.
+    NewProducer,
+    /// Acts on a transaction.
+    Transaction {
+        /// Its name.
+        key: TransactionKey,
+        /// The caller's identity, and true for an administrator. `None` without access control.
+        caller: Option<(String, bool)>,
+        /// The action.
+        step: TransactionStep,
+    },
+    /// Records the transactions that each group has resolved.
+    Resolved(Vec<(GroupId, Vec<u64>)>),
+}
+
+/// An action on a Kafka group.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum GroupStep {
+    /// Joins the next generation. A member without an id gets the second field as its id.
+    Join(Join, String),
+    /// Asks for an assignment. The leader also gives those of all members, by their ids.
+    Sync(MemberRef, Vec<(String, Blob)>),
+    /// Extends a member's session.
+    Heartbeat(MemberRef),
+    /// Removes members, whatever their generation. An instance id alone names a static one.
+    Leave(Vec<MemberRef>),
+    /// Stores offsets.
+    Commit(MemberRef, Vec<(TopicPartition, CommittedOffset)>),
+    /// Deletes a group without members, and its offsets.
+    Delete,
+}
+
+/// A member as its client names it.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct MemberRef {
+    /// Empty for a new member, and for a client that is no member.
+    pub id: String,
+    /// The id that a static member keeps across restarts.
+    pub instance: Option<String>,
+    /// Negative if the client has none.
+    pub generation: i32,
+}
+
+/// A request to join a Kafka group.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Join {
+    /// The member. Its generation is not used.
+    pub member: MemberRef,
+    /// True if a new dynamic member must first learn its id, so that its retries add no members.
+    pub learns_id: bool,
+    /// The client's name for itself.
+    pub client_id: String,
+    /// The client's address.
+    pub client_host: String,
+    /// The time for which the member may be silent.
+    pub session_timeout: Nanos,
+    /// The time for which a rebalance waits for the member.
+    pub rebalance_timeout: Nanos,
+    /// The kind of group, such as `consumer`.
+    pub protocol_type: String,
+    /// The assignors with their opaque metadata, most preferred first.
+    pub protocols: Vec<(String, Blob)>,
+    /// The topics that the metadata subscribes to, if it is that of a consumer.
+    pub topics: BTreeSet<String>,
+}
+
+/// A topic's name, and the position of one of its partitions.
+pub type TopicPartition = (String, u32);
+
+/// The position of a Kafka group in a partition.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct CommittedOffset {
+    /// The sequence number of the next record to read.
+    pub offset: i64,
+    /// Stored for the client.
+    pub leader_epoch: i32,
+    /// Stored for the client.
+    pub metadata: String,
+}
+
+/// The name of a transaction. Each front end has names of its own.
+#[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum TransactionKey {
+    /// A transactional id, which names one transaction after another.
+    Kafka(String),
+    /// The id of a single transaction, whose outcome is kept for retries.
+    Named(String),
+    /// A transaction that one call begins and ends. It is forgotten once it is complete.
+    Unnamed(u128),
+}
+
+/// A producer's id and epoch.
+pub type ProducerEpoch = (i64, i16);
+
+/// An action on a transaction. The first four are for Kafka's, and the others for the rest.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum TransactionStep {
+    /// Fences earlier producers, and aborts their open transaction.
+    Init {
+        /// The time for which each transaction may stay open.
+        timeout: Nanos,
+        /// The caller's id and epoch, if it is recovering from an error.
+        current: Option<ProducerEpoch>,
+    },
+    /// Notes the groups that will stage records. It begins a transaction unless one is open.
+    Add(ProducerEpoch, BTreeSet<GroupId>),
+    /// Stages the offsets of a Kafka group.
+    StageOffsets {
+        /// The caller.
+        producer: ProducerEpoch,
+        /// Its connection.
+        link: Link,
+        /// The Kafka group.
+        group: String,
+        /// The member that has read the records.
+        member: MemberRef,
+        /// The offsets.
+        offsets: Vec<(TopicPartition, CommittedOffset)>,
+    },
+    /// Decides the open transaction.
+    End {
+        /// The caller.
+        producer: ProducerEpoch,
+        /// Its connection.
+        link: Link,
+        /// True to commit, false to abort.
+        commits: bool,
+    },
+    /// Begins a transaction with this timeout and these groups. An open one stays as it is.
+    Begin(Nanos, BTreeSet<GroupId>),
+    /// Notes further groups.
+    Enrol(BTreeSet<GroupId>),
+    /// Ends the timeout of the transaction with this number. Its groups must be these sealed ones.
+    Prepare(u64, BTreeSet<GroupId>),
+    /// Commits the transaction with this number. If others may be staging, it must be sealed as for `Prepare`.
+    Commit(u64, Option<BTreeSet<GroupId>>),
+    /// Aborts the transaction with this number.
+    Abort(u64),
+}
+
+/// The evidence that a Kafka request is not a delayed one of an earlier transaction. Kafka's requests
+/// do not name their transaction.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Link {
+    /// The connection's id, which is unique in the cluster.
+    pub connection: u128,
+    /// The number of the last transaction that had begun before the handshake was answered.
+    pub handshake: Option<u64>,
+    /// The last transaction of this transactional id to which the connection has added, or 0.
+    pub added: u64,
+}
+
+impl CoordinatorCommand {
+    /// Encodes the command for the log.
+    pub fn body(&self) -> Vec<u8> {
+        codec::encode(&(TAG, self))
+    }
+
+    /// Decodes a command body. Returns `None` for a body of another command type.
+    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
+        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
+    }
+}
+
+/// The first four bytes of a body. `CatalogCommand` has its variant index there, which is far lower.
+const TAG: u32 = 6 << 16;

@@ -1,0 +1,130 @@
+//! The coordinator's refusals, and its limits.
+
+use alloc::string::String;
+use core::ops::RangeInclusive;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::types::Nanos;
+
+/// The reason that the coordinator refused a command. Most are Kafka's errors of similar names.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum CoordinatorError {
+    /// A name is empty or too long.
+    #[error("the id of a group, member or transaction must have 1 to {ID_BYTES_MAX} bytes")]
+    BadName,
+    /// The session timeout is out of range.
+    #[error("a session timeout must be 1 second to 30 minutes")]
+    BadSessionTimeout,
+    /// The transaction timeout is out of range.
+    #[error("a transaction's timeout must be 1 ms to 15 minutes")]
+    BadTransactionTimeout,
+    /// The member shares no assignor or protocol type with its group.
+    #[error("the member has no protocol in common with its group")]
+    InconsistentProtocol,
+    /// The member must join again with this id.
+    #[error("join again as {0}")]
+    MemberIdRequired(String),
+    /// The group does not have this member.
+    #[error("not a member of the group")]
+    UnknownMember,
+    /// Another member has taken over the instance id.
+    #[error("another member has taken over the instance id")]
+    FencedInstance,
+    /// The group has another generation.
+    #[error("the group has another generation")]
+    IllegalGeneration,
+    /// The member must join again.
+    #[error("the group is rebalancing")]
+    Rebalancing,
+    /// There is no such group.
+    #[error("no such Kafka group")]
+    UnknownGroup,
+    /// The group has members, or a transaction holds its offsets.
+    #[error("the Kafka group is in use; stop its consumers first")]
+    GroupInUse,
+    /// The group or the transaction would exceed its size.
+    #[error("a Kafka group has at most {MEMBERS_MAX} members and {GROUP_BYTES_MAX} bytes")]
+    TooLarge,
+    /// An offset's metadata is too long.
+    #[error("an offset's metadata has at most {METADATA_BYTES_MAX} bytes")]
+    MetadataTooLong,
+    /// An offset's topic or partition does not exist.
+    #[error("no such topic or partition")]
+    UnknownPartition,
+    /// The coordinator has reached a limit of the whole cluster.
+    #[error("the cluster has reached its limit of Kafka groups or transactions; try again later")]
+    Full,
+    /// The transaction is unknown, or has another producer id.
+    #[error("no such transaction: it was never begun, or its outcome is no longer kept")]
+    UnknownTransaction,
+    /// Another identity has created the transaction.
+    #[error("the transaction belongs to another identity")]
+    OtherOwner,
+    /// The transactional id has a later epoch.
+    #[error("a newer producer has the transactional id, or the transaction has timed out")]
+    Fenced,
+    /// The last transaction is still being resolved, or the groups have changed.
+    #[error("another call is changing the transaction; try again")]
+    Concurrent,
+    /// The request may be a delayed one. The front end closes its connection without an answer.
+    #[error("the connection is older than the transaction")]
+    StaleLink,
+    /// The step is not possible in the transaction's phase.
+    #[error("the transaction {}", .0.words())]
+    WrongPhase(Phase),
+}
+
+/// The progress of a transaction.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum Phase {
+    /// A Kafka producer has begun none yet.
+    #[default]
+    Unused,
+    /// It takes events, acknowledgements and offsets.
+    Open,
+    /// It can commit, and has no timeout.
+    Prepared,
+    /// It was committed.
+    Committed,
+    /// It was aborted.
+    Aborted,
+    /// It was aborted by its timeout or by a rebalance.
+    TimedOut,
+}
+
+impl Phase {
+    fn words(self) -> &'static str {
+        match self {
+            Self::Unused => "has not begun",
+            Self::Open => "is open",
+            Self::Prepared => "is prepared; commit or abort it",
+            Self::Committed => "has been committed",
+            Self::Aborted => "has been aborted",
+            Self::TimedOut => "has timed out, and was aborted",
+        }
+    }
+}
+
+pub(super) fn check_id(id: &str) -> Result<(), CoordinatorError> {
+    if (1..=ID_BYTES_MAX).contains(&id.len()) { Ok(()) } else { Err(CoordinatorError::BadName) }
+}
+
+const ID_BYTES_MAX: usize = 255;
+pub(super) const MEMBERS_MAX: usize = 1000;
+/// The size of a group's members and offsets, and of a transaction's offsets.
+pub(super) const GROUP_BYTES_MAX: usize = 3 << 20;
+pub(super) const METADATA_BYTES_MAX: usize = 4096;
+/// The size of all groups and transactions, from which nothing new is added.
+pub(super) const STATE_BYTES_MAX: usize = 256 << 20;
+/// Transactions that have begun and are not complete.
+pub(super) const UNFINISHED_MAX: usize = 10_000;
+/// Complete named transactions whose outcomes are kept.
+pub(super) const OUTCOMES_MAX: usize = 100_000;
+pub(super) const SESSION_TIMEOUTS: RangeInclusive<Nanos> = Nanos::from_secs(1)..=Nanos::from_secs(1800);
+pub(super) const TRANSACTION_TIMEOUTS: RangeInclusive<Nanos> = Nanos::from_millis(1)..=Nanos::from_secs(900);
+/// The time for which the offsets of an empty group, and an idle transaction, are kept.
+pub(super) const IDLE_MAX: Nanos = Nanos::from_secs(7 * 24 * 3600);

@@ -1,0 +1,214 @@
+//! Commands, timers and descriptions of Kafka groups, and their dependence on transactions.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use super::commands::{CommittedOffset, GroupStep, MemberRef, TopicPartition, TransactionKey};
+use super::error::{
+    CoordinatorError as Error, GROUP_BYTES_MAX, IDLE_MAX, METADATA_BYTES_MAX, Phase, STATE_BYTES_MAX,
+    check_id,
+};
+use super::records::{Group, offset_bytes};
+use super::views::{CoordinatorAnswer as Answer, GroupState, KafkaGroup, Ticket};
+use super::{Cluster, Coordinated, Coordinator};
+use crate::types::{Nanos, Timestamp};
+
+impl Coordinator {
+    pub(super) fn step_group(
+        &mut self,
+        name: String,
+        step: GroupStep,
+        cluster: &dyn Cluster,
+        now: Timestamp,
+    ) -> Coordinated {
+        check_id(&name)?;
+        let (room, revision) = (self.room_of(&name), self.summary.revision);
+        let ticket =
+            |member, is_sync| Answer::Waiting(Ticket { group: name.clone(), member, is_sync, revision });
+        let known = self.take_group(&name);
+        let (exists, mut group) = (known.is_some(), known.unwrap_or_default());
+        let members = &mut group.membership;
+        if members.state != GroupState::Empty {
+            group.used_at = now;
+        }
+        let answer = match step {
+            GroupStep::Join(join, new_id) => {
+                members.join(join, new_id, room, now).map(|member| ticket(member, false))
+            }
+            GroupStep::Sync(member, given) => {
+                members.sync(&member, given, room, now).map(|()| ticket(member, true))
+            }
+            GroupStep::Heartbeat(member) => members.heartbeat(&member, now).map(|()| Answer::Done),
+            GroupStep::Leave(all) => {
+                Ok(Answer::Each(all.iter().map(|member| members.leave(member, now)).collect()))
+            }
+            GroupStep::Commit(member, offsets) => {
+                group.commit(&member, offsets, (cluster, room), (revision, now))
+            }
+            GroupStep::Delete
+                if members.state != GroupState::Empty || self.holders_of(&name).next().is_some() =>
+            {
+                Err(Error::GroupInUse)
+            }
+            GroupStep::Delete => return if exists { Ok(Answer::Done) } else { Err(Error::UnknownGroup) },
+        };
+        if exists || group != Group::default() {
+            self.advance_group(name, group, now);
+        }
+        match answer? {
+            Answer::Waiting(ticket) => self.resume(&ticket),
+            answer => Ok(answer),
+        }
+    }
+
+    pub(super) fn resume(&self, ticket: &Ticket) -> Coordinated {
+        let answer = match self.groups.get(&ticket.group) {
+            _ if self.summary.revision < ticket.revision => None,
+            None => return Err(Error::UnknownMember),
+            Some(group) if ticket.is_sync => group.membership.synced(&ticket.member)?.map(Answer::Synced),
+            Some(group) => group.membership.joined(&ticket.member)?.map(Answer::Joined),
+        };
+        Ok(answer.unwrap_or_else(|| Answer::Waiting(ticket.clone())))
+    }
+
+    pub(super) fn wake_group(&mut self, name: String, due: Timestamp, now: Timestamp) {
+        let mut group = self.take_group(&name).unwrap_or_default();
+        if group.membership.state != GroupState::Empty {
+            group.used_at = now;
+        }
+        // A late wake-up means that the catalog had no primary, so heartbeats could not arrive.
+        group.was_extended = now.since(due) >= OUTAGE_MIN && !group.was_extended;
+        if group.was_extended {
+            group.membership.extend(now);
+        }
+        group.membership.expire(now);
+        if group.membership.next_timer(now).is_some() || group.forgotten_at().is_none_or(|at| at > now) {
+            self.advance_group(name, group, now);
+        }
+    }
+
+    /// Stores a changed group, and continues its rebalance as far as transactions allow.
+    pub(super) fn advance_group(&mut self, name: String, mut group: Group, now: Timestamp) {
+        let mut overdue = Vec::new();
+        if group.membership.state == GroupState::PreparingRebalance {
+            let holders: Vec<TransactionKey> = self.holders_of(&name).cloned().collect();
+            if holders.is_empty() {
+                group.membership.try_next_generation(now);
+            } else if group.membership.is_overdue(now) {
+                overdue = holders;
+            }
+        }
+        group.wakes_at = group.membership.next_timer(now).or(group.forgotten_at());
+        self.put_group(name, group);
+        for key in overdue {
+            if self.transactions.get(&key).is_some_and(|known| known.phase == Phase::Open) {
+                let mut known = self.take_transaction(&key).unwrap_or_default();
+                known.wakes_at = Some(now);
+                self.put_transaction(key, known);
+            }
+        }
+    }
+
+    /// Returns the bytes by which a group may grow.
+    pub(super) fn room_of(&self, name: &String) -> usize {
+        let own = GROUP_BYTES_MAX.saturating_sub(self.groups.get(name).map_or(0, Group::bytes));
+        own.min(STATE_BYTES_MAX.saturating_sub(self.bytes))
+    }
+
+    pub(super) fn groups_after(&self, name: &String) -> Vec<KafkaGroup> {
+        let mut names = 0;
+        let all = self.groups.range(Bound::Excluded(name)).map(|(name, group)| group.outline(name));
+        all.take_while(|group| {
+            let had_room = names < PAGE_NAMES;
+            names += 3 + group.topics.len();
+            had_room
+        })
+        .collect()
+    }
+
+    pub(super) fn describe_group(&self, name: &String) -> Result<KafkaGroup, Error> {
+        let held = self.holders_of(name).filter_map(|key| self.transactions.get(key)?.offsets.get(name));
+        let unused = self.holders_of(name).next().map(|_| Group::default());
+        let group = self.groups.get(name).or(unused.as_ref()).ok_or(Error::UnknownGroup)?;
+        Ok(KafkaGroup {
+            members: group.membership.described(),
+            offsets: group.offsets.iter().map(|(at, (offset, _))| (at.clone(), offset.clone())).collect(),
+            unstable: held.flat_map(|offsets| offsets.keys().cloned()).collect(),
+            ..group.outline(name)
+        })
+    }
+
+    fn holders_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a TransactionKey> {
+        let from = self.holders.range(Bound::Included(&(name.into(), 0)));
+        from.take_while(move |((of, _), _)| of == name).map(|(_, key)| key)
+    }
+}
+
+impl Group {
+    fn commit(
+        &mut self,
+        member: &MemberRef,
+        offsets: Vec<(TopicPartition, CommittedOffset)>,
+        (cluster, mut room): (&dyn Cluster, usize),
+        (revision, now): (u64, Timestamp),
+    ) -> Coordinated {
+        // A client that assigns partitions by itself may commit while the group has no members.
+        if member.generation >= 0 || self.membership.state != GroupState::Empty {
+            self.membership.check_generation(member)?;
+        }
+        if self.membership.state == GroupState::CompletingRebalance {
+            return Err(Error::Rebalancing);
+        }
+        let store = |(at, offset): (TopicPartition, CommittedOffset)| {
+            self.check_offset((&at, &offset), cluster, &mut room)?;
+            self.offsets.insert(at, (offset, revision));
+            self.used_at = now;
+            Ok(())
+        };
+        Ok(Answer::Each(offsets.into_iter().map(store).collect()))
+    }
+
+    /// Checks an offset, and takes the growth that it causes from `room`.
+    pub(super) fn check_offset(
+        &self,
+        (at, offset): (&TopicPartition, &CommittedOffset),
+        cluster: &dyn Cluster,
+        room: &mut usize,
+    ) -> Result<(), Error> {
+        if !cluster.has_partition(at) {
+            return Err(Error::UnknownPartition);
+        }
+        if offset.metadata.len() > METADATA_BYTES_MAX {
+            return Err(Error::MetadataTooLong);
+        }
+        let before = self.offsets.get(at).map_or(0, |(known, _)| offset_bytes(at, known));
+        *room = room.checked_sub(offset_bytes(at, offset).saturating_sub(before)).ok_or(Error::TooLarge)?;
+        Ok(())
+    }
+
+    fn forgotten_at(&self) -> Option<Timestamp> {
+        let idle = if self.offsets.is_empty() { UNUSED_MAX } else { IDLE_MAX };
+        (self.membership.state == GroupState::Empty).then(|| self.used_at.after(idle))
+    }
+
+    fn outline(&self, name: &str) -> KafkaGroup {
+        let members = &self.membership;
+        KafkaGroup {
+            name: name.into(),
+            state: members.state,
+            generation: members.generation,
+            protocol_type: members.protocol_type.clone(),
+            protocol: members.protocol.clone(),
+            topics: members.topics().chain(self.offsets.keys().map(|(topic, _)| topic)).cloned().collect(),
+            ..KafkaGroup::default()
+        }
+    }
+}
+
+/// The delay of a wake-up from which the deadlines are extended.
+const OUTAGE_MIN: Nanos = Nanos::from_millis(500);
+/// The time for which a group without members and offsets is kept.
+const UNUSED_MAX: Nanos = Nanos::from_secs(600);
+/// The names in a page of groups, from which it takes no further group.
+const PAGE_NAMES: usize = 4000;

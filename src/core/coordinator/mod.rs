@@ -1,0 +1,257 @@
+//! The coordinator: Kafka's consumer groups and offsets, producer ids, and the transactions of all front
+//! ends. It is part of the catalog from schema 2 on. See `docs/internals/kafka.md`.
+//!
+//! Invariants:
+//! * Until its first command, it adds nothing to a snapshot.
+//! * A transaction is decided once, and is complete only after all of its groups have applied that.
+//! * A transaction's offsets take effect when it is complete. No generation of their group begins earlier.
+//! * The indexes are derived: a record is taken out before it changes, and then put back.
+
+mod commands;
+mod error;
+mod groups;
+mod membership;
+mod records;
+mod resolution;
+#[cfg(test)]
+mod tests;
+mod transactions;
+mod views;
+
+use alloc::string::String;
+use core::ops::Bound;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::PersistentMap;
+use crate::types::{GroupId, Timestamp};
+pub use commands::{
+    CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, MemberRef, ProducerEpoch, TopicPartition,
+    TransactionKey, TransactionStep,
+};
+pub use error::{CoordinatorError, Phase};
+use records::{Group, Transaction};
+pub use views::{
+    Assigned, CoordinatorAnswer, CoordinatorQuery, Decisions, Generation, GroupState, KafkaGroup,
+    KafkaMember, Summary, Ticket, TransactionView,
+};
+
+/// The answer to a command or a query.
+pub type Coordinated = Result<CoordinatorAnswer, CoordinatorError>;
+
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(crate) struct Coordinator {
+    summary: Summary,
+    groups: PersistentMap<String, Group>,
+    transactions: PersistentMap<TransactionKey, Transaction>,
+    timers: PersistentMap<(Timestamp, Key), ()>,
+    /// The transactions that are not complete, by number.
+    unfinished: PersistentMap<u64, TransactionKey>,
+    /// The decided ones among them, in the order of their decisions.
+    decided: PersistentMap<u64, TransactionKey>,
+    /// The transactions that hold offsets, by Kafka group and number.
+    holders: PersistentMap<(String, u64), TransactionKey>,
+    /// The complete named transactions, by number.
+    outcomes: PersistentMap<u64, TransactionKey>,
+    bytes: usize,
+}
+
+/// The coordinator's view of the rest of the catalog.
+pub(crate) trait Cluster {
+    fn has_partition(&self, partition: &TopicPartition) -> bool;
+    /// Returns false for a retired group, which has nothing left to resolve.
+    fn has_group(&self, group: GroupId) -> bool;
+}
+
+/// A snapshot row.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(crate) struct Row(Content);
+
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+enum Content {
+    Summary(Summary),
+    Group(String, Group),
+    Transaction(TransactionKey, Transaction),
+}
+
+/// The position of a [`Row`].
+#[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(crate) enum Key {
+    Summary,
+    Group(String),
+    Transaction(TransactionKey),
+}
+
+impl Coordinator {
+    pub(crate) fn execute(
+        &mut self,
+        command: CoordinatorCommand,
+        cluster: &dyn Cluster,
+        now: Timestamp,
+    ) -> Coordinated {
+        self.summary.revision += 1;
+        match command {
+            CoordinatorCommand::Advertise(node, None) => drop(self.summary.addresses.remove(&node)),
+            CoordinatorCommand::Advertise(node, Some(address)) => {
+                error::check_id(&address.0)?;
+                self.summary.addresses.insert(node, address);
+            }
+            CoordinatorCommand::Group(name, step) => return self.step_group(name, step, cluster, now),
+            CoordinatorCommand::NewProducer => return Ok(CoordinatorAnswer::Producer(self.new_producer())),
+            CoordinatorCommand::Transaction { key, caller, step } => {
+                return self
+                    .step_transaction(key, caller, step, cluster, now)
+                    .map(CoordinatorAnswer::Transaction);
+            }
+            CoordinatorCommand::Resolved(groups) => self.note_resolved(&groups, cluster, now),
+        }
+        Ok(CoordinatorAnswer::Done)
+    }
+
+    pub(crate) fn query(&self, query: &CoordinatorQuery, cluster: &dyn Cluster) -> Coordinated {
+        Ok(match query {
+            CoordinatorQuery::Summary => CoordinatorAnswer::Summary(self.summary.clone()),
+            CoordinatorQuery::GroupsAfter(name) => CoordinatorAnswer::Groups(self.groups_after(name)),
+            CoordinatorQuery::Group(name) => CoordinatorAnswer::Group(self.describe_group(name)?),
+            CoordinatorQuery::Resume(ticket) => self.resume(ticket)?,
+            CoordinatorQuery::Transaction(key) => {
+                let known = self.transactions.get(key).ok_or(CoordinatorError::UnknownTransaction)?;
+                CoordinatorAnswer::Transaction(self.describe_transaction(known, cluster))
+            }
+            CoordinatorQuery::Decided => CoordinatorAnswer::Decided(
+                (!self.decided.is_empty())
+                    .then(|| self.decisions(u64::MAX, |group| cluster.has_group(group))),
+            ),
+        })
+    }
+
+    /// Returns true once a long poll with this query has something to report.
+    pub(crate) fn has_news(&self, query: &CoordinatorQuery) -> bool {
+        let CoordinatorQuery::Resume(ticket) = query else { return true };
+        !matches!(self.resume(ticket), Ok(CoordinatorAnswer::Waiting(_)))
+    }
+
+    pub(crate) fn next_wakeup(&self) -> Option<Timestamp> {
+        self.timers.first().map(|((at, _), ())| *at)
+    }
+
+    /// Handles the timers that are due, up to a limit. The next log entry handles the rest.
+    pub(crate) fn wake(&mut self, now: Timestamp) {
+        for _ in 0..TIMERS_MAX {
+            match self.timers.first().map(|(timer, ())| timer.clone()).filter(|(at, _)| *at <= now) {
+                Some((at, Key::Group(name))) => self.wake_group(name, at, now),
+                Some((_, Key::Transaction(key))) => self.wake_transaction(key, now),
+                Some((_, Key::Summary)) | None => return,
+            }
+        }
+    }
+
+    /// Counts a command of the catalog that is not the coordinator's.
+    pub(crate) fn note_catalog_change(&mut self) {
+        self.summary.catalog_changes += u64::from(self.summary.revision > 0);
+    }
+
+    /// Drops the offsets in a deleted topic, so that they do not apply to a new one of its name.
+    pub(crate) fn forget_topic(&mut self, topic: &str) {
+        for (name, group) in self.groups.clone().iter() {
+            if group.offsets.keys().any(|(of, _)| of == topic) {
+                let mut group = self.take_group(name).unwrap_or_default();
+                group.offsets.retain(|(of, _), _| of != topic);
+                self.put_group(name.clone(), group);
+            }
+        }
+        for key in self.holders.clone().values() {
+            let mut known = self.take_transaction(key).unwrap_or_default();
+            known.offsets.values_mut().for_each(|offsets| offsets.retain(|(of, _), _| of != topic));
+            self.put_transaction(key.clone(), known);
+        }
+    }
+
+    pub(crate) fn rows_after<'a>(&'a self, after: Option<&'a Key>) -> impl Iterator<Item = (Key, Row)> + 'a {
+        let (groups, transactions) = match after {
+            None | Some(Key::Summary) => (Some(Bound::Unbounded), Bound::Unbounded),
+            Some(Key::Group(name)) => (Some(Bound::Excluded(name)), Bound::Unbounded),
+            Some(Key::Transaction(key)) => (None, Bound::Excluded(key)),
+        };
+        let summary = (after.is_none() && self.summary.revision > 0)
+            .then(|| (Key::Summary, Content::Summary(self.summary.clone())));
+        let groups = groups.into_iter().flat_map(|from| self.groups.range(from));
+        let groups = groups
+            .map(|(name, group)| (Key::Group(name.clone()), Content::Group(name.clone(), group.clone())));
+        let transactions = self.transactions.range(transactions).map(|(key, known)| {
+            (Key::Transaction(key.clone()), Content::Transaction(key.clone(), known.clone()))
+        });
+        summary.into_iter().chain(groups).chain(transactions).map(|(key, content)| (key, Row(content)))
+    }
+
+    pub(crate) fn restore(&mut self, Row(content): Row) {
+        match content {
+            Content::Summary(summary) => self.summary = summary,
+            Content::Group(name, group) => self.put_group(name, group),
+            Content::Transaction(key, known) => self.put_transaction(key, known),
+        }
+    }
+
+    fn new_producer(&mut self) -> i64 {
+        self.summary.last_producer += 1;
+        self.summary.last_producer
+    }
+
+    fn take_group(&mut self, name: &String) -> Option<Group> {
+        let group = self.groups.remove(name)?;
+        self.bytes -= group.bytes();
+        index(&mut self.timers, group.wakes_at.map(|at| (at, Key::Group(name.clone()))), None);
+        Some(group)
+    }
+
+    fn put_group(&mut self, name: String, group: Group) {
+        self.bytes += group.bytes();
+        index(&mut self.timers, group.wakes_at.map(|at| (at, Key::Group(name.clone()))), Some(&()));
+        self.groups.insert(name, group);
+    }
+
+    fn take_transaction(&mut self, key: &TransactionKey) -> Option<Transaction> {
+        let known = self.transactions.remove(key)?;
+        self.bytes -= known.bytes();
+        self.index_transaction(key, &known, false);
+        Some(known)
+    }
+
+    fn put_transaction(&mut self, key: TransactionKey, known: Transaction) {
+        self.bytes += known.bytes();
+        self.index_transaction(&key, &known, true);
+        self.transactions.insert(key, known);
+    }
+
+    fn index_transaction(&mut self, key: &TransactionKey, known: &Transaction, is_present: bool) {
+        let (value, is_unfinished) = (is_present.then_some(key), known.is_unfinished());
+        let is_outcome = !is_unfinished && matches!(key, TransactionKey::Named(_));
+        index(
+            &mut self.timers,
+            known.wakes_at.map(|at| (at, Key::Transaction(key.clone()))),
+            value.map(|_| &()),
+        );
+        index(&mut self.unfinished, is_unfinished.then_some(known.number), value);
+        index(&mut self.decided, known.decided, value);
+        index(&mut self.outcomes, is_outcome.then_some(known.number), value);
+        index(&mut self.holders, known.offsets.keys().map(|group| (group.clone(), known.number)), value);
+    }
+}
+
+/// Sets entries of an index, or with `None`, removes them.
+fn index<K: Ord + Clone, V: Clone>(
+    map: &mut PersistentMap<K, V>,
+    keys: impl IntoIterator<Item = K>,
+    value: Option<&V>,
+) {
+    for key in keys {
+        match value {
+            Some(value) => map.insert(key, value.clone()),
+            None => map.remove(&key),
+        };
+    }
+}
+
+const TIMERS_MAX: usize = 256;

@@ -1,0 +1,77 @@
+//! Queries that read the ready sequence as a log, and their answers.
+
+use alloc::vec::Vec;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::api::command::Stored;
+use crate::events::api::log_command::{Grace, LogId};
+use crate::types::Timestamp;
+
+/// A read of one partition.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct LogRead {
+    /// The partition.
+    pub log: LogId,
+    /// The first sequence number.
+    pub from: u64,
+    /// If set, the read skips ahead to the first events that may have this timestamp or a later one.
+    pub since_ms: Option<i64>,
+    /// The run that reaches this size is the last. With 0, the answer has no runs.
+    pub bytes_max: u32,
+}
+
+/// The answer to a [`LogRead`]. The default is that of a partition which has never been used.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct LogPage {
+    /// True if the topic has been deleted.
+    pub is_deleted: bool,
+    /// True if the topic is paused.
+    pub is_paused: bool,
+    /// The start of the log. It never falls, and key compaction does not raise it.
+    pub start: u64,
+    /// The sequence number of the next event that becomes ready.
+    pub end: u64,
+    /// The events. Those that have expired are left out.
+    pub runs: Vec<LogRun>,
+    /// The sequence number at which the next read continues.
+    pub next: u64,
+    /// The number of retained events.
+    pub kept: u64,
+    /// The progress of key compaction.
+    pub cleaning: Cleaning,
+    /// An upper bound on the timestamps, if the read has `since_ms`.
+    pub timestamp_max: Option<i64>,
+}
+
+/// Events that are consecutive in the ready sequence and in one command.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct LogRun {
+    /// The sequence number of the first.
+    pub seq: u64,
+    /// The location of the first.
+    pub stored: Stored,
+    /// Their number.
+    pub count: u32,
+    /// Their size without compression.
+    pub bytes: u64,
+    /// Their due time, in milliseconds since the Unix epoch.
+    pub due_ms: i64,
+    /// The time at which they became ready.
+    pub at: Timestamp,
+}
+
+/// The progress of a partition's key compaction.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct Cleaning {
+    /// Below this sequence number, each key has at most one event.
+    pub below: u64,
+    /// The current grace period for tombstones.
+    pub grace: Option<Grace>,
+}

@@ -1,0 +1,65 @@
+//! Acknowledgements that wait for the decision of a transaction.
+//!
+//! The transaction takes the delivery over from its member. The delivery then has no deadline, and
+//! neither the member's settlements nor its departure affect it.
+
+use super::{AttemptOutcome, Ended, Group, GroupKey, Moment, Open};
+use crate::events::agenda::{Agenda, Alarm};
+use crate::events::api::command::{Disposition, GrantId, MemberId, Settlement};
+use crate::events::api::log_command::StagedAck;
+use crate::types::Timestamp;
+
+impl Group {
+    /// Hands a delivery to a transaction. Returns false unless the member or the transaction holds it.
+    pub(in crate::events) fn stage(
+        &mut self,
+        GroupKey { topic, group }: GroupKey,
+        transaction: u64,
+        ack: &StagedAck,
+        agenda: &mut Agenda,
+    ) -> bool {
+        let (GrantId { op, seq }, member) = (ack.grant, holder(transaction));
+        let is_held = |open: &Open| {
+            (open.attempt, open.granted) == (ack.attempt, op) && [ack.member, member].contains(&open.member)
+        };
+        let Some(open) = self.open.get(&seq).copied().filter(is_held) else { return false };
+        self.take_from_member(open.member, op, seq);
+        self.set_late(open.member, false);
+        agenda.clear(open.until, Alarm::Unsettled { topic, group, seq });
+        agenda.set(NEVER, Alarm::Unsettled { topic, group, seq });
+        self.open.insert(seq, Open { member, until: NEVER, ..open });
+        true
+    }
+
+    /// Acknowledges or releases a transaction's delivery, unless its event has expired meanwhile.
+    pub(in crate::events) fn resolve(
+        &mut self,
+        place: GroupKey,
+        (transaction, commits): (u64, bool),
+        seq: u64,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> Option<Ended> {
+        let Open { attempt, granted, .. } = *self.open.get(&seq)?;
+        let disposition = if commits { Disposition::Ack } else { Disposition::Release };
+        // A stale settlement means that a new group has taken this one's number.
+        let ended = self
+            .settle(
+                place,
+                holder(transaction),
+                Settlement { seq, attempt, granted, disposition },
+                moment,
+                agenda,
+            )
+            .ok()??;
+        self.note_attempt(seq, (attempt, AttemptOutcome::Succeeded), "", moment.now);
+        Some(ended)
+    }
+}
+
+/// Returns the id under which a transaction holds deliveries. Members' ids are hashes.
+fn holder(transaction: u64) -> MemberId {
+    MemberId(u128::from(u64::from_be_bytes(*b"transact")) << 64 | u128::from(transaction))
+}
+
+const NEVER: Timestamp = Timestamp::from_nanos(u64::MAX);

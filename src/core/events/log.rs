@@ -1,0 +1,197 @@
+//! Executes a [`LogCommand`] across the partitions of a consensus group. See `docs/internals/kafka.md`.
+//!
+//! Invariants:
+//! * Staging makes every check, so a commit cannot fail.
+//! * Once a transaction is resolved here, nothing more is staged for it.
+
+use alloc::vec::Vec;
+
+use super::{BATCH_MAX, EventsState, check_range};
+use crate::events::agenda::Agenda;
+use crate::events::api::answer::{Published, Settled};
+use crate::events::api::command::Stored;
+use crate::events::api::error::EventsError;
+use crate::events::api::log_command::{LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, StagedPart};
+use crate::events::api::log_view::{LogPage, LogRead};
+use crate::events::group::Moment;
+use crate::events::partition::Partition;
+use crate::types::u64_of;
+
+impl EventsState {
+    pub(super) fn execute_log(
+        &mut self,
+        command: LogCommand,
+        index: u32,
+        moment: Moment,
+    ) -> Result<LogAnswer, EventsError> {
+        let first = Stored { op: moment.op, index, item: 0 };
+        match command {
+            LogCommand::Append { log, transaction, batches } => {
+                self.append(&log, transaction, &batches, first, moment)
+            }
+            LogCommand::Stage { transaction, parts } => self.stage(transaction, &parts, first, moment),
+            LogCommand::Seal(transaction) => {
+                Ok(self.transactions.join(transaction).map_or(LogAnswer::TransactionOver, |own| {
+                    own.is_sealed = true;
+                    LogAnswer::Sealed(!own.has_refusal)
+                }))
+            }
+            LogCommand::Resolve { decisions, floor } => {
+                for (transaction, commits) in decisions {
+                    let partitions = self.transactions.resolve(transaction);
+                    self.resolve(partitions, (transaction, commits), moment);
+                }
+                self.transactions.raise_floor(floor);
+                Ok(LogAnswer::Done)
+            }
+            LogCommand::Truncate { log, below } => {
+                let (partition, agenda) = self.log(&log)?;
+                Ok(LogAnswer::Truncated(partition.truncate(below, moment, agenda)))
+            }
+            LogCommand::Compact { log, superseded, tombstones, retention } => {
+                check_range("events", u64_of(superseded.len().max(tombstones.len())), 0, BATCH_MAX)?;
+                let (partition, agenda) = self.log(&log)?;
+                Ok(LogAnswer::Compacted(partition.compact(
+                    &superseded,
+                    (&tombstones, retention),
+                    moment,
+                    agenda,
+                )))
+            }
+            LogCommand::Cleaned { log, below, has_tombstones, ended } => {
+                self.log(&log)?.0.note_cleaned(below, has_tombstones, ended, moment.now);
+                Ok(LogAnswer::Done)
+            }
+            LogCommand::Restore { log, events, end } => {
+                check_range("events", u64_of(events.len()), 0, BATCH_MAX)?;
+                let highest = events.iter().map(|event| event.seq).fold(end, u64::max);
+                check_range("a sequence number", highest, 0, SEQ_MAX)?;
+                let (partition, agenda) = self.log(&log)?;
+                partition.restore_log(&events, end, first, moment, agenda).map(LogAnswer::Restored)
+            }
+        }
+    }
+
+    /// Answers reads in their order. Those after the first `bytes_max` get no runs.
+    pub(super) fn read_logs(&self, reads: &[LogRead], bytes_max: u32) -> Vec<LogPage> {
+        let (mut bytes, mut runs) = (u64::from(bytes_max), RUNS_MAX);
+        let page = |read: &LogRead| {
+            let Some(partition) = self.partition_of(&read.log.topic).filter(|known| known.id == read.log.id)
+            else {
+                return LogPage { is_deleted: self.closed.contains_key(&read.log.id), ..LogPage::default() };
+            };
+            let page = partition.read_log(read, bytes.min(read.bytes_max.into()), runs);
+            // A fetch takes nothing from a paused partition, which must not starve the others.
+            if page.is_paused && reads.len() > 1 {
+                return LogPage { runs: Vec::new(), next: read.from, ..page };
+            }
+            bytes = bytes.saturating_sub(page.runs.iter().map(|run| run.bytes).sum());
+            runs -= page.runs.len();
+            page
+        };
+        reads.iter().map(page).collect()
+    }
+
+    /// Returns true if a partition has been deleted, or is not paused and has grown beyond a read's start.
+    pub(super) fn has_log_news(&self, LogRead { log, from, .. }: &LogRead) -> bool {
+        match self.partition_of(&log.topic).filter(|known| known.id == log.id) {
+            Some(partition) => !partition.config.is_paused && partition.backlog.next_seq() > *from,
+            None => self.closed.contains_key(&log.id),
+        }
+    }
+
+    fn append(
+        &mut self,
+        log: &LogId,
+        transaction: Option<u64>,
+        batches: &[RecordBatch],
+        mut stored: Stored,
+        moment: Moment,
+    ) -> Result<LogAnswer, EventsError> {
+        let records = batches.iter().map(|batch| u64_of(batch.records.len().max(1))).sum();
+        check_range("records", records, 1, u64_of(RECORDS_MAX))?;
+        let number = self.log(log)?.0.number;
+        let is_open = transaction.is_none_or(|transaction| self.enrol(transaction, &[number]));
+        let (partition, agenda) = self.log(log)?;
+        let mut results = Vec::with_capacity(batches.len());
+        for batch in batches {
+            results.push(partition.append(batch, (transaction, is_open), stored, moment, agenda));
+            stored.item += u32::try_from(batch.records.len()).unwrap_or_default();
+        }
+        partition.grant(None, moment, agenda);
+        Ok(LogAnswer::Appended(results))
+    }
+
+    fn stage(
+        &mut self,
+        transaction: Option<u64>,
+        parts: &[StagedPart],
+        mut stored: Stored,
+        moment: Moment,
+    ) -> Result<LogAnswer, EventsError> {
+        check_range("events", parts.iter().map(|part| u64_of(part.events.len())).sum(), 0, BATCH_MAX)?;
+        check_range("settlements", parts.iter().map(|part| u64_of(part.acks.len())).sum(), 0, BATCH_MAX)?;
+        let numbers = parts.iter().map(|part| Ok(self.log(&part.log)?.0.number));
+        let numbers = numbers.collect::<Result<Vec<u32>, EventsError>>()?;
+        if transaction.is_some_and(|transaction| !self.enrol(transaction, &numbers)) {
+            return Ok(LogAnswer::TransactionOver);
+        }
+        let (before, own) = (transaction.is_none().then(|| self.clone()), transaction.unwrap_or(AT_ONCE));
+        let mut results: Vec<(Vec<Published>, Vec<Settled>)> = Vec::new();
+        for part in parts {
+            let (partition, agenda) = self.log(&part.log)?;
+            let mut published = Vec::with_capacity(part.events.len());
+            for event in &part.events {
+                published.push(partition.stage_event(own, &event.into(), stored, moment));
+                stored.item += 1;
+            }
+            results.push((
+                published,
+                part.acks.iter().map(|ack| partition.stage_ack(own, ack, agenda)).collect(),
+            ));
+            partition.grant(None, moment, agenda);
+        }
+        // The broker stages a moved event in the child, which one command cannot do.
+        let is_refused =
+            |of: &Published| matches!(of, Published::Refused(_)) && (before.is_some() || !of.is_moved());
+        let has_refusal = results.iter().any(|(events, acks)| {
+            events.iter().any(is_refused) || acks.iter().any(|of| *of != Settled::Done)
+        });
+        match before {
+            Some(before) if has_refusal => *self = before,
+            Some(_) => self.resolve(numbers, (own, true), moment),
+            None => self.transactions.join(own).into_iter().for_each(|own| own.has_refusal |= has_refusal),
+        }
+        Ok(LogAnswer::Staged(results))
+    }
+
+    /// Records that a transaction stages work in some partitions. Returns false if it may not.
+    fn enrol(&mut self, transaction: u64, partitions: &[u32]) -> bool {
+        let own = self.transactions.join(transaction).filter(|own| !own.is_sealed);
+        own.map(|own| own.partitions.extend(partitions)).is_some()
+    }
+
+    fn resolve(&mut self, partitions: impl IntoIterator<Item = u32>, decision: (u64, bool), moment: Moment) {
+        for number in partitions {
+            if let Some(partition) = self.partitions.get_mut(&number).filter(|known| known.closes.is_none()) {
+                partition.resolve(decision, moment, &mut self.agenda);
+            }
+        }
+    }
+
+    fn log(&mut self, LogId { topic, id }: &LogId) -> Result<(&mut Partition, &mut Agenda), EventsError> {
+        match self.partition(topic)? {
+            (other, _) if other.id != *id => {
+                Err(EventsError::OtherTopic { topic: topic.clone(), id: other.id })
+            }
+            found => Ok(found),
+        }
+    }
+}
+
+/// The number of a transaction that consists of one command. The coordinator counts from 1.
+const AT_ONCE: u64 = 0;
+/// The runs in one answer.
+const RUNS_MAX: usize = 20_000;
+/// Leaves room to count on within Kafka's signed offsets.
+const SEQ_MAX: u64 = 1 << 62;

@@ -1,0 +1,145 @@
+//! The state behind [`LogCommand`](crate::events::LogCommand). All of it is empty under schema 1.
+
+mod participants;
+mod producers;
+mod time_index;
+
+use core::ops::Bound;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::PersistentMap;
+use crate::events::api::log_view::Cleaning;
+use crate::events::name::{NameHash, NameTag};
+use crate::events::schedule::Record;
+pub(in crate::events) use participants::{ParticipantKey, ParticipantRow, Participants};
+use producers::{Producer, Producers};
+pub(in crate::events) use time_index::PAGE as TIME_PAGE;
+use time_index::TimeIndex;
+
+/// A partition's producers, staged work and log bounds.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(in crate::events) struct LogState {
+    pub head: LogHead,
+    pub producers: Producers,
+    pub times: TimeIndex,
+    /// By transaction and offset.
+    staged: PersistentMap<(u64, u64), Incoming>,
+    /// The names and keys of `staged`.
+    staged_names: PersistentMap<(NameHash, (u64, u64)), ()>,
+    /// Staged acknowledgements, by transaction, consumer group and sequence number.
+    pub acks: PersistentMap<(u64, u32, u64), ()>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct LogHead {
+    /// Readers of the log see no event below this sequence number.
+    pub floor: u64,
+    /// True if the log starts at the floor even if its first event is later.
+    pub has_holes: bool,
+    pub cleaning: Cleaning,
+}
+
+/// An event that has passed all checks and has an offset, but is neither scheduled nor ready.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Incoming {
+    pub record: Record,
+    /// `None` for a record without a message id.
+    pub name: Option<NameHash>,
+    /// The tag of the bare message id, if the event has a partition key.
+    pub bare_id: Option<NameTag>,
+    pub expires_ms: Option<i64>,
+    /// An upper bound on the timestamp of a record that has no due time.
+    pub timestamp: Option<i64>,
+}
+
+/// A snapshot row.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum LogRow {
+    Head(LogHead, Option<i64>),
+    Producer(i64, Producer),
+    Time(u64, i64),
+    Staged(u64, Incoming),
+    Ack((u64, u32, u64)),
+}
+
+/// The key of a row. Rows are written in this order.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum LogKey {
+    Head,
+    Producer(i64),
+    Time(u64),
+    Staged((u64, u64)),
+    Ack((u64, u32, u64)),
+}
+
+impl LogState {
+    pub(in crate::events) fn staged_count(&self) -> usize {
+        self.staged.len()
+    }
+
+    /// Returns the transaction and the offset of a staged event with this name.
+    pub(in crate::events) fn staged_as(&self, name: NameHash) -> Option<(u64, u64)> {
+        let (&(found, key), ()) = self.staged_names.ceiling(&(name, (0, 0)))?;
+        (found == name).then_some(key)
+    }
+
+    pub(in crate::events) fn stage(&mut self, transaction: u64, event: Incoming) {
+        let key = (transaction, event.record.offset);
+        self.staged.insert(key, event);
+        if let Some(name) = event.name {
+            self.staged_names.insert((name, key), ());
+        }
+    }
+
+    /// Removes the oldest staged event of a transaction.
+    pub(in crate::events) fn take_staged(&mut self, transaction: u64) -> Option<Incoming> {
+        let key = *self.staged.ceiling(&(transaction, 0)).filter(|(key, _)| key.0 == transaction)?.0;
+        let event = self.staged.remove(&key)?;
+        if let Some(name) = event.name {
+            self.staged_names.remove(&(name, key));
+        }
+        Some(event)
+    }
+
+    /// Removes a staged acknowledgement of a transaction. Returns its group and sequence number.
+    pub(in crate::events) fn take_ack(&mut self, transaction: u64) -> Option<(u32, u64)> {
+        let key = *self.acks.ceiling(&(transaction, 0, 0)).filter(|(key, _)| key.0 == transaction)?.0;
+        self.acks.remove(&key).map(|()| (key.1, key.2))
+    }
+
+    /// Returns the rows after `after`.
+    pub(in crate::events) fn saved(&self, after: Option<LogKey>) -> impl Iterator<Item = (LogKey, LogRow)> {
+        use Bound::{Excluded, Unbounded};
+        let (producers, times, staged, acks) = match after {
+            None | Some(LogKey::Head) => (Some(Unbounded), Some(0), Some(Unbounded), Unbounded),
+            Some(LogKey::Producer(id)) => (Some(Excluded(id)), Some(0), Some(Unbounded), Unbounded),
+            Some(LogKey::Time(page)) => (None, Some(page + 1), Some(Unbounded), Unbounded),
+            Some(LogKey::Staged(key)) => (None, None, Some(Excluded(key)), Unbounded),
+            Some(LogKey::Ack(key)) => (None, None, None, Excluded(key)),
+        };
+        let has_head = after.is_none() && (self.head, self.producers.forgotten) != Default::default();
+        let head = has_head.then_some((LogKey::Head, LogRow::Head(self.head, self.producers.forgotten)));
+        let producers = producers.into_iter().flat_map(|from| self.producers.by_id.range(from.as_ref()));
+        let times = times.into_iter().flat_map(|from| self.times.pages(from));
+        let staged = staged.into_iter().flat_map(|from| self.staged.range(from.as_ref()));
+        head.into_iter()
+            .chain(producers.map(|(id, known)| (LogKey::Producer(*id), LogRow::Producer(*id, known.clone()))))
+            .chain(times.map(|(page, max)| (LogKey::Time(page), LogRow::Time(page, max))))
+            .chain(staged.map(|(key, event)| (LogKey::Staged(*key), LogRow::Staged(key.0, *event))))
+            .chain(self.acks.range(acks.as_ref()).map(|(key, ())| (LogKey::Ack(*key), LogRow::Ack(*key))))
+    }
+
+    pub(in crate::events) fn restore(&mut self, row: LogRow) {
+        match row {
+            LogRow::Head(head, forgotten) => (self.head, self.producers.forgotten) = (head, forgotten),
+            LogRow::Producer(id, known) => self.producers.insert(id, known),
+            LogRow::Time(page, max) => self.times.note_page(page, max),
+            LogRow::Staged(transaction, event) => self.stage(transaction, event),
+            LogRow::Ack(key) => _ = self.acks.insert(key, ()),
+        }
+    }
+}
