@@ -6,6 +6,7 @@ import time
 import unittest
 
 import ed25519
+import kafka_requests as kafka
 from api_client import escaped
 from nodes import Node, chronon, raw_connection
 
@@ -63,6 +64,10 @@ ROWS = {
     "pauseGroup": ("not manage", None),
     "resumeGroup": ("not manage", None),
     "seekGroup": ("not manage", {"to": "latest"}),
+    "listKafkaGroups": (FILTERED, None),
+    "getKafkaGroup": ("stranger", None),
+    "deleteKafkaGroup": ("not manage", None),
+    "transact": ("not consume", lambda id: {"acks": [id]}),
     "claim": ("not consume", None),
     "claimTopics": ("not consume", {"topics": ["other", "v*"]}),
     "subscribe": ("not consume", {"topics": ["other", "vault"]}),
@@ -111,7 +116,9 @@ ROWS = {
 class Access(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.node = Node(cls.addClassCleanup, "--webhooks", "")
+        cls.node = Node(cls.addClassCleanup, "--webhooks", "", *kafka.FLAGS)
+        cls.node.api.put("/v1/topics/vault")
+        kafka.commit(cls.node, "3", "vault", 0)
         cls.admin = cls.node.api.using(cls.node.api.post("/v1/auth/enable", None, 201)["token"])
 
     def token(self, name, *rights):

@@ -55,7 +55,7 @@ def make_stubs(protos, into):
     )
     assert status == 0, "protoc makes no stubs of proto/"
     sys.path.insert(0, into)
-    global pb, rpc, ext, ext_rpc, dead_letters, services, traces, workers
+    global pb, rpc, ext, ext_rpc, dead_letters, services, traces, transactions, workers
     import cronos_db_pb2 as pb
     import cronos_db_pb2_grpc as rpc
     import cronos_db_ext_pb2 as ext
@@ -64,6 +64,7 @@ def make_stubs(protos, into):
     import dead_letters
     import services
     import traces
+    import transactions
     import workers
 
 
@@ -222,6 +223,7 @@ def one_node(binary, scratch):
         metrics(http)
         services.of_metrics(http)
         traces.of_one_node(client, Sink(), node.logged)
+        transactions.check(client)
         restart(node, client)
     finally:
         node.kill()

@@ -97,14 +97,6 @@ def consensus(client):
         assert not joined.success and why in joined.error, joined
     left = raft.Leave(pb.RaftLeaveRequest(node_id="1"), timeout=WAIT_S)
     assert not left.success and "0 voters would be left" in left.error, left
-    transactions = rpc.TransactionServiceStub(client.channel)
-    for answer in (
-        transactions.BeginTransaction(pb.BeginTransactionRequest(transaction_id="t"), timeout=WAIT_S),
-        transactions.PrepareTransaction(pb.PrepareTransactionRequest(transaction_id="t"), timeout=WAIT_S),
-        transactions.CommitTransaction(pb.CommitTransactionRequest(transaction_id="t"), timeout=WAIT_S),
-        transactions.AbortTransaction(pb.AbortTransactionRequest(transaction_id="t"), timeout=WAIT_S),
-    ):
-        assert not answer.success and "no transactions" in answer.error, answer
     cluster = ext_rpc.ClusterServiceStub(client.channel)
     groups = cluster.Status(ext.ClusterStatusRequest(), timeout=WAIT_S).groups
     assert {"catalog", "events"} <= {group.kind for group in groups}, groups

@@ -14,6 +14,7 @@ import { Groups } from "./resources/groups.js";
 import { Schedules } from "./resources/schedules.js";
 import { Topics } from "./resources/topics.js";
 import { Tail, type TailOptions } from "./tail.js";
+import { transact, type Transaction } from "./transaction.js";
 
 /** A client of one cluster. It holds nothing that needs closing. */
 export class Chronon {
@@ -69,6 +70,17 @@ export class Chronon {
       throw new TypeError("replace and debounce need an id, which names the webhook to replace");
     }
     return publishOne(this.transport, path("webhooks"), fields, { signal, repeatable: !debounce });
+  }
+
+  /**
+   * Acknowledges deliveries and publishes events, all or none. The deliveries are no longer renewed.
+   * After an error their consumer fails them, even if you catch it.
+   *
+   * `LeaseLostError` with `maybeApplied` means that an attempt whose answer was lost may have committed.
+   * If it has not, the deliveries come again, so do not publish the events in another way.
+   */
+  async transact(transaction: Transaction): Promise<Receipt[]> {
+    return transact(this.transport, transaction);
   }
 
   /** Returns a member of a consumer group. A topic that ends in `*` is a prefix. */

@@ -8,4 +8,5 @@ export * from "./errors.js";
 export type * from "./models.js";
 export type * from "./options.js";
 export type { Tail, TailOptions } from "./tail.js";
+export type { Transaction } from "./transaction.js";
 export * from "./webhooks.js";

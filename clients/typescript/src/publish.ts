@@ -100,12 +100,12 @@ function* chunks(entries: Entry[]): Generator<Entry[]> {
   if (chunk.length > 0) yield chunk;
 }
 
-function entry(fields: Fields): Entry {
+export function entry(fields: Fields): Entry {
   const id = (fields.id as string | null | undefined) ?? randomUUID();
   return { id, isIdGenerated: id !== fields.id, json: stringify({ ...fields, id }) };
 }
 
-function receipt(answer: unknown, { isIdGenerated }: Entry): Receipt {
+export function receipt(answer: unknown, { isIdGenerated }: Entry): Receipt {
   const decoded = decode<Receipt>(answer);
   // Only an earlier attempt of this call can have used a generated id.
   return isIdGenerated && decoded.status === "duplicate" ? { ...decoded, status: "accepted" } : decoded;

@@ -165,3 +165,42 @@ test("dead letters are listed, redriven and discarded", async () => {
     [first.id],
   );
 });
+
+test("a handler acknowledges only by its transaction", async (t) => {
+  const [topic, proxy] = [await topicWith("a", "b", "c"), await faultyProxy(t, node.url)];
+  await proxy.client.consume(topic, "g", { lease: "1h", untilIdle: true }).run(async (delivery) => {
+    const events = [{ topic: `${topic}.out`, payload: delivery.id }];
+    await proxy.client.transact({ acks: [delivery], events });
+  });
+  const calls = new Set(proxy.requests.map(({ path }) => path.split("/").pop()));
+  assert.deepEqual([...calls], ["claim", "transactions"]);
+  assert.equal((await client.groups.get(topic, "g")).lag, 0);
+  const outputs = await collect(client.consume(`${topic}.out`, "g", { untilIdle: true }));
+  assert.deepEqual(outputs.map(({ payload }) => payload).sort(), ["a", "b", "c"]);
+});
+
+test("a caught refusal of a transaction fails the delivery", async () => {
+  const topic = await topicWith("a");
+  for await (const delivery of client.consume(topic, "g", { maxAttempts: 1, untilIdle: true })) {
+    const acks = [delivery];
+    // @ts-expect-error A misspelled key must not acknowledge without publishing.
+    await assert.rejects(client.transact({ acks, event: [{ topic }] }), TypeError);
+    // @ts-expect-error Nor must an event outside a list.
+    await assert.rejects(client.transact({ acks, events: { topic } }), TypeError);
+    await assert.rejects(client.transact({ acks, events: [{ topic, in: "soon" }] }), {
+      field: "events[0].in",
+    });
+  }
+  assert.match((await outcomes(topic, "a")).join(), /^InvalidRequestError/);
+});
+
+test("a transaction whose answer is lost is reported as unknown, and publishes once", async (t) => {
+  const [topic, proxy] = [await topicWith("a"), await faultyProxy(t, node.url)];
+  for await (const delivery of client.consume(topic, "g", { untilIdle: true })) {
+    proxy.loseAnswer();
+    const sent = proxy.client.transact({ acks: [delivery], events: [{ topic, in: "9y" }] });
+    await assert.rejects(sent, { name: "LeaseLostError", maybeApplied: true, field: "acks[0]" });
+  }
+  assert.equal((await client.events.get(topic, "a")).state, "processed");
+  assert.equal((await client.topics.get(topic)).counters.scheduled, 1);
+});

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronon_core::events::LOG_KEPT_MAX;
 use chronon_core::types::Protocol;
 use chronon_text::format_span;
 use clap::{Args, Subcommand};
@@ -343,6 +344,7 @@ async fn create(
 
 /// Describes a topic's settings and limits.
 fn settings_answer(info: &ext::TopicInfo) -> Answer {
+    let is_log = info.kept_max == LOG_KEPT_MAX;
     let window = Duration::from_millis(u64::try_from(info.dedup_window_ms).unwrap_or_default());
     let age = Duration::from_millis(u64::try_from(info.retain_age_ms).unwrap_or_default());
     let text = format!(
@@ -356,7 +358,7 @@ fn settings_answer(info: &ext::TopicInfo) -> Answer {
         format_span(window),
         if info.strict { " (strict)" } else { "" },
         info.pending_max,
-        info.kept_max,
+        if is_log { "a log of all events".to_owned() } else { info.kept_max.to_string() },
         if age.is_zero() { String::new() } else { format!(" for {}", format_span(age)) },
         if info.retain_bytes == 0 { String::new() } else { format!(" within {} bytes", info.retain_bytes) },
         if info.expires_unsettled { " (unacknowledged events expire too)" } else { "" },
@@ -367,7 +369,7 @@ fn settings_answer(info: &ext::TopicInfo) -> Answer {
         "dedup_window_ms": info.dedup_window_ms, "dedup_ids": info.dedup_ids_max, "strict": info.strict,
         "pending": info.pending_max, "kept": info.kept_max, "retained": info.kept_max, "dead": info.dead_max,
         "retain_age_ms": info.retain_age_ms, "retain_bytes": info.retain_bytes,
-        "expires_unsettled": info.expires_unsettled, "paused": info.paused,
+        "expires_unsettled": info.expires_unsettled, "paused": info.paused, "log": is_log,
     });
     Answer::line(text, json)
 }

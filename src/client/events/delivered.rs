@@ -46,6 +46,12 @@ impl Delivered {
         self.settled.get_or_insert_default().subscribe()
     }
 
+    pub(super) fn stop_renewal(&self) {
+        if let Some(settled) = &self.settled {
+            settled.send_replace(());
+        }
+    }
+
     /// Returns the delivery's protobuf message.
     pub fn message(&self) -> &pb::Delivery {
         &self.delivery
@@ -114,9 +120,7 @@ impl Delivered {
         why: &str,
         after: Option<Duration>,
     ) -> Result<(), EventsError> {
-        if let Some(settled) = &self.settled {
-            settled.send_replace(());
-        }
+        self.stop_renewal();
         self.receipt.settle(how, why, after).await
     }
 }

@@ -20,6 +20,7 @@ mod publisher;
 mod renewal;
 mod subscription;
 mod token;
+mod transaction;
 
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ pub use layout::SplitOptions;
 pub use publisher::{Pending, Publisher};
 pub use subscription::{Subscribe, Subscription};
 pub use token::Token;
+pub use transaction::TransactError;
 
 /// A client of the event database. Clones share one connection.
 #[derive(Clone, Debug)]

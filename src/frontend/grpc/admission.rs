@@ -14,6 +14,7 @@ use tonic::Status;
 
 use super::access::{CREDENTIAL, Peer};
 use super::service::status;
+use super::service::transactions::metadata;
 
 /// Passes a call on, or rejects it before its body is read.
 pub(super) async fn admit(State(broker): State<BrokerHandle>, request: Request, next: Next) -> Response {
@@ -23,6 +24,9 @@ pub(super) async fn admit(State(broker): State<BrokerHandle>, request: Request, 
     // Reflection needs no cluster.
     if let Some(why) = rejection.filter(|_| !path.starts_with("/grpc.reflection.")) {
         return Status::unavailable(why).into_http::<Body>();
+    }
+    if let Err(error) = metadata::check_use(path, &head.headers) {
+        return status(&error).into_http::<Body>();
     }
     let peer: &Arc<Peer> = head.extensions.get().expect("the transport adds the peer to each request");
     match peer.admit(&broker, path, head.headers.get(AUTHORIZATION)).await {

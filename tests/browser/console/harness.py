@@ -5,6 +5,7 @@ import functools
 import unittest
 from urllib.parse import urlencode
 
+import kafka_requests
 from nodes import WAIT_SECONDS_MAX, Node
 from playwright.sync_api import Browser, expect
 
@@ -40,7 +41,7 @@ class ConsoleTest(unittest.TestCase):
     tab = staticmethod(functools.cache(new_tab))
 
     def setUp(self):
-        self.node = Node(self.clean_up)
+        self.node = Node(self.clean_up, *kafka_requests.FLAGS)
         self.api, self.origin = self.node.api, f"http://127.0.0.1:{self.node.port}"
         self.complaints = []
         # Chromium logs each failed request. A test lists those that it provokes, by status or error.

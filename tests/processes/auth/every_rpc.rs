@@ -17,7 +17,7 @@ use super::rows::{Need, services};
 
 /// For each need, the flags of `token create` for just enough rights, and for the most that are too few.
 #[rustfmt::skip]
-const RIGHTS: [(Need, &str, Option<&str>); 12] = [
+const RIGHTS: [(Need, &str, Option<&str>); 14] = [
     (Need::Identity, "--publish other", None),
     (Need::Sight, "--publish t", Some("--manage other")),
     (Need::Publish, "--publish t", Some("--consume t* --read t* --manage other")),
@@ -28,6 +28,8 @@ const RIGHTS: [(Need, &str, Option<&str>); 12] = [
     (Need::ManageGroup, "--manage t --groups g", Some("--publish t* --consume t* --read t* --manage other")),
     (Need::ConsumePattern, "--consume t* --groups g", Some("--consume t --consume t3* --publish * --read *")),
     (Need::Webhook, "--publish webhook.http.127.0.0.1.1", Some("--publish webhook.https.* --read * --manage t*")),
+    (Need::Worker, "--publish other", Some("--read *")),
+    (Need::ManageKafkaGroup, "--manage t --groups g", Some("--manage * --groups other")),
     (Need::Overview, "--read *", Some("--publish * --consume * --manage t*")),
     (Need::Admin, "--admin", Some("--manage *")),
 ];

@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use Need::{
     Admin, Consume, ConsumePattern, Identity, Manage, ManageGroup, Nothing, Overview, Publish, Read,
-    ReadGroup, Sight, Webhook,
+    ReadGroup, Sight, Webhook, Worker,
 };
 
 /// The least that the caller of an RPC must have.
@@ -29,6 +29,10 @@ pub(super) enum Need {
     ConsumePattern,
     /// The right to publish to the topic of an origin.
     Webhook,
+    /// The right to publish or to consume somewhere.
+    Worker,
+    /// The right to manage the group `g` of some topic.
+    ManageKafkaGroup,
     /// The right to read all topics.
     Overview,
     Admin,
@@ -95,10 +99,18 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
             ("Status", Overview, Vec::new()),
         ]),
         ("cronos_db.TransactionService", vec![
-            ("BeginTransaction", Identity, Vec::new()),
-            ("PrepareTransaction", Identity, Vec::new()),
-            ("CommitTransaction", Identity, Vec::new()),
-            ("AbortTransaction", Identity, Vec::new()),
+            ("BeginTransaction", Worker, message!(pb::BeginTransactionRequest { transaction_id: "x" })),
+            ("PrepareTransaction", Worker, message!(pb::PrepareTransactionRequest { transaction_id: "x" })),
+            ("CommitTransaction", Worker, message!(pb::CommitTransactionRequest { transaction_id: "x" })),
+            ("AbortTransaction", Worker, message!(pb::AbortTransactionRequest { transaction_id: "x" })),
+        ]),
+        ("cronos_db.ext.v1.TransactService", vec![
+            ("Transact", Publish, message!(ext::TransactRequest { events: [event("atomic")] })),
+        ]),
+        ("cronos_db.ext.v1.KafkaGroupService", vec![
+            ("List", Identity, Vec::new()),
+            ("Describe", Identity, message!(ext::KafkaGroupRequest { group: "g" })),
+            ("Delete", Need::ManageKafkaGroup, message!(ext::KafkaGroupRequest { group: "g" })),
         ]),
         ("cronos_db.ext.v1.EventStream", vec![
             ("PublishStream", Publish, message!(ext::StreamedEvent { event: event("three") })),

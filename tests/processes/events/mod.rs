@@ -11,5 +11,6 @@ mod limits;
 mod node;
 mod renewal;
 mod split;
+mod transactions;
 mod webhooks;
 mod workers;

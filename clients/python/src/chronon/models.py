@@ -27,7 +27,7 @@ CatchUp = Literal["all", "latest", "skip"]
 
 @dataclass(frozen=True)
 class NewEvent:
-    """An event of a batch. The fields are the arguments of `publish`."""
+    """An event of a batch or a transaction. The fields are the arguments of `publish`."""
 
     payload: object = ""
     _: KW_ONLY

@@ -6,7 +6,7 @@ import { UNPARSED } from "../core/decode.js";
 import { encode, type Fields, path } from "../core/encode.js";
 import { sleep } from "../core/timers.js";
 import type { Transport } from "../core/transport.js";
-import { ChrononError } from "../errors.js";
+import { ChrononError, LeaseLostError } from "../errors.js";
 import type { GroupOptions } from "../options.js";
 import { type Delivery, Lease } from "./delivery.js";
 import { Renewer } from "./renewer.js";
@@ -172,6 +172,12 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
   /** Settles a delivery, unless the program has done so. After a failure the event comes again. */
   private async finish(lease: Lease<T>, settle: () => Promise<void>): Promise<void> {
     this.renewer.drop(lease);
+    if (lease.transactionError !== undefined) {
+      await lease.delivery.fail(lease.transactionError).catch((error: unknown) => {
+        // The transaction or the program may have ended the delivery already.
+        if (!(error instanceof LeaseLostError)) this.report(error, lease.delivery);
+      });
+    }
     if (!lease.isSettled) await settle().catch((error: unknown) => this.report(error, lease.delivery));
   }
 

@@ -37,6 +37,15 @@ export interface Delivery<T = unknown> extends StoredEvent<T> {
 const REASON_CHARACTERS_MAX = 512;
 const RENEWALS_PER_LEASE = 3;
 
+/** The key is the delivery's signal, so that a copy of a delivery has its lease too. */
+const leases = new WeakMap<AbortSignal, Lease>();
+
+export function leaseOf(delivery: Delivery): Lease {
+  const lease = leases.get(delivery.signal);
+  if (!lease) throw new TypeError("acks takes the deliveries of a consumer");
+  return lease;
+}
+
 export class Lease<T = unknown> {
   readonly delivery: Delivery<T>;
   readonly loss = new AbortController();
@@ -44,6 +53,8 @@ export class Lease<T = unknown> {
   renewAt: number;
   /** True once a settlement has begun, even if it fails: the handler has made its decision. */
   isSettled = false;
+  /** The error of its last transaction. The consumer then fails the delivery, and never acknowledges it. */
+  transactionError: string | undefined;
 
   constructor(transport: Transport, row: unknown) {
     const settle = async (action: string, body?: Fields) => {
@@ -64,6 +75,7 @@ export class Lease<T = unknown> {
     };
     this.periodMs = this.delivery.leaseMs / RENEWALS_PER_LEASE;
     this.renewAt = performance.now() + this.periodMs;
+    leases.set(this.loss.signal, this);
   }
 
   get needsRenewal(): boolean {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
+use futures_util::future::{BoxFuture, lazy};
 use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
@@ -39,6 +40,7 @@ impl Api {
     pub(super) fn settle_stream(
         &self,
         acks: Streaming<pb::AckRequest>,
+        transaction: Option<String>,
     ) -> impl Stream<Item = Result<pb::AckResponse, Status>> + use<> {
         let (sender, receiver) = mpsc::channel(BURSTS_MAX);
         let (api, mut bursts) = (self.for_stream(), acks.map_ok(shortened).try_ready_chunks(BURST_ACKS_MAX));
@@ -56,7 +58,7 @@ impl Api {
                 };
                 // Start nothing while cut off: it might take effect without the client learning of
                 // it.
-                let burst = api.unless_cut_off(async { api.begin_to_settle(acks) }).await;
+                let burst = api.unless_cut_off(lazy(|_| api.begin_burst(acks, transaction.clone()))).await;
                 if sender.send(burst).await.is_err() {
                     return;
                 }
@@ -69,7 +71,7 @@ impl Api {
         let api = self.clone();
         let answers = ReceiverStream::new(receiver).then(move |burst| {
             let api = api.clone();
-            async move { api.unless_cut_off(api.settled(burst?)).await? }
+            async move { api.unless_cut_off(burst?).await? }
         });
         answers.map_ok(|answers| stream::iter(answers).map(Ok)).try_flatten()
     }
@@ -85,6 +87,19 @@ impl Api {
             why = self.0.broker.until(|state| matches!(state, ServingState::CutOff(_))) => Err(Status::unavailable(why)),
             done = work => Ok(done),
         }
+    }
+
+    /// Sends a batch to the broker at once, and returns a future of its responses.
+    fn begin_burst(
+        &self,
+        acks: Vec<pb::AckRequest>,
+        transaction: Option<String>,
+    ) -> BoxFuture<'static, Result<Vec<pb::AckResponse>, Status>> {
+        if let Some(id) = transaction.filter(|_| !acks.is_empty()) {
+            return Box::pin(self.stage_acks(id, acks));
+        }
+        let (api, burst) = (self.clone(), self.begin_to_settle(acks));
+        Box::pin(async move { api.settled(burst).await })
     }
 
     fn begin_to_settle(&self, acks: Vec<pb::AckRequest>) -> Burst {
@@ -146,7 +161,7 @@ impl Api {
 /// one would fail its whole batch. The response quotes the id, and valid ids are much shorter.
 fn shortened(mut ack: pb::AckRequest) -> pb::AckRequest {
     shorten(&mut ack.error, WHY_BYTES_MAX);
-    shorten(&mut ack.delivery_id, DELIVERY_ID_BYTES_MAX);
+    shorten(&mut ack.delivery_id, convert::DELIVERY_ID_BYTES_MAX);
     ack
 }
 
@@ -175,7 +190,6 @@ fn word(disposition: &Disposition) -> &'static str {
     }
 }
 
-const DELIVERY_ID_BYTES_MAX: usize = 1024;
 /// Maximum number of acknowledgements in a batch.
 const BURST_ACKS_MAX: usize = 256;
 /// Maximum number of unanswered batches per stream, beyond which the client waits.

@@ -299,6 +299,7 @@ pub(super) fn signed(number: u64) -> i64 {
 
 /// The typical length of a delivery id, without the group's name.
 const DELIVERY_ID_BYTES: usize = 64;
+pub(super) const DELIVERY_ID_BYTES_MAX: usize = 1024;
 const NANOS_PER_MS: u64 = 1_000_000;
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::convert::{self, Wanted};
+use super::transactions::metadata::transaction_id;
 use super::{Answers, Api, results, status, wrong_item};
 use crate::grpc::timestamps::now_ms;
 use chronon_broker::api::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
@@ -72,10 +73,14 @@ impl EventService for Api {
         &self,
         request: Request<pb::PublishRequest>,
     ) -> Result<Response<pb::PublishResponse>, Status> {
+        let transaction = transaction_id(request.metadata())?;
         let pb::PublishRequest { event, allow_duplicate } = request.into_inner();
         let event = convert::published(event, allow_duplicate, now_ms()).and_then(with_payload);
         let asked_at = Instant::now();
-        let answer = self.publish_one(event, WhenFull::Refuse).await?;
+        let answer = match transaction {
+            Some(id) => self.stage_events(id, vec![event]).await?.pop().ok_or_else(wrong_item)?,
+            None => self.publish_one(event, WhenFull::Refuse).await?,
+        };
         self.0.metrics.published(status_word(answer.status()), 1, asked_at.elapsed());
         Ok(Response::new(answer))
     }
@@ -84,9 +89,16 @@ impl EventService for Api {
         &self,
         request: Request<pb::PublishBatchRequest>,
     ) -> Result<Response<pb::PublishBatchResponse>, Status> {
+        let transaction = transaction_id(request.metadata())?;
         let pb::PublishBatchRequest { events, allow_duplicate } = request.into_inner();
         let asked_at = Instant::now();
-        let results = self.publish_batch_of(events, allow_duplicate).await.map_err(|error| status(&error))?;
+        let results = if let Some(id) = transaction {
+            let decode =
+                |event| convert::published(Some(event), allow_duplicate, now_ms()).and_then(with_payload);
+            self.stage_events(id, events.into_iter().map(decode).collect()).await?
+        } else {
+            self.publish_batch_of(events, allow_duplicate).await.map_err(|error| status(&error))?
+        };
         let count = |status: pb::PublishStatus| {
             let count = results.iter().filter(|result| result.status() == status).count();
             i32::try_from(count).unwrap_or(i32::MAX)
@@ -151,7 +163,8 @@ impl EventService for Api {
         &self,
         request: Request<Streaming<pb::AckRequest>>,
     ) -> Result<Response<Self::AckStream>, Status> {
-        Ok(Response::new(Box::pin(self.settle_stream(request.into_inner()))))
+        let transaction = transaction_id(request.metadata())?;
+        Ok(Response::new(Box::pin(self.settle_stream(request.into_inner(), transaction))))
     }
 
     async fn replay(

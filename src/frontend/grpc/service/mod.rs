@@ -20,6 +20,7 @@ mod replay;
 mod schedule;
 mod streams;
 mod topics;
+pub(crate) mod transactions;
 mod webhooks;
 
 use std::sync::Arc;
@@ -49,12 +50,14 @@ use chronon_wire::proto::ext::effect_service_server::EffectServiceServer;
 use chronon_wire::proto::ext::event_id_service_server::EventIdServiceServer;
 use chronon_wire::proto::ext::event_stream_server::EventStreamServer;
 use chronon_wire::proto::ext::group_service_server::GroupServiceServer;
+use chronon_wire::proto::ext::kafka_group_service_server::KafkaGroupServiceServer;
 use chronon_wire::proto::ext::layout_service_server::LayoutServiceServer;
 use chronon_wire::proto::ext::lifecycle_service_server::LifecycleServiceServer;
 use chronon_wire::proto::ext::multi_topic_service_server::MultiTopicServiceServer;
 use chronon_wire::proto::ext::recurring_service_server::RecurringServiceServer;
 use chronon_wire::proto::ext::schedule_service_server::ScheduleServiceServer;
 use chronon_wire::proto::ext::topic_service_server::TopicServiceServer;
+use chronon_wire::proto::ext::transact_service_server::TransactServiceServer;
 use chronon_wire::proto::ext::webhook_service_server::WebhookServiceServer;
 pub(crate) use convert::{delivery_id, read_delivery_id};
 pub(crate) use fates::{delivery_fate, event_fate};
@@ -151,6 +154,8 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(ReplicationServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(RaftServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(TransactionServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(TransactServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(KafkaGroupServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(TopicServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(LayoutServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(EffectServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))

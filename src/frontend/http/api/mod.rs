@@ -33,6 +33,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::grpc::access::Peer;
+use crate::grpc::service::transactions::metadata;
 use crate::grpc::{Gateway, Serving};
 use chronon_server::broker::Caller;
 use context::Context;
@@ -131,6 +132,7 @@ impl Api {
         }
         origin::check_site(&head.headers)?;
         let (route, parameters) = route::find(&self.routes, &head.method, path)?;
+        metadata::check_use(path, &head.headers)?;
         let rejection = broker.state().rejection(route.class);
         if let Some(why) = rejection {
             return Err(Problem::new(Code::Unavailable, why));

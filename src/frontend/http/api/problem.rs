@@ -127,6 +127,18 @@ impl Problem {
         Self::new(Code::Internal, "the broker sent an answer of another kind of call")
     }
 
+    /// Attributes the error to an element of the request's list `list`.
+    pub(super) fn within(self, list: &str, index: usize) -> Self {
+        let part = format!("{list}[{index}]");
+        let field = self.field.as_ref().map_or(part.clone(), |field| format!("{part}.{field}"));
+        Self { detail: format!("{part}: {}", self.detail), field: Some(field.into()), ..self }
+    }
+
+    /// Advises against a retry, whatever the code.
+    pub(super) fn without_retry(self) -> Self {
+        Self { retry: Retry::Never, retry_after_ms: None, ..self }
+    }
+
     /// Adds the `Allow` header of a 405.
     pub(super) fn allowing(self, methods: String) -> Self {
         Self { allow: Some(methods.into()), ..self }

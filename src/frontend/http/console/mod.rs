@@ -78,6 +78,8 @@ const ASSETS: &[(&str, &str)] = assets![
     "pages/endpoints.js",
     "pages/event.js",
     "pages/groups.js",
+    "pages/kafka-group.js",
+    "pages/kafka-groups.js",
     "pages/login.js",
     "pages/overview.js",
     "pages/publish.js",

@@ -52,6 +52,20 @@ declare namespace Api {
     dead: number;
   }
 
+  interface KafkaGroup {
+    name: string;
+    state: string;
+    generation: number;
+    assignor: string | null;
+    topics: string[];
+  }
+
+  interface KafkaGroupDetail extends KafkaGroup {
+    members: { id: string; instance: string | null; client_id: string; host: string }[];
+    offsets: { topic: string; partition: number; committed: string | null; end: string; lag: number | null }[];
+    lag: number;
+  }
+
   interface Stats {
     counters: Counters;
     topics: number;
@@ -68,6 +82,7 @@ declare namespace Api {
       max_payload_bytes: number;
       max_pending: number;
       max_retained: number;
+      log: boolean;
       max_dead_letters: number;
       retain_age: string | null;
       retain_bytes: number | null;

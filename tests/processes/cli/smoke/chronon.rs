@@ -33,6 +33,8 @@ const WITH_A_NODE: &[Step] = &[
     run("replay orders --count 1", "/payload", "hello"),
     run("consumers seek orders billing --to end", "/partitions/0", "billing"),
     run("consumers delete orders billing", "/group", "billing"),
+    refused("consumers kafka describe billing", 1, "no such Kafka group"),
+    refused("consumers kafka delete billing", 1, "no such Kafka group"),
 
     run("publish orders hello --id later --in 1h", "/due", "later"),
     run("event list orders --state scheduled", "/0/id", "later"),
@@ -186,6 +188,7 @@ const AFTER_THE_NODE: &[Step] =
 const ELSEWHERE: &[Elsewhere] = &[
     ("serve", "cli::usage::a_dev_node_needs_no_setup_and_keeps_its_data"),
     ("source redis", "ingest/test_redis.py::test_entries_become_events_and_only_a_bad_one_stays_pending"),
+    ("consumers kafka list", "http/test_kafka_groups.py::test_the_commands_list_describe_and_delete"),
     ("tls init", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
     ("tls issue", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
     ("tls renew", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),

@@ -9,7 +9,17 @@ from .._core.cluster import Cluster, Token, Urls
 from .._core.subscription import ConsumeOptions, Subscription
 from .._core.tailing import Tailing
 from .._core.values import Time
-from .._operations import batch, clock, dead_letters, endpoints, events, groups, schedules, topics
+from .._operations import (
+    batch,
+    clock,
+    dead_letters,
+    endpoints,
+    events,
+    groups,
+    schedules,
+    topics,
+    transactions,
+)
 from .consumer import AsyncConsumer
 from .tail import AsyncTail
 from .transport import Resource, Transport, method, paged
@@ -41,6 +51,7 @@ class AsyncChronon(Resource):
 
     publish = method(events.publish)
     publish_batch = method(batch.publish_batch)
+    transact = method(transactions.transact)
     webhook = method(events.webhook)
 
     def consume(

@@ -18,6 +18,8 @@ class Lease:
     is_settled: bool = False
     """True once a settlement has begun, even if it fails: the handler has made its decision."""
     is_lost: bool = False
+    transaction_error: Exception | None = None
+    """The error of its last transaction. The consumer then fails the delivery, and never acknowledges it."""
 
 
 @dataclass(frozen=True)

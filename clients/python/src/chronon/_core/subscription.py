@@ -6,10 +6,11 @@ A consumer claims only as many deliveries as it can start at once, so none waits
 import threading
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TypedDict
 
 from .._operations.groups import group_options
-from ..errors import ChrononError
+from ..errors import ChrononError, LeaseLostError
 from . import problems
 from .cluster import log
 from .decoding import UNPARSED
@@ -132,6 +133,10 @@ class Subscription:
     def finish(self, delivery: BaseDelivery, error: BaseException | None) -> Operation[None]:
         """Acknowledges a delivery, or fails it after an exception, unless the program has settled it."""
         try:
+            if cause := delivery._lease.transaction_error:
+                # The transaction or the program may have ended the delivery already.
+                with suppress(LeaseLostError):
+                    yield from fail(delivery, f"{type(cause).__name__}: {cause}")
             if delivery._lease.is_settled:
                 return
             if error is None:

@@ -52,13 +52,18 @@ def publish_batch(topic: str, events: Iterable[NewEvent]) -> Operation[list[Rece
     return [result for result in results if isinstance(result, Receipt)]
 
 
+def event_fields(event: NewEvent) -> values.Fields:
+    """Encodes an event, with a generated id if it has none."""
+    body = values.content(event.payload, event.key, event.meta, event.ttl)
+    body |= values.timing(event.delay, event.at, event.zone)
+    return body | {"id": new_id() if event.id is None else event.id}
+
+
 def _entry(event: NewEvent) -> _Entry:
     if not isinstance(event, NewEvent):
         raise TypeError(f"a batch takes NewEvent objects, and not a {type(event).__name__}")
-    id = new_id() if event.id is None else event.id
-    body = values.content(event.payload, event.key, event.meta, event.ttl)
-    body |= values.timing(event.delay, event.at, event.zone) | {"id": id}
-    return _Entry(id, event.id is None, values.dumps(body))
+    body = event_fields(event)
+    return _Entry(body["id"], event.id is None, values.dumps(body))
 
 
 def _chunks(entries: list[_Entry]) -> Iterator[list[_Entry]]:

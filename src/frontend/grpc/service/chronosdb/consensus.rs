@@ -1,5 +1,4 @@
-//! ChronosDB's `RaftService` and `TransactionService`. A VSR group reports its view as the Raft
-//! term. Transactions are rejected.
+//! ChronosDB's `RaftService`. A VSR group reports its view as the Raft term.
 
 use chronon_core::types::GroupId;
 use tokio_stream::StreamExt as _;
@@ -11,7 +10,6 @@ use crate::grpc::service::{Api, status};
 use chronon_broker::api::{Refused, SelectPartition};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::raft_service_server::RaftService;
-use chronon_wire::proto::cronos_db::transaction_service_server::TransactionService;
 use chronon_wire::proto::ext::cluster_service_server::ClusterService as _;
 use chronon_wire::proto::ext::{AddNodeRequest, RemoveNodeRequest};
 use chronon_wire::status::GroupReport;
@@ -119,43 +117,3 @@ fn raft_status(local: u64, report: &GroupReport) -> pb::RaftStatusResponse {
         group: report.group,
     }
 }
-
-#[tonic::async_trait]
-impl TransactionService for Api {
-    async fn begin_transaction(
-        &self,
-        _request: Request<pb::BeginTransactionRequest>,
-    ) -> Result<Response<pb::BeginTransactionResponse>, Status> {
-        let error = NO_TRANSACTIONS.to_owned();
-        Ok(Response::new(pb::BeginTransactionResponse { error, ..pb::BeginTransactionResponse::default() }))
-    }
-
-    async fn prepare_transaction(
-        &self,
-        _request: Request<pb::PrepareTransactionRequest>,
-    ) -> Result<Response<pb::PrepareTransactionResponse>, Status> {
-        let error = NO_TRANSACTIONS.to_owned();
-        Ok(Response::new(pb::PrepareTransactionResponse {
-            error,
-            ..pb::PrepareTransactionResponse::default()
-        }))
-    }
-
-    async fn commit_transaction(
-        &self,
-        _request: Request<pb::CommitTransactionRequest>,
-    ) -> Result<Response<pb::CommitTransactionResponse>, Status> {
-        let error = NO_TRANSACTIONS.to_owned();
-        Ok(Response::new(pb::CommitTransactionResponse { success: false, error }))
-    }
-
-    async fn abort_transaction(
-        &self,
-        _request: Request<pb::AbortTransactionRequest>,
-    ) -> Result<Response<pb::AbortTransactionResponse>, Status> {
-        let error = NO_TRANSACTIONS.to_owned();
-        Ok(Response::new(pb::AbortTransactionResponse { success: false, error }))
-    }
-}
-
-const NO_TRANSACTIONS: &str = "there are no transactions across partitions; use PublishBatch, which writes a partition's events as one log entry if they fit, and retry with the same message_id to avoid duplicates";

@@ -131,6 +131,15 @@ input! {
 }
 
 input! {
+    /// An event of a transaction.
+    TransactionEventInput {
+        pub topic: String,
+        /// The id. The default is random, which makes the retry of a transaction without `acks` unsafe.
+        pub id: Option<String>,
+    } content timing
+}
+
+input! {
     /// An event that takes the place of the scheduled one.
     ReplaceInput {
         /// True to publish it even if the last event of this id has fallen due. A retry can then deliver twice.

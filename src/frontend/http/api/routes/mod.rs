@@ -9,6 +9,7 @@ mod deliveries;
 mod endpoints;
 mod events;
 mod groups;
+mod kafka_groups;
 mod layout;
 mod placement;
 mod publish;
@@ -16,6 +17,7 @@ mod schedules;
 mod settlements;
 mod streams;
 mod topics;
+mod transactions;
 mod webhooks;
 
 use super::route::Route;
@@ -30,8 +32,10 @@ pub(super) fn all() -> Vec<Route> {
         ("topics", topics::routes()),
         ("topics", layout::routes()),
         ("groups", groups::routes()),
+        ("groups", kafka_groups::routes()),
         ("deliveries", deliveries::routes()),
         ("deliveries", settlements::routes()),
+        ("deliveries", transactions::routes()),
         ("dead letters", dead_letters::routes()),
         ("endpoints", endpoints::routes()),
         ("cluster", cluster::routes()),

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use chronon_core::events::{PartitionView, TopicConfig};
+use chronon_core::events::{LOG_KEPT_MAX, PartitionView, TopicConfig};
 use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -79,6 +79,8 @@ struct TopicSettings {
     max_payload_bytes: u32,
     max_pending: Count,
     max_retained: Count,
+    /// True if no count limits the retained events, as in a topic that a Kafka client has created.
+    log: bool,
     max_dead_letters: u32,
     dedup_window: String,
     max_dedup_ids: Count,
@@ -278,6 +280,7 @@ impl TopicSettings {
             max_payload_bytes: config.payload_bytes_max,
             max_pending: Count(config.pending_max),
             max_retained: Count(config.kept_max),
+            log: config.kept_max == LOG_KEPT_MAX,
             max_dead_letters: config.dead_max,
             dedup_window: span_text(config.dedup_window),
             max_dedup_ids: Count(config.dedup_ids_max),

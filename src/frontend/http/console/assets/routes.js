@@ -7,6 +7,8 @@ import { endpoint } from "./pages/endpoint.js";
 import { endpoints } from "./pages/endpoints.js";
 import { event } from "./pages/event.js";
 import { groups } from "./pages/groups.js";
+import { kafkaGroup } from "./pages/kafka-group.js";
+import { kafkaGroups } from "./pages/kafka-groups.js";
 import { overview } from "./pages/overview.js";
 import { publish } from "./pages/publish.js";
 import { schedules } from "./pages/schedules.js";
@@ -20,9 +22,14 @@ import { empty } from "./ui/blocks.js";
 const PAGES = new Map(Object.entries({
   "": overview,
   "dead-letters": deadLetters,
+  "kafka-group": kafkaGroup,
+  "kafka-groups": kafkaGroups,
   cluster, endpoint, endpoints, event, groups, publish, schedules, search, timeline, topic, topics,
 }));
-const PARENTS = new Map([["event", "search"], ["topic", "topics"], ["endpoint", "endpoints"]]);
+const PARENTS = new Map([
+  ["event", "search"], ["topic", "topics"], ["endpoint", "endpoints"],
+  ["kafka-group", "groups"], ["kafka-groups", "groups"],
+]);
 
 export function route() {
   const name = pageName();

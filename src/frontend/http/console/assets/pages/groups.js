@@ -1,7 +1,9 @@
 // The consumer groups of all topics.
 
 import { get } from "../lib/api.js";
+import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
+import { href } from "../lib/router.js";
 import { card, empty, heading } from "../ui/blocks.js";
 import { GROUP_COLUMNS, groupKey } from "../ui/columns.js";
 import { examples } from "../ui/examples.js";
@@ -15,7 +17,8 @@ export function groups() {
       /** @type {Api.Group[]} */
       const rows = (await get("v1/groups", signal)).groups;
       return () => [
-        heading("Consumer groups", "The members of a group share the events of its topic."),
+        heading("Consumer groups", "The members of a group share the events of its topic.",
+          h("a.button", { href: href("kafka-groups") }, "Kafka groups")),
         card(plural(rows.length, "group"),
           rows.length > 0
             ? pagedTable(rows, groupKey, GROUP_COLUMNS)

@@ -53,7 +53,7 @@ export function topic() {
           ["Deduplication", settings.dedup_window],
           ["Largest payload", bytes(settings.max_payload_bytes)],
           ["Most pending", count(settings.max_pending)],
-          ["Most retained", count(settings.max_retained)],
+          ["Most retained", settings.log ? "No limit: the topic is a log" : count(settings.max_retained)],
           ["Retention age", settings.retain_age ?? "No limit"],
           ["Retention size", settings.retain_bytes === null ? "No limit" : bytes(settings.retain_bytes)],
         ]))),

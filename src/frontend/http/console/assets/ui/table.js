@@ -40,12 +40,8 @@ export function table(rows, key, columns) {
  * @param {Column<Row>[]} columns
  */
 export function pagedTable(rows, key, columns) {
-  const wanted = parameter("filter").toLowerCase();
-  const matching = rows.filter((row) => key(row).some((text) => text.toLowerCase().includes(wanted)));
+  const { matching, from, to } = currentPage(rows, key);
   if (matching.length === 0) return h("p.blank", {}, "Nothing matches the filter.");
-  const lastFrom = Math.floor((matching.length - 1) / PAGE_ROWS) * PAGE_ROWS;
-  const from = Math.max(0, Math.min(Math.floor(Number(parameter("from"))) || 0, lastFrom));
-  const to = Math.min(from + PAGE_ROWS, matching.length);
   return [
     table(matching.slice(from, to), key, columns),
     pager(
@@ -53,6 +49,21 @@ export function pagedTable(rows, key, columns) {
       from > 0 && ["Previous", hrefWith({ from: Math.max(0, from - PAGE_ROWS) || null })],
       to < matching.length && hrefWith({ from: to })),
   ];
+}
+
+/**
+ * Returns the rows that match the filter, and the range of them that `pagedTable` shows.
+ * @template Row
+ * @param {Row[]} rows
+ * @param {(row: Row) => string[]} key
+ */
+export function currentPage(rows, key) {
+  const wanted = parameter("filter").toLowerCase();
+  const matching = rows.filter((row) => key(row).some((text) => text.toLowerCase().includes(wanted)));
+  const lastFrom = Math.floor((matching.length - 1) / PAGE_ROWS) * PAGE_ROWS;
+  const from = Math.max(0, Math.min(Math.floor(Number(parameter("from"))) || 0, lastFrom));
+  const to = Math.min(from + PAGE_ROWS, matching.length);
+  return { matching, from, to };
 }
 
 /** Returns the input for the filter of `pagedTable`. */

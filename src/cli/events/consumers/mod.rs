@@ -1,5 +1,7 @@
 //! `chronon consumers`: creates, inspects and changes consumer groups.
 
+mod kafka;
+
 use std::time::Duration;
 
 use chronon_text::{Time, escape_line, format_span_ms};
@@ -33,7 +35,7 @@ pub(crate) struct ConsumersArgs {
 
 #[derive(Debug, Subcommand)]
 enum ConsumersVerb {
-    /// List all consumer groups, or those of one topic.
+    /// List all native consumer groups, or those of one topic.
     #[command(after_help = "chronon consumers list orders")]
     List {
         /// List only those of this topic.
@@ -122,6 +124,8 @@ enum ConsumersVerb {
         #[arg(long)]
         force: bool,
     },
+    #[command(subcommand)]
+    Kafka(kafka::KafkaVerb),
 }
 
 /// The topic and name that identify a consumer group.
@@ -148,7 +152,7 @@ enum Target {
 
 pub(crate) fn consumers(args: &ConsumersArgs) -> anyhow::Result<Answer> {
     let named = match &args.verb {
-        ConsumersVerb::List { .. } | ConsumersVerb::Create { .. } => None,
+        ConsumersVerb::List { .. } | ConsumersVerb::Create { .. } | ConsumersVerb::Kafka(_) => None,
         ConsumersVerb::Describe(of)
         | ConsumersVerb::Pause(of)
         | ConsumersVerb::Resume(of)
@@ -191,6 +195,7 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 };
                 Ok(settings_answer(&events.call(request, create).await?))
             }
+            ConsumersVerb::Kafka(verb) => kafka::run(&events, verb).await,
             ConsumersVerb::Describe(of) => describe(&events, of.clone()).await,
             ConsumersVerb::Pause(of) => {
                 let pause = |channel, request| async move {

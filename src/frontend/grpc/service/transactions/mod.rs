@@ -1,0 +1,6 @@
+//! Native transactions. `docs/transactions.md` is their manual.
+
+pub(crate) mod metadata;
+mod named;
+mod one_call;
+pub(crate) mod parts;

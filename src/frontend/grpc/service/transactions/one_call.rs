@@ -1,0 +1,51 @@
+//! `TransactService`: acknowledges deliveries and publishes events in one call.
+
+use std::time::Instant;
+
+use chronon_core::events::{Published, Refusal};
+use tonic::{Request, Response, Status};
+
+use super::parts::{self, decode_all};
+use crate::grpc::service::{Api, convert, status};
+use crate::grpc::timestamps::now_ms;
+use chronon_broker::api::{Refused, Staged, Transact, error_text};
+use chronon_wire::proto::ext::transact_service_server::TransactService;
+use chronon_wire::proto::ext::{TransactRequest, TransactResponse};
+
+#[tonic::async_trait]
+impl TransactService for Api {
+    async fn transact(
+        &self,
+        request: Request<TransactRequest>,
+    ) -> Result<Response<TransactResponse>, Status> {
+        let started = Instant::now();
+        let staged = self.ask(decode(request.into_inner()).map_err(|error| status(&error))?).await?;
+        parts::count(&self.0.metrics, &staged, started);
+        check_committed(&staged)?;
+        Ok(Response::new(TransactResponse {
+            results: staged.events.into_iter().map(convert::response).collect(),
+        }))
+    }
+}
+
+fn decode(TransactRequest { acks, events }: TransactRequest) -> Result<Transact, Refused> {
+    let now_ms = now_ms();
+    Ok(Transact {
+        acks: decode_all("acks", acks.iter().map(String::as_str), parts::acknowledgement)?,
+        events: decode_all("events", events, |event| convert::published(Some(event), false, now_ms))?,
+    })
+}
+
+fn check_committed(staged: &Staged) -> Result<(), Status> {
+    if let Some((index, why)) = parts::first_stale(staged) {
+        return Err(Status::failed_precondition(format!("acks[{index}]: {why}")));
+    }
+    for (index, receipt) in staged.events.iter().enumerate() {
+        let Published::Refused(refusal) = &receipt.published else { continue };
+        let why = format!("events[{index}]: {}", error_text::of_refusal(refusal));
+        // The abort has ended the deliveries, so only a request without any can succeed later.
+        let may_retry = staged.acks.is_empty() && *refusal == Refusal::ID_IS_STAGED;
+        return Err(if may_retry { Status::aborted(why) } else { Status::invalid_argument(why) });
+    }
+    Ok(())
+}

@@ -1,0 +1,55 @@
+"""The few Kafka requests that set up logs and groups, for a node that was started with FLAGS."""
+
+import socket
+import struct
+
+from nodes import WAIT_SECONDS_MAX
+
+FLAGS = ("--kafka", "127.0.0.1:0")
+SUCCESS = b"\0\0"
+
+
+def create_log(node, topic):
+    """Creates a topic with one partition (CreateTopics, version 2)."""
+    answer = call(
+        node, (19, 2), one(text(topic) + struct.pack(">ihii", 1, 1, 0, 0)) + struct.pack(">i?", 9000, 0)
+    )
+    assert answer[4:].startswith(one(text(topic) + SUCCESS)), answer
+
+
+def commit(node, group, topic, offset):
+    """Commits an offset of partition 0 without a member (OffsetCommit, version 2)."""
+    offsets = one(text(topic) + one(struct.pack(">iq", 0, offset) + text("")))
+    answer = call(node, (8, 2), text(group) + struct.pack(">ihq", -1, 0, -1) + offsets)
+    assert answer.endswith(SUCCESS), answer
+
+
+def join(node, group, topic, client_id):
+    """Adds a member that stays for five minutes (JoinGroup, version 0)."""
+    subscription = bytes(2) + one(text(topic)) + bytes(4)
+    protocols = one(text("range") + sized(subscription))
+    body = text(group) + struct.pack(">ih", 300_000, 0) + text("consumer") + protocols
+    answer = call(node, (11, 0), body, client_id)
+    assert answer.startswith(SUCCESS), answer
+
+
+def call(node, key_and_version, body, client_id="test"):
+    address = ("127.0.0.1", int(node.address("kafka").split(":")[1]))
+    with (
+        socket.create_connection(address, WAIT_SECONDS_MAX) as connection,
+        connection.makefile("rb") as answer,
+    ):
+        connection.sendall(sized(struct.pack(">hhi", *key_and_version, 1) + text(client_id) + body))
+        return answer.read(int.from_bytes(answer.read(4)))[4:]
+
+
+def text(value):
+    return struct.pack(">h", len(value.encode())) + value.encode()
+
+
+def sized(value):
+    return struct.pack(">i", len(value)) + value
+
+
+def one(element):
+    return struct.pack(">i", 1) + element
