@@ -3,6 +3,7 @@
 
 mod disk;
 mod histories;
+mod kafka;
 mod states;
 
 use std::fmt::{Debug, Display};
@@ -17,6 +18,7 @@ use chronon_core::node::{Message, Reply, Request};
 use chronon_core::types::{Entry, EntryHeader};
 pub use disk::{chunks, directories};
 pub use histories::histories;
+pub use kafka::{kafka_batches, kafka_requests};
 pub use states::{promises, snapshots};
 
 /// Splits a byte stream into frames until it is invalid or too short, and decodes each body as

@@ -7,6 +7,7 @@
 
 pub mod backup_file;
 pub mod grpc;
+pub mod host;
 pub mod http;
 pub mod raft;
 pub mod tls;

@@ -9,7 +9,7 @@ use std::process::Command;
 use crate::sources::{all_files, crate_folders, is_rust, read, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
-const CRATES: [(&str, &[&str]); 15] = [
+const CRATES: [(&str, &[&str]); 16] = [
     ("core", &[]),
     ("text", &[]),
     ("commit", &[]),
@@ -21,9 +21,10 @@ const CRATES: [(&str, &[&str]); 15] = [
     ("client", &["core", "text", "wire"]),
     ("server", &["core", "text", "wire", "broker"]),
     ("frontend", &["core", "text", "wire", "server", "broker"]),
+    ("kafka", &["core", "server", "broker", "frontend"]),
     ("raft", &["core", "wire", "server", "frontend"]),
     ("lab", &["core", "text", "wire", "client", "server"]),
-    ("cli", &["core", "text", "wire", "client", "server", "frontend", "lab"]),
+    ("cli", &["core", "text", "wire", "client", "server", "frontend", "kafka", "lab"]),
     (
         "chronon",
         &["core", "app", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit", "raft"],
@@ -136,8 +137,9 @@ fn the_broker_links_no_runtime_and_no_protobuf() {
 #[test]
 fn only_the_pure_crates_make_commands_for_topics_and_events() {
     let commands = ["EventsCommand", "ExtendedCommand", "CatalogCommand", "EventsQuery", "FateQuery"];
-    let is_impure =
-        |path: &PathBuf| ["src/server", "src/frontend"].iter().any(|of| path.starts_with(root().join(of)));
+    let is_impure = |path: &PathBuf| {
+        ["src/server", "src/frontend", "src/kafka"].iter().any(|of| path.starts_with(root().join(of)))
+    };
     let files: Vec<PathBuf> =
         all_files().into_iter().filter(|path| is_rust(path) && is_impure(path)).collect();
     assert!(files.len() > 50, "only {} files were searched", files.len());

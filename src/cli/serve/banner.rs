@@ -18,6 +18,7 @@ pub(super) struct Banner<'a> {
     pub requests: SocketAddr,
     pub http: SocketAddr,
     pub grpc: Option<SocketAddr>,
+    pub kafka: Option<SocketAddr>,
     pub tls: Option<&'a TlsFiles>,
     /// True if the requests port admits only administrators' certificates.
     pub requires_admin: bool,
@@ -56,15 +57,20 @@ impl Banner<'_> {
             .replace("{grpc}", &self.server_flags())
             .replace("{nodes}", &(nodes + admin))
             .replace("{http}", &reachable(http).to_string());
+        let kafka = self
+            .kafka
+            .map(|kafka| format!("Kafka clients connect to {}.\n", reachable(kafka)))
+            .unwrap_or_default();
         let json = json!({
             "requests": requests.to_string(),
             "http": http.to_string(),
             "grpc": grpc.map(|grpc| grpc.to_string()),
+            "kafka": self.kafka.map(|kafka| kafka.to_string()),
             "data_dir": data_dir,
             "temporary": is_temporary,
         });
         Answer {
-            text: format!("A single node is running. {data}\nTry, in another terminal:\n\n{commands}"),
+            text: format!("A single node is running. {data}\n{kafka}Try, in another terminal:\n\n{commands}"),
             json,
         }
     }

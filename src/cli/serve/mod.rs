@@ -3,6 +3,7 @@
 
 mod banner;
 pub(super) mod chronosdb_layout;
+mod kafka;
 mod protection;
 mod raft;
 pub(super) mod shutdown;
@@ -34,8 +35,8 @@ use chronon_server::any_runtime::{RaftParts, RuntimeParts, Started, start_builti
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node_with, require_protocol};
 use chronon_server::broker::{self, ClusterMap};
 use chronon_server::config::{
-    Given, HttpApiSettings, RaftSettings, RecordSettings, ServeConfig, Settings, Source, TlsFiles,
-    TlsSettings, flag, keys, read_file, switch, variable,
+    Given, HttpApiSettings, KafkaSettings, RaftSettings, RecordSettings, ServeConfig, Settings, Source,
+    TlsFiles, TlsSettings, flag, keys, read_file, switch, variable,
 };
 use chronon_server::disk::DataDirectory;
 use chronon_server::disk::usage::DiskUsage;
@@ -206,6 +207,22 @@ pub(super) struct ServeArgs {
     /// the journal's size only].
     #[arg(long, env = "CHRONON_RAFT_SNAPSHOT_THRESHOLD", value_name = "N")]
     raft_snapshot_threshold: Option<String>,
+    /// The address for Kafka clients, or off [default: off; with --dev, 127.0.0.1:9092 if it is free].
+    #[arg(long, env = "CHRONON_KAFKA", value_name = "ADDRESS")]
+    kafka: Option<String>,
+    /// The host and port at which clients reach --kafka; a wildcard address needs it [default: that
+    /// address].
+    #[arg(long, env = "CHRONON_KAFKA_ADVERTISE", value_name = "ADDRESS")]
+    kafka_advertise: Option<String>,
+    /// Serve Kafka over TLS with this certificate, followed by any intermediates (PEM).
+    #[arg(long, env = "CHRONON_KAFKA_CERTIFICATE", value_name = "FILE")]
+    kafka_certificate: Option<String>,
+    /// The private key of --kafka-certificate (PEM).
+    #[arg(long, env = "CHRONON_KAFKA_KEY", value_name = "FILE")]
+    kafka_key: Option<String>,
+    /// Require Kafka clients to present a certificate signed by this CA (PEM).
+    #[arg(long, env = "CHRONON_KAFKA_CLIENT_CA", value_name = "FILE")]
+    kafka_client_ca: Option<String>,
     /// Publish the UDP datagrams that arrive at this address. They are not encrypted [default: off].
     #[arg(long, env = "CHRONON_UDP", value_name = "ADDRESS")]
     udp: Option<String>,
@@ -275,6 +292,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     let buffers = chronon_server::config::buffers(&launch.settings)?;
     let udp = chronon_server::config::udp_address(&launch.settings)?;
+    let kafka = KafkaSettings::resolve(&launch.settings)?;
     let raft = RaftSettings::resolve(&launch.settings)?;
     let tls_settings = TlsSettings::resolve(&launch.settings)?;
     let record = RecordSettings::resolve(&launch.settings)?;
@@ -309,7 +327,8 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let groups = directory.identity()?.groups;
     let protocols = directory.protocols()?;
     raft::check_groups(&launch.settings, &protocols)?;
-    let protection = Protection::start(&tls_settings, &config, &raft, &groups)?;
+    let mut protection = Protection::start(&tls_settings, &config, &raft, &groups)?;
+    protection.check_kafka(&kafka, &config);
     // A release without Raft has no TLS either, so it can only be a peer over plain TCP.
     if protection.mode() != TlsMode::Require {
         raft::check_first_start(&directory, &protocols, &config.peers)?;
@@ -338,7 +357,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     };
     let http_listener = bind("http", config.http)?;
     let requests = listeners.requests.local_addr().context("cannot listen for requests")?;
-    let mut nodes = config.peers_requests;
+    let mut nodes = config.peers_requests.clone();
     nodes.insert(config.node, reachable(requests));
     let nodes = AddressBook::new(nodes).with_tls(protection.node.clone());
     let gateway = ClusterMap { local: config.node, nodes: nodes.clone(), groups };
@@ -349,6 +368,10 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let grpc = grpc::is_wanted(&gateway).then(|| bind("grpc", config.grpc)).transpose()?;
     let grpc_address = grpc.as_ref().map(TcpListener::local_addr).transpose().context("cannot serve gRPC")?;
     let http_address = http_listener.local_addr().context("cannot serve HTTP")?;
+    let mut room = ConnectionLimits::claim();
+    let kafka = kafka::open(&kafka, &launch, &config, grpc.is_some(), &mut room)?;
+    let kafka_address =
+        kafka.as_ref().map(|port| port.listener.local_addr()).transpose().context("cannot serve Kafka")?;
     let node = NodeConfig {
         cluster: config.cluster,
         node: config.node,
@@ -368,9 +391,9 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         config.data_dir.display()
     );
     let clock_ahead = launch.dev.then_some(ahead);
-    let (peers, room) = (config.peers, ConnectionLimits::claim());
+
     let poster = Poster::new(config.cluster, webhooks.clone());
-    let clients_max = room.requests;
+    let (peers, clients_max) = (config.peers, room.requests);
     let runtime_config = RuntimeConfig { node, disk: config.disk, peers, nodes, webhooks, clients_max };
     let metrics = Metrics::default();
     let _exporter = telemetry::export_traces((config.node, &served.program.build), &status, &metrics)?;
@@ -399,6 +422,9 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     });
     let serving = serving.transpose()?;
     udp.map(|address| telemetry::listen_on_udp(address, serving.as_ref(), &metrics)).transpose()?;
+    if let Some((options, serving)) = kafka.zip(serving.as_ref()) {
+        chronon_kafka::start(options, serving, metrics.clone()).context("cannot serve Kafka")?;
+    }
     let is_api_on = serving.is_some() && http_api.is_always_on.unwrap_or(launch.dev);
     let api = serving.as_ref().map(|serving| ApiOptions::new(serving, is_api_on, http_api.hosts));
     http::start_with_api(http_listener, protection.http, status, metrics, room.http, api)
@@ -416,6 +442,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         grpc_over = grpc_address.map(|_| transport_security(config.grpc_tls.as_ref())),
         node_tls,
         https,
+        kafka = kafka_address.map(tracing::field::display),
         "serving"
     );
     protection.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -431,6 +458,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
             requests,
             http: http_address,
             grpc: grpc_address,
+            kafka: kafka_address,
             tls: config.grpc_tls.as_ref(),
             requires_admin: node_tls == TlsMode::Require.name(),
             https,

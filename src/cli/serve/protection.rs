@@ -12,7 +12,7 @@ use chronon_core::types::GroupInit;
 use chronon_frontend::grpc;
 use chronon_frontend::tls::ServerTls;
 use chronon_server::broker::ClusterMap;
-use chronon_server::config::{RaftSettings, ServeConfig, TlsFiles, TlsSettings};
+use chronon_server::config::{KafkaSettings, RaftSettings, ServeConfig, TlsFiles, TlsSettings};
 use chronon_server::net::address_book::AddressBook;
 use chronon_server::net::tls::{NodeTls, NodeTlsFiles, TlsMode};
 use chronon_wire::tls::{self, Identity};
@@ -74,6 +74,28 @@ impl Protection {
             );
         }
         Ok(own)
+    }
+
+    /// Adds the warnings about the Kafka port.
+    pub(super) fn check_kafka(&mut self, kafka: &KafkaSettings, config: &ServeConfig) {
+        let Some(address) = kafka.listen else { return };
+        if is_exposed(&address) && kafka.tls.is_none() {
+            self.warnings.push(format!(
+                "the Kafka port {address} is unprotected: it accepts plain TCP beyond loopback, so anyone on \
+                 the network can connect, or read the traffic; set `kafka_certificate` and `kafka_key`"
+            ));
+        }
+        let checks_clients =
+            |tls: &Option<TlsFiles>| tls.as_ref().is_some_and(|files| files.client_ca.is_some());
+        let looks_protected =
+            checks_clients(&config.grpc_tls) || (is_exposed(&address) && kafka.tls.is_some());
+        if looks_protected && !checks_clients(&kafka.tls) {
+            let before = self.access_warning.take().map(|other| other + "; ").unwrap_or_default();
+            self.access_warning = Some(format!(
+                "{before}without access control, anyone who reaches the Kafka port {address} may use and \
+                 delete every topic; run `chronon auth enable`, or set `kafka_client_ca`"
+            ));
+        }
     }
 
     pub(super) fn mode(&self) -> TlsMode {

@@ -1,4 +1,4 @@
-//! Performs the TLS handshakes of the gRPC and HTTP ports. A failure is reported to the client as
+//! Performs the TLS handshakes of the ports for clients. A failure is reported to the client as
 //! an alert, and is logged and counted.
 
 use std::io::{self, ErrorKind};
@@ -107,7 +107,7 @@ impl Refusals {
 
 fn remedy(error: &rustls::Error) -> String {
     if is_plain_text(error) {
-        "the client does not use TLS; it needs https://".to_owned()
+        "the client does not use TLS; it needs https://, or for Kafka, SSL or SASL_SSL".to_owned()
     } else {
         explain(error)
     }

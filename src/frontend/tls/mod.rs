@@ -1,4 +1,4 @@
-//! Loads the TLS configuration of a gRPC or HTTP server from PEM files, and checks its certificates.
+//! Loads the TLS configuration of a gRPC, HTTP or Kafka port from PEM files, and checks its certificates.
 
 mod accepting;
 mod reload;
@@ -32,6 +32,7 @@ pub struct ServerTls {
 enum Port {
     Grpc,
     Http,
+    Kafka,
 }
 
 #[derive(Debug, Eq, PartialEq)]
@@ -56,6 +57,14 @@ impl ServerTls {
     /// [`TlsError`] naming the file.
     pub fn read_for_http(files: &TlsFiles) -> Result<Self, TlsError> {
         Self::of(Port::Http, files, Contents::read(files)?)
+    }
+
+    /// Reads the files of the Kafka port.
+    ///
+    /// # Errors
+    /// [`TlsError`] naming the file.
+    pub fn read_for_kafka(files: &TlsFiles) -> Result<Self, TlsError> {
+        Self::of(Port::Kafka, files, Contents::read(files)?)
     }
 
     /// Reads the files again. Returns `None` if they are unchanged.
@@ -92,8 +101,12 @@ impl ServerTls {
             (config.send_tls13_tickets, config.session_storage) =
                 (0, Arc::new(rustls::server::NoServerSessionStorage {}));
         }
-        config.alpn_protocols.push(if port == Port::Grpc { HTTP_2 } else { b"http/1.1" }.into());
-        if contents.certificates.first().is_some_and(is_authority) {
+        config.alpn_protocols = match port {
+            Port::Grpc => vec![HTTP_2.into()],
+            Port::Http => vec![b"http/1.1".into()],
+            Port::Kafka => Vec::new(),
+        };
+        if port != Port::Kafka && contents.certificates.first().is_some_and(is_authority) {
             let certificate = files.certificate.display();
             tracing::warn!(%certificate, "Chronon's own clients will refuse this node: {NEEDS_CA_FALSE}");
         }

@@ -84,6 +84,7 @@ impl Reloader {
                 ("gRPC", "grpc_certificate")
             }
             Port::Http => ("HTTP", "http_certificate"),
+            Port::Kafka => ("Kafka", "kafka_certificate"),
         };
         if expires < SystemTime::now()
             && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL)

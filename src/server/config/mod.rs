@@ -5,6 +5,7 @@
 //! key, the value and what is allowed.
 
 mod http_api;
+mod kafka;
 mod raft;
 mod record;
 mod tls;
@@ -27,6 +28,7 @@ use super::allowed::Allowed;
 use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
 pub use http_api::HttpApiSettings;
+pub use kafka::KafkaSettings;
 pub use raft::RaftSettings;
 pub use record::RecordSettings;
 pub use tls::TlsSettings;
@@ -110,7 +112,7 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 22] = [
+const OTHER_KEYS: [(&str, &str); 27] = [
     (
         "webhook_networks",
         "a list of up to 256 of public, private, loopback, link-local and ranges such as 10.2.0.0/16",
@@ -133,6 +135,11 @@ const OTHER_KEYS: [(&str, &str); 22] = [
     ("raft_advertise", "a host and a port that other nodes can reach, such as node-1.example.com:9300"),
     ("raft_ca", "the path of the CA certificate (PEM) that signs the nodes' `grpc_certificate`"),
     ("raft_snapshot_threshold", "a number of entries from 1 to 1000000000"),
+    ("kafka", "an IP address and a port, such as 127.0.0.1:9092, or off"),
+    ("kafka_advertise", "a host and a port that Kafka clients can reach, such as node-1.example.com:9092"),
+    ("kafka_certificate", "the path of a certificate in PEM"),
+    ("kafka_key", "the path of a private key in PEM"),
+    ("kafka_client_ca", AUTHORITY),
     ("udp", "an IP address and a port, such as 127.0.0.1:9400"),
     ("record", "the path of a directory for recordings"),
     ("record_limit", "a size from 1MiB to 1024GiB, such as 512MiB or 2GiB"),

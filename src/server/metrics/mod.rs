@@ -7,6 +7,7 @@
 mod ages;
 mod driver;
 mod gateway;
+mod kafka;
 mod labels;
 mod node;
 mod raft_service;
@@ -24,6 +25,7 @@ use prometheus_client::registry::Registry;
 use chronon_wire::status::{ConsensusReport, StatusReport};
 pub use driver::{Counted, DriverMetrics};
 pub use gateway::{ConsumerTotals, GatewayMetrics, HandshakeFailure, TopicTotals};
+pub use kafka::KafkaMetrics;
 use node::NodeMetrics;
 pub use raft_service::{Direction, RaftServiceMetrics};
 pub(crate) use traces::SpanDrop;
@@ -46,6 +48,8 @@ pub struct Metrics {
     pub raft_service: RaftServiceMetrics,
     /// The metrics of the UDP listener.
     pub udp: UdpMetrics,
+    /// The metrics of the Kafka port.
+    pub kafka: KafkaMetrics,
     /// The metrics of the OpenTelemetry exporter.
     pub traces: TraceMetrics,
 }
@@ -63,7 +67,18 @@ impl Default for Metrics {
         let (udp, traces) = (UdpMetrics::default(), TraceMetrics::default());
         udp.register(&mut registry);
         traces.register(&mut registry);
-        Self { registry: Arc::new(Mutex::new(registry)), node, driver, gateway, raft_service, udp, traces }
+        let kafka = KafkaMetrics::default();
+        kafka.register(&mut registry);
+        Self {
+            registry: Arc::new(Mutex::new(registry)),
+            node,
+            driver,
+            gateway,
+            raft_service,
+            udp,
+            kafka,
+            traces,
+        }
     }
 }
 

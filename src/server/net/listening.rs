@@ -1,4 +1,4 @@
-//! Accepts the connections of the HTTP and gRPC ports, up to a limit.
+//! Accepts the connections of the HTTP, gRPC and Kafka ports, up to a limit.
 //!
 //! On a full port, a new connection replaces the one that has been idle longest. If all are busy,
 //! the new one is closed at once, so that its client can go elsewhere.
@@ -196,6 +196,10 @@ impl Drop for Call {
 impl Accepted {
     pub fn activity(&self) -> Activity {
         self.activity.clone()
+    }
+
+    pub fn peer_address(&self) -> io::Result<SocketAddr> {
+        self.stream.peer_addr()
     }
 
     /// The socket, unless the connection was evicted. An eviction wakes the task of `context`.

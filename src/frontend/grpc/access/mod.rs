@@ -3,6 +3,7 @@
 
 mod jwt;
 mod key_set;
+pub(crate) mod scram;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -46,13 +47,11 @@ impl Peer {
     ) -> Result<Credential, Refused> {
         let is_checked = !broker.is_unrestricted();
         let credential = match authorization.map(bearer) {
-            None => self.certificate_name.clone().map_or(Credential::None, Credential::Certificate),
+            None => self.of_certificate(),
             Some(None) => {
                 rejected("the authorization header must be `Bearer`, a space, and a token of at most 8 KiB")
             }
-            Some(Some(token)) if !token.contains('.') => Credential::Token(Hash::of(token.as_bytes())),
-            Some(Some(token)) if is_checked => self.verify(broker, token).await?,
-            Some(Some(_)) => Credential::Unverified,
+            Some(Some(token)) => self.of_token(broker, token, is_checked).await?,
         };
         if is_checked {
             let authorize = Authorize {
@@ -63,6 +62,26 @@ impl Peer {
             broker.begin(credential.clone(), None, authorize).reply().await?;
         }
         Ok(credential)
+    }
+
+    pub(crate) fn of_certificate(&self) -> Credential {
+        self.certificate_name.clone().map_or(Credential::None, Credential::Certificate)
+    }
+
+    /// Returns the credential of an API token or a JWT.
+    pub(crate) async fn of_token(
+        &self,
+        broker: &BrokerHandle,
+        token: &str,
+        is_checked: bool,
+    ) -> Result<Credential, Refused> {
+        if !token.contains('.') {
+            Ok(Credential::Token(Hash::of(token.as_bytes())))
+        } else if is_checked {
+            self.verify(broker, token).await
+        } else {
+            Ok(Credential::Unverified)
+        }
     }
 
     /// Verifies the signature of a JWT, once for each connection.

@@ -4,7 +4,7 @@ use chronon_core::catalog::access::{Action, Identity, JwtIssuer, Pattern, Quota,
 use chronon_core::types::{Hash, Timestamp};
 use tonic::{Request, Response, Status};
 
-use crate::grpc::access::read_key_set;
+use crate::grpc::access::{read_key_set, scram};
 use crate::grpc::service::convert::{signed, span};
 use crate::grpc::service::{Api, given, respond};
 use chronon_broker::api::{
@@ -21,8 +21,10 @@ impl AccessService for Api {
         &self,
         request: Request<ext::EnableAccessRequest>,
     ) -> Result<Response<TokenInfo>, Status> {
-        let hash = hash_of(&request.into_inner().secret)?;
-        respond(self.call(EnableAccess { hash }).await.map(token_info))
+        let secret = request.into_inner().secret;
+        let token = self.ask(EnableAccess { hash: hash_of(&secret)? }).await?;
+        scram::add_first_keys(&self.0.broker, &token, &secret).await;
+        Ok(Response::new(token_info(token)))
     }
 
     async fn disable(
@@ -76,11 +78,9 @@ impl AccessService for Api {
             read_identity(identity.ok_or_else(|| Status::invalid_argument("identity is required"))?)?;
         let identity = Some(identity).filter(|identity| *identity != Identity::default());
         let lifetime = (lifetime_ms > 0).then(|| span(lifetime_ms));
-        respond(
-            self.call(CreateToken { hash: hash_of(&secret)?, name, identity, lifetime })
-                .await
-                .map(token_info),
-        )
+        let token = self.ask(CreateToken { hash: hash_of(&secret)?, name, identity, lifetime }).await?;
+        scram::add_keys(&token, &secret, |call| self.call(call)).await;
+        Ok(Response::new(token_info(token)))
     }
 
     async fn list_tokens(

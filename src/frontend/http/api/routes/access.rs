@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::grpc::access::read_key_set;
+use crate::grpc::access::scram;
 use crate::grpc::timestamps::unix_ms;
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Raw, random};
@@ -199,7 +200,9 @@ async fn me(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Me>, Problem> {
 
 async fn enable(cx: Context, _: Nothing, _: Nothing) -> Result<Created<Token>, Problem> {
     let (secret, hash) = draw_secret()?;
-    Ok(Created(Token { token: Some(secret), ..Token::of(cx.call(EnableAccess { hash }).await?) }))
+    let token = cx.call(EnableAccess { hash }).await?;
+    scram::add_first_keys(&cx.gateway().broker, &token, &secret).await;
+    Ok(Created(Token { token: Some(secret), ..Token::of(token) }))
 }
 
 async fn disable(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
@@ -248,6 +251,7 @@ async fn create_token(cx: Context, _: Nothing, input: TokenInput) -> Result<Crea
     let identity =
         input.rights.map(|rights| IdentityInput { rights, ..IdentityInput::default() }.into_identity());
     let token = cx.call(CreateToken { hash, name: input.identity, identity, lifetime }).await?;
+    scram::add_keys(&token, &secret, |call| cx.call(call)).await;
     Ok(Created(Token { token: Some(secret), ..Token::of(token) }))
 }
 

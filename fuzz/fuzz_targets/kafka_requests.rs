@@ -1,0 +1,9 @@
+#![cfg_attr(fuzzing, no_main)]
+
+#[cfg(fuzzing)]
+libfuzzer_sys::fuzz_target!(|data: &[u8]| chronon_fuzz::kafka_requests(data));
+
+#[cfg(not(fuzzing))]
+fn main() -> std::process::ExitCode {
+    chronon_fuzz::replay(chronon_fuzz::kafka_requests)
+}

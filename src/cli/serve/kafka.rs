@@ -1,0 +1,68 @@
+//! Opens the Kafka port of `serve`.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+
+use anyhow::Context as _;
+
+use super::{Launch, bind, reachable};
+use chronon_frontend::tls::ServerTls;
+use chronon_kafka::Options;
+use chronon_server::config::{ConfigError, KafkaSettings, ServeConfig};
+use chronon_server::open_files::ConnectionLimits;
+
+/// Binds the port if the node has one, and takes its connections from those of gRPC in `room`.
+pub(super) fn open(
+    settings: &KafkaSettings,
+    launch: &Launch,
+    config: &ServeConfig,
+    has_events: bool,
+    room: &mut ConnectionLimits,
+) -> anyhow::Result<Option<Options>> {
+    // A node with TLS must not get a plain port that nobody has asked for.
+    let is_implied =
+        launch.dev && has_events && config.grpc_tls.is_none() && !launch.settings.contains_key("kafka");
+    let listener = match settings.listen {
+        Some(_) if !has_events => anyhow::bail!(
+            "key `kafka`: the port needs groups of the kinds `catalog` and `events`, and this cluster lacks them"
+        ),
+        Some(address) if address.ip().is_unspecified() && settings.advertise.is_none() && !launch.dev => {
+            return Err(ConfigError::Missing { key: "kafka_advertise" })
+                .with_context(|| format!("Kafka clients cannot be sent to {address}"));
+        }
+        Some(address) => bind("kafka", address)?,
+        None if is_implied => match TcpListener::bind(DEV_ADDRESS) {
+            Ok(listener) => listener,
+            Err(error) => {
+                tracing::info!(why = %error, "{DEV_ADDRESS} is not free, so this node serves no Kafka clients; choose an address with --kafka");
+                return Ok(None);
+            }
+        },
+        None => {
+            if settings.advertise.is_some() || settings.tls.is_some() {
+                tracing::warn!("the other `kafka_` keys are unused, because `kafka` is off");
+            }
+            return Ok(None);
+        }
+    };
+    let tls = settings
+        .tls
+        .as_ref()
+        .map(ServerTls::read_for_kafka)
+        .transpose()
+        .context("cannot serve Kafka over TLS")?;
+    let local = reachable(listener.local_addr().context("cannot serve Kafka")?);
+    let advertised = settings.advertise.clone().unwrap_or_else(|| (local.ip().to_string(), local.port()));
+    let connections_max = if is_implied && room.grpc < GRPC_FEW {
+        SPARE_CONNECTIONS
+    } else {
+        room.grpc /= 2;
+        room.grpc
+    };
+    Ok(Some(Options { listener, advertised, tls, cluster: config.cluster, connections_max }))
+}
+
+const DEV_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
+/// Below this limit, gRPC gives up no connections for a port that nobody has asked for.
+const GRPC_FEW: usize = 2000;
+/// Such a port uses the descriptors that a single node does not need for peer links.
+const SPARE_CONNECTIONS: usize = 32;

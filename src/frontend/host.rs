@@ -1,0 +1,103 @@
+//! The parts of a serving node that a front end in another crate uses.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::grpc::access::Peer;
+pub use crate::grpc::access::scram::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
+use crate::grpc::transport::Charge;
+use crate::grpc::{Gateway, Serving};
+use crate::tls::{self, ServerTls};
+use chronon_broker::api::{Credential, Refused};
+use chronon_broker::config::Config;
+use chronon_server::broker::BrokerHandle;
+use chronon_server::net::listening::{Activity, Listening};
+
+/// A node's broker, memory budget and checks of credentials.
+#[derive(Debug)]
+pub struct Host(Arc<Gateway>);
+
+/// A part of the memory for requests, returned on drop.
+#[derive(Debug)]
+pub struct MemoryShare(Charge);
+
+/// An established connection.
+pub struct Client {
+    pub socket: Box<dyn Socket>,
+    pub address: SocketAddr,
+    pub activity: Activity,
+    /// That of its certificate, if it has one.
+    pub credential: Credential,
+}
+
+/// A stream with or without TLS.
+pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
+
+impl Host {
+    pub fn of(serving: &Serving) -> Self {
+        Self(serving.gateway())
+    }
+
+    pub fn broker(&self) -> &BrokerHandle {
+        &self.0.broker
+    }
+
+    pub fn config(&self) -> &Config {
+        &self.0.config
+    }
+
+    /// Opens an empty share.
+    pub fn memory(&self) -> MemoryShare {
+        MemoryShare(self.0.requests.open())
+    }
+
+    /// Returns a guard for an open request. A shutdown waits a moment for it to be dropped.
+    pub fn delay_shutdown(&self) -> impl Sized + use<> {
+        self.0.http_calls.subscribe()
+    }
+
+    /// Returns the credential of a token or a JWT. The broker has yet to judge it.
+    ///
+    /// # Errors
+    /// The keys for JWTs cannot be read.
+    pub async fn credential(&self, token: &str) -> Result<Credential, Refused> {
+        Peer::new(None).of_token(self.broker(), token, !self.broker().is_unrestricted()).await
+    }
+
+    /// Accepts connections. An error concerns only one of them.
+    pub fn clients(
+        &self,
+        listening: Listening,
+        tls: Option<ServerTls>,
+    ) -> BoxStream<'static, io::Result<Client>> {
+        let Some(tls) = tls else {
+            return Box::pin(listening.incoming().map(|stream| {
+                let stream = stream?;
+                let (address, activity) = (stream.peer_address()?, stream.activity());
+                Ok(Client { socket: Box::new(stream), address, activity, credential: Credential::None })
+            }));
+        };
+        Box::pin(tls::incoming(listening, tls, self.0.metrics.clone()).map(|stream| {
+            let stream = stream?;
+            let (accepted, session) = stream.get_ref();
+            let certificate = session.peer_certificates().and_then(<[_]>::first);
+            let credential = Peer::new(certificate.map(AsRef::as_ref)).of_certificate();
+            let (address, activity) = (accepted.peer_address()?, accepted.activity());
+            Ok(Client { socket: Box::new(stream), address, activity, credential })
+        }))
+    }
+}
+
+impl MemoryShare {
+    /// Sets the size. Returns false, and changes nothing, if the budget has no room for it.
+    pub fn resize(&self, bytes: usize) -> bool {
+        self.0.set(bytes).is_ok()
+    }
+}

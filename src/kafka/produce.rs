@@ -1,0 +1,240 @@
+//! Serves Produce.
+//!
+//! The broker's calls may overtake each other, so a connection has one lane for each partition, with one
+//! call in flight. The batches that queue meanwhile share the next call.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use chronon_broker::api::Produce;
+use chronon_broker::records::{BATCH_BYTES_MAX, EXPANDED_BYTES_MAX, ProducedBatch, Records};
+use chronon_core::coordinator::TopicPartition;
+use chronon_core::events::RECORDS_MAX;
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TransactionalId};
+use tokio::sync::oneshot;
+use tokio::task::{spawn_blocking, spawn_local};
+
+use crate::errors::{Close, Failure, Family, code, each, message};
+use crate::ids;
+use crate::session::{Lease, Session};
+use crate::wire::Head;
+
+/// The lanes of one connection. A partition has an entry for as long as its task runs.
+pub(crate) struct Lanes {
+    session: Rc<Session>,
+    queues: RefCell<BTreeMap<TopicPartition, VecDeque<(ProducedBatch, Waiter)>>>,
+}
+
+/// The request that a batch came in.
+struct Waiter {
+    transactional_id: Option<TransactionalId>,
+    outcome: oneshot::Sender<Outcome>,
+    /// False with `acks=0`. Such a batch is sent even after its client has left.
+    is_acknowledged: bool,
+    records: usize,
+    since: Instant,
+    _lease: Rc<Lease>,
+}
+
+type Outcome = Result<Option<u64>, Failure>;
+
+impl Lanes {
+    pub(crate) fn new(session: Rc<Session>) -> Rc<Self> {
+        Rc::new(Self { session, queues: RefCell::default() })
+    }
+
+    /// Verifies and queues the batches of a request. Returns its future answer.
+    pub(crate) async fn begin(
+        self: &Rc<Self>,
+        head: Head,
+        request: ProduceRequest,
+        lease: &Rc<Lease>,
+    ) -> Result<impl Future<Output = Result<Vec<u8>, Close>> + use<>, Close> {
+        let (mut topics, since, is_acknowledged) = (Vec::new(), Instant::now(), request.acks != 0);
+        for topic in request.topic_data {
+            let mut partitions = Vec::new();
+            for data in topic.partition_data {
+                let records = data.records.unwrap_or_default();
+                let verified = verify(request.acks, records.clone(), lease).await?;
+                let pending = verified.map(|batch| {
+                    let ((outcome, pending), records) = (oneshot::channel(), batch.batch.records.len());
+                    let (transactional_id, _lease) = (request.transactional_id.clone(), Rc::clone(lease));
+                    let waiter =
+                        Waiter { transactional_id, outcome, is_acknowledged, records, since, _lease };
+                    self.push(ids::partition(&topic.name, data.index), batch, waiter);
+                    pending
+                });
+                partitions.push((data.index, records, pending));
+            }
+            topics.push((topic.name, partitions));
+        }
+        let (session, open) = (Rc::clone(&self.session), self.session.node.host.delay_shutdown());
+        let lease = Rc::clone(lease);
+        Ok(async move {
+            let (mut response, _open) = (ProduceResponse::default(), open);
+            for (name, partitions) in topics {
+                let mut topic = TopicProduceResponse::default().with_name(name);
+                for (index, records, pending) in partitions {
+                    let outcome = match pending {
+                        Ok(pending) => {
+                            pending.await.map_err(|_| Close::Internal("a batch has no outcome".to_owned()))?
+                        }
+                        Err(failure) => Err(failure),
+                    };
+                    if let Some(why) = message(&outcome).filter(|_| !is_acknowledged) {
+                        return Err(Close::Unacknowledged(why.to_string()));
+                    }
+                    let culprits = record_errors(&outcome, records, &lease).await?;
+                    topic
+                        .partition_responses
+                        .push(partition_response(index, &outcome).with_record_errors(culprits));
+                }
+                response.responses.push(topic);
+            }
+            response.throttle_time_ms = session.take_throttle_ms();
+            if is_acknowledged { head.answer(&response) } else { Ok(Vec::new()) }
+        })
+    }
+
+    fn push(self: &Rc<Self>, partition: TopicPartition, batch: ProducedBatch, waiter: Waiter) {
+        let start = |partition: &TopicPartition| {
+            spawn_local(Rc::clone(self).run(partition.clone()));
+            VecDeque::new()
+        };
+        self.queues.borrow_mut().entry(partition).or_insert_with_key(start).push_back((batch, waiter));
+    }
+
+    async fn run(self: Rc<Self>, partition: TopicPartition) {
+        // The client will send a batch with this failure again, so those behind it must not go first.
+        let mut obstacle = None;
+        while let Some((call, mut waiters)) = self.next_call(&partition) {
+            let reply = match obstacle.clone() {
+                Some(failure) => Err(failure),
+                None => {
+                    let is_acknowledged = waiters.iter().all(|waiter| waiter.is_acknowledged);
+                    tokio::select! {
+                        biased;
+                        // The client has left, and may be sending the same batches on a new connection.
+                        () = waiters[0].outcome.closed(), if is_acknowledged => Err(Failure::new(Code::RequestTimedOut, "the client has left")),
+                        reply = self.session.call(call) => reply.map_err(|refused| Family::Produce.failure(refused)),
+                    }
+                }
+            };
+            for (mut outcome, waiter) in each(Family::Produce, waiters.len(), reply).into_iter().zip(waiters)
+            {
+                if let Err(failure) = &mut outcome {
+                    let is_gap =
+                        matches!(failure.code, Code::OutOfOrderSequenceNumber | Code::UnknownProducerId);
+                    if failure.code.is_retriable() || (is_gap && obstacle.is_some()) {
+                        *failure = obstacle.get_or_insert_with(|| failure.clone()).clone();
+                    }
+                }
+                self.finish(waiter, outcome);
+            }
+        }
+    }
+
+    /// Takes as many batches as one call can hold. Removes the lane if it is empty.
+    fn next_call(&self, partition: &TopicPartition) -> Option<(Produce, Vec<Waiter>)> {
+        let mut queues = self.queues.borrow_mut();
+        let queue = queues.get_mut(partition)?;
+        let Some((first, Waiter { transactional_id: id, .. })) = queue.front() else {
+            queues.remove(partition);
+            return None;
+        };
+        let (mut bytes, mut expanded, mut records) = (0, 0, 0);
+        let fitting = queue.iter().take_while(|(batch, waiter)| {
+            bytes += batch.bytes();
+            expanded += batch.expanded_bytes();
+            records += waiter.records;
+            let is_alike = waiter.transactional_id == *id && batch.is_transactional == first.is_transactional;
+            is_alike && bytes <= BATCH_BYTES_MAX && expanded <= EXPANDED_BYTES_MAX && records <= RECORDS_MAX
+        });
+        // The id is copied for each partition. Cut to this length, an overlong one is still invalid.
+        let (count, transactional_id) =
+            (fitting.count().max(1), id.as_ref().map(|id| format!("{:.256}", id.as_str())));
+        let (batches, waiters) = queue.drain(..count).unzip();
+        Some((Produce { partition: partition.clone(), transactional_id, batches }, waiters))
+    }
+
+    fn finish(&self, waiter: Waiter, outcome: Outcome) {
+        if !outcome.as_ref().is_err_and(|failure| failure.code.is_retriable()) {
+            let status = if outcome.is_ok() { "accepted" } else { "refused" };
+            self.session.node.metrics.gateway.published(
+                status,
+                waiter.records as u64,
+                waiter.since.elapsed(),
+            );
+        }
+        // An error means that the client has left.
+        let _ = waiter.outcome.send(outcome);
+    }
+}
+
+/// Verifies a batch. One that may take long goes to another thread, so that it delays no other client.
+async fn verify(acks: i16, records: Bytes, lease: &Lease) -> Result<Result<ProducedBatch, Failure>, Close> {
+    if !(-1..=1).contains(&acks) {
+        return Ok(Err(Failure::new(Code::InvalidRequiredAcks, "acks must be 0, 1 or all")));
+    } else if lease.bytes() > VERIFIED_BYTES_MAX {
+        return Ok(Err(Failure::new(
+            Code::RecordListTooLarge,
+            "the request has too many records; send smaller ones",
+        )));
+    }
+    let is_compressed = records.get(CODEC_POSITION).is_some_and(|attributes| attributes & 7 != 0);
+    let parsed = if is_compressed || records.len() > INLINE_BYTES_MAX {
+        let parsing = spawn_blocking(move || ProducedBatch::parse(&records));
+        parsing.await.map_err(|error| Close::Internal(error.to_string()))?
+    } else {
+        ProducedBatch::parse(&records)
+    };
+    lease.grow(parsed.as_ref().map_or(0, ProducedBatch::bytes)).await?;
+    Ok(Family::Produce.flatten(Ok(parsed)))
+}
+
+/// Lists the records without a key, if a compacted topic has refused their batch.
+async fn record_errors(
+    outcome: &Outcome,
+    batch: Bytes,
+    lease: &Lease,
+) -> Result<Vec<BatchIndexAndErrorMessage>, Close> {
+    let is_about_keys = code(outcome) == Code::InvalidRecord.code()
+        && message(outcome).is_some_and(|why| why.ends_with("without a key"));
+    if !is_about_keys || lease.bytes() > VERIFIED_BYTES_MAX {
+        return Ok(Vec::new());
+    }
+    let listing = spawn_blocking(move || {
+        let records = Records::parse(&batch).expect("the batch has been verified");
+        let keyless = (0..).zip(records.iter()).filter(|(_, (_, record))| record.key.is_none());
+        keyless.map(|(index, _)| index).collect::<Vec<i32>>()
+    });
+    let indexes = listing.await.map_err(|error| Close::Internal(error.to_string()))?;
+    lease.grow(indexes.len() * size_of::<BatchIndexAndErrorMessage>()).await?;
+    let error = BatchIndexAndErrorMessage::default().with_batch_index_error_message(message(outcome));
+    Ok(indexes.into_iter().map(|index| error.clone().with_batch_index(index)).collect())
+}
+
+fn partition_response(index: i32, outcome: &Outcome) -> PartitionProduceResponse {
+    PartitionProduceResponse::default()
+        .with_index(index)
+        .with_error_code(code(outcome))
+        .with_error_message(message(outcome))
+        .with_base_offset(outcome.as_ref().map_or(-1, |offset| offset.map_or(NO_OFFSET, u64::cast_signed)))
+        // Without a log start, Java retries this error for ever.
+        .with_log_start_offset(if code(outcome) == Code::UnknownProducerId.code() { 0 } else { -1 })
+}
+
+/// The base offset of records that are not ready. It stays negative when a client adds a record's index.
+const NO_OFFSET: i64 = -(1 << 62);
+/// The memory of one request, beyond which its further batches are refused.
+const VERIFIED_BYTES_MAX: usize = 48 << 20;
+const INLINE_BYTES_MAX: usize = 64 << 10;
+/// The low byte of a batch's attributes.
+const CODEC_POSITION: usize = 22;
