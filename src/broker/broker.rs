@@ -190,6 +190,7 @@ impl Broker {
         let (now, grace) = (self.shared.now(), self.shared.config.timeouts.cut_off);
         self.shared.status = status;
         self.shared.follow_map();
+        crate::logs::note_reachable(&mut self.shared);
         self.controllers.follow_groups(&mut self.shared);
         let has_changed = self.drain.observe(now, self.shared.is_outside(), self.shared.cut_off(), grace);
         self.guard.on_status(&mut self.shared);
@@ -217,6 +218,7 @@ impl Broker {
             match waiter.owner {
                 Owner::Calls => {
                     self.calls.resume(shared, waiter, outcome);
+                    self.subscriptions.note_staged_acks(shared);
                     self.publisher.admit_overflow(shared);
                 }
                 Owner::Publisher => self.publisher.resume(shared, waiter, outcome),

@@ -26,6 +26,15 @@ pub struct LogSettings {
     pub stored: BTreeMap<String, String>,
 }
 
+/// The type of a setting's value.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum SettingType {
+    Integer,
+    Decimal,
+    List,
+    Text,
+}
+
 enum Kind {
     AtLeast(i64),
     OneOf(&'static [&'static str]),
@@ -129,6 +138,18 @@ impl LogSettings {
 
     fn has_policy(&self, word: &str) -> bool {
         self.given("cleanup.policy").contains(word)
+    }
+}
+
+impl SettingType {
+    /// Returns the type of a topic's setting.
+    pub fn of(key: &str) -> Option<Self> {
+        KEYS.iter().find(|(known, ..)| *known == key).map(|(.., kind)| match kind {
+            Kind::AtLeast(_) => Self::Integer,
+            Kind::Ratio => Self::Decimal,
+            Kind::Policy => Self::List,
+            Kind::OneOf(_) => Self::Text,
+        })
     }
 }
 

@@ -63,7 +63,7 @@ pub struct DescribeLogs {
 #[derive(Clone, Debug, Encode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct LogDirectory {
-    /// The reachable nodes with their hosts and ports, ascending. The local one is among them.
+    /// The recently reachable nodes with their hosts and ports, ascending. The local one is among them.
     pub nodes: Vec<(NodeId, String, u16)>,
     /// The best node for groups, transactions and administration. Any node serves them.
     pub coordinator: NodeId,

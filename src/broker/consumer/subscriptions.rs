@@ -186,6 +186,21 @@ impl Subscriptions {
         self.settler.settle(shared, &Arc::new(membership), call, settlements);
     }
 
+    /// Frees the window slots of the deliveries that transactions have taken over.
+    pub(crate) fn note_staged_acks(&mut self, shared: &mut Shared) {
+        let mut calls = Vec::new();
+        for ack in std::mem::take(&mut shared.staged_acks) {
+            if let Some(call) = self.members.get(&ack.membership)
+                && let Some(subscription) = self.open.get_mut(call)
+            {
+                subscription.window.settle(shared.now(), (ack.membership.partition, ack.grant));
+                calls.push(*call);
+            }
+        }
+        calls.dedup();
+        calls.into_iter().for_each(|call| self.pump(shared, call));
+    }
+
     /// Ends a subscription whose client has gone. Does nothing for another call.
     pub(crate) fn cancel(&mut self, shared: &mut Shared, call: CallId) {
         self.end(shared, call, None, true);

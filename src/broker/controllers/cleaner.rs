@@ -56,9 +56,21 @@ fn clean(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
     }
     // The policy is read after the end of the log, so it is no older than any record of the pass.
     let current = topics::existing(cx, &partition.topic.name)?;
-    let pass = Pass { partition, settings: LogSettings::of(&current), now_ms: cx.wall_ms()? };
-    let ended = head.cleaning.grace.filter(|grace| pass.is_older(grace.since, "delete.retention.ms"));
-    if !pass.settings.is_compacted() || ended.is_none() && !pass.is_due(cx, &head)? {
+    let mut pass = Pass { partition, settings: LogSettings::of(&current), now_ms: cx.wall_ms()? };
+    if !pass.settings.is_compacted() {
+        return Ok(());
+    }
+    let ended = |pass: &Pass<'_>| {
+        head.cleaning
+            .grace
+            .filter(|grace| pass.is_older(grace.since.after(Nanos::from_millis(1)), "delete.retention.ms"))
+    };
+    if ended(&pass).is_some() {
+        // The partition judges the grace period by its own time.
+        pass.now_ms = topics::log_time_ms(cx, partition)?;
+    }
+    let ended = ended(&pass);
+    if ended.is_none() && !pass.is_due(cx, &head)? {
         return Ok(());
     }
     let (to, latest) = pass.read_dirty(cx, &head)?;

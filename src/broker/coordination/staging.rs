@@ -69,6 +69,9 @@ pub(super) fn apply_at_once(cx: &mut Context<'_>, work: &Transact, shares: &[Sha
         return Ok(None);
     }
     let staged = collect(shares, if shares.is_empty() { Vec::new() } else { send(cx, None, work, shares)? });
+    if staged.is_accepted() {
+        free_credits(cx, work, &staged)?;
+    }
     Ok(Some(staged).filter(|staged| !staged.events.iter().any(|receipt| receipt.published.is_moved())))
 }
 
@@ -106,7 +109,14 @@ pub(super) fn stage(
             })?;
         Ok(all.to_vec())
     })?;
-    Ok(collect(shares, results.concat()))
+    let staged = collect(shares, results.concat());
+    free_credits(cx, work, &staged).map(|()| staged)
+}
+
+/// Tells this node's subscriptions at once. Those of other nodes find out by counting their deliveries.
+fn free_credits(cx: &mut Context<'_>, work: &Transact, staged: &Staged) -> Step<()> {
+    let taken = work.acks.iter().zip(&staged.acks).filter(|(_, result)| **result == Settled::Done);
+    cx.once(|shared| shared.staged_acks.extend(taken.map(|(ack, _)| ack.clone())))
 }
 
 /// Sends one command for shares of one group.

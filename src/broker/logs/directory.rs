@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_core::catalog::access::Action;
 use chronon_core::node::Freshness;
@@ -30,7 +31,10 @@ pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer, call: &DescribeLog
         }
     };
     cx.once(|shared| {
-        addresses.retain(|node, _| shared.status.report.reaches(node.get()));
+        addresses.retain(|node, _| {
+            is_reachable(shared, *node)
+                || shared.reached_at.get(node).is_some_and(|at| shared.now() < *at + LISTED_WHILE_DOWN)
+        });
         addresses.insert(shared.config.node, shared.kafka_address.clone().unwrap_or_default());
         let coordinator = closest(shared, &addresses, shared.placement.catalog)[0];
         let mut routes = |topic: Arc<KnownTopic>| {
@@ -49,6 +53,19 @@ pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer, call: &DescribeLog
             topics,
         }
     })
+}
+
+/// Records the nodes that the latest status shows as reachable.
+pub(crate) fn note_reachable(shared: &mut Shared) {
+    if shared.kafka_address.is_some() {
+        let earlier = |node| shared.reached_at.get(&node).copied().filter(|_| !is_reachable(shared, node));
+        shared.reached_at =
+            shared.status.nodes.iter().map(|node| (*node, earlier(*node).unwrap_or(shared.now()))).collect();
+    }
+}
+
+fn is_reachable(shared: &Shared, node: NodeId) -> bool {
+    shared.status.report.reaches(node.get())
 }
 
 fn look_up(
@@ -80,12 +97,16 @@ fn look_up(
     Ok(found.ok_or_else(|| Refused::no_topic(name).into()))
 }
 
-/// Returns the holders of a group that serve Kafka clients, with the primary first, or else the local node.
+/// Returns the reachable holders of a group that serve Kafka clients, with the primary first, or else the local node.
 fn closest(shared: &mut Shared, addresses: &Addresses, group: GroupId) -> Vec<NodeId> {
     let reported = shared.status.group(group).and_then(|report| report.primary).map(NodeId::new);
     let primary = reported.unwrap_or_else(|| shared.router.likely_primary(group));
     let mut nodes = shared.router.holders_of(group);
-    nodes.retain(|node| addresses.contains_key(node));
+    nodes.retain(|node| addresses.contains_key(node) && is_reachable(shared, *node));
     nodes.sort_by_key(|node| *node != primary);
     if nodes.is_empty() { vec![shared.config.node] } else { nodes }
 }
+
+/// The time for which an unreachable node stays listed. librdkafka 2.16 looks for a new group coordinator
+/// only while it fails to connect to the old one. If that vanishes first, `send_offsets_to_transaction` hangs.
+const LISTED_WHILE_DOWN: Duration = Duration::from_secs(30);

@@ -7,7 +7,7 @@ mod offsets;
 mod produce;
 mod scan;
 
-pub(crate) use directory::describe;
+pub(crate) use directory::{describe, note_reachable};
 pub(crate) use fetch::fetch;
 pub(crate) use offsets::list_offset;
 pub(crate) use produce::produce;

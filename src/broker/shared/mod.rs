@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::events::{Delivery, NewEvent, Published};
-use chronon_core::types::{GroupId, Nanos, Timestamp};
+use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 
-use crate::api::{CallId, Partition, Refused};
+use crate::api::{Acknowledgement, CallId, Partition, Refused};
 use crate::config::Config;
 use crate::io::{Effect, LocalStatus, Zone};
 use crate::report::{GroupSurvey, Report};
@@ -51,6 +51,10 @@ pub(crate) struct Shared {
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: BTreeMap<(i32, String), Nanos>,
     pub dev_clock: DevClock,
+    /// The last time at which each node was reachable or new. Empty without a `kafka_address`.
+    pub reached_at: BTreeMap<NodeId, Duration>,
+    /// The deliveries that transactions have taken over in this step, for their subscriptions' windows.
+    pub staged_acks: Vec<Acknowledgement>,
     /// The host and port at which Kafka clients reach this node.
     pub kafka_address: Option<(String, u16)>,
 }
@@ -98,6 +102,8 @@ impl Shared {
             claims: 0,
             ack_timeouts: BTreeMap::new(),
             dev_clock: DevClock::default(),
+            staged_acks: Vec::new(),
+            reached_at: BTreeMap::new(),
             kafka_address: None,
             config,
         })

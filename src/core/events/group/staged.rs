@@ -31,7 +31,8 @@ impl Group {
         true
     }
 
-    /// Acknowledges or releases a transaction's delivery, unless its event has expired meanwhile.
+    /// Settles a transaction's delivery, unless its event has expired meanwhile. An abort uses the attempt,
+    /// so that a transaction which always fails ends in a dead letter.
     pub(in crate::events) fn resolve(
         &mut self,
         place: GroupKey,
@@ -41,7 +42,11 @@ impl Group {
         agenda: &mut Agenda,
     ) -> Option<Ended> {
         let Open { attempt, granted, .. } = *self.open.get(&seq)?;
-        let disposition = if commits { Disposition::Ack } else { Disposition::Release };
+        let disposition = if commits {
+            Disposition::Ack
+        } else {
+            Disposition::Nack { rest: None, why: "its transaction was aborted".into() }
+        };
         // A stale settlement means that a new group has taken this one's number.
         let ended = self
             .settle(

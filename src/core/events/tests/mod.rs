@@ -4,6 +4,7 @@ mod administration;
 mod forwarding;
 mod late;
 mod limits;
+mod logs;
 mod recurring;
 mod references;
 mod retention;

@@ -1,0 +1,147 @@
+//! Record batches, staging, and the bounds of a log.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::{Fixture, event, options};
+use crate::events::{
+    AppendError, Due, EventsState, LogAnswer, LogCommand, LogId, LogRead, MarkedRecord, MemberId, Mode,
+    ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart, TopicConfig, snapshot,
+};
+use crate::kernel::Cursor;
+use crate::types::{Blob, Nanos};
+
+fn log() -> LogId {
+    LogId { topic: "t".into(), id: 1 }
+}
+
+fn fixture() -> Fixture {
+    let mut fixture = Fixture::keeping(100, TopicConfig::default());
+    fixture.state.track_fates();
+    fixture
+}
+
+fn batch(count: usize, sender: Option<(i16, i32)>) -> RecordBatch {
+    let producer = sender.map(|(epoch, first)| ProducerSequence { id: 1, epoch, first });
+    RecordBatch {
+        bytes: Blob::default(),
+        producer,
+        timestamp_max: 5,
+        records: vec![(0, 1); count],
+        marked: Vec::new(),
+    }
+}
+
+impl Fixture {
+    /// Also checks that a snapshot restores the resulting state.
+    fn run(&mut self, command: LogCommand) -> LogAnswer {
+        let moment = self.moment();
+        let answer = self.state.execute_log(command, 0, moment).unwrap();
+        let (mut copy, mut from) = (EventsState::default(), Some(Cursor::default()));
+        while let Some(cursor) = from {
+            let mut chunk = Vec::new();
+            from = snapshot::write(&self.state, &cursor, &mut chunk);
+            snapshot::read(&mut copy, &chunk).unwrap();
+        }
+        assert!(copy == self.state);
+        answer
+    }
+
+    fn append(&mut self, transaction: Option<u64>, batch: RecordBatch) -> Result<Option<u64>, AppendError> {
+        let LogAnswer::Appended(mut all) =
+            self.run(LogCommand::Append { log: log(), transaction, batches: vec![batch] })
+        else {
+            panic!()
+        };
+        all.remove(0)
+    }
+
+    /// Returns the start, the number of retained events, and the end.
+    fn bounds(&self) -> (u64, u64, u64) {
+        let page = self
+            .state
+            .read_logs(&[LogRead { log: log(), from: 0, since_ms: None, bytes_max: 0 }], 0)
+            .remove(0);
+        (page.start, page.kept, page.end)
+    }
+
+    /// Publishes an event, and returns the work that acknowledges it and publishes `out`.
+    fn transform(&mut self) -> Vec<StagedPart> {
+        self.publish("in", "", Due::In(0));
+        let open = self.attach("g", 1, 1, options(Mode::Shared)).remove(0);
+        let ack =
+            StagedAck { group: "g".into(), member: MemberId(1), grant: open.grant, attempt: open.attempt };
+        vec![StagedPart { log: log(), events: vec![event("out", "", Due::In(0))], acks: vec![ack] }]
+    }
+}
+
+#[test]
+fn a_producers_retry_gets_its_first_answer_and_a_gap_is_refused() {
+    let mut fixture = fixture();
+    let sent = [(0, 2), (0, 0), (0, 2), (0, 0), (0, 9), (1, 0), (0, 4)];
+    let answers = sent.map(|sender| fixture.append(None, batch(2, Some(sender))));
+    let (unknown, gap, old) =
+        (Err(AppendError::UnknownProducer), Err(AppendError::OutOfOrder), Err(AppendError::OldEpoch));
+    assert_eq!(answers, [unknown, Ok(Some(0)), Ok(Some(2)), Ok(Some(0)), gap, Ok(Some(4)), old]);
+}
+
+#[test]
+fn a_scheduled_record_far_into_a_batch_keeps_its_location() {
+    let mut fixture = fixture();
+    let marked = vec![MarkedRecord { index: 9000, due: Some(Due::In(50)), message_id: Some("late".into()) }];
+    assert_eq!(fixture.append(None, RecordBatch { marked, ..batch(10_000, None) }), Ok(None));
+    assert_eq!(fixture.event("late").open.map(|(_, stored)| (stored.index, stored.item)), Some((0, 9000)));
+    assert_eq!(
+        fixture.run(LogCommand::Truncate { log: log(), below: None }),
+        LogAnswer::Truncated(Some(9999))
+    );
+    fixture.pass(100);
+    assert_eq!(fixture.bounds(), (9999, 1, 10_000));
+}
+
+#[test]
+fn staged_work_outlasts_its_member_and_follows_the_decision() {
+    for commits in [true, false] {
+        let mut fixture = fixture();
+        let parts = fixture.transform();
+        fixture.run(LogCommand::Stage { transaction: Some(7), parts });
+        assert_eq!(fixture.append(Some(7), batch(1, Some((0, 0)))), Ok(None));
+        fixture.run(LogCommand::Resolve { decisions: vec![(8, true)], floor: 7 });
+        assert!(snapshot::resumes_anywhere(&fixture.state));
+        assert_eq!(fixture.publish("out", "", Due::In(0)), Published::Refused(Refusal::ID_IS_STAGED));
+        fixture.pass(60_000);
+        assert!(fixture.attach("g", 2, 5, options(Mode::Shared)).is_empty());
+        fixture.run(LogCommand::Resolve { decisions: vec![(7, commits)], floor: 7 });
+        fixture.pass(150);
+        assert_eq!(fixture.open("g", 2), if commits { vec![(1, 1), (2, 1)] } else { vec![(0, 2)] });
+        assert_eq!(fixture.append(Some(7), batch(1, None)), Err(AppendError::TransactionOver));
+    }
+}
+
+#[test]
+fn a_single_command_with_a_stale_acknowledgement_changes_nothing() {
+    let mut fixture = fixture();
+    let parts = fixture.transform();
+    fixture.pass(550);
+    let before = fixture.state.clone();
+    fixture.run(LogCommand::Stage { transaction: None, parts });
+    assert_eq!(fixture.state, before);
+}
+
+#[test]
+fn compaction_keeps_the_start_and_gives_tombstones_their_grace() {
+    let mut fixture = fixture();
+    fixture.append(None, batch(3, None)).unwrap();
+    let compact = || LogCommand::Compact {
+        log: log(),
+        superseded: vec![0],
+        tombstones: vec![2],
+        retention: Nanos::from_secs(1),
+    };
+    fixture.pass(5000);
+    assert_eq!(fixture.run(compact()), LogAnswer::Compacted(Some(2)));
+    fixture.run(LogCommand::Cleaned { log: log(), below: 3, has_tombstones: true, ended: None });
+    assert_eq!(fixture.run(compact()), LogAnswer::Compacted(Some(2)));
+    fixture.pass(1000);
+    assert_eq!((fixture.run(compact()), fixture.bounds()), (LogAnswer::Compacted(None), (0, 1, 3)));
+}

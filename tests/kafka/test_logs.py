@@ -1,0 +1,62 @@
+"""Key compaction, retention, and backups of logs."""
+
+import subprocess
+import tempfile
+
+import confluent_kafka as ck
+import nodes
+from cluster import ENVIRONMENT
+from confluent_kafka.admin import ConfigResource, NewTopic
+from kafka_case import WAIT, KafkaCase, kafka_node
+
+
+class Logs(KafkaCase):
+    def create_with(self, config):
+        admin = self.admin()
+        admin.create_topics([NewTopic(self.name, 1, config=config)])[self.name].result(WAIT)
+        self.first = ck.TopicPartition(self.name, 0)
+
+    def contents(self):
+        consumer = self.consumer(enable_partition_eof=True, enable_auto_commit=False, group_id="reader")
+        consumer.assign([ck.TopicPartition(self.name, 0, ck.OFFSET_BEGINNING)])
+        records = []
+        while not (of := consumer.poll(WAIT)).error():
+            records.append((of.offset(), of.key(), of.value(), of.headers(), of.timestamp()[1]))
+        self.assertEqual(of.error().code(), ck.KafkaError._PARTITION_EOF)
+        consumer.unassign()
+        return records
+
+    def command(self, *words):
+        server = f"--server=http://{self.node.address('grpc')}"
+        subprocess.run([nodes.BINARY, *words, server], env=ENVIRONMENT, check=True, stdout=subprocess.DEVNULL)
+
+    def test_size_and_age_raise_the_start(self):
+        self.create_with({"retention.bytes": "2500", "retention.ms": "2000"})
+        producer, consumer = self.producer(), self.consumer()
+        for _ in range(5):
+            self.send(producer, b"x" * 1000)
+        self.assertGreaterEqual(consumer.get_watermark_offsets(self.first, WAIT), (3, 5))
+        nodes.until(lambda: consumer.get_watermark_offsets(self.first, WAIT) == (5, 5))
+
+    def test_a_compacted_log_is_restored_with_its_offsets_and_settings(self):
+        self.create_with({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"})
+        producer, headers = self.producer(compression_type="lz4"), [("h", None), ("h", b"\xff" * 100_000)]
+        for key, value in [(b"a", b"1"), (b"\xff", b""), (b"b", b"1"), (b"a", b"2"), (b"b", None)]:
+            self.send(producer, value, key=key, headers=headers, timestamp=7)
+        self.send(producer, key=b"a", headers={"chronon-delay-ms": "3600000", "chronon-id": "later"})
+        with self.refused("INVALID_RECORD"):
+            self.send(producer)
+        kept = [(*record, headers, 7) for record in [(1, b"\xff", b""), (3, b"a", b"2"), (4, b"b", None)]]
+        nodes.until(lambda: self.contents() == kept)
+        self.consumer().commit(offsets=[ck.TopicPartition(self.name, 0, 3)], asynchronous=False)
+
+        file = f"{self.enterContext(tempfile.TemporaryDirectory())}/backup"
+        self.command("cluster", "backup", file, f"--topic={self.name}")
+        self.use(kafka_node(self.addCleanup))
+        self.command("cluster", "restore", file)
+        consumer, admin, topic = self.consumer(), self.admin(), ConfigResource("topic", self.name)
+        self.assertEqual(self.contents(), kept)
+        self.assertEqual(consumer.get_watermark_offsets(self.first, WAIT), (0, 5))
+        self.assertEqual(consumer.committed([self.first], WAIT)[0].offset, 3)
+        self.assertEqual(admin.describe_configs([topic])[topic].result(WAIT)["cleanup.policy"].value, "compact")
+        self.assertEqual(self.node.api.get(f"/v1/topics/{self.name}/events/later")["state"], "scheduled")
