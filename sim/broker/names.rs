@@ -54,6 +54,18 @@ pub(super) const FEEDS: &str = "feed.";
 /// The start of the value of each of its headers.
 pub(super) const SECRET: &str = "secret-";
 
+/// The logs that keep everything. Transformers and workers read the first and write the second.
+pub(super) const INPUT: &str = "kafka.input";
+pub(super) const OUTPUT: &str = "kafka.output";
+/// The compacted log and the log with retention. Each has one partition.
+pub(super) const TABLE: &str = "kafka.table";
+pub(super) const WINDOW: &str = "kafka.window";
+/// The sizes of the records of [`WINDOW`].
+pub(super) const WINDOW_RECORD_BYTES: std::ops::Range<u64> = 200..280;
+/// The Kafka groups.
+pub(super) const MEMBERS: &str = "members";
+pub(super) const TRANSFORMERS: &str = "transformers";
+
 /// The start of every run, in milliseconds since the Unix epoch.
 pub(super) const START_MS: i64 = 1_767_225_600_000;
 /// A due time in 2030, which no run reaches.

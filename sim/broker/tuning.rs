@@ -13,9 +13,9 @@ use crate::random::{Draw, Purpose, Randomness};
 pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> Config {
     let groups = world.groups.iter().filter(|init| setup.groups.contains(&init.group));
     let mut config = Config::new(node, groups.cloned().collect(), TopicPolicy::default());
-    config.assumes_no_access_control = !setup.access;
+    config.assumes_no_access_control = !setup.access && setup.kafka.is_empty();
     config.assumes_no_placement = setup.placement.is_none();
-config.assumes_no_coordinator = true;
+    config.assumes_no_coordinator = setup.kafka.is_empty();
     if setup.tuning != 0 {
         let draw = &mut draw(setup, 0);
         config.policy.key_hash = *draw.pick(&[KeyHash::Blake3, KeyHash::Fnv1a]);
@@ -33,6 +33,13 @@ config.assumes_no_coordinator = true;
         }
     }
     (config.timeouts.access_refresh, config.timeouts.access_age_max) = (ACCESS_REFRESH, ACCESS_AGE_MAX);
+    if !setup.kafka.is_empty() {
+        // ChronosDB's partition ids allow neither more partitions than groups nor growth.
+        config.policy.numbers_from_zero = false;
+        // Key compaction runs at this interval, and a tombstone needs several passes.
+        config.timeouts.survey /= 3;
+        config.timeouts.access_refresh = ACCESS_AGE_MAX / 2;
+    }
     config.timeouts.balance = balance(setup).unwrap_or(config.timeouts.balance);
     // A simulated node takes much shorter commands than a real one.
     let fitting = world.limits.command_bytes_max as usize / 2;
@@ -54,6 +61,34 @@ pub(super) fn balance(setup: &BrokerSetup) -> Option<Duration> {
 pub(super) fn hook(setup: &BrokerSetup) -> (u32, u32) {
     let mut draw = draw(setup, 3);
     (*draw.pick(&[1, 2, 8]), *draw.pick(&[0, 0, 8, 20]))
+}
+
+/// The settings of the Kafka users' topics.
+#[derive(Clone, Copy)]
+pub(crate) struct LogTuning {
+    /// The initial partitions of the input and of the output.
+    pub partitions: u32,
+    pub retention: Retention,
+    /// The time for which tombstones stay.
+    pub grace_ms: i64,
+    /// True if the workers get each key in order.
+    pub is_ordered: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Retention {
+    Bytes(u64),
+    Millis(i64),
+}
+
+pub(super) fn logs(setup: &BrokerSetup) -> LogTuning {
+    let mut draw = draw(setup, 57);
+    LogTuning {
+        partitions: *draw.pick(&[2, 2, 3]),
+        retention: *draw.pick(&[Retention::Bytes(2000), Retention::Millis(2500)]),
+        grace_ms: *draw.pick(&[0, 700, 2000]),
+        is_ordered: draw.below(4) == 0,
+    }
 }
 
 fn limits(draw: &mut Draw) -> Limits {

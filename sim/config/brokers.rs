@@ -5,6 +5,7 @@ use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, GroupId, GroupInit};
 
 use super::cron::{Cron, SimZone};
+use super::kafka::{KAFKA, KafkaUser};
 use super::{LONG_COMMAND_BYTES, PlacementSetup, WorldConfig};
 use crate::faults::plan::FaultKind;
 use crate::random::{Draw, Purpose, Randomness};
@@ -68,6 +69,11 @@ pub struct BrokerSetup {
     pub access: bool,
     /// True to add a user of scheduled webhooks, schedule options and a pattern.
     pub customer: bool,
+    /// The users of logs, Kafka groups and transactions.
+    pub kafka: Vec<KafkaUser>,
+    /// The share of their requests that they repeat while the first attempt is on its way, in parts per
+    /// million.
+    pub kafka_late_ppm: u32,
 }
 
 /// An event that is published at a fixed time, or as soon as its topic exists.
@@ -86,7 +92,8 @@ impl BrokerSetup {
         let mut draw = Randomness::new(world.seed, 0).draw(Purpose::Config, 0, &[BROKERS]);
         // A broker expects a replica of each of its groups on its node.
         let has_fixed_members = world.groups.iter().all(|init| !world.changes_members_of(init.group));
-        if draw.coin() && !world.is_placed_seed() || !has_fixed_members || world.beyond_budget {
+        let is_kafka = KAFKA.contains(&world.seed);
+        if draw.coin() && !world.is_placed_seed() && !is_kafka || !has_fixed_members || world.beyond_budget {
             return None;
         }
         make_room(world);
@@ -124,7 +131,12 @@ impl BrokerSetup {
             access: draw.below(6) == 0,
             // Nodes of an older build refuse the customer's features.
             customer: draw.below(4) == 0 && world.protocol == ProtocolVersion::LATEST,
+            kafka: Vec::new(),
+            kafka_late_ppm: 0,
         };
+        if is_kafka {
+            return Some(setup.for_kafka(&mut draw));
+        }
         // They also refuse more partitions than groups.
         if draw.below(3) == 0 && world.protocol == ProtocolVersion::LATEST {
             setup.partitions = setup.groups.len() as u32 + draw.below(4) as u32;
@@ -136,6 +148,21 @@ impl BrokerSetup {
                 world.limits.queue_requests_max.max(64 * setup.partitions_max());
         }
         Some(setup)
+    }
+
+    /// Keeps the groups, the tuning and the faults, and replaces the users.
+    fn for_kafka(self, draw: &mut Draw) -> Self {
+        let Self { groups, tuning, drain_every_ns, remove_node, .. } = self;
+        Self {
+            groups,
+            tuning,
+            drain_every_ns,
+            remove_node,
+            outage_every_ns: *draw.pick(&[0, 0, 15 * SECOND]),
+            kafka: KafkaUser::draw(draw),
+            kafka_late_ppm: *draw.pick(&[20_000, 100_000, 250_000]),
+            ..Self::default()
+        }
     }
 
     /// Returns an upper bound on the partitions of a main topic in up to three `events` groups.

@@ -1,5 +1,6 @@
 //! Forks in a configuration: points after which a run follows another branch of its seed.
 
+use super::kafka::suits_kafka;
 use super::staged::draw_staged;
 use super::{Fork, Setup, WorldConfig};
 use crate::faults::plan::{Fault, FaultKind, PlanShape, draw_plan};
@@ -20,6 +21,9 @@ impl Setup {
     /// Like [`WorldConfig::fork`], and also chooses the later staged faults.
     pub fn fork(&mut self, fork: Fork, ahead: Ahead) {
         self.world.fork(fork, ahead);
+        if ahead == Ahead::Drawn && self.broker.as_ref().is_some_and(|broker| !broker.kafka.is_empty()) {
+            self.plan.retain(|fault| fault.at <= fork.at || suits_kafka(fault));
+        }
         if ahead == Ahead::Drawn && self.placement().is_some() {
             // Placement needs the latest build on every node.
             self.plan.retain(|fault| fault.at <= fork.at || !matches!(fault.what, FaultKind::Install { .. }));

@@ -363,6 +363,37 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("RetiredEmpty", "no partition is routed to a retired group"),
     ("SpaceReturns", "a node deletes the replicas and archives of the groups that it has left"),
     ("ZonesApart", "after the faults, a group's voters are in as many zones as possible"),
+    ("AcknowledgedRead", "every record of an acknowledged batch is read, unless its topic may remove it"),
+    (
+        "BoundsNeverFall",
+        "a log's start and end never fall, and its end covers all that was acknowledged or read",
+    ),
+    ("ClientsRecover", "after the faults, every producer writes again and every group reaches the end"),
+    ("CompactionEnds", "after the faults, each key is left with one value at most and no tombstone"),
+    ("FailureIsFinal", "a write that was aborted, or refused with a definite error, has no effect"),
+    ("FetchFits", "a fetch below the end makes progress, and only its first batch exceeds a limit"),
+    ("LastValueKept", "key compaction removes only superseded records and old tombstones"),
+    ("LateEndRefused", "a delayed request never ends a later transaction"),
+    ("LogStartJustified", "a log's start rises only by truncation or retention, and retention does act"),
+    ("NoWriteCycle", "all partitions agree on one order of batches and transactions"),
+    ("OffsetOnce", "producers and readers all see the same record at an offset"),
+    ("OffsetsKept", "a Kafka group's offset is that of its last commit"),
+    ("OneOwner", "a generation gives each partition to one member"),
+    ("OnlyCommittedRead", "nobody sees a record or an offset of an open, aborted or refused write"),
+    ("ProducerOrder", "a partition has a producer's unscheduled records in the order of their sending"),
+    ("ReadsInOrder", "a fetch never goes back, and skips only what key compaction has removed"),
+    ("RecordIntact", "a record has the key, value, headers and timestamp that were sent"),
+    ("RecordOnce", "a record has one offset despite retries, and a message id has one record"),
+    ("TimeSearchExact", "a search by time finds the first matching record"),
+    (
+        "TransactionWhole",
+        "if a transaction is acknowledged or any part of it is seen, all of its records appear",
+    ),
+    (
+        "TransformedOnce",
+        "offsets or acknowledgements commit with their outputs, so each input has one output",
+    ),
+    ("ZombieFenced", "calls of an earlier epoch, an earlier generation or a replaced static member fail"),
 ];
 
 #[cfg(test)]

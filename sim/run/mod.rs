@@ -334,6 +334,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         let mut world = self.config_of_seed(seed);
         if self.workload.has_brokers() {
             world.prepare_for_placement();
+            world.prepare_for_kafka();
         }
         let mut setup = Setup::drawn(world);
         if self.workload.has_brokers() {

@@ -7,7 +7,7 @@ use toml::Spanned;
 
 use super::error::Located;
 use super::value::{Ns, Number, Share, Word};
-use crate::config::{BrokerSetup, Cron, SimZone, TimedPublish, WorldConfig};
+use crate::config::{BrokerSetup, Cron, KafkaUser, SimZone, TimedPublish, WorldConfig};
 use crate::time::WorldTime;
 use crate::units::show_span;
 
@@ -49,6 +49,9 @@ pub(super) struct BrokerShape {
     access: bool,
     #[serde(default)]
     customer: bool,
+    #[serde(default)]
+    kafka: Vec<Word<KafkaUser>>,
+    kafka_late: Option<Share>,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -113,9 +116,14 @@ impl BrokerShape {
             remove_node: self.remove_node,
             access: self.access,
             customer: self.customer,
+            kafka: self.kafka.iter().map(|user| user.0).collect(),
+            kafka_late_ppm: self.kafka_late.map_or(0, Share::ppm),
         };
         if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
             return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
+        }
+        if setup.kafka.len() > 100 {
+            return Err(Located::nowhere("`kafka` takes at most 100 users".to_owned()));
         }
         if setup.fast == 0 && setup.stuck + setup.vanishing > 0 {
             let what =
@@ -186,6 +194,12 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     ];
     for (key, ns) in spans.into_iter().filter(|(_, ns)| *ns > 0) {
         writeln!(f, "{key} = \"{}\"", show_span(ns))?;
+    }
+    if !setup.kafka.is_empty() {
+        writeln!(f, "kafka = {:?}", setup.kafka.iter().map(|user| user.word()).collect::<Vec<_>>())?;
+    }
+    if setup.kafka_late_ppm > 0 {
+        writeln!(f, "kafka_late = {:?}", f64::from(setup.kafka_late_ppm) / 1e6)?;
     }
     if setup.webhook_fail_ppm > 0 {
         writeln!(f, "webhook_fail = {:?}", f64::from(setup.webhook_fail_ppm) / 1e6)?;

@@ -454,6 +454,7 @@ const EXPECT: &[Description] = &[
         "{}",
         "minimum number of side-effect attempts that the run must have, by outcome",
     ),
+    ("checks_min", "{ OneOwner = 1 }", "{}", "minimum checks of each end-to-end invariant"),
     (
         "fates_min",
         "{ duplicate = 1 }",
@@ -627,6 +628,13 @@ const BROKER: &[Description] = &[
     ("remove_node", "bool", "false", "removes a node from the brokers' groups after the faults"),
     ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
     ("customer", "bool", "false", "adds a user of scheduled webhooks, schedule options and a pattern"),
+    (
+        "kafka",
+        "[word]",
+        "[]",
+        "users: producer, reader, member, transformer, writer, worker, compaction, retention, resizer",
+    ),
+    ("kafka_late", "share", "0.0", "fraction of their requests that are repeated while still on their way"),
 ];
 
 const PUBLISH: &[Description] = &[

@@ -9,7 +9,7 @@ use toml::Spanned;
 use super::error::Located;
 use super::shape::ExpectShape;
 use crate::env::sink::Verdict;
-use crate::oracle::EventFate;
+use crate::oracle::{EventFate, OF_THE_WORLD};
 use crate::record::marks::AnyMark;
 use crate::run::{Report, Unmet};
 
@@ -40,6 +40,8 @@ pub(super) struct Expect {
     attempts_min: Vec<(Verdict, u64)>,
     /// Minimum number of events and deliveries, by fate.
     fates_min: Vec<(EventFate, u64)>,
+    /// Minimum number of checks, by invariant.
+    checks_min: Vec<(&'static str, u64)>,
 }
 
 impl Expect {
@@ -74,6 +76,11 @@ impl Expect {
             marks: shape.marks.iter().map(mark).collect::<Result<_, _>>()?,
             never: shape.never.iter().map(mark).collect::<Result<_, _>>()?,
             attempts_min: shape.attempts_min.into_iter().map(|(word, least)| (word.0, least)).collect(),
+            checks_min: shape
+                .checks_min
+                .iter()
+                .map(|(name, least)| Ok((invariant(name)?, *least)))
+                .collect::<Result<_, Located>>()?,
             fates_min: shape.fates_min.into_iter().map(|(word, least)| (word.0, least)).collect(),
         })
     }
@@ -144,6 +151,13 @@ impl Expect {
                 note(&format!("fates_min.{word}"), what);
             }
         }
+        for (name, least) in &self.checks_min {
+            let found = report.counts.iter().find(|(of, _)| of == name).map_or(0, |(_, count)| count);
+            if found < *least {
+                let what = format!("{found} checks of {name} where the scenario expects at least {least}");
+                note(&format!("checks_min.{name}"), what);
+            }
+        }
         let is_reached =
             |text: &&&str| AnyMark::named(text).is_some_and(|mark| report.marks.of_any(mark) > 0);
         for text in self.marks.iter().filter(|text| !is_reached(text)) {
@@ -182,7 +196,11 @@ impl fmt::Display for Expect {
         }
         let attempts = self.attempts_min.iter().map(|(verdict, least)| (verdict.word(), *least));
         let fates = self.fates_min.iter().map(|(fate, least)| (fate.word(), *least));
-        for (key, least) in [("attempts_min", attempts.collect::<Vec<_>>()), ("fates_min", fates.collect())] {
+        for (key, least) in [
+            ("attempts_min", attempts.collect::<Vec<_>>()),
+            ("fates_min", fates.collect()),
+            ("checks_min", self.checks_min.clone()),
+        ] {
             let words: Vec<String> = least.iter().map(|(word, least)| format!("{word} = {least}")).collect();
             lines.extend((!words.is_empty()).then(|| format!("{key} = {{ {} }}", words.join(", "))));
         }
@@ -195,5 +213,11 @@ fn mark(text: &Spanned<String>) -> Result<&'static str, Located> {
     AnyMark::named(text.get_ref()).map(AnyMark::text).ok_or_else(|| {
         let what = format!("there is no mark `{}`; `chronon-sim list` shows all marks", text.get_ref());
         Located::at(text.span(), what)
+    })
+}
+
+fn invariant(name: &str) -> Result<&'static str, Located> {
+    OF_THE_WORLD.into_iter().find(|known| *known == name).ok_or_else(|| {
+        Located::nowhere(format!("checks_min: {name:?} is not an end-to-end invariant, such as OneOwner"))
     })
 }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::aliases::{RENAMED, former_name};
 use super::keys::{Key, Table, keys};
 use super::value::Words;
-use crate::config::SimZone;
+use crate::config::{KafkaUser, SimZone};
 use crate::env::net::{MessageKind, RaftKind};
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
@@ -102,6 +102,8 @@ impl Builder<'_> {
             ),
             (_, "attempts_min") => counts(words::<Verdict>()),
             (_, "fates_min") => counts(words::<EventFate>()),
+            (_, "checks_min") => counts(json!({ "enum": crate::oracle::OF_THE_WORLD[..] })),
+            (_, "kafka") => list(words::<KafkaUser>()),
             ("word", "kind") => {
                 let raft = RaftKind::WORDS.iter().map(|(_, word)| *word);
                 json!({ "enum": MessageKind::WORDS.iter().map(|(_, word)| *word).chain(raft).collect::<Vec<_>>() })

@@ -262,6 +262,8 @@ pub(super) struct ExpectShape {
     pub(super) attempts_min: BTreeMap<Word<Verdict>, u64>,
     #[serde(default)]
     pub(super) fates_min: BTreeMap<Word<EventFate>, u64>,
+    #[serde(default)]
+    pub(super) checks_min: BTreeMap<String, u64>,
 }
 
 impl ClusterShape {

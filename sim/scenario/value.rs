@@ -6,7 +6,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::Nanos;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
-use crate::config::SimZone;
+use crate::config::{KafkaUser, SimZone};
 use crate::env::net::{MessageKind, RaftKind};
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
@@ -150,6 +150,10 @@ impl<'de> Deserialize<'de> for Protocol {
 pub(super) trait Words: Copy + 'static {
     /// Every value with its keyword.
     const WORDS: &'static [(Self, &'static str)];
+}
+
+impl Words for KafkaUser {
+    const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
 }
 
 impl Words for SimZone {

@@ -64,7 +64,8 @@ fn a_field_with_one_value_is_found_at_any_depth() {
 #[test]
 fn seeds_vary_every_setting() {
     let mut values = Values::default();
-    let placed = crate::config::PLACED.take(10).map(|seed| simulation().setup_of_seed(seed));
+    let special = crate::config::PLACED.take(10).chain(crate::config::KAFKA.take(10));
+    let placed = special.map(|seed| simulation().setup_of_seed(seed));
     for mut setup in setups(80).chain(placed) {
         (setup.plan, setup.changes, setup.staged) = Default::default();
         values.note("setup", &setup);

@@ -9,6 +9,7 @@ mod customer;
 mod deliveries;
 mod findings;
 mod journeys;
+pub(super) mod kafka;
 mod ledger;
 mod log_times;
 mod orders;
@@ -33,6 +34,7 @@ use customer::Customer;
 use deliveries::Deliveries;
 pub(crate) use findings::Findings;
 pub(crate) use journeys::Journeys;
+use kafka::{Kafka, Outcome};
 use ledger::Ledger;
 use log_times::LogTimes;
 use orders::Orders;
@@ -53,6 +55,8 @@ pub(crate) struct History {
     has_auditor: bool,
     /// The part for the customer's calls and posts, likewise.
     pub customer: Customer,
+    /// The part for the users of logs and transactions, likewise.
+    pub kafka: Kafka,
     pub splits: Splits,
     logs: LogTimes,
     orders: Orders,
@@ -70,6 +74,7 @@ impl History {
             journeys: Journeys::default(),
             access: Access::new(setup),
             customer: Customer::new(setup),
+            kafka: Kafka::new(setup),
             ledger: Ledger::default(),
             splits: Splits::default(),
             has_auditor: setup.edits,
@@ -116,6 +121,7 @@ impl History {
             self.ledger.owed(&mut findings);
         }
         self.customer.owed(&mut findings);
+        self.kafka.owed(&mut findings);
         self.cluster.owed(now, placement, &mut findings);
         findings
     }
@@ -168,6 +174,27 @@ impl History {
         self.topics.answered(request, result, &self.deliveries, findings);
         self.splits.answered(request, result, findings);
         self.cluster.answered(request, result);
+    }
+
+    pub(super) fn kafka_asked(&mut self, call: CallId, request: &Request) {
+        self.kafka.asked(call, request);
+        if let Request::GrowLog(call) = request {
+            self.splits.grows_once(&call.topic);
+        }
+    }
+
+    pub(super) fn kafka_answered(&mut self, call: (CallId, &Request), result: &Result<Response, Refused>) {
+        self.kafka.answered(call, result, &self.logs, &mut self.findings);
+    }
+
+    /// Records what a client has learnt about a batch or a transaction.
+    pub(super) fn conclude(&mut self, write: usize, outcome: Outcome) {
+        self.kafka.conclude(write, outcome, &mut self.findings);
+    }
+
+    /// Returns the time of a group's last entry, in milliseconds since the Unix epoch.
+    pub(super) fn log_ms(&self, group: GroupId) -> i64 {
+        self.logs.ms(group)
     }
 
     /// Checks a delivery. `is_read` is false if its consumer never reads it.

@@ -42,6 +42,11 @@ impl Splits {
         }
     }
 
+    /// Records a request for one more partition than a log was created with.
+    pub(super) fn grows_once(&mut self, topic: &str) {
+        self.topics.entry(topic.to_owned()).or_default().asked = 1;
+    }
+
     pub(super) fn asked(&mut self, request: &Request) {
         match request {
             Request::SplitTopic(call) => {

@@ -29,6 +29,7 @@ pub(super) enum Caller {
     Officer,
     Tenant,
     Customer,
+    Kafka,
     /// A user who does not wait for the result.
     Nobody,
 }
@@ -71,6 +72,13 @@ pub(super) struct Turn<'a> {
     pub history: &'a mut History,
 }
 
+impl Calls {
+    /// Returns the id of the newest call.
+    pub(super) fn last(&self) -> CallId {
+        CallId(self.count)
+    }
+}
+
 impl Turn<'_> {
     /// Calls a random node, with the usual timeout.
     pub(super) fn call(&mut self, caller: Caller, request: impl Into<Request>) {
@@ -109,6 +117,7 @@ impl Turn<'_> {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)
             }
             Caller::Auditor | Caller::Placer | Caller::Load | Caller::Dedicated => {}
+            Caller::Kafka => self.history.kafka_asked(call, &request),
             Caller::Customer => self.history.customer.asked(&request),
             _ => self.history.asked(self.now, call, &request),
         }

@@ -9,6 +9,7 @@ mod consumer;
 mod customer;
 mod dedicated;
 mod editor;
+mod kafka;
 mod keeper;
 mod load;
 mod officer;
@@ -34,6 +35,7 @@ use consumer::Consumer;
 use customer::Customer;
 use dedicated::DedicatedUser;
 use editor::Editor;
+use kafka::KafkaUsers;
 use keeper::Keeper;
 use load::Load;
 use officer::Officer;
@@ -63,6 +65,7 @@ pub(crate) struct Users {
     officer: Officer,
     tenants: Tenants,
     customer: Customer,
+    kafka: KafkaUsers,
 }
 
 /// An occasion for users to act.
@@ -110,6 +113,7 @@ impl Users {
             officer: Officer::new(setup),
             tenants: Tenants::new(setup),
             customer: Customer::new(setup),
+            kafka: KafkaUsers::new(setup),
         }
     }
 
@@ -157,6 +161,7 @@ impl Users {
             officer,
             tenants,
             customer,
+            kafka,
         } = self;
         let turn = Turn {
             now,
@@ -182,6 +187,7 @@ impl Users {
             officer,
             tenants,
             customer,
+            kafka,
         };
         match stimulus {
             Stimulus::Tick => scene.tick(),
@@ -226,6 +232,7 @@ struct Scene<'a> {
     officer: &'a mut Officer,
     tenants: &'a mut Tenants,
     customer: &'a mut Customer,
+    kafka: &'a mut KafkaUsers,
 }
 
 impl Scene<'_> {
@@ -250,6 +257,7 @@ impl Scene<'_> {
         }
         self.load.tick(&mut self.turn);
         self.dedicated.tick(&mut self.turn);
+        self.kafka.tick(&mut self.turn);
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
@@ -341,6 +349,8 @@ impl Scene<'_> {
             turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
         } else if open.caller == Caller::Auditor {
             turn.history.ledger.answered(&request, &open.items, &result, &mut turn.history.findings);
+        } else if open.caller == Caller::Kafka {
+            turn.history.kafka_answered((call, &request), &result);
         } else if open.caller == Caller::Customer {
             turn.history.customer.answered(&request, &result, &mut turn.history.findings);
         } else if !matches!(open.caller, Caller::Placer | Caller::Load | Caller::Dedicated) {
@@ -368,6 +378,7 @@ impl Scene<'_> {
             Caller::Auditor => self.auditor.ended(request, result, turn),
             Caller::Officer => self.officer.ended(&result, turn),
             Caller::Customer => self.customer.ended(request, &result, turn),
+            Caller::Kafka => self.kafka.ended(call, result, turn),
             Caller::Tenant | Caller::Nobody => {}
         }
     }

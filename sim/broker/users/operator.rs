@@ -65,7 +65,7 @@ impl Operator {
             last_duties,
             repairs: VecDeque::new(),
             has_set_up: false,
-            needs_activation: setup.customer || setup.partitions > 0,
+            needs_activation: setup.customer || setup.partitions > 0 || !setup.kafka.is_empty(),
             every_ns: setup.operator_every_ns,
             partitions: setup.partitions,
             interest,

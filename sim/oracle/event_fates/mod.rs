@@ -355,7 +355,7 @@ impl Ledger {
     /// Checks that the state asks the log to keep every payload that its listings refer to.
     fn check_references(&self, compared: &mut Compared) -> Result<(), Broken> {
         let oldest = Builtin.oldest_referenced_op(self.executor.state());
-        for topic in self.model.topics() {
+        for topic in self.model.topics().chain(&self.model.logs) {
             let topic = || topic.clone();
             let questions = [
                 EventsQuery::Kept { topic: topic(), group: String::new(), from: KeptFrom::Seq(0) },

@@ -3,7 +3,7 @@
 //!
 //! Periodic audits compare the model with the states that the application reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
@@ -23,6 +23,7 @@ use super::plans::Plans;
 use super::reports::History;
 use super::times::Times;
 use super::topic::{Topic, check_due, nanos};
+use crate::config::KAFKA_TOPICS;
 use crate::workload::extended::as_base;
 use crate::workload::variant_name;
 
@@ -30,6 +31,8 @@ use crate::workload::variant_name;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
     topics: BTreeMap<String, Topic>,
+    /// The topics of the Kafka users. The model does not know `LogCommand`, so it has only their names.
+    pub logs: BTreeSet<String>,
     plans: Plans,
     histories: BTreeMap<String, History>,
     /// True once the log has activated schema 2.
@@ -205,7 +208,7 @@ impl Model {
                 self.topics.entry(topic.clone()).or_default().move_expiry(*offset, *ttl_ms, self.now);
                 Ok(())
             }
-            ExtendedCommand::Fence { topic, half, .. } => {
+            ExtendedCommand::Fence { topic, half, .. } if !self.logs.contains(topic) => {
                 self.topics.entry(topic.clone()).or_default().fences.push(*half);
                 Ok(())
             }
@@ -241,6 +244,11 @@ impl Model {
         extended: Option<&ExtendedCommand>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
+        let name = super::steps::topic_of(&command);
+        if name.starts_with(KAFKA_TOPICS) {
+            self.logs.insert(name.clone());
+            return Ok(());
+        }
         let times = self.at();
         if let Some(topic) = topic_of(&command) {
             let history = self.histories.entry(topic.clone()).or_default();

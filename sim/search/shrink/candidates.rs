@@ -125,6 +125,8 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with_brokers(config, |own| own.remove_node = false),
         |config| with_brokers(config, |own| own.access = false),
         |config| with_brokers(config, |own| own.customer = false),
+        |config| with_brokers(config, |own| own.kafka_late_ppm = 0),
+        |config| with_brokers(config, |own| _ = own.kafka.pop()),
         |config| with_brokers(config, |own| own.partitions = 0),
         |config| with(config, |own, _| own.forks.clear()),
         |config| with(config, |own, _| own.snapshot_threshold = None),

@@ -20,6 +20,7 @@ use chronon_core::kernel::Outcome;
 
 use super::Compared;
 use super::broken::Broken;
+use crate::config::KAFKA_TOPICS;
 use crate::workload::extended::as_base;
 use deliveries::Group;
 use limits::Limits;
@@ -66,7 +67,7 @@ impl Steps {
             },
             _ => Vec::new(),
         };
-        for said in said {
+        for said in said.into_iter().filter(|said| !topic_of(&said.0).starts_with(KAFKA_TOPICS)) {
             self.said.entry(topic_of(&said.0).clone()).or_default().push(said);
         }
     }
@@ -182,7 +183,7 @@ fn is_routine(command: &EventsCommand) -> bool {
     )
 }
 
-fn topic_of(command: &EventsCommand) -> &String {
+pub(super) fn topic_of(command: &EventsCommand) -> &String {
     use EventsCommand as C;
     match command {
         C::Open { topic, .. }

@@ -1,0 +1,208 @@
+//! A client's connections and retries. It has one request at a time, and repeats it on a new connection
+//! while the old attempt may still be running, or may not even have arrived.
+
+use chronon_broker::api::{CallId, Handshake, LogError, Refused, Request, Response};
+use chronon_core::coordinator::CoordinatorError::{Concurrent, StaleLink};
+use chronon_core::coordinator::Link;
+use chronon_core::events::{AppendError, Refusal};
+
+use super::super::calls::{Caller, TIMEOUT_NS, Turn};
+use crate::time::{MILLISECOND, SECOND, WorldTime};
+
+/// A role's next step.
+pub(super) enum Action {
+    Call(Box<Request>),
+    /// Waits for about this many milliseconds.
+    Rest(u64),
+    Finish,
+}
+
+/// The end of a request.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub request: Request,
+    /// `None` if the client has given up.
+    pub result: Option<Result<Response, Refused>>,
+    /// True if another attempt than the one with this result may have taken effect, or may still do so.
+    pub is_in_doubt: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Session {
+    request: Option<Request>,
+    is_in_doubt: bool,
+    /// The awaited call, and its machine.
+    attempt: Option<(CallId, usize)>,
+    /// The end of the client's patience with the attempt, or else of its rest.
+    until: WorldTime,
+    /// The connections to the coordinators of the transaction and of the group, with their machines.
+    links: [Option<(usize, Link)>; 2],
+    /// The requests that the network holds back, with their latest arrivals and their machines.
+    held: Vec<(WorldTime, usize, Request)>,
+    late_ppm: u32,
+}
+
+pub(super) fn call(request: impl Into<Request>) -> Action {
+    Action::Call(Box::new(request.into()))
+}
+
+impl Answer {
+    pub(super) fn response(&self) -> Option<&Response> {
+        self.result.as_ref()?.as_ref().ok()
+    }
+
+    /// Reports an error that a correct client must never get.
+    pub(super) fn unexpected(&self, turn: &mut Turn<'_>) -> Action {
+        turn.history.findings.check("ValidAccepted", false, || {
+            format!("expected a valid {} to be accepted, but got {:?}", self.request.name(), self.result)
+        });
+        Action::Finish
+    }
+}
+
+impl Session {
+    pub(super) fn new(late_ppm: u32) -> Self {
+        Self { late_ppm, ..Self::default() }
+    }
+
+    pub(super) fn is_free(&self, now: WorldTime) -> bool {
+        self.request.is_none() && self.until <= now
+    }
+
+    pub(super) fn holds_requests(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    pub(super) fn awaits(&self, call: CallId) -> bool {
+        self.attempt.is_some_and(|(own, _)| own == call)
+    }
+
+    pub(super) fn rest_until(&mut self, until: WorldTime) {
+        self.until = until;
+    }
+
+    pub(super) fn send(&mut self, request: Request, turn: &mut Turn<'_>) {
+        // Late requests do most harm in the middle of a later transaction.
+        if matches!(request, Request::Produce(_) | Request::EndKafkaTransaction(_)) && self.holds_requests() {
+            let (now, draw) = (turn.now, &mut *turn.draw);
+            self.held.iter_mut().filter(|_| draw.below(3) == 0).for_each(|(at, ..)| *at = now);
+            self.release(turn);
+            self.until = self.until.max(turn.now.after(MILLISECOND));
+        }
+        (self.request, self.is_in_doubt) = (Some(request), false);
+        self.try_again(turn);
+    }
+
+    pub(super) fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Answer> {
+        self.release(turn);
+        if self.until <= turn.now && self.attempt.take().is_some() {
+            self.close();
+            return self.back_off(turn);
+        }
+        self.try_again(turn);
+        None
+    }
+
+    pub(super) fn ended(&mut self, result: Result<Response, Refused>, turn: &mut Turn<'_>) -> Option<Answer> {
+        let (_, machine) = self.attempt.take()?;
+        self.until = turn.now;
+        match &result {
+            Ok(Response::Handshake(link)) => {
+                *self.link()? = Some((machine, *link));
+                self.try_again(turn);
+                return None;
+            }
+            Err(Refused::Unavailable(_))
+            | Ok(Response::EndKafkaTransaction(Err(StaleLink)) | Response::StageOffsets(Err(StaleLink))) => {
+                self.close()
+            }
+            Err(Refused::Overloaded(_)) | Ok(Response::AddToTransaction(Err(Concurrent))) => {}
+            Ok(Response::Produce(results)) if results.contains(&Err(ID_IS_STAGED)) => {
+                self.is_in_doubt |= results.iter().any(Result::is_ok);
+            }
+            _ => {
+                if let (Ok(Response::AddToTransaction(Ok(number))), Some(Some((_, link)))) =
+                    (&result, self.link())
+                {
+                    link.added = *number;
+                }
+                return self.finish(Some(result));
+            }
+        }
+        self.back_off(turn)
+    }
+
+    fn try_again(&mut self, turn: &mut Turn<'_>) {
+        let is_due = self.attempt.is_none() && self.until <= turn.now;
+        let Some(mut request) = self.request.as_ref().filter(|_| is_due).cloned() else { return };
+        let mut machine = turn.some_machine();
+        match (self.link().copied(), &mut request) {
+            (None, _) => {}
+            (Some(None), _) => request = Handshake.into(),
+            (Some(Some(open)), Request::EndKafkaTransaction(call)) => (machine, call.link) = open,
+            (Some(Some(open)), Request::StageOffsets(call)) => (machine, call.link) = open,
+            (Some(Some(open)), _) => machine = open.0,
+        }
+        let is_late = !turn.is_healed && turn.draw.chance(self.late_share(&request));
+        let waits =
+            turn.is_healed || matches!(request, Request::JoinKafkaGroup(_) | Request::SyncKafkaGroup(_));
+        let patience_ns = if waits { TIMEOUT_NS } else { turn.draw.between(SECOND / 2, 3 * SECOND) };
+        self.until = if is_late { turn.now } else { turn.now.after(patience_ns) };
+        if is_late && turn.draw.below(4) > 0 {
+            self.held.push((turn.in_about(3 * SECOND / 2), machine, request));
+        } else {
+            turn.call_at(machine, Caller::Kafka, request, TIMEOUT_NS);
+        }
+        self.attempt = Some((if is_late { NO_CALL } else { turn.calls.last() }, machine));
+    }
+
+    fn late_share(&self, request: &Request) -> u32 {
+        match request {
+            Request::Handshake(_)
+            | Request::Fetch(_)
+            | Request::ListOffset(_)
+            | Request::DescribeKafkaGroup(_) => 0,
+            // A late one fences its own client or holds deliveries, and too many would stop all progress.
+            Request::InitProducer(_) | Request::JoinKafkaGroup(_) | Request::Claim(_) => self.late_ppm / 4,
+            Request::EndKafkaTransaction(_) | Request::StageOffsets(_) => (2 * self.late_ppm).min(1_000_000),
+            _ => self.late_ppm,
+        }
+    }
+
+    fn release(&mut self, turn: &mut Turn<'_>) {
+        let now = turn.now;
+        for (_, machine, request) in self.held.extract_if(.., |(at, ..)| *at <= now) {
+            turn.call_at(machine, Caller::Kafka, request, TIMEOUT_NS);
+        }
+    }
+
+    /// Returns the request's connection, if the broker tells its connections apart.
+    fn link(&mut self) -> Option<&mut Option<(usize, Link)>> {
+        match self.request.as_ref()? {
+            Request::AddToTransaction(_) | Request::EndKafkaTransaction(_) => Some(&mut self.links[0]),
+            Request::StageOffsets(_) => Some(&mut self.links[1]),
+            _ => None,
+        }
+    }
+
+    fn close(&mut self) {
+        self.is_in_doubt = true;
+        self.link().map(Option::take);
+    }
+
+    fn back_off(&mut self, turn: &mut Turn<'_>) -> Option<Answer> {
+        if !turn.is_healed && turn.draw.below(10) == 0 {
+            return self.finish(None);
+        }
+        self.until = turn.in_about(60 * MILLISECOND);
+        None
+    }
+
+    fn finish(&mut self, result: Option<Result<Response, Refused>>) -> Option<Answer> {
+        Some(Answer { request: self.request.take()?, result, is_in_doubt: self.is_in_doubt })
+    }
+}
+
+const ID_IS_STAGED: LogError = LogError::Append(AppendError::Refused(Refusal::ID_IS_STAGED));
+/// Stands for a call whose reply never reaches the client. Calls count from 1.
+const NO_CALL: CallId = CallId(0);
