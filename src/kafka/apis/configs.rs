@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronon_broker::api::{ConfigureLog, LogSetting, LogSettings};
+use chronon_broker::api::{ConfigureLog, LogSetting, LogSettings, SettingType};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -173,9 +173,22 @@ fn described(request: &DescribeConfigsRequest, of: &LogSetting) -> DescribeConfi
     DescribeConfigsResourceResult::default()
         .with_name(text(&of.key))
         .with_value(Some(text(&of.value)))
+        .with_config_type(type_of(&of.key))
         .with_config_source(source(of))
         .with_synonyms(Vec::from_iter(request.include_synonyms.then(itself)))
         .with_documentation(needs_note.then(|| "Chronon stores this setting, but it has no effect.".into()))
+}
+
+/// Returns Kafka's number for the type of a key's value.
+fn type_of(key: &str) -> i8 {
+    let key =
+        BROKER_KEYS.iter().find(|(_, of_broker)| *of_broker == key).map_or(key, |(of_topic, _)| of_topic);
+    match SettingType::of(key) {
+        Some(SettingType::Text) | None => 2,
+        Some(SettingType::Integer) => 5,
+        Some(SettingType::Decimal) => 6,
+        Some(SettingType::List) => 7,
+    }
 }
 
 /// Resource types.
