@@ -53,6 +53,10 @@ pub(crate) struct Subscriptions {
 #[derive(Clone)]
 struct Subscription {
     feeds: Vec<FeedId>,
+    /// The feeds that have grants. Only these are pumped, because a topic may have 1,000 partitions.
+    waiting: Vec<FeedId>,
+    /// The credits of each feed. `None` if they may differ.
+    share: Option<u32>,
     window: Window,
     /// The window size that the partitions' credits were last derived from.
     granted_size: usize,
@@ -206,7 +210,7 @@ impl Subscriptions {
     pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) {
         match waiter.owner {
             Owner::SubscriptionFeeds => match self.feeds.resume(shared, waiter, outcome) {
-                Some((call, _, FeedEvent::Changed)) => self.pump(shared, call),
+                Some((call, feed, FeedEvent::Changed)) => self.on_feed_changed(shared, call, feed),
                 Some((call, feed, FeedEvent::Failed(Refused::NotFound(_))))
                     if self.is_matched(call, feed) =>
                 {
@@ -229,6 +233,18 @@ impl Subscriptions {
                 }
             }
         }
+    }
+
+    fn on_feed_changed(&mut self, shared: &mut Shared, call: CallId, id: FeedId) {
+        let Some(subscription) = self.open.get_mut(&call) else { return };
+        let feed = self.feeds.get(id);
+        if !feed.grants.is_empty() && !subscription.waiting.contains(&id) {
+            subscription.waiting.push(id);
+        }
+        if ack_timeout(feed) != Some(subscription.window.lease) {
+            subscription.update_lease(&mut self.feeds);
+        }
+        self.pump(shared, call);
     }
 
     fn on_event(&mut self, shared: &mut Shared, call: CallId, event: Event) {
@@ -289,6 +305,8 @@ impl Subscriptions {
         let terms = (share, request.options.constrains());
         let subscription = Subscription {
             feeds: joins.into_iter().map(|join| self.feeds.open(shared, call, join, terms)).collect(),
+            waiting: Vec::new(),
+            share: Some(share),
             granted_size: window.size(),
             window,
             blocked: None,
@@ -398,7 +416,7 @@ impl Subscriptions {
         // The next pump gives every feed its share of the credits.
         let terms = (0, requires_same_options);
         subscription.feeds.extend(joins.into_iter().map(|join| self.feeds.open(shared, call, join, terms)));
-        subscription.granted_size = 0;
+        (subscription.granted_size, subscription.share) = (0, None);
         Ok(())
     }
 
@@ -412,7 +430,11 @@ impl Subscriptions {
     fn drop_feed(&mut self, shared: &mut Shared, call: CallId, feed: FeedId) {
         self.members.remove(&self.feeds.get(feed).join.membership);
         self.feeds.close(shared, feed, false);
-        self.open.get_mut(&call).into_iter().for_each(|open| open.feeds.retain(|other| *other != feed));
+        if let Some(subscription) = self.open.get_mut(&call) {
+            subscription.feeds.retain(|other| *other != feed);
+            subscription.waiting.retain(|other| *other != feed);
+            subscription.update_lease(&mut self.feeds);
+        }
         self.pump(shared, call);
     }
 
@@ -479,10 +501,6 @@ impl Subscriptions {
     fn pump(&mut self, shared: &mut Shared, call: CallId) {
         let Some(mut subscription) = self.open.remove(&call) else { return };
         let now = shared.now();
-        let options = subscription.feeds.iter().filter_map(|feed| self.feeds.get(*feed).options.clone());
-        if let Some(longest) = options.map(|options| duration(options.ack_timeout)).max() {
-            subscription.window.lease = longest;
-        }
         let lease = subscription.window.lease;
         if subscription.window.expire(now) && now >= subscription.refresh_at {
             // An operator may have raised the ack timeout.
@@ -502,7 +520,8 @@ impl Subscriptions {
         }
         self.adjust_credits(shared, &mut subscription, size);
 
-        let oldest = subscription.feeds.iter().filter_map(|feed| {
+        subscription.waiting.retain(|feed| !self.feeds.get(*feed).grants.is_empty());
+        let oldest = subscription.waiting.iter().filter_map(|feed| {
             let feed = self.feeds.get(*feed);
             Some(feed.grants.front()?.received + half_lease(feed, lease))
         });
@@ -524,7 +543,7 @@ impl Subscriptions {
     /// Releases the grants that have waited for half their lease, or all of them.
     fn release_late(&mut self, shared: &mut Shared, subscription: &Subscription, all: bool) {
         let now = shared.now();
-        for feed in &subscription.feeds {
+        for feed in &subscription.waiting {
             let feed = self.feeds.get(*feed);
             let patience = half_lease(feed, subscription.window.lease);
             while let Some(late) = feed.grants.pop_front_if(|grant| all || now >= grant.received + patience) {
@@ -536,10 +555,10 @@ impl Subscriptions {
     fn send_deliveries(&mut self, shared: &mut Shared, call: CallId, subscription: &mut Subscription) {
         // Serve the feed whose grant has waited longest first.
         subscription
-            .feeds
+            .waiting
             .sort_by_cached_key(|feed| self.feeds.get(*feed).grants.front().map(|grant| grant.received));
         let mut deliveries = Vec::new();
-        for feed in &subscription.feeds {
+        for feed in &subscription.waiting {
             if let Halt::NoRoom(bytes) =
                 self.take_from(shared, call, *feed, &mut subscription.window, &mut deliveries)
             {
@@ -607,7 +626,9 @@ impl Subscriptions {
         if paced.is_none() || size.abs_diff(before) * 4 >= before {
             subscription.granted_size = size;
             let share = u32_of(size.div_ceil(subscription.feeds.len().max(1)));
-            subscription.feeds.iter().for_each(|feed| self.feeds.set_credits(shared, *feed, share));
+            if subscription.share.replace(share) != Some(share) {
+                subscription.feeds.iter().for_each(|feed| self.feeds.set_credits(shared, *feed, share));
+            }
         }
         if let (Some(window), false, Some(feed)) =
             (paced, subscription.is_reported_slow, subscription.feeds.first())
@@ -641,9 +662,21 @@ impl Subscriptions {
     }
 }
 
+impl Subscription {
+    /// Sets the window's lease to the longest ack timeout of the feeds.
+    fn update_lease(&mut self, feeds: &mut Feeds<CallId>) {
+        let longest = self.feeds.iter().filter_map(|feed| ack_timeout(feeds.get(*feed))).max();
+        self.window.lease = longest.unwrap_or(self.window.lease);
+    }
+}
+
+fn ack_timeout(feed: &Feed<CallId>) -> Option<Duration> {
+    feed.options.as_ref().map(|options| duration(options.ack_timeout))
+}
+
 /// Returns half of a feed's ack timeout, which may be shorter than those of other topics.
 fn half_lease(feed: &Feed<CallId>, longest: Duration) -> Duration {
-    feed.options.as_ref().map_or(longest, |options| duration(options.ack_timeout)) / 2
+    ack_timeout(feed).unwrap_or(longest) / 2
 }
 
 fn topic_number(join: &Join) -> u32 {
