@@ -7,7 +7,8 @@ use chronon_core::types::NodeId;
 
 use super::brokers::keeps_data;
 use super::{BrokerSetup, PlacementSetup, PlacementStep, Setup, WorldConfig};
-use crate::faults::plan::FaultKind;
+use crate::env::net::Endpoint;
+use crate::faults::plan::{Fault, FaultKind};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -107,10 +108,11 @@ fn draw_departures(draw: &mut Draw, world: &WorldConfig, placement: &mut Placeme
         .iter()
         .map(|(_, step)| if let PlacementStep::Replicas(count) = step { *count } else { 0 });
     let spare = world.nodes.len() - factors.fold(placement.replicas, u32::max) as usize;
+    let earliest_ns = placement.users_at.as_nanos().max(world.faults_ns / 2);
     let mut nodes = world.nodes.clone();
     draw.shuffle(&mut nodes);
     for node in nodes.into_iter().take(spare.min(draw.between(1, 3) as usize)) {
-        let at = WorldTime::from_nanos(draw.between(world.faults_ns / 2, world.faults_ns - 1));
+        let at = WorldTime::from_nanos(draw.between(earliest_ns, world.faults_ns - 1));
         let is_expendable = world.hosted_by(node).all(|init| init.voters.len() >= 3);
         match draw.below(5) {
             0 | 1 if is_expendable && placement.keeps_copies() => {
@@ -132,6 +134,7 @@ fn draw_departures(draw: &mut Draw, world: &WorldConfig, placement: &mut Placeme
 fn enlarge(world: &mut WorldConfig, broker: &mut BrokerSetup, placement: &mut PlacementSetup) {
     world.faults_ns += GROWTH_NS;
     world.plan.iter_mut().for_each(|fault| fault.at = fault.at.after(GROWTH_NS));
+    postpone_message_loss(world);
     world.limits.queue_requests_max = 1024;
     (world.limits.batch_commands_max, world.engine.segment_bytes) = (4096, 1 << 20);
     (placement.at, placement.users_at) = (WorldTime::ZERO, WorldTime::from_nanos(GROWTH_NS));
@@ -142,6 +145,20 @@ fn enlarge(world: &mut WorldConfig, broker: &mut BrokerSetup, placement: &mut Pl
     *broker = BrokerSetup { groups, partitions: 1000, publish_every_ns, fast: 1, ..BrokerSetup::default() };
 }
 
-const GROWTH_NS: u64 = 15 * SECOND;
+/// Turns the network's steady loss into a fault that starts after the growth. Groups are founded only
+/// in a round in which every node answers, which is rare among 30 nodes that lose messages.
+fn postpone_message_loss(world: &mut WorldConfig) {
+    let loss_ppm = std::mem::take(&mut world.net.loss_ppm);
+    if loss_ppm == 0 {
+        return;
+    }
+    let ends = || world.nodes.iter().copied().map(Endpoint::Node);
+    let links =
+        ends().flat_map(|from| ends().map(move |to| (from, to))).filter(|(from, to)| from != to).collect();
+    let what = FaultKind::Lossy { links, loss_ppm, for_ns: world.faults_ns - GROWTH_NS };
+    world.plan.insert(0, Fault { at: WorldTime::from_nanos(GROWTH_NS), what });
+}
+
+const GROWTH_NS: u64 = 30 * SECOND;
 /// Draw key for the placement.
 const PLACEMENT: u64 = 0xb1;
