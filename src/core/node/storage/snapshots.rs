@@ -230,7 +230,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     fn ask_next_peer(&mut self, effects: &mut Effects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
+        let Some(id) = running.transfer.as_ref().map(|transfer| transfer.group) else { return };
+        // All the members that this replica knows may have dropped the group.
+        let holder = running.wanted().filter(|(group, ..)| *group == id).find_map(|(.., peer)| peer);
         let Some(transfer) = &mut running.transfer else { return };
+        holder.into_iter().for_each(|peer| transfer.peers.add(peer));
         self.marks.hit(Mark::TransferAskedAgain);
         transfer.peers.advance();
         self.ask_for_snapshot(effects);

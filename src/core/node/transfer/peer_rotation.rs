@@ -32,6 +32,13 @@ impl PeerRotation {
         &self.peers
     }
 
+    /// Adds `peer` to the rotation, unless it is there already.
+    pub(in crate::node) fn add(&mut self, peer: NodeId) {
+        if !self.has(peer) {
+            self.peers.push(peer);
+        }
+    }
+
     /// Directs the next request to `peer`.
     pub(in crate::node) fn select(&mut self, peer: NodeId) {
         self.attempts = self.peers.iter().position(|known| *known == peer).unwrap_or(self.attempts);
