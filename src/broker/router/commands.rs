@@ -162,6 +162,14 @@ impl Router {
                 let why = chronon_status::CLOCKS_DISAGREE.to_owned();
                 return self.end_command(scheduler, job, Err(Failure::Unavailable(why)));
             }
+            // A replica outside its group may name a former primary for ever. Continuing from that
+            // node could lead back to the same replica.
+            Answer::NotPrimary { primary, .. } if primary != node && self.is_ruled_out(group, primary) => {
+                self.try_next_node(group, node);
+                format!(
+                    "node {node} names node {primary} as the primary of group {group}, but that is not a reachable holder"
+                )
+            }
             Answer::NotPrimary { primary, .. } if primary != node && self.nodes.contains(&primary) => {
                 // Two nodes may name each other during a view change, so only the first redirect is
                 // followed without a pause.

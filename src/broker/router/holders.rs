@@ -57,10 +57,15 @@ impl Router {
     /// Returns the last known primary, or another holder if that has lost the group or its link.
     pub(super) fn likely_primary(&mut self, group: GroupId) -> NodeId {
         let primary = self.pool(group).primary;
-        if self.holders.is_some() && !self.reachable_holders(group).contains(&primary) {
+        if self.is_ruled_out(group, primary) {
             self.try_next_node(group, primary);
         }
         self.pool(group).primary
+    }
+
+    /// Returns true if placement is on, and `node` has lost the group or its link.
+    pub(super) fn is_ruled_out(&self, group: GroupId, node: NodeId) -> bool {
+        self.holders.is_some() && !self.reachable_holders(group).contains(&node)
     }
 
     /// Gives up on `node` as the group's primary, unless another request has already done so.
