@@ -160,6 +160,10 @@ fn declare(
             return describe(cx, &partition, before);
         }
     }
+    if options.count.is_some() && counted_after.is_none() {
+        // The period of a count is stored, so a wrong clock on this node would shift it permanently.
+        counted_after = Some(topics::log_time_ms(cx, &partition)?);
+    }
     if *options != ScheduleOptions::default() {
         let zone = cx.zone(recurrence::zone_name(&rule))?;
         let terms = cx.once(|shared| {
