@@ -87,6 +87,12 @@ impl Turn<'_> {
         self.draw.below(self.machines as u64) as usize
     }
 
+    /// Returns `first`, or the next machine that is not avoided.
+    pub(super) fn serving_machine(&self, first: usize) -> usize {
+        let mut in_turn = (first..self.machines).chain(0..first);
+        in_turn.find(|machine| !self.calls.avoided.contains(machine)).unwrap_or(first)
+    }
+
     /// Like [`Self::call_with`], with the token that becomes the administrator's.
     pub(super) fn call_at(&mut self, first: usize, caller: Caller, request: Request, patience_ns: u64) {
         self.call_with(first, (caller, Credential::Token(names::admin_token())), request, patience_ns);
@@ -102,8 +108,7 @@ impl Turn<'_> {
     ) {
         self.calls.count += 1;
         let call = CallId(self.calls.count);
-        let mut in_turn = (first..self.machines).chain(0..first);
-        let machine = in_turn.find(|machine| !self.calls.avoided.contains(machine)).unwrap_or(first);
+        let machine = self.serving_machine(first);
         match caller {
             Caller::Officer | Caller::Tenant => {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)

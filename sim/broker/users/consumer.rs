@@ -149,7 +149,7 @@ impl Consumer {
         };
         let patience_ns = if is_brief { turn.draw.below(3 * SECOND) } else { u64::MAX };
         let machine = turn.some_machine();
-        self.home = turn.draw.coin().then_some(machine);
+        self.home = turn.draw.coin().then_some(turn.serving_machine(machine));
         turn.call_at(machine, caller, subscribe.into(), patience_ns);
     }
 
