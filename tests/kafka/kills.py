@@ -66,7 +66,9 @@ class Loop:
     def turn(self, feeds):
         for name in ("static", "dynamic"):
             if name not in self.workers or not self.workers[name].is_alive():
-                self.workers[name] = multiprocessing.Process(target=work, args=(self.servers, name), daemon=True)
+                self.workers[name] = multiprocessing.Process(
+                    target=work, args=(self.servers, name), daemon=True
+                )
                 self.workers[name].start()
         # A backlog keeps the workers inside transactions.
         while feeds and self.sent < len(self.seen) // len(OUTPUTS) + 200:

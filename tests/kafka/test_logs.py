@@ -58,5 +58,7 @@ class Logs(KafkaCase):
         self.assertEqual(self.contents(), kept)
         self.assertEqual(consumer.get_watermark_offsets(self.first, WAIT), (0, 5))
         self.assertEqual(consumer.committed([self.first], WAIT)[0].offset, 3)
-        self.assertEqual(admin.describe_configs([topic])[topic].result(WAIT)["cleanup.policy"].value, "compact")
+        self.assertEqual(
+            admin.describe_configs([topic])[topic].result(WAIT)["cleanup.policy"].value, "compact"
+        )
         self.assertEqual(self.node.api.get(f"/v1/topics/{self.name}/events/later")["state"], "scheduled")

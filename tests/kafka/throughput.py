@@ -24,7 +24,9 @@ def timed(*command):
 
 
 def main(binary, count=1_000_000):
-    report, _ = timed(binary, "bench", "publish", "--json", f"--replay={count}", f"--dir={tempfile.gettempdir()}")
+    report, _ = timed(
+        binary, "bench", "publish", "--json", f"--replay={count}", f"--dir={tempfile.gettempdir()}"
+    )
     native = json.loads(report)
     batched = next(row["figure"] for row in native["rows"] if row["what"].startswith("published in batches"))
     with cluster(binary, 3) as nodes, tempfile.NamedTemporaryFile() as lines:

@@ -20,7 +20,7 @@ const LAYERS: [(&str, u8); 14] = [
     ("consensus", 3),
     ("kernel", 4),
     ("coordinator", 5),
-("demos", 5),
+    ("demos", 5),
     ("events", 5),
     ("placement", 5),
     ("catalog", 6),
