@@ -47,6 +47,10 @@ pub(super) struct Brokers {
     is_stopped: bool,
     /// The time by which a clock fault has extended the healing phase.
     pub(super) delay_ns: u64,
+    /// The time by which moves that copy archives have extended it.
+    pub(super) copying_ns: u64,
+    /// The total number of ops that the targets of moves had archived at the last check.
+    copied: u64,
 }
 
 /// An event on the agenda that concerns the brokers.
@@ -83,6 +87,8 @@ impl Brokers {
             draws: 0,
             is_stopped: false,
             delay_ns: 0,
+            copying_ns: 0,
+            copied: 0,
         }
     }
 
@@ -185,9 +191,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if !healing_ns.is_multiple_of(SECOND) {
             return false;
         }
+        self.note_copying();
         let (placement, mut owed) = (self.placement(), self.owed_by_placement());
         let Some(brokers) = &mut self.brokers else { return true };
-        let is_late = healing_ns >= brokers.delay_ns + self.config.heal_ns / 4 * 3;
+        let is_late = healing_ns >= brokers.delay_ns + brokers.copying_ns + self.config.heal_ns / 4 * 3;
         let cannot_wait = brokers.delay_ns == DELAY_NS_MAX;
         let is_placed = owed.violations.is_empty();
         let to_users = brokers.users.history.owed(self.now, &placement);

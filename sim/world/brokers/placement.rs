@@ -2,7 +2,7 @@
 
 use chronon_core::engine::FileId;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::Phase;
+use chronon_core::node::{Phase, Role};
 use chronon_core::types::{GroupId, GroupInit, Membership, NodeId, Protocol};
 
 use super::Brokers;
@@ -11,7 +11,7 @@ use crate::broker::placement::{PlacementHistory, Stored};
 use crate::config::PlacementStep;
 use crate::oracle::Observed;
 use crate::record::trace::Entity;
-use crate::time::WorldTime;
+use crate::time::{SECOND, WorldTime};
 use crate::workload::Workload;
 use crate::world::World;
 
@@ -109,6 +109,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             );
             self.oracles.see(self.now, &Observed::DiskLost { node });
             self.brokers.iter_mut().for_each(|brokers| brokers.users.avoid(index, true));
+        }
+    }
+
+    /// Extends the healing phase by the last second if a move has copied archive chunks in it, which
+    /// takes long on a slow disk. The phase at most doubles, so a move that never ends still fails.
+    pub(super) fn note_copying(&mut self) {
+        let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
+        let replicas = processes.flat_map(|process| &process.status.groups);
+        let targets = replicas.filter(|status| status.role == Role::Learner && self.is_placed(status.group));
+        let archived: u64 = targets.map(|status| status.archived.get()).sum();
+        let Some(brokers) = &mut self.brokers else { return };
+        if std::mem::replace(&mut brokers.copied, archived) < archived {
+            brokers.copying_ns = self.config.heal_ns.min(brokers.copying_ns + SECOND);
         }
     }
 
