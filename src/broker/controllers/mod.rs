@@ -21,7 +21,7 @@ use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{TaskId, Tasks};
 pub(crate) use endpoint::Endpoints;
-pub(crate) use recurring::{extend as extend_plan, occurrence};
+pub(crate) use recurring::extend as extend_plan;
 
 /// The controllers that are single tasks. [`Endpoints`] is a state machine of its own.
 #[derive(Clone)]

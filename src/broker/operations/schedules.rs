@@ -9,9 +9,8 @@ use crate::api::{
     Backfill, Backfilled, DeleteSchedule, ListSchedules, Partition, PauseSchedule, Receipt, Refused,
     Schedule, ScheduleOptions, SetSchedule, TriggerSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
 };
-use crate::controllers::occurrence;
 use crate::private_meta::OPTIONS_KEY;
-use crate::recurrence::{Series, Terms};
+use crate::recurrence::{Series, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
 use crate::units::{millis, usize_of};

@@ -15,7 +15,7 @@ mod terms;
 mod tests;
 mod timetable;
 
-use chronon_core::events::{NAME_BYTES_MAX, Rule};
+use chronon_core::events::{Due, EventName, NAME_BYTES_MAX, NewEvent, RecurringView, Rule};
 use jiff::Timestamp;
 
 use self::calendar::Calendar;
@@ -131,6 +131,16 @@ pub fn zone_name(rule: &Rule) -> &str {
         Rule::Cron { zone, .. } if !zone.eq_ignore_ascii_case("Etc/Unknown") => zone,
         Rule::Cron { .. } | Rule::Every { .. } => "UTC",
     }
+}
+
+/// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant.
+pub(crate) fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i64) -> NewEvent {
+    let name =
+        EventName { partition_key: String::new(), message_id: format!("{}@{}", schedule.name, label(at_ms)) };
+    let ordering_key =
+        if template.ordering_key.is_empty() { schedule.name.clone() } else { template.ordering_key.clone() };
+    let template = without_terms(template.clone());
+    NewEvent { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
 }
 
 /// Formats an instant as it appears in the name of an occurrence.

@@ -18,7 +18,7 @@ use chronon_core::types::GroupId;
 use crate::task::{Context, Next, Step};
 use crate::topics;
 use crate::units::nanos;
-pub(crate) use plan::{extend, occurrence};
+pub(crate) use plan::extend;
 use review::Review;
 
 /// Plans and reviews the schedules of one group, for as long as the broker runs.

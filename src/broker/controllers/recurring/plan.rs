@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::catch_up;
 use super::drift::AT_ONCE;
 use crate::api::{CatchUp, Partition, Refused, topic_of};
-use crate::recurrence::{Series, Terms};
+use crate::recurrence::{Series, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Context, Step, Value};
 use crate::units::{millis, usize_of};
@@ -141,18 +141,6 @@ pub(super) fn submit(
 
 pub(super) fn notify(cx: &mut Context<'_>, of: &RecurringView, notice: ScheduleNotice) -> Step<()> {
     cx.report(Report::Schedule { topic: topic_of(&of.topic).to_owned(), schedule: of.name.clone(), notice })
-}
-
-/// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant.
-pub(crate) fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i64) -> NewEvent {
-    let name = EventName {
-        partition_key: String::new(),
-        message_id: format!("{}@{}", schedule.name, recurrence::label(at_ms)),
-    };
-    let ordering_key =
-        if template.ordering_key.is_empty() { schedule.name.clone() } else { template.ordering_key.clone() };
-    let template = recurrence::without_terms(template.clone());
-    NewEvent { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
 }
 
 /// Returns the instant that names an occurrence.
