@@ -1,15 +1,14 @@
 //! Push subscriptions and the settlements of all clients.
 //!
-//! A subscription has a feed in each of its partitions, and merges their grants into one stream. A
-//! grant is sent when the window has a slot and the stream has room. One that has waited for half its
-//! lease is released unseen, so that another member can take it and no attempt is used.
+//! A subscription has a feed in each of its partitions, and merges their grants into one stream.
+
+mod pump;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::events::{Disposition, EventsView, GrantId, MemberId, Settled};
-use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
 use super::feeds::{Feed, FeedEvent, FeedId, Feeds};
@@ -20,11 +19,9 @@ use super::settler::{Ended, Settler};
 use super::topic_set;
 use super::window::Window;
 use crate::api::{
-    CallId, Delivered, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe,
-    SubscribeTopics, delivery_bytes,
+    CallId, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe, SubscribeTopics,
 };
 use crate::io::Effect;
-use crate::report::Report;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Context, TaskId, Tasks};
@@ -96,14 +93,6 @@ enum Event {
     Room,
     /// The open deliveries in each partition.
     Recounted(Vec<(i32, Op, Arc<EventsView>)>),
-}
-
-/// The reason why a feed has stopped yielding deliveries.
-enum Halt {
-    /// It has no grant, or waits for a slot or a read.
-    Idle,
-    /// The stream needs this many bytes of the budget, or with 0, room in its window.
-    NoRoom(usize),
 }
 
 impl Subscriptions {
@@ -511,170 +500,6 @@ impl Subscriptions {
             self.open.get_mut(call).into_iter().for_each(|open| open.window.note_stale_settlement(now));
         }
     }
-
-    /// Sends what the subscription may have now, and arranges for the next occasion.
-    fn pump(&mut self, shared: &mut Shared, call: CallId) {
-        let Some(mut subscription) = self.open.remove(&call) else { return };
-        let now = shared.now();
-        let lease = subscription.window.lease;
-        if subscription.window.expire(now) && now >= subscription.refresh_at {
-            // An operator may have raised the ack timeout.
-            subscription.refresh_at = now + lease;
-            subscription.feeds.iter().for_each(|feed| self.feeds.refresh(shared, *feed));
-        }
-        // A client that reads nothing must not keep events from the other members.
-        let patience = shared.config.timeouts.stalled_stream.min(lease / 2);
-        let is_stalled = subscription.blocked.is_some_and(|(since, _)| now >= since + patience);
-        self.release_late(shared, &subscription, is_stalled);
-        if subscription.blocked.is_none() {
-            self.send_deliveries(shared, call, &mut subscription);
-        }
-        let size = if is_stalled { 0 } else { subscription.window.size() };
-        if size == 0 {
-            self.release_late(shared, &subscription, true);
-        }
-        self.adjust_credits(shared, &mut subscription, size);
-
-        subscription.waiting.retain(|feed| !self.feeds.get(*feed).grants.is_empty());
-        let oldest = subscription.waiting.iter().filter_map(|feed| {
-            let feed = self.feeds.get(*feed);
-            Some(feed.grants.front()?.received + half_lease(feed, lease))
-        });
-        let oldest = oldest.min();
-        if oldest.is_some() && !subscription.window.has_slot() && subscription.recount.is_none() {
-            self.start_recount(shared, call, &mut subscription);
-        }
-        let stalls = subscription.blocked.filter(|_| !is_stalled).map(|(since, _)| since + patience);
-        let deadlines = [oldest, subscription.window.deadline(), stalls];
-        if let Some(at) = deadlines.into_iter().flatten().min()
-            && subscription.timer.is_none_or(|(set_at, _)| at < set_at)
-        {
-            subscription.timer.into_iter().for_each(|(_, task)| self.tasks.cancel(shared, task));
-            subscription.timer = Some((at, self.tasks.timer(shared, at, (call, Event::Timer))));
-        }
-        self.open.insert(call, subscription);
-    }
-
-    /// Releases the grants that have waited for half their lease, or all of them.
-    fn release_late(&mut self, shared: &mut Shared, subscription: &Subscription, all: bool) {
-        let now = shared.now();
-        for feed in &subscription.waiting {
-            let feed = self.feeds.get(*feed);
-            let patience = half_lease(feed, subscription.window.lease);
-            while let Some(late) = feed.grants.pop_front_if(|grant| all || now >= grant.received + patience) {
-                self.settler.release(shared, &feed.join.membership, &late.delivery);
-            }
-        }
-    }
-
-    fn send_deliveries(&mut self, shared: &mut Shared, call: CallId, subscription: &mut Subscription) {
-        // Serve the feed whose grant has waited longest first.
-        subscription
-            .waiting
-            .sort_by_cached_key(|feed| self.feeds.get(*feed).grants.front().map(|grant| grant.received));
-        let mut deliveries = Vec::new();
-        for feed in &subscription.waiting {
-            if let Halt::NoRoom(bytes) =
-                self.take_from(shared, call, *feed, &mut subscription.window, &mut deliveries)
-            {
-                let wait = self.tasks.spawn(
-                    shared,
-                    move |cx| cx.await_room(call, bytes),
-                    move |_| (call, Event::Room),
-                );
-                subscription.blocked = Some((shared.now(), wait));
-                break;
-            }
-        }
-        if !deliveries.is_empty() {
-            shared.responses.send(&mut shared.scheduler, call, Item::Deliveries(deliveries));
-        }
-    }
-
-    fn take_from(
-        &mut self,
-        shared: &mut Shared,
-        call: CallId,
-        id: FeedId,
-        window: &mut Window,
-        deliveries: &mut Vec<Delivered>,
-    ) -> Halt {
-        let feed = self.feeds.get(id);
-        let (join, Some(options)) = (Arc::clone(&feed.join), feed.options.clone()) else { return Halt::Idle };
-        let Join { partition, membership, .. } = &*join;
-        loop {
-            let Some(grant) = self.feeds.get(id).grants.front() else { return Halt::Idle };
-            // An event that the filter excludes needs no slot.
-            if (grant.is_wanted || options.filter.is_empty()) && !window.has_slot() {
-                return Halt::Idle;
-            }
-            if !shared.responses.has_window(call) {
-                return Halt::NoRoom(0);
-            }
-            let Some((accepted, event)) = self.feeds.next_event(shared, id) else { return Halt::Idle };
-            let feed = self.feeds.get(id);
-            let Some(mut grant) = feed.grants.pop_front() else { return Halt::Idle };
-            if !options.want(&event) {
-                self.settler.filter_out(shared, membership, &grant.delivery);
-                continue;
-            }
-            let bytes = delivery_bytes(&partition.topic.name, &event) + membership.group.len();
-            if !window.has_slot() || !shared.responses.try_reserve(call, bytes) {
-                grant.is_wanted = true;
-                feed.grants.push_front(grant);
-                return if window.has_slot() { Halt::NoRoom(bytes) } else { Halt::Idle };
-            }
-            let delivery = grant.delivery;
-            feed.shown = delivery.grant;
-            window.enter((partition.id, delivery.grant), grant.received);
-            shared.report_delivery((partition, &membership.group), &delivery, accepted, &event);
-            let (partition, membership, ack_timeout) =
-                (partition.clone(), Arc::clone(membership), options.ack_timeout);
-            deliveries.push(Delivered { partition, membership, delivery, ack_timeout, accepted, event });
-        }
-    }
-
-    /// Passes the window's size on to the partitions. Each change is a command, so small changes of a
-    /// paced window are left out.
-    fn adjust_credits(&mut self, shared: &mut Shared, subscription: &mut Subscription, size: usize) {
-        let (before, paced) = (subscription.granted_size, subscription.window.paced_limit());
-        if paced.is_none() || size.abs_diff(before) * 4 >= before {
-            subscription.granted_size = size;
-            let share = u32_of(size.div_ceil(subscription.feeds.len().max(1)));
-            if subscription.share.replace(share) != Some(share) {
-                subscription.feeds.iter().for_each(|feed| self.feeds.set_credits(shared, *feed, share));
-            }
-        }
-        if let (Some(window), false, Some(feed)) =
-            (paced, subscription.is_reported_slow, subscription.feeds.first())
-        {
-            subscription.is_reported_slow = true;
-            let Join { partition, membership, .. } = &*self.feeds.get(*feed).join;
-            let (topic, group) = (partition.topic.name.clone(), membership.group.clone());
-            shared.scheduler.report(Report::SlowConsumer { topic, group, window });
-        }
-    }
-
-    /// Asks the partitions for the open deliveries, because the window does not see settlements that
-    /// go through other nodes.
-    fn start_recount(&mut self, shared: &mut Shared, call: CallId, subscription: &mut Subscription) {
-        let joins: Vec<Arc<Join>> =
-            subscription.feeds.iter().map(|feed| Arc::clone(&self.feeds.get(*feed).join)).collect();
-        let pause = subscription.recount_pause;
-        let recount = move |cx: &mut Context<'_>| {
-            cx.sleep(pause)?;
-            let views = cx.each(&joins, |cx, join| {
-                let query = join.deliveries_after(GrantId::default());
-                let read =
-                    |cx: &mut Context<'_>| topics::read(cx, join.partition.group, Freshness::Stale, query);
-                let view = cx.attempt("count a consumer's open deliveries", read)?;
-                Ok(view.map(|(op, view)| (join.partition.id, op, view)))
-            })?;
-            Ok(views.iter().flatten().cloned().collect())
-        };
-        let end = move |views: Result<_, _>| (call, Event::Recounted(views.unwrap_or_default()));
-        subscription.recount = Some(self.tasks.spawn(shared, recount, end));
-    }
 }
 
 impl Subscription {
@@ -687,11 +512,6 @@ impl Subscription {
 
 fn ack_timeout(feed: &Feed<CallId>) -> Option<Duration> {
     feed.options.as_ref().map(|options| duration(options.ack_timeout))
-}
-
-/// Returns half of a feed's ack timeout, which may be shorter than those of other topics.
-fn half_lease(feed: &Feed<CallId>, longest: Duration) -> Duration {
-    ack_timeout(feed).unwrap_or(longest) / 2
 }
 
 fn topic_number(join: &Join) -> u32 {
