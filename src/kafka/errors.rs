@@ -16,6 +16,8 @@ use kafka_protocol::protocol::StrBytes;
 pub(crate) struct Failure {
     pub code: Code,
     pub message: StrBytes,
+    /// True if a batch was refused for its records without a key.
+    pub is_about_keys: bool,
 }
 
 /// A family of APIs whose clients treat the same codes alike.
@@ -51,7 +53,11 @@ pub(crate) enum Close {
 
 impl Failure {
     pub(crate) fn new(code: Code, message: impl Display) -> Self {
-        Self { code, message: format!("{:.MESSAGE_CHARS_MAX$}", message.to_string()).into() }
+        Self {
+            code,
+            is_about_keys: false,
+            message: format!("{:.MESSAGE_CHARS_MAX$}", message.to_string()).into(),
+        }
     }
 }
 
@@ -77,6 +83,9 @@ impl Family {
             LogError::Batch(BatchError::UnknownCodec) => Code::UnsupportedCompressionType,
             LogError::Batch(BatchError::TooLarge(_)) => Code::MessageTooLarge,
             LogError::Batch(BatchError::Invalid(_)) => Code::InvalidRecord,
+            LogError::Batch(BatchError::NoKey) => {
+                return Failure { is_about_keys: true, ..Failure::new(Code::InvalidRecord, error) };
+            }
             LogError::Append(AppendError::OutOfOrder) => Code::OutOfOrderSequenceNumber,
             LogError::Append(AppendError::OldEpoch) => Code::InvalidProducerEpoch,
             LogError::Append(AppendError::UnknownProducer) => Code::UnknownProducerId,

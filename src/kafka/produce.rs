@@ -205,8 +205,7 @@ async fn record_errors(
     batch: Bytes,
     lease: &Lease,
 ) -> Result<Vec<BatchIndexAndErrorMessage>, Close> {
-    let is_about_keys = code(outcome) == Code::InvalidRecord.code()
-        && message(outcome).is_some_and(|why| why.ends_with("without a key"));
+    let is_about_keys = outcome.as_ref().is_err_and(|failure| failure.is_about_keys);
     if !is_about_keys || lease.bytes() > VERIFIED_BYTES_MAX {
         return Ok(Vec::new());
     }

@@ -57,7 +57,7 @@ fn check(
         .into());
     }
     if produced.has_null_key && settings.is_compacted() {
-        return Err(BatchError::Invalid("a compacted topic takes no record without a key".to_owned()).into());
+        return Err(BatchError::NoKey.into());
     }
     match (open.transpose()?, produced.batch.producer.filter(|_| produced.is_transactional)) {
         (None, None) => Ok(None),

@@ -31,6 +31,8 @@ pub enum BatchError {
     TooLarge(String),
     #[error("{0}")]
     Invalid(String),
+    #[error("a compacted topic takes no record without a key")]
+    NoKey,
 }
 
 /// The size of a batch as it is sent, and of all batches of one call.
