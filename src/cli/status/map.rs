@@ -1,5 +1,7 @@
 //! Reads the placement map from the catalog, over the requests port.
 
+use std::collections::BTreeMap;
+
 use anyhow::Context;
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::node::Freshness;
@@ -52,8 +54,19 @@ pub(super) fn survey(nodes: &NodesArgs) -> Survey {
     if survey.groups().iter().any(|(_, group)| group.members.len() < known) {
         match Catalog::find(&survey, nodes).and_then(|catalog| catalog.read(Freshness::Stale)) {
             Ok(view) => survey.map = view.map,
-            Err(error) => tracing::debug!("{error:#}"),
+            Err(error) => {
+                tracing::debug!("{error:#}");
+                survey.is_catalog_down = is_catalog_down(&survey, &kinds::of(&survey));
+            }
         }
     }
     survey
+}
+
+/// Returns true if the cluster has events, no running group is its catalog, and a node is down.
+pub(super) fn is_catalog_down(survey: &Survey, kinds: &BTreeMap<u32, &str>) -> bool {
+    let is_other = |group| kinds.get(&group).is_some_and(|kind| *kind != "catalog");
+    kinds.values().any(|kind| *kind == "events")
+        && survey.groups().iter().all(|(_, group)| is_other(group.group))
+        && survey.reports().flat_map(|report| &report.peers).any(|peer| !survey.is_up(peer.node))
 }

@@ -22,6 +22,8 @@ pub(crate) struct Survey {
     pub connector: Connector,
     /// The placement map, if it was needed to know all groups. Otherwise it is empty.
     pub map: Map,
+    /// True if the map was needed, and all holders of the catalog are down.
+    pub is_catalog_down: bool,
 }
 
 impl Survey {

@@ -7,6 +7,7 @@ use chronon_wire::status::{
     ConsensusReport, GroupReport, HaltReport, MemberReport, PeerReport, StatusReport, WaitingReport,
 };
 
+use super::map::is_catalog_down;
 use super::missing_for_majority;
 use super::survey::Survey;
 use super::verdict::Verdict;
@@ -200,4 +201,27 @@ fn unreachable_voters_are_counted_only_without_a_majority() {
     assert_eq!(missing_for_majority(&[1, 2, 3], |node| node == 3), 2);
     assert_eq!(missing_for_majority(&[1, 2], |node| node == 1), 1);
     assert_eq!(missing_for_majority(&[], |_| false), 0);
+}
+
+#[test]
+fn a_catalog_whose_holders_are_all_down_is_an_outage() {
+    let verdict = |kinds: &[&str], linked| {
+        let mut survey = Survey::default();
+        for node in 1..=3 {
+            let mut report = report(node);
+            report.peers.push(PeerReport { node: 4, linked, requests: None });
+            survey.answers.push((address(node), Ok(report)));
+            survey.consensus.insert(address(node), ConsensusReport::default());
+        }
+        survey.is_catalog_down = is_catalog_down(&survey, &(0..).zip(kinds.iter().copied()).collect());
+        Verdict::of(&survey).to_string()
+    };
+    assert_eq!(
+        verdict(&["events", "events"], false),
+        "unavailable: 3 of 4 nodes up; no node that answers holds the catalog; node 4 is down"
+    );
+    assert_starts(&verdict(&["events", "events"], true), "healthy");
+    for kinds in [&["catalog", "events"][..], &["kv", "kv"], &["events"]] {
+        assert_starts(&verdict(kinds, false), "healthy");
+    }
 }

@@ -58,6 +58,11 @@ impl Verdict {
             .collect();
         let group_count = groups.len() + lost.len();
         problems.extend(by_groups(lost.into_iter().map(|id| ("no usable replica", id)), group_count));
+        if survey.is_catalog_down {
+            problems.push("no node that answers holds the catalog".to_owned());
+            // Without the map, only the peers name its holders.
+            members.extend(survey.reports().flat_map(|report| &report.peers).map(|peer| peer.node));
+        }
         if group_count == 0 {
             problems.push("no consensus group is running".to_owned());
         }
