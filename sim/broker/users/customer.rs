@@ -159,11 +159,13 @@ fn forged(topic: &str) -> Request {
 fn schedules(topic: &str) -> Vec<Request> {
     let none = ScheduleOptions::default();
     let policy = |catch_up, jitter_ms| ScheduleOptions { catch_up, jitter_ms, grace_ms: Some(1000), ..none };
+    // At the short interval, a slow commit overtakes more instants than one plan holds.
+    let (counted_ms, jitter_ms) = if topic.ends_with("late") { (200, 140) } else { (1000, 700) };
     let all = [
         (
             "counted",
-            1000,
-            ScheduleOptions { start_ms: Some(START_MS + 6000), count: Some(20), jitter_ms: 700, ..none },
+            counted_ms,
+            ScheduleOptions { start_ms: Some(START_MS + 6000), count: Some(20), jitter_ms, ..none },
         ),
         ("bounded", 2000, ScheduleOptions { end_ms: Some(START_MS + 14_000), ..none }),
         ("skip", 2000, policy(CatchUp::Skip, 500)),

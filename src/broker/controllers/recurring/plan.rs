@@ -61,8 +61,8 @@ fn start_of_plan(cx: &mut Context<'_>, schedule: &RecurringView, terms: Terms) -
     Ok(next.first().map_or(until_ms, |(at, _)| until_ms.min(at - 1)))
 }
 
-/// Returns the time from which a count runs, if this is the first plan after a declaration whose commit
-/// has overtaken an instant. That instant counts, so it must occur.
+/// Returns the time after which the next plan starts, while instants remain that passed before the
+/// declaration committed. They count, so they must occur.
 fn start_of_count(
     cx: &mut Context<'_>,
     group: GroupId,
@@ -77,7 +77,15 @@ fn start_of_count(
         return Ok(None);
     }
     let (declared, _) = cx.next_event(group, schedule.made)?;
-    Ok((millis(declared) == schedule.until_ms).then_some(after_ms))
+    // Each plan of such instants moves the schedule's end by one millisecond.
+    match usize::try_from(schedule.until_ms - millis(declared)) {
+        Ok(0) => Ok(Some(after_ms)),
+        Ok(plans @ ..=LATE_PLANS_MAX) => {
+            let planned = instants(cx, (schedule, terms), after_ms, plans * AT_ONCE)?;
+            Ok(planned.get(plans * AT_ONCE - 1).copied())
+        }
+        _ => Ok(None),
+    }
 }
 
 /// Returns the number of further events that a partition can schedule, if it exists.
@@ -151,3 +159,5 @@ pub(super) fn instant_of(name: &EventName) -> Option<i64> {
 
 /// The longest time that a declaration is expected to take.
 const COMMIT_MS_MAX: i64 = 60_000;
+/// The plans that the instants of that time fill at the shortest interval, 100 ms.
+const LATE_PLANS_MAX: usize = 600 / AT_ONCE + 1;
