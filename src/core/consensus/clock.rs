@@ -85,7 +85,10 @@ impl ClusterClock {
         }
         let sources = || heard[..clocks].iter();
         let mut best: Option<(u32, Interval)> = None;
-        for Interval { from, .. } in sources().copied() {
+        // Usually all clocks agree, and then only the latest start can begin the result.
+        let latest = sources().map(|source| source.from).max()?;
+        let all_agree = sources().all(|source| latest <= source.to);
+        for from in sources().map(|source| source.from).filter(|from| !all_agree || *from == latest) {
             let agreeing = || sources().filter(|other| other.from <= from && from <= other.to);
             let count = agreeing().map(|_| 1).sum();
             let Some(to) = agreeing().map(|other| other.to).min() else { continue };
