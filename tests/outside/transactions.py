@@ -34,7 +34,7 @@ class Transaction:
 
 
 def check(client):
-    for test in (commit_and_abort, refusals, flow):
+    for test in (commit_and_abort, recovery, refusals, flow):
         test(client)
 
 
@@ -82,6 +82,21 @@ def commit_and_abort(client):
     assert "was refused" in doomed.step("Commit").error
     assert ready(client, "tx-out") == 10
     member.close()
+
+
+def recovery(client):
+    def prepared():
+        stub = ext_rpc.TransactServiceStub(client.channel)
+        answer = stub.ListPrepared(ext.ListPreparedRequest(), timeout=WAIT_S)
+        return [transaction.transaction_id for transaction in answer.transactions]
+
+    # The coordinator lists 64 at a time.
+    ids, still_open = [f"forgotten-{n}" for n in range(66)], begin(client, "still-open")
+    assert all(begin(client, id).step("Prepare").vote for id in ids)
+    assert prepared() == ids
+    assert all(Transaction(client, id).step("Abort").success for id in ids)
+    assert prepared() == []
+    assert still_open.step("Abort").success
 
 
 def refusals(client):

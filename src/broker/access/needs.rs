@@ -161,6 +161,7 @@ pub(super) fn each_need<'a, E>(
         | Request::Fetch(_)
         | Request::DescribeKafkaGroup(_)
         | Request::ListKafkaGroups(_) => Need::Identity,
+        Request::ListPrepared(_) => Need::Identity,
         Request::JoinKafkaGroup(call) => {
             call.join.topics.iter().try_for_each(|name| check(group(Consume, name, &call.group)))?;
             Need::Somewhere(Consume, &call.group)

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use chronon_core::catalog::Endpoint;
 use chronon_core::catalog::access::{Identity, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, ProducerEpoch};
+use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, PreparedTransaction, ProducerEpoch};
 
 pub use access::*;
 pub use backup::*;
@@ -249,6 +249,7 @@ calls! {
     AddToTransaction -> Verdict<u64>,
     StageOffsets -> Verdict<()>,
     EndKafkaTransaction -> Verdict<()>,
+    ListPrepared -> Vec<PreparedTransaction>,
 }
 
 /// An item of a streaming call.

@@ -64,6 +64,11 @@ pub struct EndTransaction {
     pub end: TransactionEnd,
 }
 
+/// Lists the prepared transactions that the caller may decide, oldest first.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct ListPrepared;
+
 /// The step that an [`EndTransaction`] takes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]

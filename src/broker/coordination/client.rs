@@ -69,12 +69,14 @@ pub(super) fn transaction(
         ask(cx, Freshness::Linearizable, &CoordinatorQuery::Transaction(key.clone()))?,
         Transaction
     );
-    Ok(found?.and_then(|view: TransactionView| match (viewer.caller(), &view.owner) {
-        (Some((name, identity)), Some(owner)) if name != owner && !identity.is_admin => {
-            Err(CoordinatorError::OtherOwner)
-        }
-        _ => Ok(view),
+    Ok(found?.and_then(|view: TransactionView| {
+        if may_use(viewer, view.owner.as_ref()) { Ok(view) } else { Err(CoordinatorError::OtherOwner) }
     }))
+}
+
+/// Returns true if the caller may use a transaction of this owner.
+pub(super) fn may_use(viewer: &Viewer, owner: Option<&String>) -> bool {
+    viewer.caller().zip(owner).is_none_or(|((name, identity), owner)| name == owner || identity.is_admin)
 }
 
 /// Unwraps one variant of the coordinator's answer, and keeps a refusal as a value.

@@ -2,16 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use chronon_core::coordinator::{CoordinatorError, Phase, TransactionKey, TransactionStep, TransactionView};
+use chronon_core::coordinator::{
+    CoordinatorAnswer, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction, TransactionKey,
+    TransactionStep, TransactionView,
+};
 use chronon_core::events::{LogAnswer, LogCommand};
+use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId};
 
-use super::client::{take_step, transaction};
+use super::client::{ask, may_use, take_step, transaction};
 use super::resolution::complete;
 use super::staging::{self, Share};
 use crate::access::Viewer;
 use crate::api::{BeginTransaction, EndTransaction, Refused, Stage, Staged, Transact, TransactionEnd};
-use crate::task::{Catch, Context, Step, refused};
+use crate::task::{Catch, Context, Next, Step, refused};
 use crate::units::nanos;
 
 /// A transaction and its caller.
@@ -73,6 +77,20 @@ pub(crate) fn end(
         TransactionEnd::Abort => TransactionStep::Abort(number),
     };
     own.step(cx, step).map(drop)
+}
+
+pub(crate) fn list_prepared(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<PreparedTransaction>> {
+    let (_, all) = cx.collect(0, |cx, after: &mut u64, all| {
+        let page = match ask(cx, Freshness::Linearizable, &CoordinatorQuery::PreparedAfter(*after))? {
+            Ok(CoordinatorAnswer::Prepared(page)) => page,
+            other => return Err(Refused::unexpected(&other).into()),
+        };
+        let Some(last) = page.last() else { return Ok(Next::Done) };
+        *after = last.number;
+        all.extend(page.into_iter().filter(|prepared| may_use(viewer, prepared.owner.as_ref())));
+        Ok(Next::Again)
+    })?;
+    Ok(all.to_vec())
 }
 
 /// Stops all staging. Returns false if a group has refused something.

@@ -32,7 +32,7 @@ pub use error::{CoordinatorError, Phase};
 use records::{Group, Transaction};
 pub use views::{
     Assigned, CoordinatorAnswer, CoordinatorQuery, Decisions, Generation, GroupState, KafkaGroup,
-    KafkaMember, Summary, Ticket, TransactionView,
+    KafkaMember, PreparedTransaction, Summary, Ticket, TransactionView,
 };
 
 /// The answer to a command or a query.
@@ -119,6 +119,9 @@ impl Coordinator {
             CoordinatorQuery::Transaction(key) => {
                 let known = self.transactions.get(key).ok_or(CoordinatorError::UnknownTransaction)?;
                 CoordinatorAnswer::Transaction(self.describe_transaction(known, cluster))
+            }
+            CoordinatorQuery::PreparedAfter(number) => {
+                CoordinatorAnswer::Prepared(self.prepared_after(*number))
             }
             CoordinatorQuery::Decided => CoordinatorAnswer::Decided(
                 (!self.decided.is_empty())

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound;
 
 use super::commands::{
     CommittedOffset, Link, MemberRef, ProducerEpoch, TopicPartition, TransactionKey, TransactionStep as Step,
@@ -12,7 +13,7 @@ use super::error::{
     check_id,
 };
 use super::records::{Group, Transaction};
-use super::views::TransactionView;
+use super::views::{PreparedTransaction, TransactionView};
 use super::{Cluster, Coordinator};
 use crate::types::{GroupId, Nanos, Timestamp};
 
@@ -62,6 +63,15 @@ impl Coordinator {
             self.raise_epoch(&mut known);
         }
         self.store_transaction(key, known, now);
+    }
+
+    pub(super) fn prepared_after(&self, number: u64) -> Vec<PreparedTransaction> {
+        let prepared = self.unfinished.range(Bound::Excluded(&number)).filter_map(|(_, key)| {
+            let TransactionKey::Named(id) = key else { return None };
+            let known = self.transactions.get(key).filter(|known| known.phase == Phase::Prepared)?;
+            Some(PreparedTransaction { number: known.number, id: id.clone(), owner: known.owner.clone() })
+        });
+        prepared.take(PAGE_TRANSACTIONS).collect()
     }
 
     fn apply_step(
@@ -239,3 +249,4 @@ impl Transaction {
 
 /// Producer ids count from 1.
 const NO_PRODUCER: ProducerEpoch = (0, 0);
+const PAGE_TRANSACTIONS: usize = 64;

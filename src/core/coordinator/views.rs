@@ -27,6 +27,8 @@ pub enum CoordinatorQuery {
     Transaction(TransactionKey),
     /// Lists the decisions that groups have yet to apply.
     Decided,
+    /// Lists a page of the prepared transactions whose numbers are higher than this one.
+    PreparedAfter(u64),
 }
 
 /// The result of a command or a query.
@@ -56,6 +58,8 @@ pub enum CoordinatorAnswer {
     Groups(Vec<KafkaGroup>),
     /// One group.
     Group(KafkaGroup),
+    /// Prepared transactions, oldest first. An empty page is the last.
+    Prepared(Vec<PreparedTransaction>),
 }
 
 /// A join or a sync that waits.
@@ -196,6 +200,19 @@ pub struct TransactionView {
     pub groups: BTreeSet<GroupId>,
     /// While it is decided and not complete: what those groups must apply to complete it.
     pub decisions: Option<Decisions>,
+}
+
+/// A named transaction that waits for its client's decision.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct PreparedTransaction {
+    /// Its number.
+    pub number: u64,
+    /// The client's name for it.
+    pub id: String,
+    /// The identity that has created it.
+    pub owner: Option<String>,
 }
 
 /// Decisions that groups have yet to apply.

@@ -106,6 +106,7 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
         ]),
         ("cronos_db.ext.v1.TransactService", vec![
             ("Transact", Publish, message!(ext::TransactRequest { events: [event("atomic")] })),
+            ("ListPrepared", Identity, Vec::new()),
         ]),
         ("cronos_db.ext.v1.KafkaGroupService", vec![
             ("List", Identity, Vec::new()),

@@ -1,4 +1,5 @@
-//! `TransactService`: acknowledges deliveries and publishes events in one call.
+//! `TransactService`: acknowledges deliveries and publishes events in one call, and lists prepared
+//! transactions.
 
 use std::time::Instant;
 
@@ -8,9 +9,11 @@ use tonic::{Request, Response, Status};
 use super::parts::{self, decode_all};
 use crate::grpc::service::{Api, convert, status};
 use crate::grpc::timestamps::now_ms;
-use chronon_broker::api::{Refused, Staged, Transact, error_text};
+use chronon_broker::api::{ListPrepared, Refused, Staged, Transact, error_text};
 use chronon_wire::proto::ext::transact_service_server::TransactService;
-use chronon_wire::proto::ext::{TransactRequest, TransactResponse};
+use chronon_wire::proto::ext::{
+    ListPreparedRequest, PreparedTransaction, PreparedTransactions, TransactRequest, TransactResponse,
+};
 
 #[tonic::async_trait]
 impl TransactService for Api {
@@ -25,6 +28,17 @@ impl TransactService for Api {
         Ok(Response::new(TransactResponse {
             results: staged.events.into_iter().map(convert::response).collect(),
         }))
+    }
+
+    async fn list_prepared(
+        &self,
+        _: Request<ListPreparedRequest>,
+    ) -> Result<Response<PreparedTransactions>, Status> {
+        let transactions = self.ask(ListPrepared).await?.into_iter().map(|prepared| PreparedTransaction {
+            transaction_id: prepared.id,
+            owner: prepared.owner.unwrap_or_default(),
+        });
+        Ok(Response::new(PreparedTransactions { transactions: transactions.collect() }))
     }
 }
 
