@@ -27,6 +27,8 @@ struct Staged {
     record: Record,
     /// True if the next record must go into the same flush.
     joined: bool,
+    /// The commit index of the record's group when it was staged.
+    commit: Option<CommitIndex>,
 }
 
 impl LogWriter {
@@ -78,13 +80,18 @@ impl LogWriter {
     /// Stops recording the commit index of a dropped group.
     pub(in crate::engine) fn forget(&mut self, group: GroupId) {
         self.commits.remove(&group);
+        self.staged
+            .iter_mut()
+            .filter(|staged| staged.record.group() == group)
+            .for_each(|staged| staged.commit = None);
     }
 
     fn stage(&mut self, record: Record, joined: bool) -> Ordinal {
         let ordinal = self.next;
         self.next = ordinal.next();
         self.staged_bytes += record.body_bytes();
-        self.staged.push_back(Staged { ordinal, record, joined });
+        let commit = self.commits.get(&record.group()).map(|(commit, _)| *commit);
+        self.staged.push_back(Staged { ordinal, record, joined, commit });
         ordinal
     }
 
@@ -122,6 +129,16 @@ impl LogWriter {
                 (core::mem::take(is_new) || all).then_some((*group, *commit))
             })
             .collect()
+    }
+
+    /// Returns the commit indexes for a flush of only the oldest `records` staged records. Without them,
+    /// a crash during a long backlog would leave more entries above the commit than a hard state can list.
+    pub(in crate::engine) fn commits_within(&self, records: usize) -> Vec<(GroupId, CommitIndex)> {
+        let mut newest = BTreeMap::new();
+        for staged in self.staged.range(..records) {
+            newest.extend(staged.commit.map(|commit| (staged.record.group(), commit)));
+        }
+        newest.into_iter().collect()
     }
 
     pub(in crate::engine) fn commits_known(&self) -> usize {
@@ -182,4 +199,23 @@ pub(in crate::engine) struct Measure {
     /// Size of the part of the body that is not copied.
     pub lent: usize,
     pub doubled: usize,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CommitIndex, GroupId, LogWriter, Ordinal, Record};
+    use crate::types::Op;
+
+    #[test]
+    fn a_split_flush_records_only_the_commits_that_precede_its_records() {
+        let (group, mut writer) = (GroupId::new(1), LogWriter::after(Ordinal::default()));
+        for op in (1..=4).map(Op::new) {
+            writer.append(Record::Truncation { group, above: op });
+            writer.note_commit(group, CommitIndex::At(op));
+        }
+        assert_eq!(writer.commits_within(1), []);
+        assert_eq!(writer.commits_within(3), [(group, CommitIndex::At(Op::new(2)))]);
+        writer.forget(group);
+        assert_eq!(writer.commits_within(3), []);
+    }
 }

@@ -353,7 +353,11 @@ impl Journal {
         // A flush may record a commit index only if it holds or follows every record staged before
         // that commit.
         let whole = measure.records == writer.staged();
-        let commits = if whole { writer.take_commits(self.segment.fresh) } else { Vec::new() };
+        let commits = if whole {
+            writer.take_commits(self.segment.fresh)
+        } else {
+            writer.commits_within(measure.records)
+        };
         if !whole {
             out.marks.hit(Mark::FlushSplit);
         }
