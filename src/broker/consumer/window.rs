@@ -59,6 +59,14 @@ impl Window {
         self.open.len() < self.size()
     }
 
+    pub(super) fn has_open_in(&self, partition: i32) -> bool {
+        self.open_in(partition).next().is_some()
+    }
+
+    fn open_in(&self, partition: i32) -> impl Iterator<Item = (&DeliveryKey, &Open)> {
+        self.open.range((partition, GrantId::default())..(partition + 1, GrantId::default()))
+    }
+
     /// Returns the next time at which a slot may become free by itself.
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.soonest.into_iter().chain(self.pace.deadline(self.lease)).min()
@@ -129,8 +137,7 @@ impl Window {
         // The partition's lease starts earlier than this one, so one that is about to end here may
         // have expired there.
         let is_timely = |open: &Open| now < open.since + self.lease * 9 / 10;
-        let here = self.open.range((partition, GrantId::default())..(partition + 1, GrantId::default()));
-        let over = here.filter(|((_, grant), open)| is_over(*grant) && is_timely(open));
+        let over = self.open_in(partition).filter(|((_, grant), open)| is_over(*grant) && is_timely(open));
         let over: Vec<DeliveryKey> = over.map(|(key, _)| *key).collect();
         over.iter().for_each(|key| self.settle(now, *key));
         !over.is_empty()

@@ -3,6 +3,7 @@
 //! A subscription has a feed in each of its partitions, and merges their grants into one stream.
 
 mod pump;
+mod recount;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use chronon_core::events::{Disposition, EventsView, GrantId, MemberId, Settled};
 use chronon_core::types::Op;
 
+use self::recount::Recount;
 use super::feeds::{Feed, FeedEvent, FeedId, Feeds};
 use super::growth::{added_joins, await_catalog};
 use super::joining::{Join, member_id};
@@ -60,8 +62,8 @@ struct Subscription {
     /// The time since which the stream has had no room, and the task that waits for it.
     blocked: Option<(Duration, TaskId)>,
     timer: Option<(Duration, TaskId)>,
-    recount: Option<TaskId>,
-    recount_pause: Duration,
+    recount: Recount,
+
     /// The earliest time at which the group's options are fetched again.
     refresh_at: Duration,
     is_reported_slow: bool,
@@ -91,8 +93,9 @@ enum Event {
     Catalog(u64),
     Timer,
     Room,
-    /// The open deliveries in each partition.
-    Recounted(Vec<(i32, Op, Arc<EventsView>)>),
+    RecountDue,
+    /// The open deliveries in a partition, unless the read has failed.
+    Recounted(i32, Option<(Op, Arc<EventsView>)>),
 }
 
 impl Subscriptions {
@@ -277,20 +280,8 @@ impl Subscriptions {
             (Event::Catalog(version), _) => return self.follow_splits(shared, call, version),
             (Event::Timer, Some(subscription)) => subscription.timer = None,
             (Event::Room, Some(subscription)) => subscription.blocked = None,
-            (Event::Recounted(views), Some(subscription)) => {
-                let mut has_freed = false;
-                for (partition, op, view) in views {
-                    if let EventsView::Deliveries(still) = &*view {
-                        has_freed |= subscription.window.recount(shared.now(), partition, op, still);
-                    }
-                }
-                // Back off if nothing was freed: the consumer is probably just slow.
-                // A recount must come well within the lease, or a settled delivery looks expired.
-                let longest = RECOUNT_PAUSE_MAX.min(subscription.window.lease / 4);
-                let longer = (subscription.recount_pause * 2).min(longest);
-                subscription.recount_pause = if has_freed { RECOUNT_PAUSE_MIN } else { longer };
-                subscription.recount = None;
-            }
+            (Event::RecountDue, _) => self.on_recount_due(shared, call),
+            (Event::Recounted(partition, view), _) => self.on_recounted(shared, call, partition, view),
             (_, None) => {}
         }
         self.pump(shared, call);
@@ -315,8 +306,7 @@ impl Subscriptions {
             window,
             blocked: None,
             timer: None,
-            recount: None,
-            recount_pause: RECOUNT_PAUSE_MIN,
+            recount: Recount::default(),
             refresh_at: Duration::ZERO,
             is_reported_slow: false,
             follows_splits: topics::means_all(&shared.config, request.partition_id),
@@ -457,7 +447,7 @@ impl Subscriptions {
         }
         let Some(Subscription { feeds, blocked, timer, recount, .. }) = subscription else { return };
         let waits = [blocked, timer].into_iter().flatten().map(|(_, task)| task);
-        waits.chain(recount).for_each(|task| self.tasks.cancel(shared, task));
+        waits.chain(recount.tasks()).for_each(|task| self.tasks.cancel(shared, task));
         for feed in feeds {
             let membership = &self.feeds.get(feed).join.membership;
             // A member that another subscription has taken over stays in its group.
@@ -517,6 +507,3 @@ fn ack_timeout(feed: &Feed<CallId>) -> Option<Duration> {
 fn topic_number(join: &Join) -> u32 {
     join.partition.topic.topic.number
 }
-
-const RECOUNT_PAUSE_MIN: Duration = Duration::from_millis(5);
-const RECOUNT_PAUSE_MAX: Duration = Duration::from_secs(1);

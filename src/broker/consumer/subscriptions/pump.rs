@@ -6,9 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::GrantId;
-use chronon_core::node::Freshness;
-
 use super::{Event, Subscription, Subscriptions, ack_timeout};
 use crate::api::{CallId, Delivered, Item, delivery_bytes};
 use crate::consumer::feeds::{Feed, FeedId};
@@ -16,8 +13,7 @@ use crate::consumer::joining::Join;
 use crate::consumer::window::Window;
 use crate::report::Report;
 use crate::shared::Shared;
-use crate::task::Context;
-use crate::topics;
+
 use crate::units::u32_of;
 
 /// The reason why a feed has stopped yielding deliveries.
@@ -58,8 +54,8 @@ impl Subscriptions {
             Some(feed.grants.front()?.received + half_lease(feed, lease))
         });
         let oldest = oldest.min();
-        if oldest.is_some() && !subscription.window.has_slot() && subscription.recount.is_none() {
-            self.start_recount(shared, call, &mut subscription);
+        if oldest.is_some() && !subscription.window.has_slot() {
+            self.plan_recount(shared, call, &mut subscription);
         }
         let stalls = subscription.blocked.filter(|_| !is_stalled).map(|(since, _)| since + patience);
         let deadlines = [oldest, subscription.window.deadline(), stalls];
@@ -170,27 +166,6 @@ impl Subscriptions {
             let (topic, group) = (partition.topic.name.clone(), membership.group.clone());
             shared.scheduler.report(Report::SlowConsumer { topic, group, window });
         }
-    }
-
-    /// Asks the partitions for the open deliveries, because the window does not see settlements that
-    /// go through other nodes.
-    fn start_recount(&mut self, shared: &mut Shared, call: CallId, subscription: &mut Subscription) {
-        let joins: Vec<Arc<Join>> =
-            subscription.feeds.iter().map(|feed| Arc::clone(&self.feeds.get(*feed).join)).collect();
-        let pause = subscription.recount_pause;
-        let recount = move |cx: &mut Context<'_>| {
-            cx.sleep(pause)?;
-            let views = cx.each(&joins, |cx, join| {
-                let query = join.deliveries_after(GrantId::default());
-                let read =
-                    |cx: &mut Context<'_>| topics::read(cx, join.partition.group, Freshness::Stale, query);
-                let view = cx.attempt("count a consumer's open deliveries", read)?;
-                Ok(view.map(|(op, view)| (join.partition.id, op, view)))
-            })?;
-            Ok(views.iter().flatten().cloned().collect())
-        };
-        let end = move |views: Result<_, _>| (call, Event::Recounted(views.unwrap_or_default()));
-        subscription.recount = Some(self.tasks.spawn(shared, recount, end));
     }
 }
 
