@@ -263,7 +263,7 @@ impl Routed for Replacement<'_> {
                 Ok(vec![(!published.is_moved()).then(|| (to.clone(), published, cancelled.len()))])
             }
             Some(other) => Err(Refused::unexpected(&other).into()),
-            None => Err(Refused::needs_upgrade("replacing an event").into()),
+            None => topics::refuse_feature(cx, "replacing an event"),
         }
     }
 }

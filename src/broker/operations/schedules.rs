@@ -186,10 +186,10 @@ fn declare(
     if topics::extended(cx, &partition, &recur)?.is_none() {
         // A leader of an earlier release would ignore the options.
         if Terms::of(&event) != Ok(Terms::default()) {
-            return Err(Refused::needs_upgrade(
+            return topics::refuse_feature(
+                cx,
                 "a schedule with a start, end, count, jitter or catch-up policy",
-            )
-            .into());
+            );
         }
         // The command of schema 1 ends a pause.
         topics::command(

@@ -72,8 +72,8 @@ fn check_possible(cx: &mut Context<'_>, known: &Arc<KnownTopic>, parents: &[u32]
     }
     prepare_partitions(cx, &known.name, count)?;
     cx.each(parents, |cx, parent| {
-        let is_active = topics::activate_schema(cx, cx.placement().nth(known, *parent).group)?;
-        if is_active { Ok(()) } else { Err(Refused::needs_upgrade("splitting a topic").into()) }
+        let is_active = topics::decide_schema(cx, cx.placement().nth(known, *parent).group)?;
+        if is_active { Ok(()) } else { topics::refuse_feature(cx, "splitting a topic") }
     })?;
     Ok(())
 }

@@ -13,14 +13,56 @@ use chronon_core::types::GroupId;
 
 use crate::api::Refused;
 use crate::report::Report;
-use crate::task::{Context, Step};
+use crate::task::{Context, Next, Step};
 
 /// Tries once to activate schema 2, unless it is active. Returns true if it is active now.
 pub(crate) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
+    Ok(try_activation(cx, group)? == Activation::Active)
+}
+
+/// Like [`activate_schema`], but returns false only if the primary has declined. Use it before falling
+/// back to schema 1, because a group that was just founded may not have a ready primary yet.
+pub(crate) fn decide_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
+    let mut outcome = try_activation(cx, group)?;
+    if outcome == Activation::Unanswered {
+        let deadline = cx.now()? + cx.config().timeouts.attempt;
+        outcome = cx.repeat(outcome, |cx, outcome| {
+            cx.sleep(cx.config().timeouts.reconcile / 4)?;
+            *outcome = try_activation(cx, group)?;
+            Ok(Next::again_if(*outcome == Activation::Unanswered && cx.now()? < deadline))
+        })?;
+    }
+    if outcome == Activation::Unanswered {
+        return Err(Refused::Unavailable(format!("group {group} has no primary that takes commands")).into());
+    }
+    Ok(outcome == Activation::Active)
+}
+
+/// Fails a call whose feature needs schema 2, which a group has declined.
+pub(crate) fn refuse_feature<T>(cx: &mut Context<'_>, feature: &str) -> Step<T> {
+    // The catalog's own schema proves that all nodes are upgraded, so a member must be silent.
+    if cx.once(|shared| shared.access.is_active)? {
+        let why = format!("{feature} waits for a new group to hear from all of its nodes");
+        return Err(Refused::Unavailable(why).into());
+    }
+    Err(Refused::needs_upgrade(feature).into())
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Activation {
+    Active,
+    /// A member runs an earlier release, or has not reported its release.
+    Declined,
+    /// The primary was busy, or could not be reached.
+    Unanswered,
+}
+
+fn try_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Activation> {
     if tracks_fates(cx, group, Freshness::Stale)? {
-        return Ok(true);
+        return Ok(Activation::Active);
     }
     let answer = request_activation(cx, group, FATES_SCHEMA)?;
+    let is_declined = matches!(answer, Ok(Answer::Declined { .. }));
     let pending = |why| Report::Retrying { action: "activate schema 2", error: Refused::Unavailable(why) };
     cx.report(match answer {
         Ok(Answer::Committed { op, .. }) => Report::SchemaActivated { group, op },
@@ -28,7 +70,11 @@ pub(crate) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool
         Ok(other) => pending(format!("the primary answered {other:?}")),
     })?;
     // Another broker may have activated it first.
-    tracks_fates(cx, group, Freshness::Linearizable)
+    Ok(match tracks_fates(cx, group, Freshness::Linearizable)? {
+        true => Activation::Active,
+        false if is_declined => Activation::Declined,
+        false => Activation::Unanswered,
+    })
 }
 
 /// Asks a group's primary once to activate a schema. The inner error says why there is no answer.

@@ -11,7 +11,7 @@ mod schema;
 mod selection;
 mod split;
 
-pub(crate) use activation::{activate_schema, fates_as, request_activation};
+pub(crate) use activation::{activate_schema, decide_schema, fates_as, refuse_feature, request_activation};
 pub(crate) use catalog::{
     change, change_layout, check_new, check_partitions, create, existing, find, finish_deletion, get, list,
     list_stale, named_or_all,

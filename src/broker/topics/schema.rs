@@ -9,7 +9,7 @@ use chronon_core::events::{
 use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
-use super::activation::{activate_schema, fates_as, tracks_fates};
+use super::activation::{decide_schema, fates_as, tracks_fates};
 use super::partition::execute;
 use crate::api::{Partition, Refused};
 use crate::task::{Context, Step, encoded};
@@ -23,7 +23,7 @@ pub(crate) fn extended(
     // Settlements are too frequent to attempt the activation for each.
     let is_active = match command {
         ExtendedCommand::Settle { .. } => tracks_fates(cx, partition.group, Freshness::Stale)?,
-        _ => activate_schema(cx, partition.group)?,
+        _ => decide_schema(cx, partition.group)?,
     };
     if !is_active {
         return Ok(None);
