@@ -4,7 +4,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from nodes import Node, chronon
+from nodes import Node, Receiver, chronon, until
 
 
 class Backup(unittest.TestCase):
@@ -33,3 +33,21 @@ class Backup(unittest.TestCase):
         for topic in "ab":
             self.assertEqual(target.api.get(f"/v1/topics/{topic}/events/e299")["payload"], "x" * 4000)
             self.assertEqual(target.api.get(f"/v1/topics/{topic}")["settings"]["paused"], topic == "b")
+
+    def test_an_event_that_was_delivered_by_a_fast_clock_is_not_delivered_again(self):
+        source, target = Node(self.addCleanup).api, Node(self.addCleanup).api
+        receiver = Receiver(self.addCleanup)
+        source.put("/v1/topics/t", {"partitions": 1})
+        source.put("/v1/topics/t/endpoints/e", {"target": f"{receiver.url}/in"})
+        # This group has not finished the event, so the backup holds it.
+        source.put("/v1/topics/t/groups/idle", {}, 204)
+        for name, delay in [("done", "1d"), ("later", "3d")]:
+            source.post("/v1/topics/t/events", {"id": name, "in": delay, "payload": name}, 201)
+        source.post("/v1/dev/clock", {"advance": "2d"})
+        self.assertEqual(receiver.next()[2], b"done")
+        until(lambda: "processed" in str(source.get("/v1/topics/t/events/done")["deliveries"]))
+
+        self.assertEqual(target.post("/v1/restore", source.exchange("GET", "/v1/backup").body)["events"], 2)
+        self.assertEqual(target.get("/v1/topics/t/events/later")["state"], "scheduled")
+        target.post("/v1/dev/clock", {"advance": "4d"})
+        self.assertEqual(receiver.next()[2], b"later")

@@ -91,6 +91,7 @@ impl History {
     /// Records a committed entry.
     pub(crate) fn logged(&mut self, group: GroupId, entry: &Entry) {
         self.logs.note(group, entry);
+        self.vault.committed(self.logs.ms(group));
         self.customer.logged(group, entry);
     }
 

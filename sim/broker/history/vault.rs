@@ -24,6 +24,9 @@ pub(super) struct Vault {
     listed: Vec<StoredEvent>,
     /// The backup that was restored.
     restored: Option<Vec<BackupRecord>>,
+    /// The times of the entries that were committed during the last restore.
+    restore_times: BTreeSet<i64>,
+    is_restoring: bool,
     is_restore_checked: bool,
     is_compacted: bool,
     /// True if all partitions had schema 2 when the last reschedule began.
@@ -54,6 +57,12 @@ impl Vault {
         self.is_compacted = true;
     }
 
+    pub(super) fn committed(&mut self, at_ms: i64) {
+        if self.is_restoring {
+            self.restore_times.insert(at_ms);
+        }
+    }
+
     pub(super) fn owed(&self, findings: &mut Findings) {
         if self.is_used {
             findings.check("UsersServed", self.is_restore_checked, || {
@@ -74,6 +83,7 @@ impl Vault {
                 self.moves_expiries = logs.are_partitions_activated();
                 self.kept(&call.event.message_id).change = Some(Change::Move(call.due));
             }
+            Request::Restore(_) => (self.is_restoring, self.restore_times) = (true, BTreeSet::new()),
             Request::ListScheduled(call) if !call.page.is_empty() => {}
             Request::Backup(_) | Request::Replay(_) | Request::ListScheduled(_) => {
                 (self.start, self.listed) = (self.events.clone(), Vec::new());
@@ -104,10 +114,12 @@ impl Vault {
             (Request::RescheduleEvents(call), Ok(_) | Err(Refused::Invalid(_))) => {
                 self.kept(&call.event.message_id).is_changed = true;
             }
-            (Request::Restore(call), Ok(_)) => self.restored = Some(call.records.clone()),
+            (Request::Restore(call), Ok(_)) => {
+                (self.is_restoring, self.restored) = (false, Some(call.records.clone()));
+            }
             (Request::Backup(_), Ok(_)) => {
                 let records = items.iter().filter_map(|item| match item {
-                    Item::Record(record) => Some((**record).clone()),
+                    Item::Record(record) => Some(self.with_original_due((**record).clone())),
                     _ => None,
                 });
                 self.check_backup(&records.collect::<Vec<_>>(), findings);
@@ -126,6 +138,20 @@ impl Vault {
 
     fn kept(&mut self, id: &str) -> &mut Kept {
         self.events.get_mut(id).expect("the writer changes only events that it has published")
+    }
+
+    /// Undoes the one change that a restore may make: a finished event that would be due after the restore
+    /// becomes due at the restore.
+    fn with_original_due(&self, mut record: BackupRecord) -> BackupRecord {
+        if let (BackupRecord::Event(after), Some(restored)) = (&mut record, &self.restored)
+            && let Some(before) = events_of(restored).iter().find(|of| of.event.name == after.event.name)
+            && !before.endings.is_empty()
+            && after.due_ms < before.due_ms
+            && self.restore_times.contains(&after.due_ms)
+        {
+            after.due_ms = before.due_ms;
+        }
+        record
     }
 
     fn check_backup(&mut self, records: &[BackupRecord], findings: &mut Findings) {

@@ -170,12 +170,39 @@ fn restore_events(
             .collect::<Vec<_>>())
     })?;
     for (partition, events) in by_partition {
+        let events = keep_ready(cx, &partition, events)?;
+
         (*progress, _) = cx.repeat((progress.clone(), events), |cx, (progress, events)| {
             *events = Arc::new(accept(cx, progress, &partition, events)?);
             Ok(Next::again_if(!events.is_empty()))
         })?;
     }
     Ok(())
+}
+
+/// Moves the due times of delivered events back to the partition's time, if the old cluster's clocks were
+/// ahead of it. Otherwise they would be scheduled, lose their endings and Kafka offsets, and be delivered
+/// again.
+fn keep_ready(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    events: Arc<Vec<Prepared>>,
+) -> Step<Arc<Vec<Prepared>>> {
+    let was_ready = |one: &Prepared| one.seq.is_some() || !one.event.endings.is_empty();
+    if !events.iter().any(was_ready) {
+        return Ok(events);
+    }
+    let now_ms = topics::log_time_ms(cx, partition)?;
+    let is_ahead =
+        |one: &Prepared| was_ready(one) && matches!(one.event.event.due, Due::At(ms) if ms > now_ms);
+    if !events.iter().any(is_ahead) {
+        return Ok(events);
+    }
+    cx.once(|_| {
+        let mut moved = events.to_vec();
+        moved.iter_mut().filter(|one| is_ahead(one)).for_each(|one| one.event.event.due = Due::At(now_ms));
+        Arc::new(moved)
+    })
 }
 
 fn prepare(record: &BackedUpEvent, now_ms: i64) -> Prepared {
