@@ -97,7 +97,15 @@ fn wait_for_records(
             // A paused partition reports news as soon as it is resumed.
             (partition.group, topics::log_read(partition, if page.is_paused { 0 } else { page.end }, 0))
         });
-        cx.long_poll_any(&topics::log_queries(polls, 0), deadline)?;
+        match cx.long_poll_any(&topics::log_queries(polls, 0), deadline).catch()? {
+            // A Kafka client cannot choose another node, so at the limit of long polls it polls instead.
+            Err(Refused::Overloaded(_)) => {
+                let again_at = cx.now()? + POLL_PAUSE;
+                cx.sleep_until(again_at.min(deadline))?;
+            }
+            waited => waited?,
+        }
+
         Ok(Next::again_if(cx.now()? < deadline))
     })
 }
@@ -210,3 +218,5 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const BATCH_OVERHEAD: usize = 61;
 /// An estimate of the bytes by which a record exceeds its event's payload and meta: keys, ids and lengths.
 const RECORD_OVERHEAD: usize = 512;
+/// The time between the reads of a fetch that has no long poll.
+const POLL_PAUSE: Duration = Duration::from_millis(250);
