@@ -3,7 +3,7 @@
 //! The broker's calls may overtake each other, so a connection has one lane for each partition, with one
 //! call in flight. The batches that queue meanwhile share the next call.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Instant;
@@ -30,6 +30,7 @@ use crate::wire::Head;
 pub(crate) struct Lanes {
     session: Rc<Session>,
     queues: RefCell<BTreeMap<TopicPartition, VecDeque<(ProducedBatch, Waiter)>>>,
+    has_logged_refusal: Cell<bool>,
 }
 
 /// The request that a batch came in.
@@ -47,7 +48,7 @@ type Outcome = Result<Option<u64>, Failure>;
 
 impl Lanes {
     pub(crate) fn new(session: Rc<Session>) -> Rc<Self> {
-        Rc::new(Self { session, queues: RefCell::default() })
+        Rc::new(Self { session, queues: RefCell::default(), has_logged_refusal: Cell::new(false) })
     }
 
     /// Verifies and queues the batches of a request. Returns its future answer.
@@ -63,6 +64,12 @@ impl Lanes {
             for data in topic.partition_data {
                 let records = data.records.unwrap_or_default();
                 let verified = verify(request.acks, records.clone(), lease).await?;
+                // librdkafka does not show the reason to its user.
+                if let Some(why) = message(&verified)
+                    && !self.has_logged_refusal.replace(true)
+                {
+                    tracing::warn!(peer = %self.session.peer, why = why.as_str(), "refused a Kafka batch");
+                }
                 let pending = verified.map(|batch| {
                     let ((outcome, pending), records) = (oneshot::channel(), batch.batch.records.len());
                     let (transactional_id, _lease) = (request.transactional_id.clone(), Rc::clone(lease));

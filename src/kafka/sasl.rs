@@ -201,7 +201,8 @@ fn refused(why: &str) -> Close {
 const MECHANISMS: [Mechanism; 3] =
     [("PLAIN", None), ("SCRAM-SHA-256", Some(ScramHash::Sha256)), ("SCRAM-SHA-512", Some(ScramHash::Sha512))];
 const MESSAGE_BYTES_MAX: usize = 12 << 10;
-const MALFORMED: &str = "the SASL message is malformed, or lacks a user name or a password";
+const MALFORMED: &str = "the SASL message is malformed, or its user name or password is missing or has a control \
+    character, such as a final newline";
 const OUT_OF_TURN: &str = "a connection authenticates once, beginning with SaslHandshake";
 const WRONG_PROOF: &str = "wrong user name or password: give a token's id and the token, or an identity and its \
     newest token; with librdkafka before 2.6.1, use PLAIN";
