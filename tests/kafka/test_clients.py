@@ -34,9 +34,17 @@ class Records(KafkaCase):
         event = self.node.api.get(f"{self.events}/k")
         self.assertEqual((event["payload"], event["meta"]["colour"]), ("from Kafka", "red"))
 
+    def test_outputs_with_the_headers_of_a_native_event_are_no_duplicates(self):
+        self.node.api.post(self.events, {"id": "h", "payload": "input"}, 201)
+        [record], producer = self.take(1), self.producer()
+        self.assertEqual(dict(record.headers())["chronon-event-id"], b"h")
+        for value in (b"a", b"b"):
+            self.send(producer, value, headers=record.headers())
+        self.assertEqual(self.values(3), [b"input", b"a", b"b"])
+
     def test_a_scheduled_record_comes_when_due_unless_cancelled(self):
         producer, began = self.producer(), time.time()
-        self.send(producer, b"cancelled", headers={"chronon-id": "c", "chronon-delay-ms": "2000"})
+        self.send(producer, b"cancelled", headers={"chronon-id": "c\n", "chronon-delay-ms": "2000"})
         self.node.api.delete(f"{self.events}/c")
         self.send(producer, b"later", headers={"chronon-delay-ms": "2000"})
         self.send(producer, b"now")
@@ -44,6 +52,7 @@ class Records(KafkaCase):
         self.assertGreaterEqual(time.time(), began + 2)
         with self.refused("INVALID_RECORD"):
             self.send(producer, headers={"chronon-delay-ms": "soon"})
+        self.assertIn("must be a whole decimal number", self.node.log.read_text())
 
     def test_one_client_resumes_the_group_of_the_other(self):
         producer = kafka.KafkaProducer(bootstrap_servers=self.servers)

@@ -93,8 +93,10 @@ impl LogSettings {
         let limit = |key| next.given(key).parse::<u64>().ok().filter(|_| next.has_policy("delete"));
         let (age, bytes) = (limit(AGE).map(|ms| Nanos::from_millis(1).times(ms)), limit(BYTES));
         (next.config.retain_age, next.config.retain_bytes) = (age, bytes);
-        if next.is_compacted() {
-            // Otherwise native consumers would remove the last value of a key.
+        let sets_retention =
+            changes.iter().any(|(key, value)| value.is_some() && (key == AGE || key == BYTES));
+        if next.is_compacted() || sets_retention {
+            // Otherwise native consumers would remove records that these settings keep.
             next.config.kept_max = LOG_KEPT_MAX;
         }
         Ok(next)
@@ -117,6 +119,12 @@ impl LogSettings {
     /// Returns the value in force. `chronon topic alter` may have changed the retention.
     fn get(&self, key: &str) -> String {
         let limit = match key {
+            // The configuration holds at most 584 years.
+            AGE if self.config.retain_age == Some(Nanos::from_nanos(u64::MAX))
+                && self.stored.contains_key(AGE) =>
+            {
+                Some(self.number(AGE))
+            }
             AGE => self.config.retain_age.map(|age| age.as_nanos() / 1_000_000),
             BYTES => self.config.retain_bytes,
             _ => return self.given(key).to_owned(),
@@ -235,6 +243,17 @@ mod tests {
         );
         assert_eq!(both.changed(&[], true).unwrap().config.retain_age, Some(WEEK));
         assert!(set(&short, AGE, "1h").is_err() && set(&short, "retention", "1").is_err());
+    }
+
+    #[test]
+    fn a_retention_setting_turns_a_native_topic_into_a_log() {
+        let native = LogSettings { config: TopicConfig::default(), stored: BTreeMap::new() };
+        for (key, value) in [(AGE, "-1"), (BYTES, "1000")] {
+            let log = set(&set(&native, key, value).unwrap(), "segment.ms", "5").unwrap();
+            assert_eq!((log.config.kept_max, log.config.retain_age), (LOG_KEPT_MAX, None));
+        }
+        let longest = i64::MAX.to_string();
+        assert_eq!(set(&native, AGE, &longest).unwrap().get(AGE), longest);
     }
 
     #[test]

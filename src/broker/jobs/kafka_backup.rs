@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronon_core::coordinator::MemberRef;
-use chronon_core::events::{EventStatus, LOG_KEPT_MAX, LogCommand, NewEvent, PlacedEvent, RestoredEvent};
+use chronon_core::events::{
+    EventStatus, LOG_KEPT_MAX, LogCommand, NewEvent, PlacedEvent, RECORD_META_KEY, RestoredEvent,
+};
 
 use crate::access::Viewer;
 use crate::api::{
@@ -80,10 +82,13 @@ pub(super) fn placed(
 ) -> PlacedEvent {
     // A second attempt under a shared id would come too late for the offset.
     restored.event.allow_duplicate |= seq.is_some();
+    let is_native = restored.event.meta.iter().all(|(key, _)| key != RECORD_META_KEY);
     let (timestamp, is_named) = records::with_record(&restored.event, 0, |record| {
         (
             record.timestamp,
-            record.has_id() || !restored.event.name.message_id.starts_with(records::UNNAMED_PREFIX),
+            is_native
+                || record.has_id()
+                || !restored.event.name.message_id.starts_with(records::UNNAMED_PREFIX),
         )
     });
     PlacedEvent { seq: seq.unwrap_or(0), timestamp, is_named, restored, statuses }

@@ -45,8 +45,10 @@ pub(crate) fn with_record<T>(event: &NewEvent, due_ms: i64, read: impl FnOnce(&R
         let value = Some(payload).filter(|payload| record.value.is_some() || !payload.is_empty());
         return read(&scheduled_view(Record { value, ..record }, due_ms, &mut buffer));
     }
-    let meta = event.meta.iter().filter(|(name, _)| !name.starts_with('\0') && !is_own(name.as_bytes()));
-    let pairs = meta.map(|(name, value)| (name.as_str(), value)).chain([(ID_HEADER, &event.name.message_id)]);
+    let is_hidden = |name: &str| name.starts_with('\0') || is_own(name.as_bytes()) || name == EVENT_ID_HEADER;
+    let meta = event.meta.iter().filter(|(name, _)| !is_hidden(name));
+    let pairs =
+        meta.map(|(name, value)| (name.as_str(), value)).chain([(EVENT_ID_HEADER, &event.name.message_id)]);
     let headers: Vec<_> = pairs.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
     let key = [&event.ordering_key, &event.name.partition_key].into_iter().find(|key| !key.is_empty());
     let headers = Headers::encode(&headers, &mut buffer);
@@ -126,5 +128,8 @@ fn is_own(name: &[u8]) -> bool {
 
 /// The meta key with the exact key, headers and nulls of a record, as JSON with base64 strings.
 pub const RECORD_DETAILS_KEY: &str = "chronon-record";
+/// The header with a native event's message id. Applications copy headers to their outputs, which
+/// [`ID_HEADER`] would turn into duplicates.
+const EVENT_ID_HEADER: &str = "chronon-event-id";
 /// Leaves room within `META_BYTES_MAX` for the pairs that the broker adds.
 const PLAIN_BYTES_MAX: usize = 60 << 10;

@@ -99,20 +99,34 @@ fn mark_of(index: u32, record: &Record<'_>) -> Result<Option<MarkedRecord>, &'st
     let mut values = [None; 3];
     for (name, value) in record.headers.iter() {
         if let Some(at) = [DUE_HEADER, DELAY_HEADER, ID_HEADER].iter().position(|own| is_header(name, own)) {
-            values[at] = Some(value.and_then(|value| str::from_utf8(value).ok()).unwrap_or_default());
+            values[at] = Some(value.and_then(|value| str::from_utf8(value).ok()).unwrap_or_default().trim());
+        } else if is_misspelled(name) {
+            return Err(
+                "a header's name is almost chronon-delay-ms, chronon-deliver-at or chronon-id; correct it",
+            );
         }
     }
-    let number = |text: &str| text.trim().parse::<i64>().ok().filter(|ms| (0..=MS_MAX).contains(ms));
+    let number = |text: &str| text.parse::<i64>().ok().filter(|ms| (0..=MS_MAX).contains(ms));
     let due = match values {
-        [Some(_), Some(_), _] => return Err("give chronon-deliver-at or chronon-delay-ms, not both"),
+        [Some(_), Some(_), _] => {
+            return Err(
+                "give chronon-deliver-at or chronon-delay-ms, not both; a consumed record may have the first",
+            );
+        }
         [Some(text), None, _] => {
             let at = number(text)
                 .ok_or("chronon-deliver-at must be decimal milliseconds since 1970, before the year 2500")?;
             if LIKE_SECONDS.contains(&at) {
                 return Err("chronon-deliver-at looks like seconds; give milliseconds since 1970");
             }
+            if LIKE_DELAY.contains(&at) {
+                return Err("chronon-deliver-at looks like a delay; use chronon-delay-ms for that");
+            }
             // Backups cannot hold the time 0.
             Some(Due::At(at.max(1)))
+        }
+        [None, Some(text), _] if number(text).is_some_and(|ms| ms >= LIKE_TIME) => {
+            return Err("chronon-delay-ms looks like a time; use chronon-deliver-at for that");
         }
         [None, Some(text), _] => Some(Due::In(
             number(text)
@@ -125,6 +139,14 @@ fn mark_of(index: u32, record: &Record<'_>) -> Result<Option<MarkedRecord>, &'st
         return Err("chronon-id must be 1 to 128 bytes of UTF-8");
     }
     Ok((values != [None; 3]).then(|| MarkedRecord { index, due, message_id: values[2].map(str::to_owned) }))
+}
+
+/// Returns true for a name such as `chronon_delay` or `chronon-id: 7`, which must not be ignored.
+fn is_misspelled(name: &[u8]) -> bool {
+    let name = name.iter().take_while(|byte| !b":=".contains(byte));
+    let letters = name.filter(|byte| byte.is_ascii_alphanumeric()).map(u8::to_ascii_lowercase);
+    let starts_with = |start: &str| letters.clone().take(start.len()).eq(start.bytes());
+    starts_with("chronondelay") || starts_with("chronondeliverat") || letters.eq("chrononid".bytes())
 }
 
 /// Compares a name with one of Chronon's. Another case must not deliver a record early.
@@ -144,3 +166,7 @@ const DETAILS_BYTES_MAX: usize = 512 << 10;
 const MS_MAX: i64 = 16_725_225_600_000;
 /// The years 2001 to 2286 in seconds, which as milliseconds would all be in 1970.
 const LIKE_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
+/// A second to 11 days. Smaller times are a way to say "now".
+const LIKE_DELAY: std::ops::Range<i64> = 1000..LIKE_SECONDS.start;
+/// The year 2001, or as a delay, 31 years.
+const LIKE_TIME: i64 = 1_000_000_000_000;

@@ -115,6 +115,16 @@ fn scheduling_headers_are_read_as_people_type_them() {
     assert_eq!(due(&[("Chronon-Delay-Ms", " 50\r\n")]), Ok(Some(Due::In(50))));
     assert!(due(&[(DUE_HEADER, "1798000000")]).unwrap_err().contains("looks like seconds"));
     assert!(due(&[(DUE_HEADER, "1"), (DELAY_HEADER, "1")]).unwrap_err().contains("not both"));
+    assert!(due(&[(DUE_HEADER, "60000")]).unwrap_err().contains("looks like a delay"));
+    assert!(due(&[(DELAY_HEADER, "1798000000000")]).unwrap_err().contains("looks like a time"));
+    for name in
+        ["chronon_delay_ms", "chronon-delay", " chronon-delay-ms", "chrononDeliverAt", "chronon-id: 7"]
+    {
+        assert!(due(&[(name, "5")]).unwrap_err().contains("is almost"), "{name}");
+    }
+    for name in ["chronon-event-id", "chronon-identity", "chronon-delivery", "delay-ms"] {
+        assert_eq!(due(&[(name, "x"), (DELAY_HEADER, "5")]), Ok(Some(Due::In(5))), "{name}");
+    }
     for bad in ["", "-1", "1.5", "5s", "99999999999999999999"] {
         assert!(due(&[(DELAY_HEADER, bad)]).unwrap_err().contains("whole decimal number"), "{bad}");
     }
