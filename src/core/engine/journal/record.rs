@@ -29,14 +29,14 @@ pub enum Record {
     },
 }
 
-impl Record {    pub(in crate::engine) fn group(&self) -> GroupId {
+impl Record {
+    pub(in crate::engine) fn group(&self) -> GroupId {
         match self {
             Self::Entry(entry) => entry.header().group(),
             Self::FaultyEntry(header) => header.group(),
             Self::Truncation { group, .. } | Self::HardState { group, .. } => *group,
         }
     }
-
 
     pub(in crate::engine) fn kind(&self) -> RecordKind {
         match self {
