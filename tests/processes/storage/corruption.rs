@@ -33,12 +33,20 @@ fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
+/// Returns the positions of `text` in a segment. It skips the zeros at the end, because searching
+/// them in a debug build can take longer than the test's timeouts.
+fn positions(segment: &[u8], text: &[u8]) -> Vec<usize> {
+    const ZEROS: [u8; 4096] = [0; 4096];
+    let blocks = segment.chunks(ZEROS.len()).rposition(|block| block != ZEROS).map_or(0, |last| last + 1);
+    let windows = segment.windows(text.len()).take(blocks * ZEROS.len());
+    windows.enumerate().filter(|(_, window)| *window == text).map(|(at, _)| at).collect()
+}
+
 /// Flips a bit in each occurrence of `text` in the journal under `path`. Returns their number.
 fn corrupt(path: &Path, text: &[u8]) -> usize {
     let mut places = 0;
     for (file, mut bytes) in contents(&path.join("journal")) {
-        let found: Vec<usize> =
-            bytes.windows(text.len()).enumerate().filter(|(_, w)| *w == text).map(|(at, _)| at).collect();
+        let found = positions(&bytes, text);
         for at in &found {
             bytes[*at] ^= 1;
         }
@@ -64,7 +72,7 @@ fn a_corrupt_entry_is_reported_and_repaired_from_a_peer() {
     let start = Instant::now();
     let holds = |text: &str| {
         let files = contents(&path.join("journal"));
-        files.values().any(|bytes| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
+        files.values().any(|bytes| !positions(bytes, text.as_bytes()).is_empty())
     };
     while !holds("and-after-that") {
         assert!(start.elapsed() < Duration::from_secs(10), "a backup does not get the entry");
