@@ -462,7 +462,12 @@ impl Subscriptions {
     fn on_settled(&mut self, shared: &mut Shared, subscription: Option<CallId>, ended: Ended<CallId>) {
         let Ended { ticket: call, membership, settlements, result } = ended;
         self.settling -= settlements.len().max(1);
-        if result.as_ref().is_ok_and(|applied| applied.results.iter().any(|of| *of != Settled::Done)) {
+        let is_stale = match &result {
+            Ok(applied) => applied.results.iter().any(|settled| *settled != Settled::Done),
+            // The consumer still works on the deliveries of an earlier stream, whose member has left.
+            Err(error) => matches!(error, Refused::NotAMember),
+        };
+        if is_stale {
             self.note_stale_settlement(shared.now(), &membership);
         }
         let subscription = subscription.and_then(|subscription| self.open.get_mut(&subscription));
