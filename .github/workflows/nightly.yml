@@ -144,8 +144,10 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/rust
-      - name: Check that the simulator finds every mutant
-        run: cargo run --release --locked -p chronon-sim -- mutants --for 30m
+      - name: Check that the simulator finds every mutant outside sim/mutants/everyday
+        run: >-
+          find sim/mutants -name '*.toml' ! -path '*/everyday/*' -exec basename -s .toml {} +
+          | xargs cargo run --release --locked -p chronon-sim -- mutants --for 30m
 
   exhausted-mutants:
     runs-on: ubuntu-latest

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use chronon_broker::api::{CallId, Item, Publish, Request, Response, WhenFull, event_bytes};
+use chronon_broker::api::{CallId, Claimed, Item, Publish, Request, Response, WhenFull, event_bytes};
 use chronon_broker::config::Config;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
 use chronon_broker::{Broker, NoEventGroups};
@@ -151,7 +151,7 @@ impl Host {
         }
         match effect {
             Effect::Item { call, item: Item::Deliveries(deliveries), bytes }
-            | Effect::Respond { call, result: Ok(Response::Claim(deliveries)), bytes } => {
+            | Effect::Respond { call, result: Ok(Response::Claim(Claimed { deliveries, .. })), bytes } => {
                 let payloads: usize = deliveries.iter().map(|of| of.event.payload.as_slice().len()).sum();
                 findings.check("BuffersBounded", payloads <= *bytes, || {
                     format!(

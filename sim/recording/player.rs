@@ -162,7 +162,7 @@ impl<'a, A: ChrApplication> Player<'a, A> {
             Record::NodeCreated { config, entropy } if machine == Machine::Node && self.node.is_none() => {
                 let node =
                     Node::with_marks(*config, self.application.clone(), entropy, MarkCounts::default());
-                self.node = Some(node.guarded(GUARD));
+                self.node = Some(node.guarded(GUARD).trusting_founders(true));
             }
             Record::BrokerCreated { config, entropy }
                 if machine == Machine::Broker && self.broker.is_none() =>

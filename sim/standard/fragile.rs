@@ -19,14 +19,14 @@ pub(super) const KIND: &str = "fragile";
 /// The queue from which workers claim its side effects.
 pub(super) const QUEUE: &str = "glazier";
 /// The latest schema that it supports.
-pub(super) const SCHEMA: Schema = Schema(2);
+pub(super) const SCHEMA: Schema = Schema(3);
 
 /// The state of the `fragile` test application: a weighted count of events.
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Fragile {
     pub(super) count: u64,
-    /// The amount that each event adds, from schema 2 on.
+    /// The amount that each event adds, once a schema is activated.
     weight: Option<u64>,
     pub(super) alarm: Option<Timestamp>,
 }
@@ -93,7 +93,7 @@ fn emit(target: &str, ctx: &mut ApplyContext<'_>) {
     ctx.emit(SideEffect::new(target.to_owned(), Blob::default(), retry).expect("it is short"));
 }
 
-/// Checks that the state was migrated exactly once under schema 2, and not at all under schema 1.
+/// Checks that the state was migrated exactly once under a later schema, and not at all under schema 1.
 pub(super) fn judge(answer: &[u8]) -> Result<(), String> {
     let (_, weight, schema): (u64, Option<u64>, Schema) = codec::decode(answer).map_err(|error| {
         format!("expected a valid reply from the fragile application, but it does not decode: {error}")
@@ -102,7 +102,7 @@ pub(super) fn judge(answer: &[u8]) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "expected the test application to migrate its state once under schema 2 and none before, but \
+        "expected the test application to migrate its state once at the activation and none before, but \
          its `weight` field is {weight:?} under schema {schema}"
     ))
 }

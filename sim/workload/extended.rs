@@ -1,5 +1,6 @@
 //! Converts event commands between their schema 1 and schema 2 forms.
 
+use chronon_core::events::internal::Declaration;
 use chronon_core::events::{
     Disposition, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, InheritedGroup,
     PastEnd, Published,
@@ -118,7 +119,8 @@ pub(super) fn base_command(command: ExtendedCommand) -> Option<EventsCommand> {
         ExtendedCommand::Reschedule { topic, event, due, .. } => {
             EventsCommand::Reschedule { topic, event, due }
         }
-        ExtendedCommand::Recur { topic, schedule, rule, event, .. } => {
+        ExtendedCommand::Recur { topic, schedule, rule, event, .. }
+        | ExtendedCommand::Declare(Declaration { topic, schedule, rule, event, .. }) => {
             EventsCommand::Recur { topic, schedule, rule, event }
         }
         ExtendedCommand::Restore { topic, events } => {

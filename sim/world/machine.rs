@@ -309,6 +309,8 @@ impl<A: ChrApplication> Process<A> {
     pub(super) fn new(config: &Setup, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
         let node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
         let mut node = node.guarded(GUARD).with_flush_gap_min(Nanos::from_nanos(config.flush_gap_ns));
+        // A run that starts on an old build stands for a cluster that this build did not found.
+        node = node.trusting_founders(config.protocol > ProtocolVersion::V1);
         if let Some(entries) = config.snapshot_threshold {
             node = node.with_snapshot_threshold(entries);
         }

@@ -190,6 +190,8 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
             RedriveMatching(request) => jobs::redrive(cx, call, request),
 
             SetSchedule(request) => schedules::set(cx, request),
+            UpdateSchedule(request) => schedules::update(cx, request),
+            GetSchedule(request) => schedules::get(cx, request),
             ListSchedules(request) => schedules::list(cx, request),
             PauseSchedule(request) => schedules::pause(cx, request),
             DeleteSchedule(request) => schedules::delete(cx, request),

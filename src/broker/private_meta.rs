@@ -65,8 +65,9 @@ pub(crate) fn hide_in_response(response: &mut Response) {
             page.rows.iter_mut().for_each(|row| hide(&mut row.event))
         }
         Response::ListEvents(page) => page.rows.iter_mut().for_each(|row| hide(&mut row.event.event)),
-        Response::Claim(all) | Response::ClaimTopics(all) => {
-            all.iter_mut().for_each(|one| hide(&mut one.event))
+        Response::GetSchedule((_, template)) => hide(template),
+        Response::Claim(claimed) | Response::ClaimTopics(claimed) => {
+            claimed.deliveries.iter_mut().for_each(|one| hide(&mut one.event))
         }
         Response::ListDead(page) => page.rows.iter_mut().for_each(|row| hide(&mut row.event.event)),
         Response::GetDead(letter) => hide(&mut letter.event.event),

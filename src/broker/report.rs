@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronon_core::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::events::{PartitionView, Published};
+use chronon_core::kernel::Schema;
 use chronon_core::placement::PlacementCommand;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 use chronon_status::EndpointReport;
@@ -42,8 +43,8 @@ pub enum Report {
     Survey(Vec<GroupSurvey>),
     /// A partition had an older configuration than the catalog, and now has this revision.
     PartitionReconciled { topic: String, group: GroupId, revision: u64 },
-    /// Schema 2 was activated.
-    SchemaActivated { group: GroupId, op: Op },
+    /// A schema was activated.
+    SchemaActivated { group: GroupId, op: Op, schema: Schema },
     /// The balancer has transferred the leadership of a group.
     LeaderMoved { group: GroupId, to: NodeId },
     /// The placement controller has changed the map.
@@ -135,6 +136,14 @@ pub enum CompactionReason {
 pub enum ScheduleNotice {
     /// The partition refused `count` occurrences, which will not fire.
     OccurrencesRefused { count: usize, why: String },
+    /// The catch-up policy has left out occurrences that the cluster missed.
+    Missed(Skipped),
+    /// The schedule was paused or deleted before it had caught up with these occurrences.
+    Abandoned(Skipped),
+    /// A restore could not tell or use the time of the next occurrence.
+    RestoredFromNow,
+    /// The schedule cannot be planned, so its occurrences are late.
+    Stalled(Refused),
     /// A plan that no longer matched the rule was replaced.
     PlanReplaced,
     /// Such a plan could not be replaced.
@@ -143,4 +152,16 @@ pub enum ScheduleNotice {
     RuleUnreadable(String),
     /// A client declared the stored rule again, which would be refused for a new schedule.
     RuleKept(String),
+}
+
+/// Consecutive occurrences of a schedule that will not fire.
+#[derive(Clone, Debug, Eq, PartialEq, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Skipped {
+    pub count: u64,
+    /// True if there were too many to count.
+    pub has_more: bool,
+    /// The first of their instants and the end of their period, as a backfill takes them.
+    pub from: String,
+    pub to: String,
 }

@@ -211,7 +211,9 @@ impl<A: ChrApplication> Runtime<A> {
             Clients::new(identity, config.clients_max, config.nodes.tls().cloned(), status.rights().clone());
         Ok(Self {
             track: Track::of_node(status.recording(), &config.node, entropy),
-            node: Node::with_marks(config.node, application, entropy, metrics.marks.clone()).guarded(GUARD),
+            node: Node::with_marks(config.node, application, entropy, metrics.marks.clone())
+                .guarded(GUARD)
+                .trusting_founders(true),
             disk,
             poll,
             peer_listener,

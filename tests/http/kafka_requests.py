@@ -33,6 +33,14 @@ def join(node, group, topic, client_id):
     assert answer.startswith(SUCCESS), answer
 
 
+def producer_id(node, transactional_id=None):
+    """Returns the id of a new producer (InitProducerId, version 0)."""
+    name = text(transactional_id) if transactional_id else struct.pack(">h", -1)
+    _, error, issued, _ = struct.unpack(">ihqh", call(node, (22, 0), name + struct.pack(">i", 9000)))
+    assert error == 0, error
+    return issued
+
+
 def call(node, key_and_version, body, client_id="test"):
     address = ("127.0.0.1", int(node.address("kafka").split(":")[1]))
     with (

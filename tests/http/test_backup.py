@@ -4,6 +4,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import kafka_requests
 from nodes import Node, Receiver, chronon, until
 
 
@@ -33,6 +34,15 @@ class Backup(unittest.TestCase):
         for topic in "ab":
             self.assertEqual(target.api.get(f"/v1/topics/{topic}/events/e299")["payload"], "x" * 4000)
             self.assertEqual(target.api.get(f"/v1/topics/{topic}")["settings"]["paused"], topic == "b")
+
+    def test_a_restored_cluster_issues_no_producer_id_again(self):
+        source, target = (Node(self.addCleanup, *kafka_requests.FLAGS) for _ in range(2))
+        kafka_requests.create_log(source, "t")
+        backup = source.api.exchange("GET", "/v1/backup").body
+        old = [kafka_requests.producer_id(source, name) for name in (None, "billing")]
+        target.api.post("/v1/restore", backup)
+        new = [kafka_requests.producer_id(target, name) for name in (None, "billing")]
+        self.assertLess(max(old), min(new))
 
     def test_an_event_that_was_delivered_by_a_fast_clock_is_not_delivered_again(self):
         source, target = Node(self.addCleanup).api, Node(self.addCleanup).api

@@ -52,8 +52,11 @@ class Node:
 
 
 @contextlib.contextmanager
-def cluster(binary, count, *flags):
-    """Yields a list of ready nodes with the HTTP API. They do not create topics on first use."""
+def cluster(binary, count, *flags, absent=0):
+    """Yields a list of ready nodes with the HTTP API. They do not create topics on first use.
+
+    The last `absent` voters never start.
+    """
     with contextlib.ExitStack() as stack:
         folder, ports, nodes = stack.enter_context(tempfile.TemporaryDirectory()), free_ports(count), []
         peers = ",".join(f"{id}=127.0.0.1:{own['peers-listen']}" for id, own in ports.items())
@@ -61,7 +64,7 @@ def cluster(binary, count, *flags):
         for identity in identities.values():
             command = [binary, "format", *identity, f"--voters={','.join(ports)}"]
             subprocess.run(command, env=ENVIRONMENT, stdout=subprocess.DEVNULL, check=True)
-        for id, identity in identities.items():
+        for id, identity in list(identities.items())[: count - absent]:
             command = [binary, "serve", *identity, f"--peers={peers}", "--http-api", *flags]
             nodes.append(Node(command, ports[id], Path(folder, f"{id}.log")))
             stack.callback(nodes[-1].kill)

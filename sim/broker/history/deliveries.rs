@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronon_broker::api::{Delivered, Membership, Refused, Request, Response, Settle};
+use chronon_broker::api::{Claimed, Delivered, Membership, Refused, Request, Response, Settle};
 use chronon_core::events::{Disposition, Settled};
 use chronon_core::types::Op;
 
@@ -40,7 +40,7 @@ impl Deliveries {
         journeys: &mut Journeys,
     ) {
         match (request, result) {
-            (Request::Claim(claim), Ok(Response::Claim(claimed))) => {
+            (Request::Claim(claim), Ok(Response::Claim(Claimed { deliveries: claimed, .. }))) => {
                 let (count, most) = (claimed.len(), claim.count as usize);
                 findings.check("WindowHolds", count <= most, || {
                     format!("expected at most {most} deliveries for a claim, but got {count}")

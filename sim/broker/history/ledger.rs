@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use chronon_broker::api::{Backfill, Item, Receipt, Refused, Request, Response, StoredEvent};
+use chronon_broker::api::{Backfill, Claimed, Item, Receipt, Refused, Request, Response, StoredEvent};
 use chronon_core::events::{Disposition, Due, EventStatus, NewEvent, Published, Rule, Settled};
 
 use super::super::names::{HOUR_MS, NEVER_MS};
@@ -140,7 +140,7 @@ impl Topic {
 
     fn apply_to_deliveries(&mut self, request: &Request, response: &Response, call: &mut Call<'_>) {
         match (request, response) {
-            (_, Response::Claim(claimed)) => {
+            (_, Response::Claim(Claimed { deliveries: claimed, .. })) => {
                 for of in claimed {
                     let id = call.id(&of.event);
                     let before = self.statuses.insert(id.clone(), EventStatus::Open);

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronon_core::codec;
+use chronon_core::events::internal::CONTINUITY_SCHEMA;
+use chronon_core::kernel::Schema;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op};
 
 use super::findings::Findings;
@@ -13,6 +16,8 @@ pub(super) struct LogTimes {
     ends: BTreeMap<GroupId, (Op, i64)>,
     /// The groups of events that have not activated schema 2.
     inactive: BTreeSet<GroupId>,
+    /// The groups that have activated schema 3.
+    continuous: BTreeSet<GroupId>,
 }
 
 impl LogTimes {
@@ -20,6 +25,7 @@ impl LogTimes {
         Self {
             ends: groups.iter().map(|group| (*group, (Op::GENESIS, 0))).collect(),
             inactive: groups.iter().copied().filter(|group| *group != catalog).collect(),
+            continuous: BTreeSet::new(),
         }
     }
 
@@ -31,6 +37,9 @@ impl LogTimes {
             *end = (entry.op(), (entry.header().timestamp().as_nanos() / MILLISECOND) as i64);
             if entry.header().kind() == EntryKind::Activation {
                 self.inactive.remove(&group);
+                if codec::decode::<Schema>(entry.payload()).is_ok_and(|schema| schema >= CONTINUITY_SCHEMA) {
+                    self.continuous.insert(group);
+                }
             }
         }
     }
@@ -38,6 +47,10 @@ impl LogTimes {
     /// Returns true if all groups but the catalog have schema 2.
     pub(super) fn are_partitions_activated(&self) -> bool {
         self.inactive.is_empty()
+    }
+
+    pub(super) fn have_all_schema_3(&self) -> bool {
+        self.continuous.len() == self.ends.len()
     }
 
     pub(super) fn ms(&self, group: GroupId) -> i64 {

@@ -132,6 +132,11 @@ impl History {
         self.logs.are_partitions_activated()
     }
 
+    /// Returns true if every group promises that the edit of a schedule loses no occurrence.
+    pub(super) fn has_lossless_edits(&self) -> bool {
+        self.logs.have_all_schema_3()
+    }
+
     /// Returns the events whose fate only a query can tell.
     pub(super) fn undecided(&self) -> Vec<EventName> {
         self.orders.undecided()

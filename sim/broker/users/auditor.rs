@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_broker::api::{
-    Backfill, Claim, ClusterStatus, CreateGroup, DeleteGroup, DeleteSchedule, Delivered, DescribeEvents,
-    GetDead, GetScheduled, GroupRequest, LetterId, ListDead, ListEvents, ListSchedules, Publish,
-    PublishBatch, RedriveMatching, Refused, Request, Resolution, ResolveDead, Response, SeekGroup,
+    Backfill, Claim, Claimed, ClusterStatus, CreateGroup, DeleteGroup, DeleteSchedule, Delivered,
+    DescribeEvents, GetDead, GetScheduled, GroupRequest, LetterId, ListDead, ListEvents, ListSchedules,
+    Publish, PublishBatch, RedriveMatching, Refused, Request, Resolution, ResolveDead, Response, SeekGroup,
     SetSchedule, Settle, TransferLeader, TriggerSchedule, WhenFull,
 };
 use chronon_core::events::{Disposition, EventStatus, Settled, Settlement, Start};
@@ -98,7 +98,7 @@ impl Auditor {
         turn: &mut Turn<'_>,
     ) -> Option<Vec<Request>> {
         Some(match (request, response) {
-            (request, Response::Claim(claimed)) => {
+            (request, Response::Claim(Claimed { deliveries: claimed, .. })) => {
                 let mut calls: Vec<_> = claimed.iter().map(|of| self.settle(of, turn.draw)).collect();
                 if calls.is_empty() {
                     return None;

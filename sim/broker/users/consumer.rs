@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::{Claim, Delivered, GroupRequest, Refused, Response, Settle, Subscribe, WatchEvent};
+use chronon_broker::api::{
+    Claim, Claimed, Delivered, GroupRequest, Refused, Response, Settle, Subscribe, WatchEvent,
+};
 use chronon_core::events::{Disposition, Settlement};
 
 use super::super::names::{self, FILTERED, ORDERS, SHARED, SLOW, WORKERS};
@@ -116,7 +118,7 @@ impl Consumer {
             (_, Err(_)) => 300 * MILLISECOND,
         };
         self.calls_at = Some(turn.in_about(pause_ns));
-        if let Ok(Response::Claim(deliveries)) = result {
+        if let Ok(Response::Claim(Claimed { deliveries, .. })) = result {
             self.take(deliveries, turn);
         }
     }

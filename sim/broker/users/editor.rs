@@ -1,10 +1,10 @@
-//! A user who cancels, reschedules, replaces, describes and watches published events, and who pauses
-//! and backfills schedules. It changes each id at most once, and repeats a change until it gets
+//! A user who cancels, reschedules, replaces, describes and watches published events, and who edits,
+//! pauses and backfills schedules. It changes each id at most once, and repeats a change until it gets
 //! a definite answer.
 
 use chronon_broker::api::{
     Backfill, CancelEvents, DescribeEvents, PauseSchedule, Publish, Refused, ReplaceEvent, Request,
-    RescheduleEvents, Response, WatchEvent, WhenFull,
+    RescheduleEvents, Response, UpdateSchedule, WatchEvent, WhenFull,
 };
 use chronon_core::events::{Due, EventName, NewEvent, Published};
 
@@ -21,6 +21,8 @@ pub(super) struct Editor {
     planned: Vec<(WorldTime, Request)>,
     /// The time at which it next asks for the fates that it does not know.
     inquires_at: WorldTime,
+    /// The time of its next edit of the first schedule, if it makes any.
+    updates_at: Option<WorldTime>,
 }
 
 impl Editor {
@@ -38,13 +40,26 @@ impl Editor {
                 PauseSchedule { topic: TICKS.to_owned(), name: names::schedule(1), pauses: true }.into(),
             ));
         }
-        Self { is_active: setup.edits, planned, inquires_at: WorldTime::ZERO }
+        let updates_at = (setup.edits && !setup.schedules.is_empty()).then_some(WorldTime::ZERO);
+        Self { is_active: setup.edits, planned, inquires_at: WorldTime::ZERO, updates_at }
     }
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
         let now = turn.now;
         for (_, request) in self.planned.extract_if(.., |(at, _)| *at <= now) {
             turn.call(Caller::Editor, request);
+        }
+        if !turn.is_healed && turn.history.has_lossless_edits() && self.updates_at.is_some_and(|at| now >= at)
+        {
+            self.updates_at = Some(turn.in_about(4 * SECOND));
+            let meta = Some(vec![("edited".to_owned(), turn.wall_ms.to_string())]);
+            let update = UpdateSchedule {
+                topic: TICKS.to_owned(),
+                name: names::schedule(0),
+                meta,
+                ..UpdateSchedule::default()
+            };
+            turn.call(Caller::Nobody, update);
         }
         if turn.is_healed && now >= self.inquires_at {
             self.inquires_at = now.after(SECOND);

@@ -6,8 +6,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_broker::api::{
-    Backup, CancelEvents, Claim, DeleteTopic, GroupRequest, Item, ListScheduled, PauseTopic, Publish,
-    Refused, Replay, Request, RescheduleEvents, Response, Restore, RestoreProgress, Settle, WhenFull,
+    Backup, CancelEvents, Claim, Claimed, DeleteTopic, GroupRequest, Item, ListScheduled, PauseTopic,
+    Publish, Refused, Replay, Request, RescheduleEvents, Response, Restore, RestoreProgress, Settle,
+    WhenFull,
 };
 use chronon_core::events::{Disposition, Due, Expires, KeptFrom, Settlement};
 
@@ -82,7 +83,7 @@ impl Keeper {
     ) {
         let is_optional = matches!(request, Request::Claim(_) | Request::Settle(_));
         let is_done = is_optional || matches!(result, Ok(_) | Err(Refused::Invalid(_)));
-        if let Ok(Response::Claim(claimed)) = result {
+        if let Ok(Response::Claim(Claimed { deliveries: claimed, .. })) = result {
             for of in claimed {
                 let term = Disposition::Term { why: "simulated failure".to_owned() };
                 let disposition = if turn.draw.coin() { Disposition::Ack } else { term };
@@ -119,7 +120,11 @@ impl Keeper {
                     Item::Record(record) => Some(*record),
                     _ => None,
                 });
-                let restore = Restore { progress: RestoreProgress::default(), records: records.collect() };
+                let restore = Restore {
+                    progress: RestoreProgress::default(),
+                    records: records.collect(),
+                    is_last: true,
+                };
                 duties.extend([delete(), restore.into()]);
                 duties.extend(self.cancelled.take().map(Request::from));
                 duties.push_back(backup());

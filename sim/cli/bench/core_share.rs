@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::codec::{decode, encode};
 use chronon_core::node::{Effect, Input, Node};
 use chronon_core::types::{NodeId, Now};
@@ -89,7 +90,7 @@ fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, Str
             let entropy = randomness.draw(Purpose::Entropy, node.get(), &[boot]).bytes32();
             let fresh = Node::with_marks(config.node(node), Standard, entropy, MarkCounts::default());
             // The world guards its nodes too: the fragile application panics on purpose.
-            nodes.insert(node, fresh.guarded(GUARD));
+            nodes.insert(node, fresh.guarded(GUARD).trusting_founders(config.protocol > ProtocolVersion::V1));
             continue;
         };
         let input = match given {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
+use chronon_core::events::internal::Declaration;
 use chronon_core::events::{
     Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
     ExtendedCommand, FateQuery, FateView, Forwarded, Holder, Published, Stored,
@@ -198,6 +199,12 @@ impl Model {
         }
         let before = match command {
             ExtendedCommand::Recur { topic, schedule, .. } => self.plans.state(topic, schedule),
+            ExtendedCommand::Declare(declaration) => {
+                let topic = self.topics.get(&declaration.topic);
+                let kept = declaration.kept.iter().filter_map(|name| Some(topic?.names.get(name)?.offset));
+                self.plans.check_declaration(declaration, answer, kept, self.now)?;
+                self.plans.state(&declaration.topic, &declaration.schedule)
+            }
             _ => None,
         };
         for base in as_base(command.clone(), answer.clone()) {
@@ -212,7 +219,8 @@ impl Model {
                 self.topics.entry(topic.clone()).or_default().fences.push(*half);
                 Ok(())
             }
-            ExtendedCommand::Recur { topic, schedule, revision, .. } => {
+            ExtendedCommand::Recur { topic, schedule, revision, .. }
+            | ExtendedCommand::Declare(Declaration { topic, schedule, revision, .. }) => {
                 if revision.is_some() && *revision != before.map(|(revision, _)| revision) {
                     let what = format!(
                         "expected a change of schedule {schedule} that requires revision {revision:?} \

@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::{EventsAnswer, EventsCommand, NewEvent, Published, RecurringView};
+use chronon_core::events::internal::Declaration;
+use chronon_core::events::{EventsAnswer, EventsCommand, ExtendedAnswer, NewEvent, Published, RecurringView};
 use chronon_core::types::Op;
 
 use super::Compared;
@@ -108,6 +109,35 @@ impl Plans {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks that a declaration loses no occurrence, and forgets the `kept` offsets, which it need
+    /// not withdraw.
+    pub(super) fn check_declaration(
+        &mut self,
+        Declaration { topic, schedule, after_ms, .. }: &Declaration,
+        answer: &ExtendedAnswer,
+        kept: impl Iterator<Item = u64>,
+        now: u64,
+    ) -> Result<(), Broken> {
+        let mut expected_ms = after_ms.unwrap_or(i64::MAX).min((now / 1_000_000) as i64);
+        let mut staying: Vec<u64> = kept.collect();
+        if let Some(known) = self.0.get_mut(&(topic.clone(), schedule.clone())) {
+            expected_ms = expected_ms.min(known.until_ms);
+            known.planned.retain(|offset, _| !staying.contains(offset));
+            staying.extend(known.planned.iter().filter(|(_, due)| **due <= now).map(|(offset, _)| offset));
+        }
+        if let ExtendedAnswer::Base(EventsAnswer::Recurs { until_ms, withdrawn, .. }) = answer
+            && *until_ms == expected_ms
+            && !withdrawn.iter().any(|offset| staying.contains(offset))
+        {
+            return Ok(());
+        }
+        let what = format!(
+            "expected the declaration of schedule {schedule} to continue after {expected_ms} ms and to keep \
+             the occurrences {staying:?}, but its answer is {answer:?}"
+        );
+        Err(Broken::new("PlannedOnce", what))
     }
 
     /// Returns a schedule's revision, and whether it is paused.

@@ -50,7 +50,11 @@ pub(super) fn check<'a>(
         // A node that has started without a quorum can still report its status, unless it has any
         // sign of access control.
         let has_recovered = shared.status.group(shared.placement.catalog).is_some() && !shared.is_placed();
-        return if first == OVERVIEW && has_recovered && !access.is_active { Ok(None) } else { Err(stale()) };
+        return if first == OVERVIEW && has_recovered && access.seems_unused() {
+            Ok(None)
+        } else {
+            Err(stale())
+        };
     }
     let caller = authenticate(shared, credential)?;
     each_need(request, |need| authorize(shared, caller, need))?;

@@ -1,7 +1,7 @@
 //! Access control: the one check that every call passes before the broker serves it.
 //!
 //! The broker judges calls by its copy of the catalog's access state, which it refreshes with
-//! linearizable reads.
+//! linearizable reads. Until the cluster's first access command, the local replica is enough.
 //!
 //! * A call is accepted only by a copy that was current less than `access_age_max` ago.
 //! * A call is refused only after a read that began after its arrival, so a new token or right works
@@ -24,7 +24,7 @@ use std::time::Duration;
 use crate::api::{CallId, ConnectionId, Credential, Refused, Request, WhenFull, event_bytes};
 use crate::io::Effect;
 use crate::scheduler::{Outcome, Owner, Waiter};
-use crate::shared::Shared;
+use crate::shared::{AccessUse, Shared};
 use crate::task::{Context, Tasks};
 use crate::topics;
 use audit::Audit;
@@ -37,8 +37,10 @@ use shares::Shares;
 /// The state of a broker's access control.
 #[derive(Clone)]
 pub(crate) struct Guard {
-    tasks: Tasks<Result<u64, Refused>>,
+    tasks: Tasks<Read>,
     is_reading: bool,
+    /// The earliest time of the next read of the local replica, or `None` while one runs.
+    check_due: Option<Duration>,
     /// The time of the next periodic read.
     read_due: Duration,
     /// The calls that arrived below this number have had their read.
@@ -59,6 +61,14 @@ pub(crate) struct Guard {
     audit: Audit,
 }
 
+/// A read that has ended.
+#[derive(Clone)]
+enum Read {
+    /// It covers the calls that arrived below this number.
+    Linearizable(Result<u64, Refused>),
+    Local(Result<(), Refused>),
+}
+
 #[derive(Clone)]
 struct Waiting {
     arrival: u64,
@@ -74,6 +84,7 @@ impl Guard {
         Self {
             tasks: Tasks::new(Owner::Guard),
             is_reading: false,
+            check_due: Some(Duration::ZERO),
             read_due: Duration::ZERO,
             read_below: 0,
             arrivals: 0,
@@ -144,7 +155,8 @@ impl Guard {
     /// Returns the open calls that have lost their right, which the broker must end.
     pub(crate) fn review(&mut self, shared: &mut Shared) -> Vec<(CallId, Refused)> {
         let (mut ended, revision) = (Vec::new(), shared.access.state.revision());
-        if !shared.access.is_active || (self.reviewed_revision == revision && shared.now() < self.review_due)
+        if shared.access.usage != AccessUse::Used
+            || (self.reviewed_revision == revision && shared.now() < self.review_due)
         {
             return ended;
         }
@@ -169,22 +181,41 @@ impl Guard {
     pub(crate) fn on_status(&mut self, shared: &mut Shared) {
         let (now, timeout) = (shared.now(), shared.config.timeouts.request);
         if let Some(catalog) = shared.status.group(shared.placement.catalog) {
-            shared.access.note_schema(now, catalog.schema);
+            shared.access.note_replica(now, catalog.schema, catalog.applied);
+        }
+        // Under placement a node may have no replica. The map then says whether the copy ages.
+        if shared.is_placed() && shared.access.is_active {
+            shared.access.usage = AccessUse::Used;
+        }
+        if shared.access.usage == AccessUse::Unchecked && self.check_due.take_if(|due| now >= *due).is_some()
+        {
+            self.tasks.spawn(shared, refresh::check_replica, Read::Local);
         }
         let late: Vec<_> = self.waiting.extract_if(.., |_, waiting| now >= waiting.since + timeout).collect();
         late.into_iter().for_each(|(call, waiting)| self.refuse(shared, call, &waiting, stale()));
-        let is_due = shared.access.is_active && now >= self.read_due;
+        let is_due = shared.access.usage == AccessUse::Used && now >= self.read_due;
         if is_due || shared.access.current_at.is_none() || !self.waiting.is_empty() {
             self.read(shared);
         }
     }
 
     pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) {
-        let Some(result) = self.tasks.resume(shared, waiter, outcome) else { return };
-        self.is_reading = false;
-        match result {
-            Ok(arrivals) => self.read_below = arrivals,
-            Err(error) => shared.report_retry("read the access rules", error),
+        let result = match self.tasks.resume(shared, waiter, outcome) {
+            None => return,
+            Some(Read::Linearizable(result)) => {
+                self.is_reading = false;
+                if let Ok(arrivals) = result {
+                    self.read_below = arrivals;
+                }
+                result.map(drop)
+            }
+            Some(Read::Local(result)) => {
+                self.check_due = Some(shared.now() + shared.config.timeouts.access_refresh);
+                result
+            }
+        };
+        if let Err(error) = result {
+            shared.report_retry("read the access rules", error);
         }
     }
 
@@ -263,7 +294,7 @@ impl Guard {
             refresh(cx)
         };
         let arrivals = self.arrivals;
-        self.tasks.spawn(shared, read, move |result| result.map(|_| arrivals));
+        self.tasks.spawn(shared, read, move |result| Read::Linearizable(result.map(|_| arrivals)));
     }
 }
 

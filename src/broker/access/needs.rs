@@ -123,6 +123,8 @@ pub(super) fn each_need<'a, E>(
         Request::RedriveMatching(call) => group(Manage, &call.topic, &call.group),
 
         Request::ListSchedules(call) => topic(Read, &call.topic),
+        Request::GetSchedule(call) => topic(Read, &call.topic),
+        Request::UpdateSchedule(call) => topic(Manage, &call.topic),
         Request::SetSchedule(call) => topic(Manage, &call.topic),
         Request::PauseSchedule(call) => topic(Manage, &call.topic),
         Request::DeleteSchedule(call) => topic(Manage, &call.topic),

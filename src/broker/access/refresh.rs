@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::catalog::access::{AccessPage, AccessQuery, AccessState};
 use chronon_core::node::Freshness;
+use chronon_core::types::Op;
 
 use crate::api::Refused;
 use crate::shared::AccessCopy;
@@ -35,11 +36,21 @@ fn read_rest(cx: &mut Context<'_>, first: &Arc<AccessPage>) -> Step<AccessState>
     Ok(state)
 }
 
+/// Looks for a first access command in the local replica, which needs no quorum.
+pub(super) fn check_replica(cx: &mut Context<'_>) -> Step<()> {
+    let started = cx.now()?;
+    let (op, page) = read_as(cx, Freshness::Stale, &AccessQuery::unless_at(0))?;
+    cx.once(|shared| shared.access.note_local_read(started, op.get(), page.revision))
+}
+
 fn read(cx: &mut Context<'_>, query: &AccessQuery) -> Step<Arc<AccessPage>> {
-    let (_, page) = cx.query(
-        (cx.placement().catalog, Freshness::Linearizable),
+    Ok(read_as(cx, Freshness::Linearizable, query)?.1)
+}
+
+fn read_as(cx: &mut Context<'_>, freshness: Freshness, query: &AccessQuery) -> Step<(Op, Arc<AccessPage>)> {
+    cx.query(
+        (cx.placement().catalog, freshness),
         || BuiltinQuery::access(query),
         |view| view.access().map(Arc::new).ok_or_else(|| Refused::unexpected(&view)),
-    )?;
-    Ok(page)
+    )
 }

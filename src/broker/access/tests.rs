@@ -46,15 +46,18 @@ fn calls_wait_for_the_first_read_and_keep_their_order() {
 }
 
 #[test]
-fn a_copy_ages_from_the_last_status_that_showed_the_old_schema() {
+fn a_copy_ages_only_from_the_first_access_command_in_the_local_replica() {
     let (mut guard, shared) = (Guard::new(), &mut shared(TopicPolicy::default()));
     let (at, timeouts) = (Duration::from_secs, shared.config.timeouts);
     shared.access.note_read(at(0), &Arc::default(), false);
+    shared.access.note_local_read(at(1), 7, 0);
+    shared.access.note_replica(at(2), 3, 7);
     shared.scheduler.now = at(1000);
-    assert!(admits(&mut guard, shared, 1), "schema 1 needs no further read");
+    assert!(admits(&mut guard, shared, 1), "an unchanged replica needs no further read");
 
-    shared.access.note_schema(at(1000), 1);
-    shared.access.note_schema(at(1005), 2);
+    shared.access.note_replica(at(1000), 3, 7);
+    shared.access.note_replica(at(1005), 3, 8);
+    shared.access.note_local_read(at(1005), 8, 1);
     shared.scheduler.now = at(999) + timeouts.access_age_max;
     assert!(admits(&mut guard, shared, 2));
     shared.scheduler.now += at(1);

@@ -34,7 +34,9 @@ pub enum BackupRecord {
     Group(CreateGroup),
     PausedGroup(PauseGroup),
     Endpoint(SetEndpoint),
-    Schedule(SetSchedule),
+    /// A schedule, and the due time of its first occurrence that is not an event yet. That is `None` if
+    /// the schedule is paused or has ended, and in the backups of versions before 0.3.0.
+    Schedule(SetSchedule, Option<i64>),
     PausedSchedule(PauseSchedule),
     /// If an event is recorded twice, the last record is the correct one.
     Event(BackedUpEvent),
@@ -101,6 +103,8 @@ pub struct BackedUpEvent {
 pub struct Restore {
     pub progress: RestoreProgress,
     pub records: Vec<BackupRecord>,
+    /// True if no records follow. Schedules start only then.
+    pub is_last: bool,
 }
 
 /// The state of a restore. It starts as the default.
@@ -111,8 +115,38 @@ pub struct RestoreProgress {
     /// Events that were left out because they have expired.
     pub expired: u64,
     pub ids: u64,
+    /// Running schedules that could not catch up with the time since the backup.
+    pub schedules_from_now: u64,
+    /// The schedules that wait for the end of the restore, by topic and name.
+    pub(crate) schedules: PersistentMap<(String, String), HeldSchedule>,
     /// The topics whose partition count or key hash differs from the backup's.
     pub(crate) repartitioned: PersistentMap<String, ()>,
     /// The partition and offset in the backup of each restored event, by its new ones.
     pub(crate) origins: PersistentMap<(i32, u64), (i32, u64)>,
+}
+
+/// A schedule of a backup, with all that later records have told about it.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub(crate) struct HeldSchedule {
+    pub declaration: SetSchedule,
+    pub is_paused: bool,
+    /// The time of the first occurrence that is known not to be restored as an event.
+    pub next_ms: Option<i64>,
+    /// The instant of the last one that is.
+    pub last_restored_ms: Option<i64>,
+}
+
+impl RestoreProgress {
+    /// Returns a message for the operator, if the restore has left something undone.
+    pub fn warning(&self) -> Option<String> {
+        (self.schedules_from_now > 0).then(|| {
+            format!(
+                "{} of the recurring schedules skip their occurrences since the backup, because the backup or a node \
+                 is older than version 0.3.0; the node's log names them, and `chronon schedule backfill` publishes \
+                 the occurrences",
+                self.schedules_from_now
+            )
+        })
+    }
 }

@@ -160,6 +160,15 @@ pub struct ClaimTopics {
     pub wait: Duration,
 }
 
+/// The answer to a claim.
+#[derive(Clone, Debug, Default, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Claimed {
+    pub deliveries: Vec<Delivered>,
+    /// True if there are no deliveries although the group may have some, so the worker is not idle.
+    pub more: bool,
+}
+
 /// A member of a consumer group in one partition.
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]

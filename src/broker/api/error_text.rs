@@ -30,7 +30,12 @@ pub(crate) fn of_events(error: &EventsError) -> String {
             format!("schedule {schedule} was changed concurrently; try again")
         }
         EventsError::OtherOptions { group, others } => {
-            format!("consumer group {group} was made with {others}; omit these options, or use another group")
+            format!(
+                "consumer group {group} was made with {others}; omit these options, or first change the group's \
+             attempts (0 means no limit), timeout or backoff with `groups.update` in a client or \
+             PATCH /v1/topics/TOPIC/groups/GROUP; another mode or filter needs a new group, which gets the \
+             retained events again"
+            )
         }
         EventsError::HasMembers { group, members } => format!(
             "consumer group {group} still has members ({members}); stop its consumers first, or force the deletion"

@@ -29,6 +29,7 @@ use chronon_core::catalog::Endpoint;
 use chronon_core::catalog::access::{Identity, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, PreparedTransaction, ProducerEpoch};
+use chronon_core::events::NewEvent;
 
 pub use access::*;
 pub use backup::*;
@@ -174,8 +175,8 @@ calls! {
     Subscribe -> (),
     SubscribeTopics -> (),
     SetCredits -> (),
-    Claim -> Vec<Delivered>,
-    ClaimTopics -> Vec<Delivered>,
+    Claim -> Claimed,
+    ClaimTopics -> Claimed,
     Settle -> Settlements,
     ListDead -> Page<Letter>,
     GetDead -> Letter,
@@ -250,6 +251,9 @@ calls! {
     StageOffsets -> Verdict<()>,
     EndKafkaTransaction -> Verdict<()>,
     ListPrepared -> Vec<PreparedTransaction>,
+
+    GetSchedule -> (Schedule, NewEvent),
+    UpdateSchedule -> Schedule,
 }
 
 /// An item of a streaming call.

@@ -2,6 +2,7 @@
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{NewEvent, Rule};
+use chronon_core::types::Blob;
 
 /// Creates or changes a schedule. An unchanged declaration changes nothing, and a pause stays.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -18,6 +19,37 @@ pub struct SetSchedule {
     /// The template of the occurrences. Each gets its own message id and due time.
     pub event: NewEvent,
     pub options: ScheduleOptions,
+}
+
+/// Changes the given parts of an existing schedule, and keeps the others.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct UpdateSchedule {
+    pub topic: String,
+    pub name: String,
+    pub cron: Option<String>,
+    pub zone: Option<String>,
+    pub every_ms: Option<u64>,
+    /// The payload, with its content type if the request implies one.
+    pub payload: Option<(Blob, Option<String>)>,
+    pub ordering_key: Option<String>,
+    /// It replaces all pairs but the content type.
+    pub meta: Option<Vec<(String, String)>>,
+    pub ttl_ms: Option<u64>,
+    pub start_ms: Option<i64>,
+    pub end_ms: Option<i64>,
+    pub count: Option<u32>,
+    pub jitter_ms: Option<u64>,
+    pub catch_up: Option<CatchUp>,
+    pub grace_ms: Option<u64>,
+}
+
+/// Reads a schedule with the template of its occurrences.
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct GetSchedule {
+    pub topic: String,
+    pub name: String,
 }
 
 /// Limits on the instants of a rule, and on their timing. The default has none.

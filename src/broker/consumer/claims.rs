@@ -19,7 +19,7 @@ use super::joining::{Join, member_id, resolve_options};
 use super::settler::{settle, settlement};
 use super::topic_set;
 use crate::api::{
-    CallId, Claim, ClaimTopics, Delivered, Membership, Refused, WORKER_LEASE_MAX, delivery_bytes,
+    CallId, Claim, ClaimTopics, Claimed, Delivered, Membership, Refused, WORKER_LEASE_MAX, delivery_bytes,
 };
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
@@ -29,10 +29,24 @@ use crate::units::{u32_of, u64_of, usize_of};
 /// The answer to a claim so far.
 #[derive(Clone, Copy, Debug, Default)]
 struct Answer {
+    wanted: usize,
     count: usize,
     bytes: usize,
     /// True once a delivery did not fit.
     is_full: bool,
+    /// The events that the filter has excluded.
+    skipped: usize,
+    /// True if a partition granted nothing, but has not looked at all of its events.
+    is_partial: bool,
+}
+
+/// The state of a claim between its passes over the partitions.
+#[derive(Clone, Copy, Debug, Default)]
+struct Search {
+    is_first: bool,
+    /// The events that the filter has excluded since the claim last had to wait.
+    skipped: usize,
+    more: bool,
 }
 
 /// The outcome of one granted delivery.
@@ -43,7 +57,7 @@ enum Taken {
     Settled(Settlement, bool),
 }
 
-pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step<Vec<Delivered>> {
+pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step<Claimed> {
     check(request)?;
     let deadline = cx.now()? + request.wait;
     let topic = topics::get(cx, &request.topic)?;
@@ -54,11 +68,7 @@ pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step
     claim_until(cx, call, (request, joins), deadline)
 }
 
-pub(crate) fn claim_topics(
-    cx: &mut Context<'_>,
-    call: CallId,
-    request: &ClaimTopics,
-) -> Step<Vec<Delivered>> {
+pub(crate) fn claim_topics(cx: &mut Context<'_>, call: CallId, request: &ClaimTopics) -> Step<Claimed> {
     let ClaimTopics { topics, group, options, worker, count, wait } = request.clone();
     if options.start == Some(Start::Latest) && topic_set::has_pattern(&topics) {
         return Err(Refused::Invalid(LATEST_WITH_PATTERN.to_owned()).into());
@@ -79,7 +89,7 @@ fn claim_until(
     call: CallId,
     (request, mut joins): (&Claim, Vec<Join>),
     deadline: Duration,
-) -> Step<Vec<Delivered>> {
+) -> Step<Claimed> {
     if cx.config().clock_ahead.is_some() && !request.wait.is_zero() {
         cx.once(|shared| {
             shared.note_claim(
@@ -88,25 +98,28 @@ fn claim_until(
             )
         })?;
     }
-    // Each claim starts at the next partition, so that none is starved.
-    let turn = cx.once(|shared| {
-        shared.claims = shared.claims.wrapping_add(1);
-        shared.claims.wrapping_sub(1)
-    })?;
-    let first = turn % joins.len().max(1);
-    joins.rotate_left(first);
+    // A counter would fall into step with a client that polls several groups or nodes in turn.
+    rotate_randomly(cx, &mut joins)?;
+    let skips_until = deadline.max(cx.now()? + cx.config().timeouts.attempt);
 
-    let (_, claimed) = cx.collect(true, |cx, is_first, claimed| {
+    let start = Search { is_first: true, ..Search::default() };
+    let (search, claimed) = cx.collect(start, |cx, search, claimed| {
         let added = cx.once(|shared| added_joins(shared, joins.iter()))?;
         let joins =
             if added.is_empty() { Cow::from(&joins) } else { Cow::from([&joins[..], &added].concat()) };
         // A conflict with the options of an empty group must be reported too.
-        let is_forced = std::mem::take(is_first) && request.options.constrains();
-        claim_now(cx, call, (request, &joins), is_forced, claimed)?;
-        if !claimed.is_empty()
-            || cx.now()? >= deadline
-            || !cx.once(|shared| shared.responses.is_open(call))?
-        {
+        let is_forced = std::mem::take(&mut search.is_first) && request.options.constrains();
+        let answer = claim_now(cx, call, (request, &joins), (is_forced, search.skipped), claimed)?;
+        search.skipped = if answer.skipped > 0 { search.skipped + answer.skipped } else { 0 };
+        search.more = claimed.is_empty() && (answer.skipped > 0 || answer.is_partial || answer.is_full);
+        if !claimed.is_empty() || !cx.once(|shared| shared.responses.is_open(call))? {
+            return Ok(Next::Done);
+        }
+        let now = cx.now()?;
+        if answer.skipped > 0 {
+            return Ok(Next::again_if(now < skips_until));
+        }
+        if now >= if answer.is_partial { skips_until } else { deadline } {
             return Ok(Next::Done);
         }
         // Avoid a busy loop: other workers may have won the events, or the buffered ones may be
@@ -121,14 +134,14 @@ fn claim_until(
             let release = |unseen: &Delivered| (settlement(&unseen.delivery, Disposition::Release), false);
             give_back(cx, &unseen[0].membership, &unseen.iter().map(release).collect::<Vec<_>>())?;
         }
-        return Ok(Vec::new());
+        return Ok(Claimed::default());
     }
     cx.once(|shared| {
         for Delivered { partition, delivery, accepted, event, .. } in claimed.iter() {
             shared.report_delivery((partition, &request.group), delivery, *accepted, event);
         }
     })?;
-    Ok(claimed.to_vec())
+    Ok(Claimed { deliveries: claimed.to_vec(), more: search.more })
 }
 
 /// Claims what is available now, from one partition after the other.
@@ -136,10 +149,11 @@ fn claim_now(
     cx: &mut Context<'_>,
     call: CallId,
     (request, joins): (&Claim, &[Join]),
-    is_forced: bool,
+    (is_forced, skipped): (bool, usize),
     claimed: &mut Vec<Delivered>,
-) -> Step<()> {
-    let (wanted, mut answer) = (usize_of(request.count.max(1)), Answer::default());
+) -> Step<Answer> {
+    let wanted = usize_of(request.count.max(1));
+    let mut answer = Answer { wanted, ..Answer::default() };
     let mut all = Vec::new();
     let is_wide = joins.len() > cx.placement().groups.len();
     let chosen = if is_wide { Some(cx.scope(|cx| worth_claiming(cx, joins, is_forced))?) } else { None };
@@ -147,7 +161,9 @@ fn claim_now(
         if answer.count >= wanted || answer.is_full {
             break;
         }
-        let count = u32_of(wanted - answer.count);
+        // The more a filter excludes, the more is claimed at once. Surplus matches are released.
+        let surplus = (skipped + answer.skipped).min(cx.config().limits.batch_items);
+        let count = u32_of(wanted - answer.count + surplus).min(CLAIM_MAX);
         match cx.scope(|cx| claim_from(cx, call, (request, join), (count, is_forced), answer)).catch()? {
             Ok((after, taken)) => {
                 answer = after;
@@ -164,7 +180,7 @@ fn claim_now(
     let shown =
         |taken: &Taken| if let Taken::Shown(delivered) = taken { Some((**delivered).clone()) } else { None };
     claimed.extend(all.iter().flat_map(|taken| taken.iter()).filter_map(shown));
-    Ok(())
+    Ok(answer)
 }
 
 /// Asks all partitions at once, and leaves out those in which [`claim_from`] would do nothing.
@@ -190,9 +206,14 @@ fn worth_claiming(cx: &mut Context<'_>, joins: &[Join], is_forced: bool) -> Step
         (0..joins.len()).filter(|index| !is_idle(*index)).map(|index| joins[index].clone()).collect();
     // The caller's turns are among all partitions. One with a backlog would nearly always precede its
     // neighbour, and fill the claim.
-    let first = cx.once(|shared| shared.scheduler.random_id())? % u128::from(u64_of(chosen.len().max(1)));
-    chosen.rotate_left(usize_of(first));
+    rotate_randomly(cx, &mut chosen)?;
     Ok(chosen.into())
+}
+
+fn rotate_randomly(cx: &mut Context<'_>, joins: &mut [Join]) -> Step<()> {
+    let first = cx.once(|shared| shared.scheduler.random_id())? % u128::from(u64_of(joins.len().max(1)));
+    joins.rotate_left(usize_of(first));
+    Ok(())
 }
 
 /// Creates the consumer group in the partitions that lack it, many at a time. If one refuses, the
@@ -221,7 +242,7 @@ fn claim_from(
     call: CallId,
     (request, join): (&Claim, &Join),
     (count, is_forced): (u32, bool),
-    answer: Answer,
+    mut answer: Answer,
 ) -> Step<(Answer, Arc<Vec<Taken>>)> {
     let Join { partition, options, .. } = join;
     if *topics::view(cx, partition, buffered(join))? == EventsView::Buffered(false)
@@ -258,6 +279,11 @@ fn claim_from(
     })?;
     if assumed < lease(options.ack_timeout) {
         join.attach(cx, (0, lease(options.ack_timeout)), false)?;
+    }
+
+    // One command passes only so many events that have expired or wait behind their keys.
+    if granted.is_empty() && *topics::view(cx, partition, buffered(join))? == EventsView::Buffered(true) {
+        answer.is_partial = true;
     }
 
     let ((_, answer), taken) = cx.collect((0, answer), |cx, (index, answer), taken| {
@@ -297,7 +323,11 @@ fn take(
         }
     };
     if !options.want(&event) {
+        answer.skipped += 1;
         return Ok(Taken::Settled(settlement(delivery, Disposition::Ack), true));
+    }
+    if answer.count == answer.wanted {
+        return released();
     }
     let bytes = delivery_bytes(&partition.topic.name, &event) + membership.group.len();
     let fits = answer.count == 0 || answer.bytes + bytes <= cx.config().limits.page_bytes;

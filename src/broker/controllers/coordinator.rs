@@ -27,12 +27,9 @@ pub(super) fn resolve(cx: &mut Context<'_>) -> Step<()> {
 pub(super) fn advertise(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat(None, |cx, registered| {
         cx.sleep(cx.config().timeouts.reconcile)?;
-        // A single node has nobody to tell, so its catalog keeps its schema until a client needs the next.
-        let (address, is_needed) = cx.once(|shared| {
-            let has_news = shared.kafka_address.is_some() && shared.status.nodes.len() > 1;
-            (shared.kafka_address.clone(), has_news || shared.access.is_active)
-        })?;
-        if is_needed && registered.as_ref() != Some(&address) {
+        let address = cx.once(|shared| shared.kafka_address.clone())?;
+        let has_coordinator = cx.once(|shared| shared.access.is_active)?;
+        if (address.is_some() || has_coordinator) && registered.as_ref() != Some(&address) {
             *registered = cx.attempt("register the Kafka address", |cx| {
                 let node = cx.config().node;
                 if coordination::summary(cx, Freshness::Linearizable)?.addresses.get(&node)

@@ -10,6 +10,7 @@ mod coordinator;
 mod endpoint;
 mod placement;
 mod recurring;
+mod schema;
 mod topic;
 
 use std::collections::BTreeMap;
@@ -21,7 +22,6 @@ use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{TaskId, Tasks};
 pub(crate) use endpoint::Endpoints;
-pub(crate) use recurring::extend as extend_plan;
 
 /// The controllers that are single tasks. [`Endpoints`] is a state machine of its own.
 #[derive(Clone)]
@@ -39,6 +39,7 @@ impl Controllers {
         tasks.spawn(shared, topic::follow_catalog, |ended| ended);
         tasks.spawn(shared, topic::finish_changes, |ended| ended);
         tasks.spawn(shared, topic::survey, |ended| ended);
+        tasks.spawn(shared, schema::upgrade_catalog, |ended| ended);
         tasks.spawn(shared, balancer::run, |ended| ended);
         if !shared.config.assumes_no_placement {
             for task in [placement::follow, placement::report, placement::control] {
@@ -65,7 +66,7 @@ impl Controllers {
         ended.flat_map(|(_, tasks)| tasks).for_each(|task| self.tasks.cancel(shared, task));
         for &group in groups.iter() {
             let all = [
-                topic::activate_schema,
+                schema::upgrade_group,
                 topic::reconcile_partitions,
                 recurring::run,
                 compaction::run,

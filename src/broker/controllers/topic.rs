@@ -85,16 +85,6 @@ pub(super) fn reconcile_partitions(cx: &mut Context<'_>, group: GroupId) -> Step
     Ok(())
 }
 
-/// Activates schema 2 in a group whenever this node leads it. Ends once the schema is active.
-pub(super) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
-    cx.repeat((), |cx, ()| {
-        cx.sleep(cx.config().timeouts.reconcile)?;
-        let activate = |cx: &mut Context<'_>| topics::activate_schema(cx, group);
-        let is_active = cx.leads(group)? && cx.attempt("activate schema 2", activate)? == Some(true);
-        Ok(Next::again_if(!is_active))
-    })
-}
-
 /// Reads partitions periodically: those of the local replicas for the metrics, and all for the quotas. A
 /// group that is unchanged or unavailable keeps its last survey.
 pub(super) fn survey(cx: &mut Context<'_>) -> Step<()> {

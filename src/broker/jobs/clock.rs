@@ -12,12 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{Activity, EventsQuery, EventsView, FateQuery, FateView};
+use chronon_core::events::{Activity, FateQuery, FateView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Timestamp};
 
 use crate::api::{AdvanceClock, ClusterTime, Refused, topic_of};
-use crate::controllers::extend_plan;
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
 use crate::units::duration;
@@ -61,6 +60,7 @@ pub(crate) fn advance_clock(cx: &mut Context<'_>, AdvanceClock { by }: &AdvanceC
         let (now, wall, served) =
             cx.once(|shared| (shared.now(), shared.scheduler.wall, served(shared, &seen)))?;
         advance.served.extend(served);
+        advance.changed_at = advance.changed_at.max(cx.once(|shared| shared.dev_clock.planned_at)?);
         // The groups are read in turn, so an event may pass between them during one reading.
         if std::mem::replace(&mut advance.seen, seen) != advance.seen {
             advance.changed_at = now;
@@ -121,19 +121,10 @@ fn check(shared: &Shared, by: Duration) -> Result<(), Refused> {
     Err(Refused::Invalid(why.to_owned()))
 }
 
-/// Reads the activity of a consensus group. It plans the schedules that need it, without the pauses
-/// of the controller.
+/// Reads the activity of a consensus group.
 fn read(cx: &mut Context<'_>, group: GroupId, query: &FateQuery) -> Step<Activity> {
     let view = topics::fates_as(cx, group, Freshness::Linearizable, query)?;
     let FateView::Activity(activity) = &*view else { return Err(Refused::unexpected(&view).into()) };
-    if activity.needs_plan
-        && let EventsView::Recurring(rows) =
-            &*topics::read(cx, group, Freshness::Stale, EventsQuery::Unplanned)?.1
-    {
-        cx.each(rows, |cx, row| {
-            cx.attempt("plan the next occurrences of a schedule", |cx| extend_plan(cx, group, row))
-        })?;
-    }
     Ok(activity.clone())
 }
 

@@ -7,6 +7,7 @@ mod membership;
 mod redrive;
 mod replay;
 mod restore;
+mod restored_schedules;
 
 pub(crate) use backup::back_up;
 pub(crate) use clock::{advance_clock, cluster_time};

@@ -9,13 +9,13 @@ use chronon_core::events::{
     PastName, Published, Refusal, RestoredEvent, TopicConfig,
 };
 
-use super::kafka_backup;
+use super::{kafka_backup, restored_schedules};
 use crate::api::{
     BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
     error_text, event_bytes,
 };
 use crate::config::KeyHash;
-use crate::operations::{self, endpoints, groups, schedules};
+use crate::operations::{self, endpoints, groups};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 use crate::units::{u32_of, u64_of};
@@ -34,9 +34,9 @@ struct Prepared {
 
 pub(crate) fn restore(
     cx: &mut Context<'_>,
-    Restore { progress, records }: &Restore,
+    Restore { progress, records, is_last }: &Restore,
 ) -> Step<RestoreProgress> {
-    let (progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, done)| {
+    let (mut progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, done)| {
         let rest = &records[*done..];
         let Some(record) = rest.first() else { return Ok(Next::Done) };
         *done += 1;
@@ -52,8 +52,10 @@ pub(crate) fn restore(
             BackupRecord::Group(group) => groups::create(cx, group)?,
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
             BackupRecord::Endpoint(endpoint) => drop(endpoints::set(cx, endpoint)?),
-            BackupRecord::Schedule(schedule) => drop(schedules::restore(cx, schedule)?),
-            BackupRecord::PausedSchedule(pause) => drop(schedules::pause(cx, pause)?),
+            BackupRecord::Schedule(schedule, next_ms) => {
+                restored_schedules::hold(progress, schedule, *next_ms)
+            }
+            BackupRecord::PausedSchedule(pause) => restored_schedules::note_pause(progress, pause)?,
             BackupRecord::Ids { topic, partition_id, ids } => {
                 remember(cx, progress, (topic, *partition_id), ids)?
             }
@@ -66,6 +68,9 @@ pub(crate) fn restore(
         }
         Ok(Next::Again)
     })?;
+    if *is_last {
+        restored_schedules::start_all(cx, &mut progress)?;
+    }
     Ok(progress)
 }
 
@@ -149,8 +154,7 @@ fn restore_events(
     let (known, now_ms) = (topics::get(cx, topic)?, cx.wall_ms()?);
     let by_partition = cx.scope(|cx| {
         let mut by_partition: BTreeMap<i32, (Partition, Vec<Prepared>)> = BTreeMap::new();
-        // The restored schedule plans its future occurrences again.
-        for record in events.iter().filter(|record| record.planned_by.is_empty() || record.due_ms <= now_ms) {
+        for record in events.iter().filter(|record| !restored_schedules::is_planned_again(record, now_ms)) {
             let partition = if !progress.repartitioned.contains_key(&known.name) {
                 original_partition(cx, &known, record.partition_id)?
             } else if record.planned_by.is_empty() {
@@ -176,6 +180,9 @@ fn restore_events(
             *events = Arc::new(accept(cx, progress, &partition, events)?);
             Ok(Next::again_if(!events.is_empty()))
         })?;
+    }
+    for record in events {
+        restored_schedules::note_event(progress, record, now_ms);
     }
     Ok(())
 }

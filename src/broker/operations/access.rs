@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use chronon_core::catalog::access::{
-    ACCESS_SCHEMA, AccessAnswer, AccessCommand, AccessError, Identity, JwtIssuer, Token, TokenId,
+    AccessAnswer, AccessCommand, AccessError, Identity, JwtIssuer, Token, TokenId,
 };
 use chronon_core::node::Answer;
 use chronon_core::placement::Change;
@@ -19,15 +19,19 @@ use crate::task::{Catch, Context, Next, Step, refused};
 use crate::units::millis;
 use crate::{cluster, placement, topics};
 
-/// Turns checking on. Every member must first have applied the activation: from then on its broker
+/// Turns checking on. Every member must first have applied an access command: from then on its broker
 /// refuses calls unless it can read the access state, so none can miss the change.
 pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token> {
     activate(cx)?;
+    // No identity has the empty name, so this changes only the revision.
+    let first = AccessCommand::DeleteIdentity { name: String::new() };
+    let executed = cx.execute::<AccessAnswer>(cx.placement().catalog, || Blob::from(first.body()))?;
+    let (first_op, _) = executed.map_err(|failure| refused(&failure))?;
     retry(cx, SETTING_UP, |cx| {
         let (statuses, catalog) = (cx.statuses()?, cx.placement().catalog);
         let has_applied = |node| {
             let mut groups = statuses.get(&NodeId::new(node)).into_iter().flatten().flat_map(|of| &of.groups);
-            groups.any(|report| report.group == catalog.get() && report.schema >= ACCESS_SCHEMA.0)
+            groups.any(|report| report.group == catalog.get() && report.applied >= first_op.get())
         };
         let members = &cluster::latest_report(&statuses, catalog)?.members;
         let unconfirmed = placement::guard_access(cx)?.map(NodeId::get);
@@ -171,7 +175,7 @@ fn request_until_active(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
         if refresh(cx)?.is_active {
             return Ok(None);
         }
-        match topics::request_activation(cx, cx.placement().catalog, ACCESS_SCHEMA)? {
+        match topics::request_activation(cx, cx.placement().catalog)? {
             Ok(Answer::Committed { .. }) => Ok(None),
             Ok(Answer::Declined { why }) => Ok(Some(format!("not every node supports it: {why}"))),
             Ok(other) => {
@@ -215,7 +219,7 @@ fn added(token: Option<Token>) -> Step<Token> {
 }
 
 const SETTING_UP: &str = "set up access control";
-/// The time that a member gets to report its schema, or to apply the activation.
+/// The time that a member gets to report its schema, or to apply an entry.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A page of the largest identities has less than 2 MiB.
 const IDENTITIES_PER_PAGE: usize = 100;

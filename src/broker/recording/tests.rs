@@ -71,7 +71,11 @@ fn broker_input(prng: &mut Prng) -> Input {
         0 => Input::Timeout,
         1 => {
             let credential = Credential::Certificate(text.into());
-            Input::Call { call, credential, request: Restore { progress, records: Vec::new() }.into() }
+            Input::Call {
+                call,
+                credential,
+                request: Restore { progress, records: Vec::new(), is_last: false }.into(),
+            }
         }
         2 if prng.chance(1, 2) => Input::Disconnected(ConnectionId(call.0)),
         2 => Input::Cancel { call },

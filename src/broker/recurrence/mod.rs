@@ -66,6 +66,11 @@ pub fn rule(cron: &str, zone: &str, every_ms: u64) -> Result<Rule, String> {
     }
 }
 
+/// Returns true if an expression has a `CRON_TZ=` or `TZ=` prefix.
+pub(crate) fn names_zone(cron: &str) -> bool {
+    dialect::split_zone(cron).0.is_some()
+}
+
 /// Checks a new rule: it must have one meaning only, and an instant after `now_ms`.
 ///
 /// # Errors
@@ -141,6 +146,12 @@ pub(crate) fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i
         if template.ordering_key.is_empty() { schedule.name.clone() } else { template.ordering_key.clone() };
     let template = without_terms(template.clone());
     NewEvent { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
+}
+
+/// Returns the instant that names an occurrence.
+pub(crate) fn instant_of(name: &EventName) -> Option<i64> {
+    let (_, label) = name.message_id.rsplit_once('@')?;
+    label.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
 }
 
 /// Formats an instant as it appears in the name of an occurrence.

@@ -9,7 +9,8 @@ use super::{instants, label};
 use crate::api::{CatchUp, ScheduleOptions};
 use crate::io::Zone;
 use crate::private_meta::OPTIONS_KEY;
-use crate::units::{signed, usize_of};
+use crate::report::Skipped;
+use crate::units::{signed, u64_of, usize_of};
 
 /// The declared options, and the period that they came to when they were declared.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -175,6 +176,25 @@ impl Series<'_> {
         found.sort_by_key(|(_, due_ms)| *due_ms);
         Ok(found)
     }
+
+    /// Describes the occurrences that are due after `after_ms` and up to `to_ms`, if there are any.
+    pub(crate) fn skipped(&self, after_ms: i64, to_ms: i64) -> Result<Option<Skipped>, String> {
+        let next = |after_ms| {
+            Ok::<_, String>(self.due_after(after_ms, 1)?.pop().filter(|(_, due_ms)| *due_ms <= to_ms))
+        };
+        let Some((first, mut last_due_ms)) = next(after_ms)? else { return Ok(None) };
+        let mut skipped = Skipped { count: 1, has_more: false, from: label(first), to: label(to_ms) };
+        // Doubling the step keeps the work in proportion to the count.
+        while skipped.count < SKIPPED_COUNTED_MAX {
+            let mut further = self.due_after(last_due_ms, usize_of(skipped.count))?;
+            further.retain(|(_, due_ms)| *due_ms <= to_ms);
+            let Some((_, due_ms)) = further.last() else { break };
+            last_due_ms = *due_ms;
+            skipped.count += u64_of(further.len());
+        }
+        skipped.has_more = next(last_due_ms)?.is_some();
+        Ok(Some(skipped))
+    }
 }
 
 /// Removes the terms from a template.
@@ -187,6 +207,8 @@ pub(crate) fn without_terms(mut template: NewEvent) -> NewEvent {
 const COUNT_MAX: u32 = 10_000;
 /// The instants whose distances limit the jitter.
 const GAPS_COMPARED: usize = 64;
+/// Counting evaluates each occurrence, and every schedule may have missed this many.
+const SKIPPED_COUNTED_MAX: u64 = 2048;
 const GRACE_MS_DEFAULT: u64 = 60_000;
 const GRACE_MS_MIN: u64 = 1000;
 const SPAN_MS_MAX: u64 = 365 * 24 * 3_600_000;

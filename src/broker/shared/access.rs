@@ -9,8 +9,11 @@ use chronon_core::catalog::access::{ACCESS_SCHEMA, AccessState};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AccessCopy {
     pub state: Arc<AccessState>,
-    /// True once the catalog's schema allows access control. From then on the copy ages.
+    /// True once the catalog's schema allows access control.
     pub is_active: bool,
+    pub usage: AccessUse,
+    /// The last op at which the local replica is known to have had no access command.
+    unused_at: Option<u64>,
     /// True if access control cannot be enabled before this node confirms a later placement map. The
     /// copy then does not age, so calls are served while the catalog has no quorum.
     pub is_unguarded: bool,
@@ -21,24 +24,64 @@ pub(crate) struct AccessCopy {
     pub reads: u64,
 }
 
+/// The evidence of access control in the local replica of the catalog.
+///
+/// Access control is enabled only after every member has applied an earlier access command. While the
+/// local replica has none, the copy is thus current without a quorum.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) enum AccessUse {
+    #[default]
+    Unused,
+    /// The replica has applied further entries, and has to be read.
+    Unchecked,
+    /// Only linearizable reads keep the copy current. This is final.
+    Used,
+}
+
 impl AccessCopy {
+    pub(crate) fn new(current_at: Option<Duration>) -> Self {
+        Self { current_at, ..Self::default() }
+    }
+
     /// Records a linearizable read that began at `started`.
     pub(crate) fn note_read(&mut self, started: Duration, state: &Arc<AccessState>, is_active: bool) {
         if state.revision() > self.state.revision() {
             self.state = Arc::clone(state);
+            self.usage = AccessUse::Used;
         }
         self.is_active |= is_active;
         self.current_at = self.current_at.max(Some(started));
         self.reads += 1;
     }
 
-    /// Records the schema of the local replica. Access control is enabled only after every member
-    /// has applied the activation, so a copy stays current without reads while the schema is older.
-    pub(crate) fn note_schema(&mut self, now: Duration, schema: u32) {
+    /// Records the status of the local replica.
+    pub(crate) fn note_replica(&mut self, now: Duration, schema: u32, applied: u64) {
         self.is_active |= schema >= ACCESS_SCHEMA.0;
-        if !self.is_active && self.current_at.is_some() {
-            self.current_at = Some(now);
+        if self.usage == AccessUse::Used {
+            return;
         }
+        if schema < ACCESS_SCHEMA.0 || Some(applied) <= self.unused_at {
+            self.usage = AccessUse::Unused;
+            self.current_at = self.current_at.map(|_| now);
+        } else {
+            self.usage = AccessUse::Unchecked;
+        }
+    }
+
+    /// Records a read of the local replica that began at `started`, and found `revision` at `op`.
+    pub(crate) fn note_local_read(&mut self, started: Duration, op: u64, revision: u64) {
+        if revision > 0 {
+            self.usage = AccessUse::Used;
+        } else if self.usage != AccessUse::Used {
+            self.unused_at = Some(op);
+            self.current_at = self.current_at.map(|at| at.max(started));
+            self.reads += 1;
+        }
+    }
+
+    /// Returns true if the local replica has shown no sign of access control.
+    pub(crate) fn seems_unused(&self) -> bool {
+        self.usage != AccessUse::Used && (!self.is_active || self.unused_at.is_some())
     }
 
     /// Returns true if calls may be judged by this copy.
@@ -46,6 +89,6 @@ impl AccessCopy {
         if self.is_unguarded && !self.state.is_enabled() && self.current_at.is_some() {
             return true;
         }
-        self.current_at.is_some_and(|at| !self.is_active || now < at + age_max)
+        self.current_at.is_some_and(|at| self.usage == AccessUse::Unused || now < at + age_max)
     }
 }

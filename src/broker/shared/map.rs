@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronon_core::events::internal::CONTINUITY_SCHEMA;
 use chronon_core::placement::{GroupEntry, Map, NodeReport};
 use chronon_core::types::{GroupId, Op};
 use chronon_status::CutOff;
@@ -13,6 +14,8 @@ use crate::io::Effect;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MapCopy {
     pub map: Arc<Map>,
+    /// True once the catalog has the newest schema, which proves that all nodes support it.
+    pub has_newest_schema: bool,
     /// The highest op that a replica of the catalog has shown.
     catalog_op: Op,
     /// The version of the map from which the node was last sent its assignment.
@@ -78,8 +81,11 @@ impl Shared {
         if (is_due || self.placed.sent < map.version)
             && is_current
             && !self.has_lost_disk()
-            && let Some(assignment) = map.assignment(self.config.node)
+            && let Some(mut assignment) = map.assignment(self.config.node)
         {
+            if self.placed.has_newest_schema {
+                assignment.schema = CONTINUITY_SCHEMA.0;
+            }
             self.placed.sent = map.version;
             let nodes = map.nodes.iter().map(|(node, entry)| (*node, entry.address.clone())).collect();
             self.scheduler.effects.push(Effect::Assign { assignment: Box::new(assignment), nodes });

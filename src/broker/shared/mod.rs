@@ -20,7 +20,7 @@ use crate::report::{GroupSurvey, Report};
 use crate::router::Router;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 use crate::trace_context::Traced;
-pub(crate) use access::AccessCopy;
+pub(crate) use access::{AccessCopy, AccessUse};
 pub(crate) use catalog::{Catalog, Placement};
 use map::MapCopy;
 pub(crate) use payloads::{CachedEntry, PayloadCache};
@@ -46,8 +46,6 @@ pub(crate) struct Shared {
     pub publish_bytes: usize,
     /// The groups in which schema 2 is known to be active.
     pub tracking_fates: BTreeSet<GroupId>,
-    /// The number of claims so far.
-    pub claims: usize,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: BTreeMap<(i32, String), Nanos>,
     pub dev_clock: DevClock,
@@ -63,6 +61,8 @@ pub(crate) struct Shared {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DevClock {
     pub is_advancing: bool,
+    /// The last time at which a plan of a schedule was committed.
+    pub planned_at: Duration,
     /// The topics and consumer groups of the claims that wait for events. Some may have ended.
     pub claims: BTreeMap<CallId, Vec<(String, String)>>,
 }
@@ -89,17 +89,13 @@ impl Shared {
             router: Router::new(Arc::clone(&config)),
             status: LocalStatus::default(),
             catalog: Catalog::default(),
-            access: AccessCopy {
-                current_at: config.assumes_no_access_control.then_some(Duration::ZERO),
-                ..AccessCopy::default()
-            },
+            access: AccessCopy::new(config.assumes_no_access_control.then_some(Duration::ZERO)),
             survey: Default::default(),
             payloads: PayloadCache::new(config.buffers.cache),
             responses: Responses::new(&config),
             zones: Zones::default(),
             publish_bytes: 0,
             tracking_fates: BTreeSet::new(),
-            claims: 0,
             ack_timeouts: BTreeMap::new(),
             dev_clock: DevClock::default(),
             staged_acks: Vec::new(),

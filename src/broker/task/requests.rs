@@ -147,7 +147,12 @@ impl Context<'_> {
         })
     }
 
-    fn read_event(&mut self, group: GroupId, stored: Stored, read_ahead: u32) -> Step<(Timestamp, NewEvent)> {
+    pub(crate) fn read_event(
+        &mut self,
+        group: GroupId,
+        stored: Stored,
+        read_ahead: u32,
+    ) -> Step<(Timestamp, NewEvent)> {
         if let Some(cached) = self.once(|shared| shared.payloads.get(group, stored))? {
             return Ok(cached);
         }

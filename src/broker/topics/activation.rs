@@ -1,11 +1,15 @@
-//! Activates schema 2 of the events application, which records each event's outcome (its fate).
+//! Activates the newest schema that the cluster supports.
 //!
-//! A group starts with schema 1. Its primary accepts the activation once every member runs a build
-//! that knows schema 2, so brokers simply retry until it does.
+//! A group's log starts with schema 1. Its primary accepts an activation once every member runs a build
+//! that knows the schema, so brokers simply retry until it does.
+//!
+//! Placement may move a group to any node, so there the members are not enough. The catalog gets
+//! schema 3 once all nodes support it, and the other groups follow the catalog.
 
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
+use chronon_core::events::internal::CONTINUITY_SCHEMA;
 use chronon_core::events::{FATES_SCHEMA, FateQuery, FateView};
 use chronon_core::kernel::Schema;
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
@@ -16,7 +20,7 @@ use crate::report::Report;
 use crate::task::{Context, Next, Step};
 
 /// Tries once to activate schema 2, unless it is active. Returns true if it is active now.
-pub(crate) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
+pub(super) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
     Ok(try_activation(cx, group)? == Activation::Active)
 }
 
@@ -61,14 +65,14 @@ fn try_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Activation> {
     if tracks_fates(cx, group, Freshness::Stale)? {
         return Ok(Activation::Active);
     }
-    let answer = request_activation(cx, group, FATES_SCHEMA)?;
+    let answer = request_activation(cx, group)?;
     let is_declined = matches!(answer, Ok(Answer::Declined { .. }));
     let pending = |why| Report::Retrying { action: "activate schema 2", error: Refused::Unavailable(why) };
-    cx.report(match answer {
-        Ok(Answer::Committed { op, .. }) => Report::SchemaActivated { group, op },
-        Ok(Answer::Declined { why }) | Err(why) => pending(why),
-        Ok(other) => pending(format!("the primary answered {other:?}")),
-    })?;
+    match answer {
+        Ok(Answer::Committed { .. }) => {}
+        Ok(Answer::Declined { why }) | Err(why) => cx.report(pending(why))?,
+        Ok(other) => cx.report(pending(format!("the primary answered {other:?}")))?,
+    }
     // Another broker may have activated it first.
     Ok(match tracks_fates(cx, group, Freshness::Linearizable)? {
         true => Activation::Active,
@@ -77,18 +81,34 @@ fn try_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Activation> {
     })
 }
 
-/// Asks a group's primary once to activate a schema. The inner error says why there is no answer.
-pub(crate) fn request_activation(
+/// Asks a group's primary for the newest schema, or else for schema 2. The inner error says why there
+/// is no answer.
+pub(crate) fn request_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Result<Answer, String>> {
+    if cx.once(|shared| !shared.is_placed() || shared.placed.has_newest_schema)? {
+        let answer = request_schema(cx, group, CONTINUITY_SCHEMA)?;
+        if !matches!(answer, Ok(Answer::Declined { .. })) {
+            return Ok(answer);
+        }
+    }
+    request_schema(cx, group, FATES_SCHEMA)
+}
+
+/// Asks a group's primary once to activate a schema.
+pub(crate) fn request_schema(
     cx: &mut Context<'_>,
     group: GroupId,
     schema: Schema,
 ) -> Step<Result<Answer, String>> {
     let activation = AdminRequest { group, deed: AdminOp::Activate(schema) };
     let holder = cx.once(|shared| shared.router.reader(group))?;
-    match cx.admin(holder, activation.clone())? {
-        Ok(Answer::NotPrimary { primary, .. }) => cx.admin(primary, activation),
-        answer => Ok(answer),
+    let answer = match cx.admin(holder, activation.clone())? {
+        Ok(Answer::NotPrimary { primary, .. }) => cx.admin(primary, activation)?,
+        answer => answer,
+    };
+    if let Ok(Answer::Committed { op, .. }) = answer {
+        cx.report(Report::SchemaActivated { group, op, schema })?;
     }
+    Ok(answer)
 }
 
 /// Returns true if schema 2 is active.

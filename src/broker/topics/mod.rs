@@ -7,11 +7,12 @@ mod logs;
 mod partition;
 mod publish;
 mod routing;
+mod schedules;
 mod schema;
 mod selection;
 mod split;
 
-pub(crate) use activation::{activate_schema, decide_schema, fates_as, refuse_feature, request_activation};
+pub(crate) use activation::{decide_schema, fates_as, refuse_feature, request_activation, request_schema};
 pub(crate) use catalog::{
     change, change_layout, check_new, check_partitions, create, existing, find, finish_deletion, get, list,
     list_stale, named_or_all,
@@ -22,10 +23,11 @@ pub(crate) use logs::{
 };
 pub(crate) use partition::{
     applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,
-    partition_view, partition_views, read, try_commands, view, views,
+    partition_view, partition_views, read, try_commands, try_execute, view, views,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
 pub(crate) use routing::{Routed, may_know, route};
+pub(crate) use schedules::{Definition, find_schedule};
 pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{
     at_most_one, means_all, partition, replayed_partitions, select, select_all, some_partitions,

@@ -35,13 +35,22 @@ pub(crate) fn execute<A: Decode<()> + Value>(
     partition: &Partition,
     body: impl Fn() -> Blob,
 ) -> Step<(Op, A)> {
+    Ok(try_execute(cx, partition, body)?.map_err(|failure| refused(&failure))?)
+}
+
+/// Like [`execute`], but it returns the command's own failure as a value.
+pub(crate) fn try_execute<A: Decode<()> + Value>(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    body: impl Fn() -> Blob,
+) -> Step<Result<(Op, A), Failure>> {
     let mut executed = cx.execute(partition.group, &body)?;
     if matches!(&executed, Err(Failure::Refused(error)) if is_unknown_topic(error)) {
         let current = current(cx, &partition.topic)?;
         open(cx, &Partition { topic: current, ..partition.clone() })?;
         executed = cx.execute(partition.group, &body)?;
     }
-    Ok(executed.map_err(|failure| refused(&failure))?)
+    Ok(executed)
 }
 
 /// Executes a command in each of some partitions of one topic, many at a time. `command` gets each

@@ -26,6 +26,7 @@ use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::coordinator::{self, Coordinator, CoordinatorCommand};
+use crate::events::internal::CONTINUITY_SCHEMA;
 use crate::events::{NAME_BYTES_MAX, TopicConfig, check_name};
 use crate::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
@@ -219,7 +220,7 @@ enum Key {
 }
 
 impl ChrApplication for Catalog {
-    const SCHEMA: Schema = ACCESS_SCHEMA;
+    const SCHEMA: Schema = CONTINUITY_SCHEMA;
     type State = CatalogState;
     type QueryRequest = CatalogQuery;
     type QueryResponse = Vec<(String, Topic)>;
@@ -240,7 +241,7 @@ impl ChrApplication for Catalog {
             return Ok(Bytes::new());
         }
         let Event::Command(body) = event else { return Err(CatalogError::Malformed) };
-        state.apply(body, ctx.timestamp()).map(Bytes::from)
+        state.apply(body, ctx.timestamp(), ctx.schema()).map(Bytes::from)
     }
 
     fn query(
@@ -367,9 +368,12 @@ impl CatalogState {
     }
 
     /// Executes a command body, and returns the encoded answer.
-    fn apply(&mut self, body: &[u8], now: Timestamp) -> Result<Vec<u8>, CatalogError> {
+    fn apply(&mut self, body: &[u8], now: Timestamp, schema: Schema) -> Result<Vec<u8>, CatalogError> {
         if let Some(command) = CoordinatorCommand::read(body).filter(|_| self.has_access) {
             let command = command.map_err(|_| CatalogError::Malformed)?;
+            if schema >= CONTINUITY_SCHEMA {
+                self.coordinator.advance_producer_ids(now);
+            }
             return Ok(codec::encode(&self.coordinate(command, now)));
         }
         let answer = self.change(body, now)?;

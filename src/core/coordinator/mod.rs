@@ -197,6 +197,13 @@ impl Coordinator {
         }
     }
 
+    /// Makes further producer ids exceed the time in microseconds. A cluster that is restored from a
+    /// backup thus repeats no id of the original, whose producers may still run.
+    pub(crate) fn advance_producer_ids(&mut self, now: Timestamp) {
+        let micros = (now.as_nanos() / 1000).cast_signed();
+        self.summary.last_producer = self.summary.last_producer.max(micros);
+    }
+
     fn new_producer(&mut self) -> i64 {
         self.summary.last_producer += 1;
         self.summary.last_producer

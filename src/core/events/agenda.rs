@@ -5,6 +5,7 @@
 //! Snapshots therefore omit the agenda, and a restored replica rebuilds the same one.
 
 use alloc::collections::BTreeSet;
+use core::ops::Bound;
 
 use crate::collections::PersistentMap;
 use crate::events::api::command::MemberId;
@@ -122,6 +123,14 @@ impl Agenda {
 
     pub(in crate::events) fn unplanned(&self) -> impl Iterator<Item = (u32, u32)> {
         self.unplanned.iter().copied()
+    }
+
+    pub(in crate::events) fn unplanned_after(
+        &self,
+        topic: u32,
+        schedule: u32,
+    ) -> impl Iterator<Item = (u32, u32)> {
+        self.unplanned.range((Bound::Excluded((topic, schedule)), Bound::Unbounded)).copied()
     }
 }
 

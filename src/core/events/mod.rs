@@ -30,6 +30,7 @@ mod agenda;
 mod api;
 mod backlog;
 mod bounds;
+mod continuity;
 mod fates;
 mod forwarding_dedup;
 mod group;
@@ -88,6 +89,7 @@ pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, Deliver
 use ids::PREFETCH_MAX;
 pub use in_place::PublishedEvents;
 use in_place::{EventInPlace, PublishInPlace};
+use internal::CONTINUITY_SCHEMA;
 use log_state::Participants;
 pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
@@ -100,6 +102,12 @@ pub use topic::{
     KEY_BYTES_MAX, LOG_KEPT_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, RECORD_META_BYTES_MAX,
     RECORD_META_KEY, TopicConfig, WHY_BYTES_MAX,
 };
+
+/// Unstable items for the other crates of Chronon. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::api::planning::{CONTINUITY_SCHEMA, Declaration, PlanCursor, Room, UnplannedPage};
+}
 
 /// The former name of [`GrantId`].
 pub use self::GrantId as GrantPlace;
@@ -123,7 +131,7 @@ pub struct EventsState {
 }
 
 impl ChrApplication for Events {
-    const SCHEMA: Schema = FATES_SCHEMA;
+    const SCHEMA: Schema = CONTINUITY_SCHEMA;
     type State = EventsState;
     type QueryRequest = EventsQuery;
     type QueryResponse = EventsView;
@@ -144,6 +152,9 @@ impl ChrApplication for Events {
             Event::Command(body) => {
                 if let Some(read) = ExtendedCommand::read(body) {
                     let command = read.map_err(|_| EventsError::Malformed)?;
+                    if matches!(command, ExtendedCommand::Declare(_)) && ctx.schema() < CONTINUITY_SCHEMA {
+                        return Err(EventsError::Malformed);
+                    }
                     let answer = state.execute_extended(command, ctx.index(), moment)?;
                     return Ok(Bytes::from(codec::encode(&answer)));
                 }
@@ -160,6 +171,9 @@ impl ChrApplication for Events {
                     state.publish(topic, &events, ctx.index(), moment)?
                 } else {
                     let command = codec::decode(body).map_err(|_| EventsError::Malformed)?;
+                    if ctx.schema() >= CONTINUITY_SCHEMA {
+                        state.protect_occurrences(&command, moment)?;
+                    }
                     state.execute(command, ctx.index(), moment)?
                 };
                 Ok(Bytes::from(codec::encode(&answer)))

@@ -260,7 +260,7 @@ impl Partition {
         EventsView::Endings { rows, is_end: found.next().is_none() }
     }
 
-    fn recurring_seen(&self, known: &Recurring) -> RecurringView {
+    pub(super) fn recurring_seen(&self, known: &Recurring) -> RecurringView {
         RecurringView {
             topic: self.name.clone(),
             name: known.name.clone(),

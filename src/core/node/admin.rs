@@ -4,7 +4,7 @@
 use super::io::{AdminRequest, Answer, Effect, Reply, Route};
 use super::{Effects, Lifecycle, Node};
 use crate::kernel::{ChrApplication, Schema};
-use crate::types::{ClientId, GroupId, Marks, NodeId, RequestNumber};
+use crate::types::{ClientId, GroupId, Marks, NodeId, Op, RequestNumber};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Handles an admin request.
@@ -32,14 +32,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Returns the member whose build supports the oldest schema, and that schema. A member that
-    /// has not reported one counts as the oldest.
+    /// has not reported one counts as the oldest, unless placement or the founding vouches for it.
     fn least_schema(&self, id: GroupId) -> Option<(NodeId, Option<Schema>)> {
         let Lifecycle::Running(running) = &self.lifecycle else { return None };
         let membership = self.group(id)?.replica.membership();
         let assured = running.assignment.as_ref().map(|assignment| Schema(assignment.schema));
+        let is_founding = self.trusts_founders && membership.at == Op::GENESIS;
         let known = |member: &NodeId| {
             let own = (*member == self.config.node).then_some(A::SCHEMA);
-            (*member, own.or_else(|| running.heartbeats.schema(*member)).or(assured))
+            let presumed = (is_founding && !running.heartbeats.has_met(*member)).then_some(A::SCHEMA);
+            (*member, own.or_else(|| running.heartbeats.schema(*member)).or(assured).or(presumed))
         };
         membership.voters.iter().chain(&membership.learners).map(known).min_by_key(|(_, schema)| *schema)
     }

@@ -234,6 +234,12 @@ impl Heartbeats {
         self.pairs.get(&peer).and_then(|pair| pair.peer_schema)
     }
 
+    /// Returns true if this boot has heard `peer`, or an earlier one has recorded it.
+    pub(in crate::node) fn has_met(&self, peer: NodeId) -> bool {
+        let none = Witnessed::default();
+        self.pairs.get(&peer).is_some_and(|pair| pair.heard != none || pair.recorded != none)
+    }
+
     /// Returns true if `peer` has recorded this node's boot, and so may receive more than
     /// heartbeats.
     pub(in crate::node) fn is_boot_recorded_by(&self, peer: NodeId) -> bool {

@@ -90,6 +90,8 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     holds_archives: bool,
     /// Number of applied entries after which a Raft group takes a snapshot.
     snapshot_threshold: Option<NonZeroU64>,
+    /// True if a founding member that has never been heard counts as running this build.
+    trusts_founders: bool,
     marks: M,
 }
 
@@ -182,6 +184,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             outgoing: Vec::new(),
             holds_archives: false,
             snapshot_threshold: None,
+            trusts_founders: false,
             marks,
         }
     }
@@ -200,6 +203,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     #[must_use]
     pub fn with_snapshot_threshold(mut self, entries: NonZeroU64) -> Self {
         self.snapshot_threshold = Some(entries);
+        self
+    }
+
+    /// Sets whether a schema may be activated without a founding member that this node has never
+    /// heard. A new cluster then needs only a quorum. If that member later starts with an older
+    /// build, its replica halts until it is upgraded. The default is false.
+    #[must_use]
+    pub fn trusting_founders(mut self, trusts: bool) -> Self {
+        self.trusts_founders = trusts;
         self
     }
 

@@ -2,10 +2,10 @@
 
 use chronon_broker::api::Partition;
 use chronon_broker::report::{
-    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, Report, ScheduleNotice,
+    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, Report, ScheduleNotice, Skipped,
 };
 use chronon_broker::trace_context::Traced;
-use chronon_core::events::{FATES_SCHEMA, Published};
+use chronon_core::events::Published;
 use chronon_core::placement::PlacementCommand;
 
 use super::sample::Sample;
@@ -69,8 +69,8 @@ impl Reports {
             Report::PartitionReconciled { topic, group, revision } => {
                 tracing::info!(topic, %group, revision, "applied the topic's latest configuration to a partition that lacked it");
             }
-            Report::SchemaActivated { group, op } => {
-                tracing::info!(%group, %op, "activated schema {FATES_SCHEMA}, which tracks the fates of events");
+            Report::SchemaActivated { group, op, schema } => {
+                tracing::info!(%group, %op, "activated schema {schema}");
             }
             Report::LeaderMoved { group, to } => {
                 tracing::info!(%group, node = %to, "transferred leadership of a consensus group, to spread the primaries evenly over the nodes");
@@ -83,7 +83,9 @@ impl Reports {
                     tracing::warn!(%group, ended, "the disk is full: the oldest settled events were dropped before their retention ended; add space or lower the topics' retention");
                 }
             }
-            Report::Schedule { topic, schedule, notice } => log_schedule(&topic, &schedule, notice),
+            Report::Schedule { topic, schedule, notice } => {
+                note_schedule(&self.metrics, &topic, &schedule, notice)
+            }
             Report::Placement(command) => log_placement(command),
             Report::AccessRefused { reason } => self.metrics.access_refused(reason),
             Report::Audit(record) => log_audit(*record),
@@ -195,9 +197,44 @@ fn log_endpoint(topic: &str, endpoint: &str, change: EndpointChange) {
     }
 }
 
-fn log_schedule(topic: &str, schedule: &str, notice: ScheduleNotice) {
+fn note_schedule(metrics: &GatewayMetrics, topic: &str, schedule: &str, notice: ScheduleNotice) {
     match notice {
+        ScheduleNotice::Missed(Skipped { count, has_more, from, to }) => {
+            metrics.occurrences_skipped("missed", count);
+            tracing::warn!(
+                ?topic,
+                ?schedule,
+                count,
+                has_more,
+                from,
+                to,
+                "the catch-up policy of a recurring schedule skipped missed occurrences; `chronon schedule backfill` publishes them"
+            );
+        }
+        ScheduleNotice::Abandoned(Skipped { count, has_more, from, to }) => {
+            metrics.occurrences_skipped("stopped", count);
+            tracing::warn!(
+                ?topic,
+                ?schedule,
+                count,
+                has_more,
+                from,
+                to,
+                "a recurring schedule was paused or deleted before it had caught up, so it skipped occurrences"
+            );
+        }
+        ScheduleNotice::RestoredFromNow => {
+            tracing::warn!(
+                ?topic,
+                ?schedule,
+                "a restored schedule skips its occurrences since the backup; `chronon schedule backfill` publishes them"
+            );
+        }
+        ScheduleNotice::Stalled(error) => {
+            tracing::warn!(%error, ?topic, ?schedule, "cannot plan a recurring schedule, so its occurrences will be late");
+        }
         ScheduleNotice::OccurrencesRefused { count, why } => {
+            metrics.occurrences_skipped("refused", count as u64);
             tracing::warn!(
                 ?topic,
                 ?schedule,

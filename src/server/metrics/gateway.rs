@@ -22,6 +22,7 @@ pub struct GatewayMetrics {
     redeliveries: Counter,
     lateness: Histogram,
     settled: Family<Labels, Counter>,
+    occurrences_skipped: Family<Labels, Counter>,
     /// The number of consumer-group members at this gateway.
     pub members: Gauge,
     scheduled: Family<Labels, Gauge>,
@@ -102,6 +103,10 @@ impl Default for GatewayMetrics {
         {
             drop(handshakes_failed.get_or_create(&failure.labels()));
         }
+        let occurrences_skipped = Family::<Labels, Counter>::default();
+        for reason in ["missed", "stopped", "refused"] {
+            drop(occurrences_skipped.get_or_create(&vec![("reason", reason.to_owned())]));
+        }
         let published = Family::<Labels, Counter>::default();
         let accepted = published.get_or_create(&vec![("status", ACCEPTED.to_owned())]).clone();
         Self {
@@ -112,6 +117,7 @@ impl Default for GatewayMetrics {
             redeliveries: Counter::default(),
             lateness: Histogram::new(lateness),
             settled: Family::default(),
+            occurrences_skipped,
             members: Gauge::default(),
             scheduled: Family::default(),
             ready: Family::default(),
@@ -145,6 +151,11 @@ impl GatewayMetrics {
             "redeliveries",
             "Deliveries that repeat an event after its first delivery attempt",
             self.redeliveries.clone(),
+        );
+        to.register(
+            "occurrences_skipped",
+            "Occurrences of recurring schedules that did not fire, by reason",
+            self.occurrences_skipped.clone(),
         );
         let lateness = "Time from an event's due time to its first delivery, including time spent waiting for a consumer";
         to.register_with_unit("delivery_lateness", lateness, Unit::Seconds, self.lateness.clone());
@@ -312,6 +323,10 @@ impl GatewayMetrics {
     /// Counts a call that access control has refused or ended.
     pub fn access_refused(&self, reason: &str) {
         self.access_refused.get_or_create(&vec![("reason", reason.to_owned())]).inc();
+    }
+
+    pub(crate) fn occurrences_skipped(&self, reason: &str, count: u64) {
+        self.occurrences_skipped.get_or_create(&vec![("reason", reason.to_owned())]).inc_by(count);
     }
 
     /// Counts published events and records the latency of their request.

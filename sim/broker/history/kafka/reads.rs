@@ -1,7 +1,7 @@
 //! Checks each reply that shows records, offsets or the bounds of a log.
 
 use chronon_broker::api::{
-    Delivered, Fetch, FetchFrom, Fetched, LogError, Produce, Request, Response, SoughtOffset,
+    Claimed, Delivered, Fetch, FetchFrom, Fetched, LogError, Produce, Request, Response, SoughtOffset,
 };
 use chronon_broker::records::Record;
 use chronon_core::coordinator::TopicPartition;
@@ -38,7 +38,9 @@ impl Reading<'_> {
             }
             (Request::Produce(call), Response::Produce(results)) => self.produced(call, results),
             (Request::Fetch(call), Response::Fetch(results)) => self.fetched(call, results),
-            (_, Response::Claim(deliveries)) => deliveries.iter().for_each(|of| self.delivered(of)),
+            (_, Response::Claim(Claimed { deliveries, .. })) => {
+                deliveries.iter().for_each(|of| self.delivered(of))
+            }
             (Request::TruncateLog(call), Response::TruncateLog(Ok(start))) => {
                 self.findings.check("BoundsNeverFall", Some(*start) >= call.below, || {
                     format!("expected {call:?} to raise the start, but it is {start}")

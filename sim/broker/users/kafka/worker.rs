@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_broker::api::{
-    Acknowledgement, BeginTransaction, Claim, Delivered, EndTransaction, GroupRequest, Request, Response,
-    Stage, Transact, TransactionEnd,
+    Acknowledgement, BeginTransaction, Claim, Claimed, Delivered, EndTransaction, GroupRequest, Request,
+    Response, Stage, Transact, TransactionEnd,
 };
 use chronon_core::events::{Due, NewEvent};
 use chronon_core::types::Nanos;
@@ -51,7 +51,9 @@ impl Worker {
         };
         let mut conclude = |outcome| turn.history.conclude(self.write, outcome);
         match (&answer.request, answer.response()) {
-            (_, Some(Response::Claim(deliveries))) if !deliveries.is_empty() => self.plan(deliveries, turn),
+            (_, Some(Response::Claim(Claimed { deliveries, .. }))) if !deliveries.is_empty() => {
+                self.plan(deliveries, turn)
+            }
             (_, Some(Response::Transact(staged))) if staged.is_accepted() => conclude(Outcome::Committed),
             (Request::Transact(_), _) if !answer.is_in_doubt => conclude(Outcome::Failed),
             // It asks for the commit nevertheless, which must fail.

@@ -4,27 +4,27 @@
 //! Concurrent brokers are safe: the partition rejects a plan that does not follow the schedule's
 //! previous one. Reviews run in the same task, so no plan is extended while it is being replaced.
 
+mod attendance;
 mod catch_up;
 mod drift;
 mod plan;
 mod review;
+mod sweep;
 #[cfg(test)]
 mod tests;
 
-use chronon_core::events::{EventsQuery, EventsView};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
 use crate::task::{Context, Next, Step};
-use crate::topics;
 use crate::units::nanos;
-pub(crate) use plan::extend;
 use review::Review;
+use sweep::{Progress, Sweep};
 
 /// Plans and reviews the schedules of one group, for as long as the broker runs.
 pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let interval = cx.config().timeouts.reconcile;
-    cx.repeat(Review::default(), |cx, review| {
+    cx.repeat((Review::default(), Sweep::default()), |cx, (review, sweep)| {
         if !cx.leads(group)? {
             review.restart();
             cx.sleep(interval / 2)?;
@@ -36,21 +36,14 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
         } else {
             Freshness::Awaited { patience: nanos(interval * 4) }
         };
-        let poll = |cx: &mut Context<'_>| topics::read(cx, group, freshness, EventsQuery::Unplanned);
-        let polled = cx.attempt("poll for recurring schedules that need a plan", poll)?;
-        match polled.as_ref().map(|(_, view)| &**view) {
-            Some(EventsView::Recurring(wanting)) if wanting.is_empty() => return Ok(Next::Again),
-            Some(EventsView::Recurring(wanting)) if cx.leads(group)? => {
-                cx.each(wanting, |cx, schedule| {
-                    cx.attempt("plan the next occurrences of a schedule", |cx| {
-                        plan::extend(cx, group, schedule)
-                    })
-                })?;
-            }
-            _ => {}
+        let began = cx.now()?;
+        let progress = cx.attempt(sweep::ACTION, |cx| sweep.advance(cx, group, freshness))?;
+        let is_hurried =
+            cx.once(|shared| shared.dev_clock.is_advancing && shared.dev_clock.planned_at >= began)?;
+        // A schedule that cannot be planned now, or that is far behind, is listed again at once.
+        if !is_hurried && progress.is_none_or(|progress| progress == Progress::Finished) {
+            cx.sleep(interval * 2 / 5)?;
         }
-        // A schedule that cannot be planned now is listed again at once.
-        cx.sleep(interval * 2 / 5)?;
         Ok(Next::Again)
     })?;
     Ok(())

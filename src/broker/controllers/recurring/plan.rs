@@ -1,160 +1,125 @@
-//! Computes the next occurrences of a schedule and submits them.
+//! Computes the next plan of one schedule, within the room that its partition has.
+//!
+//! All times are milliseconds since the Unix epoch.
 
-use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, NewEvent, Published, RecurringView};
-use chronon_core::types::GroupId;
-use jiff::Timestamp;
+use chronon_core::events::internal::Room;
+use chronon_core::events::{Due, EventsAnswer, EventsCommand, NewEvent, Published, RecurringView};
 
-use super::catch_up;
+use super::attendance::Attendance;
+use super::catch_up::{self, Plan};
 use super::drift::AT_ONCE;
-use crate::api::{CatchUp, Partition, Refused, topic_of};
-use crate::recurrence::{Series, Terms, occurrence};
+use crate::api::{CatchUp, topic_of};
+use crate::recurrence::occurrence;
 use crate::report::{Report, ScheduleNotice};
-use crate::task::{Context, Step, Value};
-use crate::units::{millis, usize_of};
-use crate::{recurrence, topics};
+use crate::task::{Context, Step};
+use crate::topics::Definition;
+use crate::units::{u64_of, usize_of};
 
-/// Continues a schedule's plan where it ends.
-pub(crate) fn extend(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Step<()> {
-    let topic = topics::existing(cx, topic_of(&schedule.topic))?;
-    let partition = cx.placement().partition_of(&topic, &schedule.name);
-    let template = cx.event(group, schedule.made)?;
-    let terms = Terms::of(&template).map_err(Refused::Invalid)?;
-    if terms.options.catch_up != CatchUp::All {
-        let now_ms = topics::log_time_ms(cx, &partition)?;
-        let plan = evaluate(cx, schedule, terms, |series| catch_up::plan(series, schedule.until_ms, now_ms))?;
-        // A full topic would refuse an occurrence that is a millisecond early.
-        if plan.dues.iter().any(|(_, due_ms)| *due_ms > now_ms) && room(cx, &partition)? == Some(0) {
-            return Ok(());
-        }
-        return submit(cx, (&partition, schedule), &template, plan.dues, plan.until_ms);
+/// Continues a schedule's plan where it ends, and deducts it from `room`. Returns `None` if the next
+/// occurrence has to wait for a moment.
+pub(super) fn next(
+    schedule: &Definition,
+    attendance: &Attendance,
+    room: &mut Room,
+) -> Result<Option<Plan>, String> {
+    let planned_to_ms = schedule.view.until_ms;
+    let mut plan = match schedule.terms.options.catch_up {
+        CatchUp::All => ahead(schedule)?,
+        CatchUp::Latest | CatchUp::Skip => catch_up::plan(&schedule.series(), planned_to_ms, attendance)?,
+    };
+    // An occurrence that is due is never pending, so a full topic still takes it.
+    let due_count = plan.dues.partition_point(|(_, due_ms)| *due_ms <= attendance.now_ms());
+    let fitting = due_count.saturating_add(usize_of(room.pending)).min(usize_of(room.ids));
+    if fitting == 0 && due_count > 0 {
+        return Err(
+            "the topic has reached its limit of message ids; raise it with `chronon topic alter`".to_owned()
+        );
     }
-    let due_ms = |at: &i64| terms.due_ms((&topic.name, &schedule.name), *at);
-    let after_ms = start_of_plan(cx, schedule, terms)?;
-    let after_ms = start_of_count(cx, group, schedule, terms)?.map_or(after_ms, |start| start.min(after_ms));
-    let mut instants = instants(cx, (schedule, terms), after_ms, AT_ONCE)?;
-    // A refused occurrence is never planned again. One that is due needs no room.
-    if let Some(room) = room(cx, &partition)? {
-        let mut now_ms = cx.wall_ms()?;
-        // The partition decides by the log's time, which may be behind this node's clock.
-        if usize_of(room) < instants.len() && instants[0] <= now_ms {
-            now_ms = topics::log_time_ms(cx, &partition)?;
+    if let Some(&(_, left_out_ms)) = plan.dues.get(fitting) {
+        // Even an empty plan takes the schedule off the list until its next occurrence is due.
+        if fitting == 0 && left_out_ms - 1 <= planned_to_ms {
+            return Ok(None);
         }
-        let fitting = instants.partition_point(|at| due_ms(at) <= now_ms).saturating_add(usize_of(room));
-        if fitting == 0 && !instants.is_empty() {
-            return Ok(());
-        }
-        instants.truncate(fitting);
+        plan.dues.truncate(fitting);
+        let end_ms = plan.dues.last().map_or(left_out_ms - 1, |(_, due_ms)| *due_ms);
+        plan.until_ms = Some(end_ms.max(planned_to_ms + 1));
     }
-    let dues = instants.iter().map(|at| (*at, due_ms(at)));
-    let until_ms = instants.last().map(|last| (schedule.until_ms + 1).max(*last));
-    submit(cx, (&partition, schedule), &template, dues, until_ms)
+    room.pending -= u64_of(plan.dues.len().saturating_sub(due_count));
+    room.ids -= u64_of(plan.dues.len());
+    Ok(Some(plan))
 }
 
-/// Returns the time after which the instants of the next plan lie. A schedule that was just declared,
-/// resumed or restored may have an instant in the past whose jitter makes it due in the future.
-fn start_of_plan(cx: &mut Context<'_>, schedule: &RecurringView, terms: Terms) -> Step<i64> {
-    let until_ms = schedule.until_ms;
-    if terms.options.jitter_ms == 0 || !schedule.planned.is_empty() {
-        return Ok(until_ms);
-    }
-    let next = evaluate(cx, schedule, terms, |series| series.due_after(until_ms, 1))?;
-    Ok(next.first().map_or(until_ms, |(at, _)| until_ms.min(at - 1)))
+/// Plans a schedule that makes up for every missed occurrence.
+fn ahead(schedule: &Definition) -> Result<Plan, String> {
+    let series = schedule.series();
+    let planned_to_ms = schedule.view.until_ms;
+    let after_ms = schedule.first_unplanned()?.map_or(planned_to_ms, |(at, _)| planned_to_ms.min(at - 1));
+    let after_ms = start_of_count(schedule)?.map_or(after_ms, |start| start.min(after_ms));
+    let instants = series.instants(after_ms, AT_ONCE)?;
+    let due_ms = |at: &i64| series.terms.due_ms((series.topic, series.name), *at);
+    let dues = instants.iter().map(|at| (*at, due_ms(at))).collect();
+    let until_ms = instants.last().map(|last| (planned_to_ms + 1).max(*last));
+    Ok(Plan { dues, until_ms, skipped: None })
 }
 
 /// Returns the time after which the next plan starts, while instants remain that passed before the
 /// declaration committed. They count, so they must occur.
-fn start_of_count(
-    cx: &mut Context<'_>,
-    group: GroupId,
-    schedule: &RecurringView,
-    terms: Terms,
-) -> Step<Option<i64>> {
+fn start_of_count(schedule: &Definition) -> Result<Option<i64>, String> {
+    let Definition { view, terms, declared_ms, .. } = schedule;
+    let series = schedule.series();
     // An edit or a restore continues an older count. If that is this young, its ids are still known.
-    let is_recent = |after_ms: &i64| (1..=COMMIT_MS_MAX).contains(&(schedule.until_ms - after_ms));
+    let is_recent = |after_ms: &i64| (1..=COMMIT_MS_MAX).contains(&(view.until_ms - after_ms));
     let after_ms = terms.counted_after(&terms.options).filter(is_recent);
-    let Some(after_ms) = after_ms.filter(|_| schedule.revision == schedule.made.op) else { return Ok(None) };
-    if instants(cx, (schedule, terms), after_ms, 1)?.first().is_none_or(|at| *at > schedule.until_ms) {
+    let Some(after_ms) = after_ms.filter(|_| view.revision == view.made.op) else { return Ok(None) };
+    if series.instants(after_ms, 1)?.first().is_none_or(|at| *at > view.until_ms) {
         return Ok(None);
     }
-    let (declared, _) = cx.next_event(group, schedule.made)?;
     // Each plan of such instants moves the schedule's end by one millisecond.
-    match usize::try_from(schedule.until_ms - millis(declared)) {
+    match usize::try_from(view.until_ms - declared_ms) {
         Ok(0) => Ok(Some(after_ms)),
         Ok(plans @ ..=LATE_PLANS_MAX) => {
-            let planned = instants(cx, (schedule, terms), after_ms, plans * AT_ONCE)?;
+            let planned = series.instants(after_ms, plans * AT_ONCE)?;
             Ok(planned.get(plans * AT_ONCE - 1).copied())
         }
         _ => Ok(None),
     }
 }
 
-/// Returns the number of further events that a partition can schedule, if it exists.
-fn room(cx: &mut Context<'_>, partition: &Partition) -> Step<Option<u64>> {
-    let view = topics::partition_view(cx, partition)?;
-    Ok(view.map(|view| view.config.pending_max.saturating_sub(view.scheduled)))
-}
-
-/// Returns the next `count` instants of a schedule's rule.
-pub(super) fn instants(
-    cx: &mut Context<'_>,
-    (schedule, terms): (&RecurringView, Terms),
-    after_ms: i64,
-    count: usize,
-) -> Step<Vec<i64>> {
-    evaluate(cx, schedule, terms, |series| series.instants(after_ms, count))
-}
-
-fn evaluate<T: Value>(
-    cx: &mut Context<'_>,
-    schedule: &RecurringView,
-    terms: Terms,
-    compute: impl FnOnce(&Series<'_>) -> Result<T, String>,
-) -> Step<T> {
-    let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
-    let RecurringView { topic, name, rule, .. } = schedule;
-    Ok(cx
-        .once(|_| compute(&Series { topic: topic_of(topic), name, rule, zone: &zone, terms }))?
-        .map_err(Refused::Invalid)?)
-}
-
-/// Sends occurrences, each as the instant that names it and its due time. The plan reaches to
-/// `until_ms`; `None` means that the rule has ended.
-pub(super) fn submit(
-    cx: &mut Context<'_>,
-    (partition, schedule): (&Partition, &RecurringView),
-    template: &NewEvent,
-    dues: impl IntoIterator<Item = (i64, i64)>,
-    until_ms: Option<i64>,
-) -> Step<()> {
-    let event = |(at, due_ms)| NewEvent { due: Due::At(due_ms), ..occurrence(schedule, template, at) };
-    let occur = EventsCommand::Occur {
-        topic: partition.state_name(),
+pub(super) fn command(schedule: &RecurringView, template: &NewEvent, plan: &Plan) -> EventsCommand {
+    let event =
+        |&(at, due_ms): &(i64, i64)| NewEvent { due: Due::At(due_ms), ..occurrence(schedule, template, at) };
+    EventsCommand::Occur {
+        topic: schedule.topic.clone(),
         schedule: schedule.name.clone(),
         revision: schedule.revision,
         after_ms: schedule.until_ms,
-        until_ms: until_ms.unwrap_or(i64::MAX),
-        events: dues.into_iter().map(event).collect(),
-    };
-    if let (_, EventsAnswer::Occurred { published, .. }) = topics::command(cx, partition, &occur)? {
-        let mut refusals = published.iter().filter_map(|result| match result {
-            Published::Refused(why) => Some(why.to_string()),
-            _ => None,
-        });
-        if let Some(why) = refusals.next() {
-            notify(cx, schedule, ScheduleNotice::OccurrencesRefused { count: refusals.count() + 1, why })?;
-        }
+        until_ms: plan.until_ms.unwrap_or(i64::MAX),
+        events: plan.dues.iter().map(event).collect(),
     }
-    Ok(())
 }
 
-pub(super) fn notify(cx: &mut Context<'_>, of: &RecurringView, notice: ScheduleNotice) -> Step<()> {
-    cx.report(Report::Schedule { topic: topic_of(&of.topic).to_owned(), schedule: of.name.clone(), notice })
+/// Reports the occurrences that a committed plan has passed without publishing them.
+pub(super) fn report_losses(
+    cx: &mut Context<'_>,
+    schedule: &RecurringView,
+    plan: &Plan,
+    answer: &EventsAnswer,
+) -> Step<()> {
+    if let Some(skipped) = &plan.skipped {
+        notify(cx, schedule, ScheduleNotice::Missed(skipped.clone()))?;
+    }
+    let EventsAnswer::Occurred { published, .. } = answer else { return Ok(()) };
+    let mut refusals = published.iter().filter_map(|result| match result {
+        Published::Refused(refusal) => Some(refusal.to_string()),
+        Published::Accepted { .. } | Published::Duplicate { .. } => None,
+    });
+    let Some(why) = refusals.next() else { return Ok(()) };
+    notify(cx, schedule, ScheduleNotice::OccurrencesRefused { count: refusals.count() + 1, why })
 }
 
-/// Returns the instant that names an occurrence.
-pub(super) fn instant_of(name: &EventName) -> Option<i64> {
-    let (_, label) = name.message_id.rsplit_once('@')?;
-    label.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
+pub(super) fn notify(cx: &mut Context<'_>, schedule: &RecurringView, notice: ScheduleNotice) -> Step<()> {
+    let topic = topic_of(&schedule.topic).to_owned();
+    cx.report(Report::Schedule { topic, schedule: schedule.name.clone(), notice })
 }
 
 /// The longest time that a declaration is expected to take.

@@ -12,13 +12,14 @@ use chronon_core::events::{
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
+use super::catch_up::Plan;
 use super::drift::{self, AT_ONCE, Exception, Verdict};
-use super::plan::{self, instant_of, notify};
+use super::plan::{self, notify};
 use crate::api::{Partition, Refused, topic_of};
-use crate::recurrence::{self, Terms, Timetable};
+use crate::recurrence::{self, Terms, Timetable, instant_of};
 use crate::report::ScheduleNotice;
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics;
+use crate::topics::{self, Definition};
 
 /// The progress of the periodic review of one group.
 #[derive(Clone, Default)]
@@ -112,11 +113,11 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     let (topic, name) = (topic_of(&seen.topic), &seen.name);
     let known = topics::existing(cx, topic)?;
     let partition = cx.placement().partition_of(&known, name);
-    let event = cx.event(group, seen.made)?;
-    let terms = Terms::of(&event).map_err(Refused::Invalid)?;
+    let definition = Definition::read(cx, group, seen)?;
+    let event = &definition.template;
+    let terms = definition.terms;
     let (has_scheduled, exceptions) = inspect(cx, &partition, (seen, terms))?;
-    let view = topics::view(cx, &partition, EventsQuery::Recurring { topic: partition.state_name() })?;
-    let is_unchanged = matches!(&*view, EventsView::Recurring(rows) if rows.contains(seen));
+    let is_unchanged = topics::find_schedule(cx, &partition, name)?.as_ref() == Some(seen);
     if !is_unchanged || !has_scheduled || !cx.leads(group)? || verdict(cx, seen)? != Ok(Verdict::Replace) {
         return Ok(None);
     }
@@ -137,12 +138,14 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         None => return Ok(None),
     };
     let count = if exceptions.is_empty() { AT_ONCE } else { 2 * AT_ONCE };
-    let instants = plan::instants(cx, (seen, terms), until_ms, count)?;
+    let instants = definition.series().instants(until_ms, count).map_err(Refused::Invalid)?;
     let dues = drift::carry_over(&planned(seen), &exceptions, &instants, until_ms);
     let jittered = |(at, due_ms)| (at, if due_ms == at { terms.due_ms((topic, name), at) } else { due_ms });
-    let dues = dues.into_iter().map(jittered);
+    let dues = dues.into_iter().map(jittered).collect();
+    let plan = Plan { dues, until_ms: instants.last().copied(), skipped: None };
     let schedule = RecurringView { revision, until_ms, ..seen.clone() };
-    plan::submit(cx, (&partition, &schedule), &event, dues, instants.last().copied())?;
+    let (_, answer) = topics::command(cx, &partition, &plan::command(&schedule, event, &plan))?;
+    plan::report_losses(cx, &schedule, &plan, &answer)?;
     notify(cx, seen, ScheduleNotice::PlanReplaced)?;
     Ok(Some(revision))
 }

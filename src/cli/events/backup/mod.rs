@@ -122,6 +122,9 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
         let answer = ClusterServiceClient::new(channel).restore(ReceiverStream::new(records)).await;
         let answer = answer.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
         reading.await??;
+        if let Some(warning) = answer.metadata().get("warning") {
+            eprintln!("warning: {}", warning.to_str()?);
+        }
         Ok(answer.into_inner())
     })
     .with_context(cannot)?;

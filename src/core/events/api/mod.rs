@@ -5,4 +5,5 @@ pub(super) mod command;
 pub(super) mod error;
 pub(super) mod log_command;
 pub(super) mod log_view;
+pub(super) mod planning;
 pub(super) mod view;

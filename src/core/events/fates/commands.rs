@@ -10,6 +10,7 @@ use crate::events::api::answer::{EventsAnswer, Published};
 use crate::events::api::command::{
     Due, GrantId, MemberId, NewEvent, PastName, RestoredEvent, Rule, Settlement,
 };
+use crate::events::api::planning::Declaration;
 use crate::events::name::EventName;
 use crate::events::split::{InheritedGroup, KeyHalf};
 use crate::types::Op;
@@ -115,6 +116,9 @@ pub enum ExtendedCommand {
         /// The keys.
         half: KeyHalf,
     },
+    /// Like `Recur`, but it loses no occurrence. It is malformed until schema 3 is active.
+    #[doc(hidden)]
+    Declare(Declaration),
 }
 
 /// The answer to an [`ExtendedCommand`].
@@ -157,6 +161,7 @@ impl ExtendedCommand {
     pub fn into_events(self) -> Vec<NewEvent> {
         match self {
             Self::Replace { event, .. } | Self::Recur { event, .. } => alloc::vec![event],
+            Self::Declare(declaration) => alloc::vec![declaration.event],
             Self::Restore { events, .. } => events.into_iter().map(|(restored, _)| restored.event).collect(),
             Self::Settle { .. }
             | Self::Cancel { .. }

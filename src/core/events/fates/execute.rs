@@ -83,6 +83,11 @@ impl EventsState {
                 }
                 Ok(ExtendedAnswer::Base(answer))
             }
+            ExtendedCommand::Declare(declaration) => {
+                let (partition, agenda) = self.partition(&declaration.topic)?;
+                let made = Stored { op: moment.op, index, item: 0 };
+                partition.declare(declaration, made, moment, agenda).map(ExtendedAnswer::Base)
+            }
             ExtendedCommand::Restore { topic, events } => {
                 let statuses = events.iter().flat_map(|(_, statuses)| statuses);
                 check_final(statuses.copied())?;

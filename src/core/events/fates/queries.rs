@@ -8,7 +8,8 @@ use super::activity::Activity;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Source, Stored};
 use crate::events::api::log_view::{LogPage, LogRead};
-use crate::events::api::view::{EventView, EventsQuery, EventsView};
+use crate::events::api::planning::{PlanCursor, UnplannedPage};
+use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView};
 use crate::events::group::DeliveryAttempt;
 use crate::events::name::EventName;
 use crate::events::split::MovedEvent;
@@ -68,6 +69,24 @@ pub enum FateQuery {
         /// Once the runs have this size, further reads get none.
         bytes_max: u32,
     },
+    /// Lists schedules that need a plan. As a long poll, it waits until any schedule does.
+    #[doc(hidden)]
+    Unplanned {
+        /// The end of the previous page.
+        after: PlanCursor,
+        /// The most rows.
+        count: u32,
+        /// The time by which message ids count as expired.
+        now_ms: i64,
+    },
+    /// Reads one recurring schedule. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    Schedule {
+        /// The topic.
+        topic: String,
+        /// The schedule's name.
+        name: String,
+    },
 }
 
 /// The answer to a [`FateQuery`].
@@ -98,6 +117,12 @@ pub enum FateView {
     },
     /// One page for each read.
     Logs(Vec<LogPage>),
+    /// Schedules that need a plan.
+    #[doc(hidden)]
+    Unplanned(UnplannedPage),
+    /// The schedule, if it exists.
+    #[doc(hidden)]
+    Schedule(Option<RecurringView>),
 }
 
 /// The events that one partition knows under a name.

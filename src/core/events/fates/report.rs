@@ -35,6 +35,13 @@ impl EventsState {
                 })
             }
             FateQuery::Activity { ignored } => Some(FateView::Activity(self.activity(ignored))),
+            FateQuery::Unplanned { after, count, now_ms } => {
+                Some(FateView::Unplanned(self.unplanned(*after, *count, *now_ms)))
+            }
+            FateQuery::Schedule { topic, name } => self.partition_of(topic).map(|partition| {
+                let found = partition.recurring.values().find(|known| known.name == *name);
+                FateView::Schedule(found.map(|known| partition.recurring_seen(known)))
+            }),
         };
         view.unwrap_or(FateView::Unknown)
     }
@@ -43,6 +50,9 @@ impl EventsState {
     pub fn has_fate_news(&self, query: &FateQuery) -> bool {
         if let FateQuery::Logs { reads, .. } = query {
             return reads.iter().any(|read| self.has_log_news(read));
+        }
+        if let FateQuery::Unplanned { .. } = query {
+            return self.is_query_ready(&EventsQuery::Unplanned);
         }
         let FateQuery::Event { known, .. } = query else { return true };
         !matches!(self.fates(query), FateView::Event(report) if report == *known)

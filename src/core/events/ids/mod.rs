@@ -323,6 +323,17 @@ impl Ids {
         self.len() + count <= config.dedup_ids_max.saturating_add(evictable)
     }
 
+    /// Returns the number of further names that fit. It looks at up to `scanned_max` old names.
+    pub(in crate::events) fn room(&self, now: Timestamp, config: &TopicConfig, scanned_max: usize) -> u64 {
+        let freeable = if config.strict {
+            let oldest = self.ended.values().take(scanned_max).filter_map(|name| self.names.get(name));
+            oldest.take_while(|named| named.is_over(now, config.dedup_window)).count()
+        } else {
+            self.ended.len()
+        };
+        config.dedup_ids_max.saturating_sub(self.len()).saturating_add(u64_of(freeable))
+    }
+
     /// Returns the snapshot rows after `after`, in ascending order.
     pub(in crate::events) fn saved(
         &self,

@@ -8,9 +8,11 @@ use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::{EventsAnswer, Published};
 use crate::events::api::command::{NewEvent, Rule, Stored};
 use crate::events::api::error::{EventsError, check_name};
+use crate::events::api::planning::Declaration;
 use crate::events::group::Moment;
+use crate::events::ids::Fate;
 use crate::events::in_place::EventInPlace;
-use crate::events::name::EventName;
+use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::recurring::{
     Plan, RECURRING_PAYLOAD_BYTES_MAX, Recurring, SCHEDULE_NAME_BYTES_MAX, SCHEDULES_MAX,
@@ -31,16 +33,7 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
-        check_name("a schedule's name", &name)?;
-        if u64_of(name.len()) > SCHEDULE_NAME_BYTES_MAX {
-            let allowed = format!("1 to {SCHEDULE_NAME_BYTES_MAX} bytes long");
-            return Err(EventsError::OutOfRange { what: "a schedule's name".into(), allowed });
-        }
-        rule.check()?;
-        if u64_of(event.payload.as_slice().len()) > RECURRING_PAYLOAD_BYTES_MAX {
-            let allowed = format!("{RECURRING_PAYLOAD_BYTES_MAX} bytes at most");
-            return Err(EventsError::OutOfRange { what: "the payload of a schedule".into(), allowed });
-        }
+        check_schedule(&name, &rule, event)?;
         let known = self.schedule_named(&name).ok();
         if known.is_none() && u64_of(self.recurring.len()) >= u64::from(SCHEDULES_MAX) {
             return Err(EventsError::TooMany { what: "schedules of the topic".into(), max: SCHEDULES_MAX });
@@ -65,6 +58,62 @@ impl Partition {
         self.recurring.insert(number, recurring);
         agenda.want_plan(self.number, number);
         Ok(EventsAnswer::Recurs { revision, until_ms, withdrawn })
+    }
+
+    /// Like [`Self::recur`], but the schedule keeps its pause, the occurrences that are due, and the
+    /// past instants that it has yet to plan.
+    ///
+    /// # Errors
+    /// Also [`EventsError::StalePlan`], if the schedule has another revision.
+    pub(in crate::events) fn declare(
+        &mut self,
+        declaration: Declaration,
+        made: Stored,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> Result<EventsAnswer, EventsError> {
+        let Declaration { schedule: name, rule, event, revision, after_ms, kept, .. } = declaration;
+        check_schedule(&name, &rule, &event)?;
+        let number = self.schedule_named(&name).ok();
+        let before = number.and_then(|number| self.recurring.get(&number));
+        if revision != before.map(|before| before.revision) {
+            return Err(EventsError::StalePlan(name));
+        }
+        let is_paused = before.is_some_and(|before| before.is_paused);
+        let planned_to_ms = before.map(|before| before.until_ms);
+        let until_ms = planned_to_ms.into_iter().chain(after_ms).fold(now_ms(moment), i64::min).max(0);
+
+        let staying = number.map(|number| self.detach_occurrences(number, &kept, moment)).unwrap_or_default();
+        let withdrawn = number.map(|number| self.withdraw(number, agenda)).unwrap_or_default();
+        // This fails only for a new schedule, for which nothing has changed so far.
+        self.recur(name.clone(), rule, (&event, made), moment, agenda)?;
+        let number = self.schedule_named(&name)?;
+        if let Some(known) = self.recurring.get_mut(&number) {
+            assert!(known.planned.is_empty(), "a declared schedule has no plan");
+            known.planned = staying;
+            known.until_ms = until_ms;
+            known.is_paused = is_paused;
+        }
+        if is_paused {
+            agenda.want_no_plan(self.number, number);
+        }
+        Ok(EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn })
+    }
+
+    /// Takes the `kept` occurrences out of a schedule's plan, and those that are due but still wait
+    /// for their wake-up. A withdrawal then leaves them scheduled. Returns their names.
+    pub(in crate::events) fn detach_occurrences(
+        &mut self,
+        number: u32,
+        kept: &[EventName],
+        moment: Moment,
+    ) -> Vec<EventName> {
+        let Some(known) = self.recurring.get_mut(&number) else { return Vec::new() };
+        let is_due = |name: &EventName| {
+            let fate = self.ids.get(NameHash::of(name)).map(|named| named.fate);
+            matches!(fate, Some(Fate::Scheduled { due_ms }) if at_ms(due_ms) <= moment.now)
+        };
+        known.planned.extract_if(.., |name| is_due(name) || kept.contains(name)).collect()
     }
 
     /// Publishes the occurrences of a plan.
@@ -228,6 +277,20 @@ impl Partition {
         });
         withdrawn.collect()
     }
+}
+
+fn check_schedule(name: &str, rule: &Rule, event: &NewEvent) -> Result<(), EventsError> {
+    check_name("a schedule's name", name)?;
+    if u64_of(name.len()) > SCHEDULE_NAME_BYTES_MAX {
+        let allowed = format!("1 to {SCHEDULE_NAME_BYTES_MAX} bytes long");
+        return Err(EventsError::OutOfRange { what: "a schedule's name".into(), allowed });
+    }
+    rule.check()?;
+    if u64_of(event.payload.as_slice().len()) > RECURRING_PAYLOAD_BYTES_MAX {
+        let allowed = format!("{RECURRING_PAYLOAD_BYTES_MAX} bytes at most");
+        return Err(EventsError::OutOfRange { what: "the payload of a schedule".into(), allowed });
+    }
+    Ok(())
 }
 
 fn now_ms(moment: Moment) -> i64 {

@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 
 use super::{Fixture, event};
 use crate::events::api::command::EventsCommand as Command;
+use crate::events::internal::Declaration;
 use crate::events::{
-    Due, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView, NewEvent, Published,
-    Rule, TopicConfig,
+    Due, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView, ExtendedAnswer,
+    ExtendedCommand, NewEvent, Published, Rule, TopicConfig,
 };
 use crate::types::Op;
 
@@ -207,4 +208,57 @@ fn a_cancelled_occurrence_stays_cancelled_after_replanning() {
 
 fn event_at(ms: i64) -> NewEvent {
     event("", "", Due::At(ms))
+}
+
+#[test]
+fn a_declaration_keeps_due_occurrences_and_unplanned_instants() {
+    // The clock moves without a wake-up, as after an outage.
+    for (now_ms, until_ms, withdrawn) in [(1250, 1250, alloc::vec![2, 3]), (9000, 1400, Vec::new())] {
+        let mut fixture = Fixture::new(TopicConfig::default());
+        fixture.state.track_fates();
+        let (revision, start_ms, _) = fixture.recurs(100);
+        assert_eq!(fixture.plans((revision, start_ms), 100, 4), Ok(1400));
+        fixture.now_ms = now_ms;
+        let declare = ExtendedCommand::Declare(Declaration {
+            topic: "t".to_string(),
+            schedule: "s".to_string(),
+            rule: Rule::Every { ms: 100 },
+            event: event("", "", Due::In(0)),
+            revision: Some(revision),
+            after_ms: None,
+            kept: Vec::new(),
+        });
+        let moment = fixture.moment();
+        let answer = ExtendedAnswer::Base(EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn });
+        assert_eq!(fixture.state.execute_extended(declare.clone(), 0, moment), Ok(answer));
+        assert_eq!(fixture.wanting(), (moment.op, until_ms));
+        assert_eq!(
+            fixture.state.execute_extended(declare, 1, moment),
+            Err(EventsError::StalePlan("s".into()))
+        );
+    }
+}
+
+#[test]
+fn schema_3_refuses_a_plan_that_does_not_fit_and_spares_due_occurrences() {
+    let mut fixture = Fixture::new(TopicConfig { pending_max: 2, ..TopicConfig::default() });
+    let (revision, after_ms, _) = fixture.recurs(100);
+    assert_eq!(fixture.plans((revision, after_ms), 100, 2), Ok(1200));
+    fixture.now_ms = 1150;
+    let moment = fixture.moment();
+    for (due_ms, fits) in [(1150, true), (1300, false)] {
+        let events = alloc::vec![event("next", "", Due::At(due_ms))];
+        let plan = Command::Occur {
+            topic: "t".into(),
+            schedule: "s".into(),
+            revision,
+            after_ms,
+            until_ms: due_ms,
+            events,
+        };
+        assert_eq!(fixture.state.protect_occurrences(&plan, moment).is_ok(), fits);
+    }
+    let delete = Command::Forget { topic: "t".into(), schedule: "s".into() };
+    assert_eq!(fixture.state.protect_occurrences(&delete, moment), Ok(()));
+    assert_eq!(fixture.ask(delete), Ok(EventsAnswer::Forgotten { withdrawn: alloc::vec![1] }));
 }

@@ -38,6 +38,8 @@ impl MultiTopicService for Api {
             return Err(Status::invalid_argument("claim must have no topic; list the topics in topics"));
         }
         let claimed = self.ask(ClaimTopics { topics, group, options, worker, count, wait }).await?;
-        Ok(Response::new(ClaimResponse { deliveries: claimed.into_iter().map(convert::delivery).collect() }))
+        Ok(Response::new(ClaimResponse {
+            deliveries: claimed.deliveries.into_iter().map(convert::delivery).collect(),
+        }))
     }
 }

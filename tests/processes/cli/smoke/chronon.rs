@@ -128,7 +128,7 @@ const WITH_A_NODE: &[Step] = &[
     run("cluster decommission 2", "/nodes/0", "no change was needed"),
     run("log entry --consensus-group 1 --op 1", "/hash", ""),
     // No build knows schema 3.
-    refused("group activate --group 1 --schema 3", 1, "at most"),
+    refused("group activate --group 1 --schema 4", 1, "at most"),
 
     run("auth status", "/enabled", "off"),
     run("identity set shop --publish orders* --requests 100", "/rights/0/topics", "shop"),

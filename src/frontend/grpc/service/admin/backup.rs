@@ -3,7 +3,7 @@
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
-use tonic::{Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 use super::records;
 use crate::grpc::service::{Answers, Api, status, wrong_item};
@@ -29,13 +29,15 @@ impl Api {
     pub(super) async fn restore_all(
         &self,
         mut incoming: Streaming<BackupRecord>,
-    ) -> Result<RestoreResponse, Status> {
+    ) -> Result<Response<RestoreResponse>, Status> {
         let (mut progress, mut records, mut bytes) = (RestoreProgress::default(), Vec::new(), 0);
         for count in 0.. {
             // Restore the records so far when enough have come, or no further one is ready.
             let ready = if bytes < records::BATCH_BYTES { incoming.next().now_or_never() } else { None };
             if ready.is_none() && !records.is_empty() {
-                progress = self.ask(Restore { progress, records: std::mem::take(&mut records) }).await?;
+                progress = self
+                    .ask(Restore { progress, records: std::mem::take(&mut records), is_last: false })
+                    .await?;
                 bytes = 0;
             }
             let record = match ready {
@@ -58,12 +60,16 @@ impl Api {
                 }
                 Err(error) => Err(error),
             };
-            progress = self.ask(Restore { progress, records }).await?;
+            progress = self.ask(Restore { progress, records, is_last: end.is_ok() }).await?;
             end?;
             break;
         }
         let RestoreProgress { topics, events, expired, ids, .. } = progress;
-        Ok(RestoreResponse { topics, events, expired, names: ids })
+        let mut response = Response::new(RestoreResponse { topics, events, expired, names: ids });
+        if let Some(warning) = progress.warning() {
+            response.metadata_mut().insert("warning", warning.parse().expect("the text is ASCII"));
+        }
+        Ok(response)
     }
 }
 

@@ -96,7 +96,7 @@ impl ClusterService for Api {
         &self,
         request: Request<Streaming<BackupRecord>>,
     ) -> Result<Response<RestoreResponse>, Status> {
-        self.restore_all(request.into_inner()).await.map(Response::new)
+        self.restore_all(request.into_inner()).await
     }
 }
 

@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 
 use crate::http::api::decode::json;
 use crate::http::api::problem::{Code, Problem};
+use chronon_broker::api::UpdateSchedule;
 use chronon_wire::limits::{CONTENT_BYTES_MAX, content_bytes};
 
 pub(crate) type Meta = BTreeMap<String, String>;
@@ -52,6 +53,18 @@ pub(crate) struct Shown {
 pub(crate) struct Ids(Option<u128>);
 
 impl Content {
+    /// Adds the fields that are given to a change of a schedule.
+    pub(crate) fn add_to(self, change: &mut UpdateSchedule) -> Result<(), Problem> {
+        if self.payload.is_some() || self.payload_base64.is_some() {
+            let (payload, is_json) = payload_bytes("payload", self.payload, self.payload_base64)?;
+            change.payload = Some((Blob::from(payload), is_json.then(|| JSON.to_owned())));
+        }
+        check_length("key", self.key.as_deref().unwrap_or_default(), 0, KEY_BYTES_MAX)?;
+        change.ordering_key = self.key;
+        change.meta = self.meta.map(Vec::from_iter);
+        Ok(())
+    }
+
     /// Returns an event that is due at once.
     pub(crate) fn into_event(self, id: String) -> Result<NewEvent, Problem> {
         let (payload, is_json) = payload_bytes("payload", self.payload, self.payload_base64)?;

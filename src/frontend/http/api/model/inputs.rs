@@ -50,8 +50,16 @@ macro_rules! input {
         impl $name {
             /// Takes the content into an event that is due at once.
             pub(crate) fn take_content(&mut self, id: String) -> Result<NewEvent, Problem> {
-                let (payload, payload_base64) = (self.payload.take(), self.payload_base64.take());
-                Content { payload, payload_base64, key: self.key.take(), meta: self.meta.take() }.into_event(id)
+                self.take_fields().into_event(id)
+            }
+
+            pub(crate) fn take_fields(&mut self) -> Content {
+                Content {
+                    payload: self.payload.take(),
+                    payload_base64: self.payload_base64.take(),
+                    key: self.key.take(),
+                    meta: self.meta.take(),
+                }
             }
         }
     };

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::times::{Calendar, Span, Time, Timing, is_zero, long, span_ms};
 use crate::http::api::problem::Problem;
-use chronon_broker::api::{self, ScheduleOptions};
+use chronon_broker::api::{self, ScheduleOptions, UpdateSchedule};
 
 /// The fields of a request that make an event repeat.
 pub(crate) struct Recurrence<'a> {
@@ -57,7 +57,33 @@ impl Recurrence<'_> {
         if let Some(timing) = timing.filter(|timing| timing.after.is_some() || timing.at.is_some()) {
             return Err(Problem::invalid(if timing.at.is_some() { "at" } else { "in" }, ONLY_ONE));
         }
-        let options = ScheduleOptions {
+        let options = self.options(calendar)?;
+        Ok(Some(Repetition { cron: cron.to_owned(), zone: zone.to_owned(), every_ms, options }))
+    }
+
+    /// Returns a change of the fields that are given.
+    pub(crate) fn changes(&self, calendar: &mut Calendar) -> Result<UpdateSchedule, Problem> {
+        if self.cron.is_some() && self.every.is_some() {
+            return Err(Problem::invalid("every", ONLY_ONE));
+        }
+        let ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms } =
+            self.options(calendar)?;
+        Ok(UpdateSchedule {
+            cron: self.cron.map(str::to_owned),
+            zone: self.zone.map(str::to_owned),
+            every_ms: self.every.map(|every| self.every_ms(every, calendar)).transpose()?,
+            start_ms,
+            end_ms,
+            count,
+            jitter_ms: self.jitter.map(|_| jitter_ms),
+            catch_up: self.catch_up.map(|_| catch_up),
+            grace_ms,
+            ..UpdateSchedule::default()
+        })
+    }
+
+    fn options(&self, calendar: &mut Calendar) -> Result<ScheduleOptions, Problem> {
+        Ok(ScheduleOptions {
             start_ms: calendar.ms("start", self.start, self.zone)?,
             end_ms: calendar.ms("end", self.end, self.zone)?,
             count: self.count,
@@ -68,8 +94,7 @@ impl Recurrence<'_> {
                 Some(CatchUp::Skip) => api::CatchUp::Skip,
             },
             grace_ms: long("grace", self.grace)?.map(span_ms),
-        };
-        Ok(Some(Repetition { cron: cron.to_owned(), zone: zone.to_owned(), every_ms, options }))
+        })
     }
 
     fn check_single(&self) -> Result<(), Problem> {

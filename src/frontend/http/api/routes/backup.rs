@@ -49,6 +49,9 @@ struct Restored {
     expired: Count,
     /// The ids of earlier events, which are restored for deduplication.
     ids: Count,
+    /// Something that the restore has left for the operator to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 /// A backup whose first bytes are ready, so that a refusal still gets its status.
@@ -73,7 +76,9 @@ async fn back_up(cx: Context, query: BackupQuery, _: Nothing) -> Result<Download
 
 async fn restore(cx: Context, query: RestoreQuery, file: Vec<u8>) -> Result<Json<Restored>, Problem> {
     // An empty call checks the caller's right before the file is read.
-    let mut progress = cx.call(Restore { progress: RestoreProgress::default(), records: Vec::new() }).await?;
+    let mut progress = cx
+        .call(Restore { progress: RestoreProgress::default(), records: Vec::new(), is_last: false })
+        .await?;
     let mut restoring = Restoring::new(verify(&cx, &file)?, query.paused.unwrap_or(false));
     let mut decoder = Decoder::open(&file[..])?;
     let (mut records, mut bytes) = (Vec::new(), 0);
@@ -83,13 +88,15 @@ async fn restore(cx: Context, query: RestoreQuery, file: Vec<u8>) -> Result<Json
         }
         bytes += encoded.len() + records::DECODED_BYTES;
         if bytes >= records::BATCH_BYTES {
-            progress = cx.call(Restore { progress, records: std::mem::take(&mut records) }).await?;
+            progress =
+                cx.call(Restore { progress, records: std::mem::take(&mut records), is_last: false }).await?;
             bytes = 0;
         }
     }
-    let RestoreProgress { topics, events, expired, ids, .. } = cx.call(Restore { progress, records }).await?;
+    let progress = cx.call(Restore { progress, records, is_last: true }).await?;
+    let RestoreProgress { topics, events, expired, ids, .. } = progress;
     let [topics, events, expired, ids] = [topics.into(), events, expired, ids].map(Count);
-    Ok(Json(Restored { topics, events, expired, ids }))
+    Ok(Json(Restored { topics, events, expired, ids, warning: progress.warning() }))
 }
 
 /// Checks the whole file. Each record must keep to the limits of a gRPC restore before it is decoded.

@@ -102,6 +102,9 @@ struct Delivery {
 struct Claimed {
     /// Empty if the wait has ended without an event.
     deliveries: Vec<Delivery>,
+    /// True if the claim ended empty before it had seen all ready events, as behind a filter. Claim again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    more: bool,
 }
 
 async fn claim(cx: Context, _: Nothing, input: ClaimInput) -> Result<Json<Claimed>, Problem> {
@@ -143,7 +146,7 @@ async fn subscribe(cx: Context, _: Nothing, input: SubscribeInput) -> Result<Eve
 /// Waits for a claim. A node that shuts down answers at once, so that the worker moves on.
 async fn long_poll(
     cx: &Context,
-    call: impl Call<Reply = Vec<Delivered>>,
+    call: impl Call<Reply = chronon_broker::api::Claimed>,
     encoding: Encoding,
 ) -> Result<Json<Claimed>, Problem> {
     let claimed = tokio::select! {
@@ -154,7 +157,12 @@ async fn long_poll(
         }
     };
     Ok(Json(Claimed {
-        deliveries: claimed.into_iter().map(|delivered| Delivery::of(delivered, encoding)).collect(),
+        more: claimed.more,
+        deliveries: claimed
+            .deliveries
+            .into_iter()
+            .map(|delivered| Delivery::of(delivered, encoding))
+            .collect(),
     }))
 }
 

@@ -1,20 +1,21 @@
 //! Sets, lists, pauses, triggers, backfills and deletes recurring schedules.
 
-use chronon_core::events::{NewEvent, Rule};
+use chronon_core::events::{Expires, NewEvent, Rule};
 use chronon_text::format_span_ms;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
+use crate::http::api::model::content::{Encoding, Meta, Raw, Shown};
 use crate::http::api::model::event::Receipt;
 use crate::http::api::model::inputs::ScheduleInput;
 use crate::http::api::model::recurrence::{CatchUp, Repetition, occurrence_expires};
-use crate::http::api::model::times::{Calendar, DateTime, Time};
-use crate::http::api::problem::{Code, Problem};
+use crate::http::api::model::times::{Calendar, DateTime, Time, long, span_ms};
+use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::{
-    self, Backfill, DeleteSchedule, ListSchedules, PauseSchedule, SetSchedule, TriggerSchedule,
+    self, Backfill, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, SetSchedule, TriggerSchedule,
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -34,8 +35,14 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(
             "GET /v1/topics/{topic}/schedules/{name}",
             "getSchedule",
-            "Show a schedule with its next times",
+            "Show a schedule with its event and next times",
             get,
+        ),
+        Route::new(
+            "PATCH /v1/topics/{topic}/schedules/{name}",
+            "updateSchedule",
+            "Change the given fields of a schedule",
+            update,
         ),
         Route::new(
             "DELETE /v1/topics/{topic}/schedules/{name}",
@@ -87,6 +94,21 @@ struct Schedule {
     paused: bool,
     /// Its next few due times. Empty if it is paused or has ended.
     next: Vec<DateTime>,
+    /// This and the following fields describe its event. Only `getSchedule` returns them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encoding: Option<Encoding>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Value>)]
+    payload: Option<Raw>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    meta: Option<Meta>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -123,16 +145,27 @@ async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<ScheduleList>,
 }
 
 async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Schedule>, Problem> {
-    let name = cx.path("name");
-    let found = cx
-        .call(ListSchedules { topic: cx.topic() })
-        .await?
-        .into_iter()
-        .find(|schedule| schedule.name == name);
-    found
-        .map(Schedule::of)
-        .map(Json)
-        .ok_or_else(|| Problem::new(Code::NotFound, format!("no such schedule: {name}")))
+    let (schedule, template) = cx.call(GetSchedule { topic: cx.topic(), name: cx.path("name") }).await?;
+    let Shown { encoding, payload, payload_base64 } = Shown::of(&template, Encoding::default());
+    let ttl = if let Some(Expires::After(ms)) = template.expires { Some(format_span_ms(ms)) } else { None };
+    Ok(Json(Schedule {
+        encoding: Some(encoding),
+        payload,
+        payload_base64,
+        key: Some(template.ordering_key).filter(|key| !key.is_empty()),
+        meta: Some(template.meta.into_iter().collect()),
+        ttl,
+        ..Schedule::of(schedule)
+    }))
+}
+
+async fn update(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Json<Schedule>, Problem> {
+    let mut change = input.recurrence().changes(&mut Calendar::new(cx.now()))?;
+    change.topic = cx.topic();
+    change.name = cx.path("name");
+    change.ttl_ms = long("ttl", input.ttl)?.map(span_ms);
+    input.take_fields().add_to(&mut change)?;
+    Ok(Json(Schedule::of(cx.call(change).await?)))
 }
 
 async fn set(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Json<Schedule>, Problem> {
@@ -190,6 +223,12 @@ impl Schedule {
             grace: options.grace_ms.map(format_span_ms),
             paused: is_paused,
             next: next_ms.into_iter().map(DateTime).collect(),
+            encoding: None,
+            payload: None,
+            payload_base64: None,
+            key: None,
+            meta: None,
+            ttl: None,
         }
     }
 }

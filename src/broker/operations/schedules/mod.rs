@@ -1,20 +1,27 @@
 //! Creates, lists, pauses, deletes, triggers and backfills recurring schedules.
 
+mod declare;
+mod merge;
+mod stored;
+
 use chronon_core::events::{
-    Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, META_BYTES_MAX, NewEvent, Published,
-    RecurringView, Refusal, Rule,
+    Due, EventsCommand, EventsQuery, EventsView, META_BYTES_MAX, NewEvent, Published, RecurringView, Refusal,
+    Rule,
 };
 
 use crate::api::{
-    Backfill, Backfilled, DeleteSchedule, ListSchedules, Partition, PauseSchedule, Receipt, Refused,
-    Schedule, ScheduleOptions, SetSchedule, TriggerSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
+    Backfill, Backfilled, DeleteSchedule, GetSchedule, ListSchedules, Partition, PauseSchedule, Receipt,
+    Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
 };
 use crate::private_meta::OPTIONS_KEY;
-use crate::recurrence::{Series, Terms, occurrence};
+use crate::recurrence::{self, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
-use crate::units::{millis, usize_of};
-use crate::{recurrence, topics};
+use crate::topics::{self, Definition};
+use crate::units::usize_of;
+pub(crate) use declare::Declared;
+use declare::declare;
+use stored::{await_planner, describe, existing};
 
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
     if request.topic.starts_with(WEBHOOK_TOPIC_PREFIX) {
@@ -24,6 +31,34 @@ pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule>
 }
 
 pub(super) fn set_in_any_topic(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
+    let rule = check(cx, request)?;
+    Ok(declare(cx, &request.topic, &request.name, None, |_, _| Ok((request.clone(), rule.clone())))?.0)
+}
+
+pub(crate) fn update(cx: &mut Context<'_>, change: &UpdateSchedule) -> Step<Schedule> {
+    let UpdateSchedule { topic, name, .. } = change;
+    topics::existing(cx, topic)?.check_holds_no_webhooks()?;
+    let (schedule, _) = declare(cx, topic, name, None, |cx, stored| {
+        let stored =
+            stored.ok_or_else(|| Refused::NotFound(format!("topic {topic} has no schedule {name}")))?;
+        let request = merge::merged(stored, change);
+        let rule = check(cx, &request)?;
+        Ok((request, rule))
+    })?;
+    Ok(schedule)
+}
+
+pub(crate) fn get(
+    cx: &mut Context<'_>,
+    GetSchedule { topic, name }: &GetSchedule,
+) -> Step<(Schedule, NewEvent)> {
+    let (partition, view) = existing(cx, topic, name)?;
+    let template = recurrence::without_terms(cx.event(partition.group, view.made)?);
+    Ok((describe(cx, &partition, &view)?, template))
+}
+
+/// Validates a user's declaration, and returns its rule.
+fn check(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Rule> {
     let SetSchedule { topic, name, .. } = request;
     if request.event.meta.iter().any(|(key, _)| key == OPTIONS_KEY) {
         return Err(Refused::Invalid(format!("the meta key {OPTIONS_KEY:?} is reserved; use another")).into());
@@ -42,18 +77,22 @@ pub(super) fn set_in_any_topic(cx: &mut Context<'_>, request: &SetSchedule) -> S
         }
     }
     check_fits(cx, topic, &request.event)?;
-    declare(cx, request, rule)
+    Ok(rule)
 }
 
 /// Creates a schedule from a backup, whose rule may be one that is refused for new schedules. Its
 /// template has its terms, with the period that a count came to.
-pub(crate) fn restore(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
+pub(crate) fn restore(
+    cx: &mut Context<'_>,
+    request: &SetSchedule,
+    after_ms: Option<i64>,
+) -> Step<(Schedule, Declared)> {
     let rule = rule_of(request)?;
     Terms::of(&request.event).map_err(Refused::Invalid)?;
     let zone = cx.zone(recurrence::zone_name(&rule))?;
     cx.once(|shared| recurrence::instants(&rule, &zone, shared.scheduler.wall_ms(), 1))?
         .map_err(Refused::Invalid)?;
-    declare(cx, request, rule)
+    declare(cx, &request.topic, &request.name, after_ms, |_, _| Ok((request.clone(), rule.clone())))
 }
 
 pub(crate) fn list(cx: &mut Context<'_>, ListSchedules { topic }: &ListSchedules) -> Step<Vec<Schedule>> {
@@ -74,24 +113,40 @@ pub(crate) fn pause(
     cx: &mut Context<'_>,
     PauseSchedule { topic, name, pauses }: &PauseSchedule,
 ) -> Step<Schedule> {
-    let (partition, _) = existing(cx, topic, name)?;
-    topics::command(
-        cx,
-        &partition,
-        &EventsCommand::Pause { topic: partition.state_name(), schedule: name.clone(), pauses: *pauses },
-    )?;
+    let (partition, view) = existing(cx, topic, name)?;
+    let command =
+        EventsCommand::Pause { topic: partition.state_name(), schedule: name.clone(), pauses: *pauses };
+    if *pauses {
+        stop(cx, &partition, &view, &command)?;
+    } else {
+        topics::command(cx, &partition, &command)?;
+    }
     let (_, view) = existing(cx, topic, name)?;
     describe(cx, &partition, &view)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, DeleteSchedule { topic, name }: &DeleteSchedule) -> Step<()> {
-    let (partition, _) = existing(cx, topic, name)?;
-    topics::command(
-        cx,
-        &partition,
-        &EventsCommand::Forget { topic: partition.state_name(), schedule: name.clone() },
-    )?;
-    Ok(())
+    let (partition, view) = existing(cx, topic, name)?;
+    let command = EventsCommand::Forget { topic: partition.state_name(), schedule: name.clone() };
+    stop(cx, &partition, &view, &command)
+}
+
+/// Pauses or deletes a schedule once the occurrences that are due have been planned. An operator must
+/// be able to stop one that is far behind or unreadable, so those obstacles are only reported.
+fn stop(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    view: &RecurringView,
+    command: &EventsCommand,
+) -> Step<()> {
+    let now_ms = topics::log_time_ms(cx, partition)?;
+    let notice = match Definition::read(cx, partition.group, view).catch()? {
+        Ok(schedule) => await_planner(cx, partition, &schedule, now_ms)?.map(ScheduleNotice::Abandoned),
+        Err(error) => Some(ScheduleNotice::RuleUnreadable(error.to_string())),
+    };
+    topics::command(cx, partition, command)?;
+    let Some(notice) = notice else { return Ok(()) };
+    cx.report(Report::Schedule { topic: partition.topic.name.clone(), schedule: view.name.clone(), notice })
 }
 
 pub(crate) fn trigger(
@@ -140,83 +195,6 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
     Ok(total)
 }
 
-fn declare(
-    cx: &mut Context<'_>,
-    SetSchedule { topic, name, event, options, .. }: &SetSchedule,
-    rule: Rule,
-) -> Step<Schedule> {
-    let known = topics::get(cx, topic)?;
-    let partition = cx.placement().partition_of(&known, name);
-    // Placeholders: each occurrence gets its own message id and time.
-    let mut event = NewEvent { due: Due::At(1), allow_duplicate: false, ..event.clone() };
-    event.name.message_id.clone_from(name);
-    let before = find(cx, &partition, name)?;
-    let mut counted_after = None;
-    if let Some(before) = before.as_ref().filter(|before| recurrence::is_same(&before.rule, &rule)) {
-        let stored = cx.event(partition.group, before.made)?;
-        counted_after = Terms::of(&stored).ok().and_then(|terms| terms.counted_after(options));
-        if is_declared(stored, &event, options) {
-            return describe(cx, &partition, before);
-        }
-    }
-    if options.count.is_some() && counted_after.is_none() {
-        // The period of a count is stored, so a wrong clock on this node would shift it permanently.
-        counted_after = Some(topics::log_time_ms(cx, &partition)?);
-    }
-    if *options != ScheduleOptions::default() {
-        let zone = cx.zone(recurrence::zone_name(&rule))?;
-        let terms = cx.once(|shared| {
-            Terms::resolve(
-                *options,
-                &rule,
-                &zone,
-                counted_after.unwrap_or_else(|| shared.scheduler.wall_ms()),
-            )
-        })?;
-        event = terms.map_err(Refused::Invalid)?.stored_in(event);
-    }
-    let (of, schedule) = (partition.state_name(), name.clone());
-    let recur = ExtendedCommand::Recur {
-        topic: of,
-        schedule,
-        rule: rule.clone(),
-        event: event.clone(),
-        revision: None,
-    };
-    if topics::extended(cx, &partition, &recur)?.is_none() {
-        // A leader of an earlier release would ignore the options.
-        if Terms::of(&event) != Ok(Terms::default()) {
-            return topics::refuse_feature(
-                cx,
-                "a schedule with a start, end, count, jitter or catch-up policy",
-            );
-        }
-        // The command of schema 1 ends a pause.
-        topics::command(
-            cx,
-            &partition,
-            &EventsCommand::Recur { topic: partition.state_name(), schedule: name.clone(), rule, event },
-        )?;
-        if before.is_some_and(|before| before.is_paused) {
-            let paused = pause(cx, &PauseSchedule { topic: topic.clone(), name: name.clone(), pauses: true })
-                .catch()?;
-            return Ok(paused.map_err(|error| {
-                Refused::Invalid(format!(
-                    "schedule {name} is changed, but may no longer be paused; pause it again: {error}"
-                ))
-            })?);
-        }
-    }
-    let (_, view) = existing(cx, topic, name)?;
-    describe(cx, &partition, &view)
-}
-
-/// Returns true if a stored template is the one that a declaration asks for.
-fn is_declared(stored: NewEvent, event: &NewEvent, options: &ScheduleOptions) -> bool {
-    Terms::of(&stored).is_ok_and(|terms| terms.options == *options)
-        && recurrence::without_terms(stored) == *event
-}
-
 /// Refuses an event whose occurrences the topic would refuse.
 fn check_fits(cx: &mut Context<'_>, topic: &str, event: &NewEvent) -> Step<()> {
     topics::get(cx, topic)?;
@@ -233,41 +211,6 @@ fn check_fits(cx: &mut Context<'_>, topic: &str, event: &NewEvent) -> Step<()> {
     Err(Refused::Invalid(refusal.to_string()).into())
 }
 
-/// Returns a schedule and its partition.
-fn existing(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<(Partition, RecurringView)> {
-    let known = topics::existing(cx, topic)?;
-    let partition = cx.placement().partition_of(&known, name);
-    let unknown = || Refused::NotFound(format!("topic {topic} has no schedule {name}"));
-    let schedule = find(cx, &partition, name)?.ok_or_else(unknown)?;
-    Ok((partition, schedule))
-}
-
-fn find(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<Option<RecurringView>> {
-    match &*topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })? {
-        EventsView::Recurring(rows) => Ok(rows.iter().find(|row| row.name == name).cloned()),
-        _ => Ok(None),
-    }
-}
-
-fn describe(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Schedule> {
-    let (RecurringView { name, rule, is_paused, .. }, topic) = (view.clone(), partition.topic.name.clone());
-    let (declared_ms, terms) = cx.scope(|cx| {
-        let (declared, template) = cx.next_event(partition.group, view.made)?;
-        Ok((millis(declared), Terms::of(&template).map_err(Refused::Invalid)?))
-    })?;
-    let mut next_ms = Vec::new();
-    if !is_paused {
-        let zone = cx.zone(recurrence::zone_name(&rule))?;
-        let series = Series { topic: &topic, name: &name, rule: &rule, zone: &zone, terms };
-        // This node's clock may be behind the declaration, and nothing before that will occur.
-        let after_ms = cx.wall_ms()?.max(declared_ms);
-        // A rule that this node cannot evaluate is still listed, and the planner reports it.
-        let next = cx.once(|_| series.due_after(after_ms, NEXT))?.unwrap_or_default();
-        next_ms.extend(next.into_iter().map(|(_, due_ms)| due_ms));
-    }
-    Ok(Schedule { topic, name, rule, options: terms.options, is_paused, next_ms })
-}
-
 fn rule_of(SetSchedule { name, cron, zone, every_ms, .. }: &SetSchedule) -> Result<Rule, Refused> {
     if name.is_empty() {
         return Err(Refused::Invalid("name is required".to_owned()));
@@ -275,7 +218,5 @@ fn rule_of(SetSchedule { name, cron, zone, every_ms, .. }: &SetSchedule) -> Resu
     recurrence::rule(cron, zone, *every_ms).map_err(Refused::Invalid)
 }
 
-/// The number of upcoming occurrences reported for a schedule.
-const NEXT: usize = 3;
 const BACKFILLED_AT_ONCE: usize = 64;
 const BACKFILLED_MAX: u32 = 10_000;

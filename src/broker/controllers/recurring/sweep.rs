@@ -1,0 +1,141 @@
+//! Gives each schedule that needs a plan its turn.
+//!
+//! A sweep reads those schedules page by page, and commits the plans of a page together. Its cursor
+//! moves on whatever happens to a page, so a schedule that cannot be planned holds up no other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::events::internal::{PlanCursor, Room};
+use chronon_core::events::{EventsAnswer, FateQuery, FateView, RecurringView};
+use chronon_core::node::Freshness;
+use chronon_core::types::GroupId;
+
+use super::attendance::Attendance;
+use super::catch_up::Plan;
+use super::plan;
+use crate::api::{Refused, topic_of};
+use crate::report::{Report, ScheduleNotice};
+use crate::task::{Catch, Context, Next, Step, encoded, refused};
+use crate::topics::{self, Definition};
+use crate::units::u32_of;
+
+/// The planner's state in one consensus group.
+#[derive(Clone, Default)]
+pub(super) struct Sweep {
+    /// `None` between two sweeps.
+    cursor: Option<PlanCursor>,
+    attendance: Arc<Attendance>,
+    /// The time before which no further stalled schedule is reported.
+    quiet_until: Duration,
+}
+
+/// The state of a sweep after a page.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Progress {
+    /// No schedule needs a plan.
+    Idle,
+    Midway,
+    Finished,
+}
+
+type Row = (RecurringView, Room);
+type Planned = (Arc<Definition>, Plan);
+
+impl Sweep {
+    /// Plans one page. A new sweep starts with a read of this `freshness`.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: GroupId,
+        freshness: Freshness,
+    ) -> Step<Progress> {
+        let freshness = if self.cursor.is_some() { Freshness::Stale } else { freshness };
+        let after = self.cursor.unwrap_or_default();
+        let count = u32_of(cx.config().limits.batch_items.min(PAGE_SCHEDULES));
+        let query = FateQuery::Unplanned { after, count, now_ms: cx.wall_ms()? };
+        let view = topics::fates_as(cx, group, freshness, &query)?;
+        let FateView::Unplanned(page) = &*view else { return Err(Refused::unexpected(&view).into()) };
+        self.cursor = page.next;
+        if page.rows.is_empty() || !cx.leads(group)? {
+            return Ok(Progress::Idle);
+        }
+        let now_ms = log_time_ms(cx, &page.rows)?;
+        let break_ms = i64::try_from(cx.config().timeouts.request.as_millis()).unwrap_or(i64::MAX);
+        self.attendance = cx.once(|_| {
+            let mut attendance = Attendance::clone(&self.attendance);
+            attendance.note(now_ms, break_ms);
+            Arc::new(attendance)
+        })?;
+        let plans = self.compute(cx, group, &page.rows)?;
+        commit(cx, group, &plans)?;
+        Ok(if page.next.is_some() { Progress::Midway } else { Progress::Finished })
+    }
+
+    fn compute(&mut self, cx: &mut Context<'_>, group: GroupId, rows: &[Row]) -> Step<Arc<Vec<Planned>>> {
+        let start = (0, Room::default(), self.quiet_until);
+        let ((.., quiet_until), plans) = cx.collect(start, |cx, (index, room, quiet_until), plans| {
+            let Some((view, partition_room)): Option<&Row> = rows.get(*index) else { return Ok(Next::Done) };
+            if *index == 0 || rows[*index - 1].0.topic != view.topic {
+                *room = *partition_room;
+            }
+            *index += 1;
+            let planned = Definition::read(cx, group, view).catch()?.and_then(|schedule| {
+                let plan = plan::next(&schedule, &self.attendance, room).map_err(Refused::Invalid)?;
+                Ok(plan.map(|plan| (schedule, plan)))
+            });
+            let now = cx.now()?;
+            match planned {
+                Ok(planned) => plans.extend(planned),
+                Err(error @ Refused::Invalid(_)) if now >= *quiet_until => {
+                    *quiet_until = now + cx.config().timeouts.review;
+                    plan::notify(cx, view, ScheduleNotice::Stalled(error))?;
+                }
+                Err(error) => cx.report(Report::Retrying { action: ACTION, error })?,
+            }
+            Ok(Next::Again)
+        })?;
+        self.quiet_until = quiet_until;
+        Ok(plans)
+    }
+}
+
+/// Returns the time by which the partitions decide. It may differ from this node's clock.
+fn log_time_ms(cx: &mut Context<'_>, rows: &[Row]) -> Step<i64> {
+    let (_, times) = cx.collect(0_usize, |cx, index, times| {
+        let (schedule, _) = &rows[*index];
+        *index += 1;
+        let time = topics::existing(cx, topic_of(&schedule.topic)).and_then(|topic| {
+            let partition = cx.placement().partition_of(&topic, &schedule.name);
+            topics::log_time_ms(cx, &partition)
+        });
+        match time.catch()? {
+            Ok(now_ms) => times.push(now_ms),
+            // The topic is being deleted.
+            Err(Refused::NotFound(_) | Refused::Invalid(_)) if *index < rows.len() => {}
+            Err(error) => return Err(error.into()),
+        }
+        Ok(Next::again_if(times.is_empty()))
+    })?;
+    Ok(times[0])
+}
+
+fn commit(cx: &mut Context<'_>, group: GroupId, plans: &[Planned]) -> Step<()> {
+    let answers = cx.try_execute_each::<_, EventsAnswer>(plans, |(schedule, plan)| {
+        (group, encoded(&plan::command(&schedule.view, &schedule.template, plan)))
+    })?;
+    for ((schedule, plan), answer) in plans.iter().zip(answers.iter()) {
+        match answer {
+            Ok(answer) => plan::report_losses(cx, &schedule.view, plan, answer)?,
+            Err(failure) => cx.report(Report::Retrying { action: ACTION, error: refused(failure) })?,
+        }
+    }
+    if answers.iter().any(Result::is_ok) {
+        cx.once(|shared| shared.dev_clock.planned_at = shared.now())?;
+    }
+    Ok(())
+}
+
+pub(super) const ACTION: &str = "plan the next occurrences of a schedule";
+/// A page must take much less than the shortest grace period, which is a second.
+const PAGE_SCHEDULES: usize = 128;

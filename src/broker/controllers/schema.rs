@@ -1,0 +1,108 @@
+//! Brings the catalog and the events groups to the newest schema as soon as the nodes support it, so
+//! that a feature's first use does not need every node up.
+
+use std::sync::Arc;
+
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::codec;
+use chronon_core::events::FateQuery;
+use chronon_core::events::internal::CONTINUITY_SCHEMA;
+use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer};
+use chronon_core::types::{GroupId, NodeId};
+
+use crate::api::Refused;
+use crate::io::{NodeReply, NodeRequest};
+use crate::task::{Context, Next, Step, encoded};
+use crate::topics;
+
+/// Activates schemas in an events group while this node leads it. Ends at the newest schema.
+pub(super) fn upgrade_group(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+    cx.repeat((), |cx, ()| {
+        cx.sleep(cx.config().timeouts.reconcile)?;
+        if local_schema(cx, group)? >= Some(CONTINUITY_SCHEMA.0) {
+            return Ok(Next::Done);
+        }
+        if cx.leads(group)? {
+            cx.attempt(ACTION, |cx| committed(topics::request_activation(cx, group)?))?;
+        }
+        Ok(Next::Again)
+    })
+}
+
+/// Like [`upgrade_group`] for the catalog, whose schema every broker has to learn.
+pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
+    let catalog = cx.placement().catalog;
+    cx.repeat((), |cx, ()| {
+        cx.sleep(cx.config().timeouts.reconcile)?;
+        if cx.attempt("read the catalog's schema", catalog_schema)?.flatten() >= Some(CONTINUITY_SCHEMA.0) {
+            return Ok(Next::Done);
+        }
+        if cx.leads(catalog)? {
+            cx.attempt(ACTION, |cx| {
+                if !cx.once(|shared| shared.is_placed())? {
+                    return committed(topics::request_activation(cx, catalog)?);
+                }
+                require_upgraded_nodes(cx)?;
+                committed(topics::request_schema(cx, catalog, CONTINUITY_SCHEMA)?)
+            })?;
+        }
+        Ok(Next::Again)
+    })?;
+    cx.once(|shared| shared.placed.has_newest_schema = true)
+}
+
+fn local_schema(cx: &mut Context<'_>, group: GroupId) -> Step<Option<u32>> {
+    cx.once(|shared| shared.status.group(group).map(|report| report.schema))
+}
+
+fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<u32>> {
+    let catalog = cx.placement().catalog;
+    let local = local_schema(cx, catalog)?;
+    if local.is_some() || !cx.once(|shared| shared.is_placed())? {
+        return Ok(local);
+    }
+    let holder = cx.once(|shared| shared.router.reader(catalog))?;
+    match cx.ask(holder, NodeRequest::Status)? {
+        NodeReply::Status(status) => {
+            Ok(status.groups.iter().find(|report| report.group == catalog.get()).map(|report| report.schema))
+        }
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+/// Fails unless each node that holds events answers a query that came with schema 3. Heartbeats cannot
+/// tell, because nodes that share no group exchange none.
+fn require_upgraded_nodes(cx: &mut Context<'_>) -> Step<()> {
+    let replicas: Arc<[(NodeId, GroupId)]> = cx.once(|shared| {
+        let map = &shared.placed.map;
+        let replica = |node: &NodeId| {
+            Some((*node, map.event_groups().find(|group| map.groups[group].holders.contains_key(node))?))
+        };
+        map.nodes.keys().filter_map(replica).collect()
+    })?;
+    if replicas.is_empty() {
+        return Err(Refused::Unavailable("this node has not read the placement map".to_owned()).into());
+    }
+    cx.each(&replicas, |cx, &(node, group)| {
+        let body =
+            encoded(&BuiltinQuery::fates(&FateQuery::Schedule { topic: String::new(), name: String::new() }));
+        let query = Query { number: 0, group, about: About::State, body, freshness: Freshness::Stale };
+        if let NodeReply::Query(QueryAnswer::State { body, .. }) = cx.ask(node, NodeRequest::Query(query))?
+            && codec::decode::<BuiltinView>(body.as_slice()).is_ok_and(|view| view.fates().is_some())
+        {
+            return Ok(());
+        }
+        Err(Refused::Unavailable(format!("node {node} has not shown that it supports the schema")).into())
+    })?;
+    Ok(())
+}
+
+fn committed(answer: Result<Answer, String>) -> Step<()> {
+    match answer {
+        Ok(Answer::Committed { .. }) => Ok(()),
+        Ok(Answer::Declined { why }) | Err(why) => Err(Refused::Unavailable(why).into()),
+        Ok(other) => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+const ACTION: &str = "activate the newest schema";

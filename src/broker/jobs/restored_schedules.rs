@@ -1,0 +1,83 @@
+//! The part of a restore that concerns recurring schedules.
+//!
+//! A schedule starts after all events and ids are restored, at the first occurrence that is not among
+//! them. To the planner, the time since the backup is then an outage like any other.
+
+use std::sync::Arc;
+
+use crate::api::{
+    BackedUpEvent, CatchUp, HeldSchedule, PauseSchedule, Refused, RestoreProgress, SetSchedule,
+};
+use crate::operations::schedules::{self, Declared};
+use crate::recurrence::instant_of;
+use crate::report::{Report, ScheduleNotice};
+use crate::task::{Context, Step};
+use crate::units::u64_of;
+
+pub(super) fn hold(progress: &mut RestoreProgress, declaration: &SetSchedule, next_ms: Option<i64>) {
+    let held =
+        HeldSchedule { declaration: declaration.clone(), is_paused: false, next_ms, last_restored_ms: None };
+    progress.schedules.insert((declaration.topic.clone(), declaration.name.clone()), held);
+}
+
+pub(super) fn note_pause(
+    progress: &mut RestoreProgress,
+    PauseSchedule { topic, name, pauses }: &PauseSchedule,
+) -> Step<()> {
+    let unknown = || Refused::NotFound(format!("topic {topic} has no schedule {name} in the backup"));
+    progress.schedules.get_mut(&(topic.clone(), name.clone())).ok_or_else(unknown)?.is_paused = *pauses;
+    Ok(())
+}
+
+/// Returns true for a future occurrence, which its schedule plans again.
+pub(super) fn is_planned_again(record: &BackedUpEvent, now_ms: i64) -> bool {
+    !record.planned_by.is_empty()
+        && record.endings.is_empty()
+        && record.due_ms > now_ms
+        && instant_of(&record.event.name).is_none_or(|at| at > now_ms)
+}
+
+pub(super) fn note_event(progress: &mut RestoreProgress, record: &BackedUpEvent, now_ms: i64) {
+    if record.planned_by.is_empty() {
+        return;
+    }
+    let Some(held) = progress.schedules.get_mut(&(record.topic.clone(), record.planned_by.clone())) else {
+        return;
+    };
+    let instant = instant_of(&record.event.name);
+    if is_planned_again(record, now_ms) {
+        held.next_ms = held.next_ms.into_iter().chain(instant).min();
+    } else {
+        held.last_restored_ms = held.last_restored_ms.max(instant);
+    }
+}
+
+pub(super) fn start_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> Step<()> {
+    let held = std::mem::take(&mut progress.schedules);
+    let held: Arc<[HeldSchedule]> = cx.once(|_| held.values().cloned().collect())?;
+    let gaps = cx.each(&held, start)?;
+    progress.schedules_from_now += u64_of(gaps.iter().filter(|has_gap| **has_gap).count());
+    Ok(())
+}
+
+/// Returns true if the schedule skips occurrences against its policy.
+fn start(cx: &mut Context<'_>, held: &HeldSchedule) -> Step<bool> {
+    let after_ms =
+        held.next_ms.map(|next_ms| next_ms - 1).or(held.last_restored_ms).filter(|_| !held.is_paused);
+    let (schedule, declared) = schedules::restore(cx, &held.declaration, after_ms)?;
+    if held.is_paused {
+        schedules::pause(cx, &PauseSchedule { topic: schedule.topic, name: schedule.name, pauses: true })?;
+        return Ok(false);
+    }
+    let now_ms = cx.wall_ms()?;
+    let has_gap = match after_ms {
+        _ if schedule.options.catch_up == CatchUp::Skip => false,
+        Some(after_ms) => declared == Declared::StoredFromNow && after_ms < now_ms,
+        None => !schedule.next_ms.is_empty(),
+    };
+    if has_gap {
+        let notice = ScheduleNotice::RestoredFromNow;
+        cx.report(Report::Schedule { topic: schedule.topic, schedule: schedule.name, notice })?;
+    }
+    Ok(has_gap)
+}

@@ -1,0 +1,73 @@
+//! The rules of schema 3 for recurring schedules, and the queries of their planner.
+//!
+//! Invariants under that schema:
+//! * A declaration, pause or deletion withdraws no occurrence that is due.
+//! * A declaration never moves the end of a running schedule's plan forward.
+//! * A plan for which the partition lacks room is refused whole, so the schedule still asks for it.
+
+use alloc::vec::Vec;
+
+use super::{EventsState, OCCURRENCES_MAX};
+use crate::events::api::command::{EventsCommand, NewEvent};
+use crate::events::api::error::EventsError;
+use crate::events::api::planning::{PlanCursor, Room, UnplannedPage};
+use crate::events::group::Moment;
+use crate::events::partition::{Partition, due_ms};
+use crate::events::schedule::at_ms;
+use crate::types::{Timestamp, u64_of, usize_of};
+
+impl EventsState {
+    /// Prepares or refuses a command of schema 1 that would lose occurrences.
+    pub(super) fn protect_occurrences(
+        &mut self,
+        command: &EventsCommand,
+        moment: Moment,
+    ) -> Result<(), EventsError> {
+        if let EventsCommand::Occur { topic, schedule, events, .. } = command
+            && self.partition_of(topic).is_some_and(|partition| !partition.has_room_for_plan(events, moment))
+        {
+            return Err(EventsError::StalePlan(schedule.clone()));
+        }
+        if let EventsCommand::Pause { topic, schedule, pauses: true }
+        | EventsCommand::Forget { topic, schedule } = command
+        {
+            let (partition, _) = self.partition(topic)?;
+            let number = partition.schedule_named(schedule)?;
+            partition.detach_occurrences(number, &[], moment);
+        }
+        Ok(())
+    }
+
+    /// Returns up to `count` schedules that need a plan.
+    pub(super) fn unplanned(&self, after: PlanCursor, count: u32, now_ms: i64) -> UnplannedPage {
+        let mut waiting = self.agenda.unplanned_after(after.topic, after.schedule);
+        let mut rows = Vec::new();
+        let mut last = after;
+        for (topic, schedule) in waiting.by_ref().take(usize_of(u64::from(count.clamp(1, ROWS_MAX)))) {
+            last = PlanCursor { topic, schedule };
+            if let Some(partition) = self.partitions.get(&topic)
+                && let Some(known) = partition.recurring.get(&schedule)
+            {
+                rows.push((partition.recurring_seen(known), partition.room(at_ms(now_ms))));
+            }
+        }
+        UnplannedPage { rows, next: waiting.next().map(|_| last) }
+    }
+}
+
+impl Partition {
+    fn room(&self, now: Timestamp) -> Room {
+        Room {
+            pending: self.config.pending_max.saturating_sub(self.schedule.len()),
+            ids: self.ids.room(now, &self.config, usize_of(OCCURRENCES_MAX)),
+        }
+    }
+
+    fn has_room_for_plan(&self, events: &[NewEvent], moment: Moment) -> bool {
+        let room = self.room(moment.now);
+        let pending = events.iter().filter(|event| at_ms(due_ms(event.due, moment)) > moment.now).count();
+        u64_of(pending) <= room.pending && u64_of(events.len()) <= room.ids
+    }
+}
+
+const ROWS_MAX: u32 = 1000;

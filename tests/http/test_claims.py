@@ -1,0 +1,34 @@
+"""A claim reaches every partition and every event that is ready."""
+
+from nodes import SharedNodeTest
+
+
+class Claims(SharedNodeTest):
+    def test_groups_that_are_polled_in_turn_each_reach_all_partitions(self):
+        self.api.put(self.topic, {"partitions": 2})
+        self.api.post(f"{self.topic}/batch", {"events": [{"id": str(n)} for n in range(200)]})
+        reached = set()
+        for group in "ab" * 30:
+            (delivery,) = self.api.post(f"{self.topic}/groups/{group}/claim", {})["deliveries"]
+            reached.add((group, delivery["partition"]))
+        self.assertEqual(len(reached), 4)
+
+    def test_a_claim_without_a_wait_is_idle_only_after_the_last_match(self):
+        self.api.put(self.topic, {"partitions": 1})
+        matches = [{"id": name, "meta": {"kind": "mail"}} for name in "abc"]
+        self.api.post(f"{self.topic}/batch", {"events": [{}] * 2000 + matches + [{}] * 100})
+        seen = []
+        for _ in range(30):
+            claimed = self.api.post(f"{self.topic}/groups/g/claim", {"options": {"filter": {"kind": "mail"}}})
+            self.assertLessEqual(len(claimed["deliveries"]), 1)
+            seen += [(delivery["id"], delivery["attempt"]) for delivery in claimed["deliveries"]]
+            if not claimed["deliveries"] and not claimed.get("more"):
+                break
+        self.assertEqual(seen, [("a", 1), ("b", 1), ("c", 1)])
+        self.assertEqual(claimed, {"deliveries": []})
+
+    def test_a_conflict_of_options_names_the_call_that_changes_them(self):
+        self.publish("a")
+        self.api.post(f"{self.topic}/groups/g/claim", {})
+        refusal = self.api.post(f"{self.topic}/groups/g/claim", {"options": {"max_attempts": 3}}, 400)
+        self.assertIn("groups.update", refusal["detail"])

@@ -1,0 +1,112 @@
+"""Recurring schedules lose no occurrence to an edit, a backlog, a full topic or a restore."""
+
+import os
+import re
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta
+from itertools import pairwise
+
+from nodes import Node, SharedNodeTest, until
+
+
+def fired(api, topic):
+    return api.get(f"/v1/topics/{topic}")["counters"]["due_total"]
+
+
+def missed(api):
+    metrics = api.exchange("GET", "/metrics").body.decode()
+    return int(re.search(r'occurrences_skipped_total\{reason="missed"\} (\d+)', metrics)[1])
+
+
+def daily_in_12_hours():
+    return f"0 {(time.gmtime().tm_hour + 12) % 24} * * *"
+
+
+def declare_many(api, topic, count, body):
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda n: api.put(f"/v1/topics/{topic}/schedules/s{n}", body), range(count)))
+
+
+class Edits(SharedNodeTest):
+    def test_a_schedule_reads_back_and_a_patch_keeps_what_it_leaves_out(self):
+        path = f"{self.topic}/schedules/s"
+        fields = {"zone": "Asia/Tokyo", "payload": {"n": 1}, "key": "k", "ttl": "1h", "catch_up": "skip"}
+        self.api.put(path, {"cron": "0 9 * * *", "meta": {"a": "1"}, "grace": "5s", **fields})
+        self.api.patch(path, {"cron": "0 10 * * *", "meta": {"b": "2"}})
+        shown = self.api.get(path)
+        self.assertEqual({name: shown[name] for name in fields}, fields)
+        self.assertEqual((shown["cron"], shown["meta"]), ("0 10 * * *", {"b": "2", "content-type": "application/json"}))
+        self.api.patch(path, {"payload": "12", "catch_up": "all"})
+        shown = self.api.get(path)
+        self.assertEqual((shown["payload"], shown["meta"], shown["grace"]), ("12", {"b": "2"}, None))
+        self.api.patch(f"{self.topic}/schedules/absent", {"payload": "x"}, 404)
+
+    def test_continuous_edits_lose_and_double_no_occurrence(self):
+        policies = ["all", "latest", "skip"]
+        for policy in policies:
+            body = {"every": "100ms", "count": 20, "jitter": "50ms", "catch_up": policy}
+            self.api.put(f"{self.topic}/schedules/{policy}", body)
+        for policy in policies:
+            self.api.put(f"{self.topic}-open/schedules/{policy}", {"every": "100ms", "catch_up": policy})
+        end = time.monotonic() + 2
+        while time.monotonic() < end:
+            for policy in policies:
+                for topic in self.topic, f"{self.topic}-open":
+                    self.api.patch(f"{topic}/schedules/{policy}", {"payload": time.monotonic()})
+        for policy in policies:
+            self.api.post(f"{self.topic}-open/schedules/{policy}/pause")
+        until(lambda: fired(self.api, self.name) >= 60)
+        self.assertEqual(fired(self.api, self.name), 60)
+        events = self.api.post(f"{self.topic}-open/groups/g/claim", {"count": 1000})["deliveries"]
+        for policy in policies:
+            dues = sorted(datetime.fromisoformat(event["due"]) for event in events if event["id"].startswith(policy))
+            self.assertEqual({later - earlier for earlier, later in pairwise(dues)}, {timedelta(milliseconds=100)})
+
+    def test_a_full_topic_holds_up_no_schedule(self):
+        self.api.put(self.topic, {"max_pending": 1})
+        declare_many(self.api, self.name, 200, {"cron": daily_in_12_hours()})
+        for topic in self.topic, f"{self.topic}-other":
+            self.api.put(f"{topic}/schedules/tick", {"every": "100ms", "count": 5})
+        until(lambda: fired(self.api, self.name) == fired(self.api, f"{self.name}-other") == 5)
+
+
+class Backlogs(unittest.TestCase):
+    def test_all_schedules_of_one_instant_fire(self):
+        count = 20_000 if os.environ.get("CHRONON_FULL") else 400
+        api = Node(self.addCleanup).api
+        api.put("/v1/topics/t", {"partitions": 1 + count // 800})
+        declare_many(api, "t", count, {"cron": daily_in_12_hours(), "catch_up": "skip", "grace": "5s"})
+        due = datetime.fromisoformat(api.get("/v1/topics/t/schedules/s0")["next"][0])
+        api.post("/v1/dev/clock", {"advance": "1h"})
+        api.post("/v1/dev/clock", {"advance": f"{int(due.timestamp() - time.time()) - 3602}s"})
+        for step in range(400, count + 1, 400):
+            until(lambda step=step: fired(api, "t") >= step)
+        self.assertEqual((fired(api, "t"), missed(api)), (count, 0))
+
+    def test_a_restored_schedule_catches_up_by_its_policy(self):
+        source, target = Node(self.addCleanup), Node(self.addCleanup)
+        topics = {"all": 40, "full": 40, "latest": 1, "skip": 0, "paused": 0}
+        source.api.put("/v1/topics/full", {"max_pending": 1, "partitions": 1})
+        source.api.post("/v1/topics/full/events", {"in": "99d"}, 201)
+        for topic in topics:
+            policy = topic if topic in ("latest", "skip") else "all"
+            source.api.put(f"/v1/topics/{topic}/schedules/s", {"cron": daily_in_12_hours(), "catch_up": policy})
+        source.api.post("/v1/topics/paused/schedules/s/pause")
+        until(lambda: source.api.get("/v1/topics/all")["counters"]["scheduled"])
+        target.api.post("/v1/dev/clock", {"advance": "40d"})
+        self.assertNotIn("warning", target.api.post("/v1/restore", source.api.exchange("GET", "/v1/backup").body))
+        until(lambda: {topic: fired(target.api, topic) for topic in topics} == topics)
+        until(lambda: missed(target.api) == 39 + 40)
+        until(lambda: target.log.read_text().count("skipped missed occurrences") == 2)
+
+    def test_an_edit_keeps_an_occurrence_that_was_postponed(self):
+        api = Node(self.addCleanup).api
+        first = api.put("/v1/topics/t/schedules/s", {"cron": daily_in_12_hours()})["next"][0]
+        event = f"/v1/topics/t/events/s@{first.replace('.000', '')}"
+        until(lambda: api.send("GET", event).status == 200)
+        api.patch(event, {"in": "20h"})
+        api.post("/v1/dev/clock", {"advance": "15h"})
+        api.patch("/v1/topics/t/schedules/s", {"payload": "new"})
+        self.assertEqual(api.get(event)["state"], "scheduled")
