@@ -1,9 +1,13 @@
+import os
+import subprocess
+import sys
+import textwrap
 import uuid
 
 import pytest
 from chronon import Chronon
 from chronon.testing import DevNode
-from servers import Proxy, Receiver
+from servers import WAIT_SECONDS_MAX, Proxy, Receiver
 
 
 @pytest.fixture(scope="session")
@@ -38,3 +42,21 @@ def proxy(node):
 def proxied(proxy):
     with Chronon(proxy.url, timeout=60, retry_for=60) as client:
         yield client
+
+
+@pytest.fixture
+def program(node, topic):
+    """Runs Python in a process of its own, with a `client` and a `topic`. Returns the words that it prints."""
+
+    def run(source, status=0):
+        preamble = "import asyncio, os, signal, sys, time\nfrom chronon import *\n"
+        preamble += f"topic = {topic!r}\nclient = Chronon()\n"
+        command = [sys.executable, "-u", "-c", preamble + textwrap.dedent(source)]
+        env = os.environ | {"CHRONON_URL": node.url}
+        done = subprocess.run(
+            command, env=env, capture_output=True, text=True, timeout=WAIT_SECONDS_MAX, check=False
+        )
+        assert done.returncode == status, done.stderr
+        return done.stdout.split()
+
+    return run

@@ -20,6 +20,7 @@ class MockNode(Receiver):
     def __init__(self):
         super().__init__()
         self.ready, self.faults = [], []
+        self.topic = "t"
 
     def answer(self, request):
         if self.faults:
@@ -33,7 +34,9 @@ class MockNode(Receiver):
             case "claim":
                 # A node holds an idle claim, which keeps a consumer from spinning.
                 time.sleep(0.02)
-                return {"deliveries": [delivery(self.ready.pop(0))] if self.ready else []}
+                return {
+                    "deliveries": [delivery(self.ready.pop(0)) | {"topic": self.topic}] if self.ready else []
+                }
             case "settlements":
                 ids = [each["delivery_id"] for each in json.loads(request.body)["settlements"]]
                 refused = {"ok": False, "problem": UNAVAILABLE}
@@ -121,6 +124,7 @@ def test_a_failing_renewal_does_not_hold_up_the_others(mock):
     ],
 )
 def test_latest_with_a_prefix_becomes_one_fixed_time(mock, topics, start, sent):
+    mock.topic = "shop.a" if "shop.*" in topics else "shop"
     mock.ready.append("a")
     with Chronon(mock.url) as client:
         client.consume(topics, "g", start=start, ordered=True, until_idle=True).run(lambda _: None)

@@ -53,7 +53,7 @@ def test_a_request_of_an_advanced_node_verifies_and_decodes(node, client, topic,
     node.advance("1h")
     receipt = client.publish(topic, b"\xff", id="größe", key="k", meta=meta)
     request = wait_for(lambda: receiver.requests)[0]
-    for secret in secrets:
+    for secret in [*secrets, secrets[0].rstrip("=")]:
         webhook = verify_webhook(request.body, request.headers, secret)
         assert (webhook.topic, webhook.event_id, webhook.key, webhook.attempt) == (topic, "größe", "k", 1)
         assert (webhook.body, webhook.due) == (b"\xff", receipt.due)

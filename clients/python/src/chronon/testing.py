@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import tempfile
 import time
+import weakref
 from collections.abc import Sequence
 from contextlib import ExitStack
 from datetime import datetime
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import Self
 
 from ._async.client import AsyncChronon
+from ._core.forks import Process, current_process
 from ._core.values import Span
 from ._sync.client import Chronon
 
@@ -36,8 +38,10 @@ class DevNode:
         program = shutil.which(name)
         if program is None:
             raise FileNotFoundError(f"cannot find the program {name!r}; set CHRONON_BINARY to its path")
+        self._owner = current_process()
         with ExitStack() as stack:
-            self._directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="chronon-")))
+            self._directory = Path(tempfile.mkdtemp(prefix="chronon-"))
+            stack.callback(weakref.finalize(self, _remove, self._directory, self._owner))
             self._process = stack.enter_context(self._spawn(program, args))
             stack.callback(self._process.kill)
             self.url = f"http://{self._address()}"
@@ -65,7 +69,8 @@ class DevNode:
         return (self._directory / "log").read_text(errors="replace")
 
     def close(self) -> None:
-        self._stack.close()
+        if current_process() == self._owner:
+            self._stack.close()
 
     def __enter__(self) -> Self:
         return self
@@ -90,3 +95,9 @@ class DevNode:
                 return str(json.loads(line)["http"])
             time.sleep(0.01)
         raise RuntimeError(f"the node did not start:\n{self.log()}")
+
+
+def _remove(directory: Path, owner: Process) -> None:
+    """Deletes the node's data. A forked child runs this at its exit too, and must leave them."""
+    if current_process() == owner:
+        shutil.rmtree(directory)

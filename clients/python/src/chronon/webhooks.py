@@ -28,11 +28,12 @@ class Webhook:
     """An authentic request. The signature covers only `id`, `timestamp` and `body`."""
 
     id: str
-    """The same in every attempt. Remember it to process an event once."""
+    """The delivery key: the same in every attempt, and unique to the event. Deduplicate by it."""
     timestamp: datetime
     body: bytes
     topic: str | None
     event_id: str | None
+    """The publisher's id, which other events may have too."""
     key: str | None
     attempt: int | None
     due: datetime | None
@@ -97,8 +98,9 @@ def verify_webhook(
 
 def _key(secret: str) -> bytes:
     message = "a secret must be `whsec_` and the base64 of 24 to 64 bytes"
+    encoded = secret.removeprefix("whsec_")
     try:
-        key = base64.b64decode(secret.removeprefix("whsec_"), validate=True)
+        key = base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
     except ValueError as cause:
         raise ValueError(message) from cause
     if len(key) not in _SECRET_BYTES:

@@ -39,7 +39,7 @@ class AsyncChronon(Resource):
         trust_env: bool = True,
     ) -> None:
         cluster = Cluster(urls, token, timeout, retry_for)
-        transport = Transport(cluster, httpx.AsyncClient(**cluster.http_options(tls, trust_env)))
+        transport = Transport(cluster, lambda: httpx.AsyncClient(**cluster.http_options(tls, trust_env)))
         super().__init__(transport)
         self.events = AsyncEvents(transport)
         self.schedules = AsyncSchedules(transport)
@@ -65,7 +65,7 @@ class AsyncChronon(Resource):
         return AsyncTail(self._transport, Tailing(self._transport.cluster, topic, start, after))
 
     async def aclose(self) -> None:
-        """Closes the connections."""
+        """Closes the connections of this process."""
         await self._transport.http.aclose()
 
     async def __aenter__(self) -> Self:

@@ -4,14 +4,17 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from inspect import isawaitable
 from typing import Self
 
 from .._core.cluster import log
 from .._core.decoding import decode
 from .._core.delivery import BaseDelivery, fail, settle
-from .._core.subscription import OUTAGE_PAUSE_SECONDS, Subscription, check_concurrency, log_failure
+from .._core.failures import is_interrupt
+from .._core.forks import PerProcess, current_process
+from .._core.leases import Leases
+from .._core.subscription import POLL_SECONDS, Claimed, Subscription, check_concurrency
 from .._core.values import Span
+from .handlers import Handlers, cause_of_cancellation, handled, watch_cancellation
 from .transport import Transport
 
 
@@ -39,15 +42,24 @@ class AsyncDelivery(BaseDelivery):
 Handler = Callable[[AsyncDelivery], Awaitable[object] | None]
 
 
+@dataclass
+class _Session:
+    """The state of a consumer in one process. A forked child finds the consumer closed and empty."""
+
+    leases: Leases = field(default_factory=Leases)
+    wake: asyncio.Event = field(default_factory=asyncio.Event)
+    stack: AsyncExitStack = field(default_factory=AsyncExitStack)
+    is_active: bool = False
+    current: AsyncDelivery | None = None
+    is_cancelled: Callable[[], bool] = lambda: False
+
+
 class AsyncConsumer:
     """The asyncio form of `Consumer`. A handler that blocks the event loop also blocks renewals."""
 
     def __init__(self, transport: Transport, subscription: Subscription) -> None:
         self._transport, self._subscription = transport, subscription
-        self._wake = asyncio.Event()
-        self._is_active = False
-        self._current: AsyncDelivery | None = None
-        self._stack = AsyncExitStack()
+        self._sessions = PerProcess(_Session)
 
     async def run(self, handler: Handler, *, concurrency: int = 1) -> None:
         """Calls the handler for each delivery until `stop`, in up to `concurrency` tasks.
@@ -56,114 +68,114 @@ class AsyncConsumer:
         the call cancels the handlers and releases their deliveries.
         """
         check_concurrency(concurrency)
-        running: set[asyncio.Task[None]] = set()
         async with self._renewing():
+            handlers = Handlers(self._transport, self._session.leases, handler)
             try:
-                await self._dispatch(handler, concurrency, running)
-            except asyncio.CancelledError:
-                for task in running:
-                    task.cancel()
+                await self._dispatch(handlers, concurrency)
+            except (asyncio.CancelledError, KeyboardInterrupt, SystemExit):
+                handlers.interrupt()
                 raise
             finally:
-                await asyncio.gather(*running, return_exceptions=True)
-        _reap(running)
+                await handlers.drain()
+        if handlers.fatal_error is not None:
+            raise handlers.fatal_error
 
     def stop(self) -> None:
         """Ends `run` or the loop after the current deliveries."""
         self._subscription.is_stopped = True
 
     async def __aenter__(self) -> Self:
-        await self._stack.enter_async_context(self._renewing())
+        await self._session.stack.enter_async_context(self._renewing())
+        self._session.is_cancelled = watch_cancellation()
         return self
 
     async def __aexit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
-        async with self._stack:
+        async with self._session.stack:
             await self._finish_current(error)
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> AsyncDelivery:
-        if not self._is_active:
-            raise RuntimeError("iterate inside `async with client.consume(...) as deliveries:`")
+        if not self._session.is_active:
+            raise RuntimeError(
+                "iterate inside `async with client.consume(...) as deliveries:`, in the process that entered it"
+            )
         await self._finish_current(None)
         while not self._subscription.is_stopped:
-            if deliveries := await self._claim(1):
-                self._current = deliveries[0]
-                return self._current
-            if self._subscription.until_idle:
+            claimed = await self._claim(1)
+            if claimed.deliveries:
+                self._session.current = claimed.deliveries[0]
+                handled.set(self._session.current)
+                return self._session.current
+            if claimed.is_idle:
                 break
         raise StopAsyncIteration
 
-    async def _dispatch(self, handler: Handler, concurrency: int, running: set[asyncio.Task[None]]) -> None:
-        while not self._subscription.is_stopped:
-            deliveries = await self._claim(concurrency - len(running))
-            is_idle = not deliveries and self._subscription.until_idle
-            if is_idle and not running:
+    async def _dispatch(self, handlers: Handlers[AsyncDelivery], concurrency: int) -> None:
+        while not self._subscription.is_stopped and handlers.fatal_error is None:
+            claimed = await self._claim(concurrency - len(handlers))
+            # A handler that has finished during the claim still counts: it may have made an event ready.
+            if claimed.is_idle and not handlers:
                 return
-            running.update(asyncio.create_task(self._handle(handler, each)) for each in deliveries)
-            if is_idle or len(running) == concurrency:
-                await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-            _reap(running)
+            for delivery in claimed.deliveries:
+                handlers.start(delivery)
+            seconds = POLL_SECONDS if claimed.is_idle else 0
+            await handlers.wait(None if len(handlers) == concurrency else seconds)
 
-    async def _claim(self, count: int) -> list[AsyncDelivery]:
-        rows = await self._transport.run(self._subscription.claim(count))
-        if rows is None and not self._subscription.is_stopped:
-            await asyncio.sleep(OUTAGE_PAUSE_SECONDS)
-        deliveries = [decode(AsyncDelivery, row, _transport=self._transport) for row in rows or ()]
+    @property
+    def _session(self) -> _Session:
+        return self._sessions.get()
+
+    async def _claim(self, count: int) -> Claimed[AsyncDelivery]:
+        claim = self._subscription.claim(
+            count, lambda row: decode(AsyncDelivery, row, _transport=self._transport)
+        )
+        claimed = await self._transport.run(claim)
+        if claimed.pause:
+            await asyncio.sleep(claimed.pause)
         if self._subscription.is_stopped:
-            for delivery in deliveries:
-                await self._transport.run(self._subscription.release(delivery))
-            return []
-        for delivery in deliveries:
-            self._subscription.hold(delivery)
-        self._wake.set()
-        return deliveries
-
-    async def _handle(self, handler: Handler, delivery: AsyncDelivery) -> None:
-        try:
-            if isawaitable(result := handler(delivery)):
-                await result
-        except BaseException as error:
-            await self._transport.run(self._subscription.finish(delivery, error))
-            if not isinstance(error, Exception):
-                raise
-            log_failure(delivery, error)
-        else:
-            await self._transport.run(self._subscription.finish(delivery, None))
+            for delivery in claimed.deliveries:
+                await self._transport.run(self._session.leases.release(delivery))
+            return Claimed([])
+        for delivery in claimed.deliveries:
+            self._session.leases.hold(delivery)
+        self._session.wake.set()
+        return claimed
 
     async def _finish_current(self, error: BaseException | None) -> None:
-        delivery, self._current = self._current, None
+        delivery = self._session.current
+        self._session.current = None
         if delivery is not None:
-            await self._transport.run(self._subscription.finish(delivery, error))
+            if isinstance(error, asyncio.CancelledError):
+                error = await cause_of_cancellation(delivery) or error
+            is_cancelled = isinstance(error, asyncio.CancelledError) and self._session.is_cancelled()
+            is_shutdown = is_cancelled or is_interrupt(error)
+            await self._transport.run(self._session.leases.finish(delivery, error, is_shutdown=is_shutdown))
 
     @asynccontextmanager
     async def _renewing(self) -> AsyncIterator[None]:
-        if self._is_active:
+        if self._session.is_active:
             raise RuntimeError("this consumer is in use; call either run() or `async with`, once at a time")
-        self._is_active = True
+        self._session.is_active = True
+        process = current_process()
         task = asyncio.create_task(self._renew())
         try:
             yield
         finally:
-            self._is_active = False
-            self._wake.set()
-            await task
+            if current_process() == process:
+                self._session.is_active = False
+                self._session.wake.set()
+                await task
 
     async def _renew(self) -> None:
-        while self._is_active:
+        while self._session.is_active:
             # The timeout is the signal to renew.
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._wake.wait(), self._subscription.next_renewal_in())
-            self._wake.clear()
+                await asyncio.wait_for(self._session.wake.wait(), self._session.leases.next_renewal_in())
+            self._session.wake.clear()
             try:
-                await self._transport.run(self._subscription.renew())
+                await self._transport.run(self._session.leases.renew())
             except Exception:  # noqa: BLE001
                 # The token function may raise anything, and may work at the next renewal.
                 log.exception("cannot renew leases")
-
-
-def _reap(running: set[asyncio.Task[None]]) -> None:
-    for task in [task for task in running if task.done()]:
-        running.remove(task)
-        task.result()

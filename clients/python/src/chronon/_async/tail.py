@@ -8,6 +8,7 @@ from typing import Self
 import httpx
 
 from .._core import problems
+from .._core.forks import PerProcess
 from .._core.tailing import Tailing
 from ..errors import ChrononError
 from ..models import Event
@@ -18,8 +19,9 @@ class AsyncTail:
     """The asyncio form of `Tail`. A cancelled wait for an event leaves the tail usable."""
 
     def __init__(self, transport: Transport, tailing: Tailing) -> None:
-        self._http, self._tailing = transport.http, tailing
-        self._items = _follow(self._http, tailing)
+        self._tailing = tailing
+        # A forked child resumes at the cursor, on a connection of its own.
+        self._items = PerProcess(lambda: _follow(transport.http, tailing))
 
     @property
     def cursor(self) -> str | None:
@@ -27,11 +29,12 @@ class AsyncTail:
         return self._tailing.cursor
 
     async def aclose(self) -> None:
-        await self._items.aclose()
+        self._tailing.has_ended = True
+        await self._items.get().aclose()
 
     async def __aenter__(self) -> Self:
         if not self._tailing.has_begun:
-            await anext(self._items, None)
+            await anext(self._items.get(), None)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -42,11 +45,11 @@ class AsyncTail:
 
     async def __anext__(self) -> Event:
         try:
-            while (item := await anext(self._items)) is None:
+            while (item := await anext(self._items.get())) is None:
                 pass
         except asyncio.CancelledError:
             # The cancellation has ended the generator. The next one resumes at the cursor.
-            self._items = _follow(self._http, self._tailing)
+            self._items.reset()
             raise
         return item
 

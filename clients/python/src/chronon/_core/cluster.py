@@ -15,10 +15,12 @@ from typing import Any, TypeAlias, TypeVar
 
 import httpx
 
-from ..errors import ChrononError, TlsError
+from ..errors import AuthenticationError, ChrononError, TlsError
 from . import problems
+from .answers import foreign_answer
+from .exact_json import dumps, loads
 from .requests import Operation, Request
-from .values import Fields, dumps, present, strings
+from .values import Fields, present, strings
 
 T = TypeVar("T")
 Urls: TypeAlias = str | list[str] | tuple[str, ...]
@@ -47,6 +49,7 @@ class Cluster:
         self.timeout, self.retry_for = timeout, retry_for
         self.preferred = 0
         self._token = os.environ.get("CHRONON_TOKEN") if token is None else token
+        self.has_token_function = callable(token)
 
     def http_options(self, tls: ssl.SSLContext | None, trust_env: bool) -> Fields:
         uses_tls = any(url.startswith("https:") for url in self.urls)
@@ -64,7 +67,7 @@ class Cluster:
             while True:
                 try:
                     answer = yield from self._call(request)
-                except ChrononError as error:
+                except Exception as error:  # noqa: BLE001
                     request = operation.throw(error)
                 else:
                     request = operation.send(answer)
@@ -95,6 +98,8 @@ class Cluster:
             outcome = yield self.build(attempts.url, request)
             try:
                 answer = _read(outcome, attempts.url)
+                if not request.is_own(answer):
+                    raise foreign_answer(attempts.url, request.path)
                 if request.review is not None:
                     request.review(answer)
                 return answer
@@ -115,6 +120,7 @@ class Attempts:
         self._deadline = time.monotonic() + min(cluster.retry_for, request.retry_for_max)
         self._backoff = BACKOFF_SECONDS_FIRST
         self._moves = 0
+        self._has_renewed_token = False
         self._untrusted: set[int] = set()
         self._not_before: dict[int, float] = {}
 
@@ -125,20 +131,27 @@ class Attempts:
     def failed(self, error: ChrononError) -> float:
         """Returns the seconds to wait before the next attempt, or raises the error."""
         now, nodes = time.monotonic(), len(self._cluster.urls)
+        is_token_refused = isinstance(error, AuthenticationError) and self._cluster.has_token_function
+        # A node ends a long call halfway if its token expires.
+        error.maybe_applied |= is_token_refused and self._request.wait is None
         self.maybe_applied |= error.maybe_applied and self._request.method != "GET"
         error.maybe_applied = self.maybe_applied
+        is_unsafe = self.maybe_applied and not self._request.repeatable
+        if is_token_refused and not (self._has_renewed_token or is_unsafe):
+            self._has_renewed_token = True
+            return 0
+        retry = "later" if is_token_refused and self._request.awaits_token else error.retry
         self._not_before[self._node] = now + (error.retry_after or 0)
         if isinstance(error, TlsError):
             self._untrusted.add(self._node)
-        elif error.retry == "never":
+        elif retry == "never":
             raise error
-        if error.retry != "later":
+        if retry != "later":
             self._move()
         pause = max(0.0, self._not_before.get(self._node, now) - now)
-        if error.retry == "later" or self._moves % nodes == 0:
+        if retry == "later" or self._moves % nodes == 0:
             pause += random.uniform(self._backoff / 2, self._backoff)
             self._backoff = min(self._backoff * 2, BACKOFF_SECONDS_MAX)
-        is_unsafe = self.maybe_applied and not self._request.repeatable
         is_late = now + pause >= self._deadline
         if is_unsafe or is_late or len(self._untrusted) == nodes or self._request.is_abandoned():
             raise error
@@ -162,7 +175,7 @@ def _read(outcome: Outcome, url: str) -> Any:
     if outcome.status_code == 204:
         return None
     try:
-        return outcome.json()
+        return loads(outcome.content)
     except ValueError as cause:
         raise problems.unexpected(outcome) from cause
 

@@ -1,14 +1,14 @@
 """Builds models from JSON. Unknown fields are ignored, so that newer nodes may add some."""
 
 import base64
-import json
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from functools import cache
 from types import UnionType
-from typing import Any, NoReturn, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
+from .exact_json import loads
 from .values import BINARY, Fields, content_type
 
 T = TypeVar("T")
@@ -53,6 +53,8 @@ def _content(body: Fields) -> Fields:
     if body["encoding"] == "base64":
         data = base64.b64decode(body["payload_base64"])
         return {"data": data, "payload": data}
+    if body["encoding"] == "json":
+        return {"payload": body["payload"]}
     text = body["payload"]
     data, kind = text.encode(), content_type(body.get("meta") or {}) or ""
     if kind == BINARY:
@@ -64,11 +66,7 @@ def _content(body: Fields) -> Fields:
 def _json_or_text(text: str) -> object:
     """Follows the server's rule: a JSON string, and text that is not JSON, stay as they are."""
     try:
-        value = json.loads(text, parse_constant=_refuse)
-    except (ValueError, RecursionError):
+        value = loads(text)
+    except ValueError:
         return text
     return text if isinstance(value, str) else value
-
-
-def _refuse(constant: str) -> NoReturn:
-    raise ValueError(f"{constant} is not JSON")

@@ -42,8 +42,12 @@ class BaseDelivery(Event):
 
 def settle(delivery: BaseDelivery, action: str, body: Fields | None = None) -> Operation[None]:
     delivery._lease.is_settled = True
-    route = path("deliveries", delivery.delivery_id, action)
-    yield Request("POST", route, body, done_if_repeated=LeaseLostError)
+    yield settlement(delivery.delivery_id, action, body)
+
+
+def settlement(delivery_id: str, action: str, body: Fields | None) -> Request:
+    route = path("deliveries", delivery_id, action)
+    return Request("POST", route, body, done_if_repeated=LeaseLostError, awaits_token=True)
 
 
 def fail(

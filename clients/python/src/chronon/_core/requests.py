@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from ..errors import ChrononError
+from .answers import Check, about, rows
 from .decoding import UNPARSED, decode
 from .values import Fields
 
@@ -25,6 +26,10 @@ class Request:
     """The seconds for which a node may hold the request on purpose. None has no limit."""
     timeout_max: float = float("inf")
     retry_for_max: float = float("inf")
+    awaits_token: bool = False
+    """True to go on asking the token function for a valid token. Other requests ask again only once."""
+    is_own: Check = lambda _: True
+    """Tells the answer to this request from the answer to another."""
     review: Callable[[Any], None] | None = None
     """Inspects a successful answer. It may change `body` and raise, to have that sent next."""
     is_abandoned: Callable[[], bool] = lambda: False
@@ -39,13 +44,16 @@ class Listing(Generic[T]):
     """The position in a list of events that comes in pages."""
 
     model: type[T]
+    topic: str
     path: str
     rows: str
     query: Fields = field(default_factory=dict)
     has_more: bool = True
 
     def next_page(self) -> Operation[list[T]]:
-        body = yield Request("GET", self.path, query=self.query | UNPARSED)
+        body = yield Request(
+            "GET", self.path, query=self.query | UNPARSED, is_own=rows(self.rows, about(topic=self.topic))
+        )
         self.query["page"] = body.get("next_page")
         self.has_more = self.query["page"] is not None
         return [decode(self.model, row) for row in body[self.rows]]

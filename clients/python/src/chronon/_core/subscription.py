@@ -1,34 +1,36 @@
-"""The decisions of a consumer: what to claim, when to renew, and how to settle.
+"""The claims of a consumer.
 
 A consumer claims only as many deliveries as it can start at once, so none waits in a buffer.
 """
 
-import threading
-import time
-from collections.abc import Mapping
-from contextlib import suppress
-from typing import TypedDict
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, TypedDict, TypeVar
 
 from .._operations.groups import group_options
-from ..errors import ChrononError, LeaseLostError
-from . import problems
+from ..errors import AuthenticationError, ChrononError, ConflictError, InvalidRequestError
+from .answers import about, having, rows
 from .cluster import log
 from .decoding import UNPARSED
-from .delivery import BaseDelivery, fail, settle
+from .delivery import settlement
+from .failures import reason_of
 from .requests import Operation, Request
 from .values import Fields, Span, Time, path, present, strings
+
+D = TypeVar("D")
 
 # A claim is never interrupted, because its deliveries would be lost until their leases end. So this
 # is also the time that an idle consumer needs to stop.
 POLL_SECONDS = 2
 OUTAGE_PAUSE_SECONDS = 1.0
 CONCURRENCY_MAX = 1000
-RENEWALS_PER_LEASE = 3
-RENEWAL_TIMEOUT_SECONDS_MIN = 1.0
+# The claims in a row that a node may refuse while the options of a group change, partition by partition.
+REFUSALS_MAX = 6
+CHANGEABLE_OPTIONS = ("lease", "max_attempts", "backoff", "max_backoff")
 
 
 class ConsumeOptions(TypedDict, total=False):
-    """The options of `consume`. All but the first two must match the group, if it exists."""
+    """The options of `consume`. All but the first two must match an existing group at the start."""
 
     until_idle: bool
     """End once no event is ready, instead of waiting for more."""
@@ -46,6 +48,15 @@ class ConsumeOptions(TypedDict, total=False):
     """Deliver the events of one key one at a time, in order."""
     filter: Mapping[str, str]
     """Pairs that the meta of an event must have."""
+
+
+@dataclass(frozen=True)
+class Claimed(Generic[D]):
+    deliveries: list[D]
+    is_idle: bool = False
+    """True if the consumer runs `until_idle`, and no event is ready. No deliveries alone do not show that."""
+    pause: float = 0
+    """The seconds to wait before the next claim."""
 
 
 class Subscription:
@@ -66,110 +77,91 @@ class Subscription:
             self._body["topics"] = strings(topics)
         has_prefix = any(topic.endswith("*") for topic in strings(topics))
         self._needs_start_time = has_prefix and given.get("start") == "latest"
-        self._held: dict[str, BaseDelivery] = {}
-        self._lock = threading.Lock()
+        self._topics = strings(topics)
+        self._group = group
+        self._has_joined = False
+        self._refusals = 0
 
-    def claim(self, count: int) -> Operation[list[Fields] | None]:
-        """Returns the rows of up to `count` deliveries, or None while the cluster is unavailable."""
-        wait = 0 if self.until_idle else POLL_SECONDS
+    def claim(self, count: int, build: Callable[[Fields], D]) -> Operation[Claimed[D]]:
+        """Claims up to `count` deliveries. Raises only the errors that end the consumer."""
         try:
             if self._needs_start_time:
                 yield from self._fix_start_time()
-            body = self._body | {"count": count, "wait": f"{wait}s"}
-            answer = yield Request("POST", self._path, body, wait=wait, is_abandoned=lambda: self.is_stopped)
-        except ChrononError as error:
-            if error.retry == "never" or self.until_idle:
-                raise
-            log.warning("cannot claim events: %s", error)
-            return None
-        rows: list[Fields] = answer["deliveries"]
-        return rows
-
-    def hold(self, delivery: BaseDelivery) -> None:
-        delivery._lease.renew_at = time.monotonic() + _renewal_period(delivery)
-        with self._lock:
-            self._held[delivery.delivery_id] = delivery
-
-    def next_renewal_in(self) -> float | None:
-        soonest = min((delivery._lease.renew_at for delivery in self._renewable()), default=None)
-        return None if soonest is None else max(0, soonest - time.monotonic())
-
-    def renew(self) -> Operation[None]:
-        now, held = time.monotonic(), self._renewable()
-        # Those that are nearly due share the request.
-        due = [each for each in held if each._lease.renew_at <= now + _renewal_period(each) / 2]
-        if not due:
-            return
-        for delivery in due:
-            delivery._lease.renew_at = now + _renewal_period(delivery)
-
-        def review(answer: Fields) -> None:
-            results = zip(due, answer["results"], strict=True)
-            refusals = [(each, problems.from_problem(of["problem"])) for each, of in results if not of["ok"]]
-            for delivery, error in refusals:
-                if error.retry == "never" and not (delivery._lease.is_settled or delivery.lease_lost):
-                    delivery._lease.is_lost = True
-                    log.warning("lost the lease of event %r: %s", delivery.id, error)
-            for _, error in refusals:
-                if error.retry != "never":
-                    raise error
-
-        request = Request(
-            "POST",
-            path("settlements"),
-            {"settlements": [{"action": "renew", "delivery_id": each.delivery_id} for each in due]},
-            # Leave a frozen node while there is time to renew on another.
-            timeout_max=max(RENEWAL_TIMEOUT_SECONDS_MIN, min(map(_renewal_period, due))),
-            # No other renewal starts while this one retries.
-            retry_for_max=min(map(_renewal_period, held)),
-            review=review,
-            is_abandoned=lambda: all(each._lease.is_settled for each in due),
+            answer = yield self._request(count)
+        except Exception as error:  # noqa: BLE001
+            return Claimed([], pause=self._recover(error))
+        self._has_joined = True
+        self._refusals = 0
+        deliveries = []
+        for row in answer["deliveries"]:
+            try:
+                deliveries.append(build(row))
+            except (ValueError, TypeError, KeyError) as error:
+                yield from _fail_undecodable(row, error)
+        return Claimed(
+            deliveries, is_idle=self.until_idle and not (answer["deliveries"] or answer.get("more"))
         )
-        try:
-            yield request
-        except ChrononError as error:
-            log.warning("cannot renew %d leases: %s", len(due), error)
 
-    def finish(self, delivery: BaseDelivery, error: BaseException | None) -> Operation[None]:
-        """Acknowledges a delivery, or fails it after an exception, unless the program has settled it."""
-        try:
-            if cause := delivery._lease.transaction_error:
-                # The transaction or the program may have ended the delivery already.
-                with suppress(LeaseLostError):
-                    yield from fail(delivery, f"{type(cause).__name__}: {cause}")
-            if delivery._lease.is_settled:
-                return
-            if error is None:
-                yield from settle(delivery, "ack")
-            elif isinstance(error, Exception):
-                yield from fail(delivery, f"{type(error).__name__}: {error}")
-            else:
-                # An interrupt or a cancellation is not the event's fault, so it uses no attempt.
-                yield from settle(delivery, "release")
-        except ChrononError as refusal:
-            log.warning("cannot settle event %r, so it may be delivered again: %s", delivery.id, refusal)
-        finally:
-            self._drop(delivery)
+    def _request(self, count: int) -> Request:
+        # The first claim does not wait, so a refusal of it is about the options at the start.
+        wait = POLL_SECONDS if self._has_joined and not self.until_idle else 0
+        return Request(
+            "POST",
+            self._path,
+            self._body | {"count": count, "wait": f"{wait}s"},
+            wait=wait,
+            awaits_token=self._has_joined,
+            is_own=rows("deliveries", self._is_own),
+            is_abandoned=lambda: self.is_stopped,
+        )
 
-    def release(self, delivery: BaseDelivery) -> Operation[None]:
-        """Gives back a delivery that has arrived after the consumer was stopped."""
-        return self.finish(delivery, GeneratorExit())
+    def _is_own(self, row: Any) -> bool:
+        if not about(group=self._group)(row):
+            return False
+        topic = str(row.get("topic"))
+        return any(
+            topic.startswith(name[:-1]) if name.endswith("*") else topic == name for name in self._topics
+        )
+
+    def _recover(self, error: Exception) -> float:
+        """Returns the seconds to wait after a failed claim, or raises the error."""
+        if self._has_joined and isinstance(error, InvalidRequestError | ConflictError):
+            return self._follow_group(error)
+        if isinstance(error, AuthenticationError):
+            is_survivable = self._has_joined and self.is_stopped
+        elif isinstance(error, ChrononError):
+            is_survivable = error.retry != "never"
+        else:
+            # The token function has raised.
+            is_survivable = self._has_joined
+        if self.until_idle or not is_survivable:
+            raise error
+        log.warning("cannot claim events: %s", error)
+        return 0 if self.is_stopped else OUTAGE_PAUSE_SECONDS
+
+    def _follow_group(self, error: ChrononError) -> float:
+        """Handles the refusal of a claim that was valid before, as after a change of the group's options."""
+        self._refusals += 1
+        if self._refusals > REFUSALS_MAX:
+            raise error
+        # One refusal may be a race. The options stay while they can, because they create missing groups.
+        if self._refusals == 1:
+            return 0
+        options = self._body["options"]
+        if options.keys().isdisjoint(CHANGEABLE_OPTIONS):
+            log.warning("cannot claim events: %s", error)
+            return OUTAGE_PAUSE_SECONDS
+        log.warning("going on with the current options of consumer group %r: %s", self._group, error)
+        self._body["options"] = {name: options[name] for name in options if name not in CHANGEABLE_OPTIONS}
+        return 0
 
     def _fix_start_time(self) -> Operation[None]:
         """Replaces "latest", which would skip the first events of a topic that is created later."""
-        clock = yield Request("GET", path("clock"), is_abandoned=lambda: self.is_stopped)
+        clock = yield Request(
+            "GET", path("clock"), is_own=having("time"), is_abandoned=lambda: self.is_stopped
+        )
         self._body["options"]["from"] = clock["time"]
         self._needs_start_time = False
-
-    def _drop(self, delivery: BaseDelivery) -> None:
-        with self._lock:
-            # A released delivery may have come back under the same id.
-            if self._held.get(delivery.delivery_id) is delivery:
-                del self._held[delivery.delivery_id]
-
-    def _renewable(self) -> list[BaseDelivery]:
-        with self._lock:
-            return [each for each in self._held.values() if not (each._lease.is_settled or each.lease_lost)]
 
 
 def check_concurrency(concurrency: int) -> None:
@@ -177,9 +169,11 @@ def check_concurrency(concurrency: int) -> None:
         raise ValueError(f"{concurrency=} must be between 1 and {CONCURRENCY_MAX}")
 
 
-def log_failure(delivery: BaseDelivery, error: BaseException) -> None:
-    log.error("the handler failed on event %r, attempt %d", delivery.id, delivery.attempt, exc_info=error)
-
-
-def _renewal_period(delivery: BaseDelivery) -> float:
-    return delivery.lease_ms / 1000 / RENEWALS_PER_LEASE
+def _fail_undecodable(row: Fields, error: Exception) -> Operation[None]:
+    log.error("cannot decode event %r", row.get("id"), exc_info=error)
+    try:
+        yield settlement(
+            row["delivery_id"], "fail", {"reason": f"cannot decode the event: {reason_of(error)}"}
+        )
+    except ChrononError as refusal:
+        log.warning("cannot settle event %r, so its lease will end: %s", row.get("id"), refusal)

@@ -9,6 +9,7 @@ import httpx
 from ..errors import ChrononError, UnavailableError
 from ..models import Event
 from . import problems, values
+from .answers import about, foreign_answer
 from .cluster import Attempts, Cluster
 from .decoding import UNPARSED, decode
 from .requests import Request
@@ -26,7 +27,7 @@ class Tailing:
         self._cluster = cluster
         query = UNPARSED | {"from": values.time("start", start)}
         path = values.path("topics", topic, "tail")
-        self._request = Request("GET", path, query=query, wait=SILENCE_SECONDS_MAX)
+        self._request = Request("GET", path, query=query, wait=SILENCE_SECONDS_MAX, is_own=about(topic=topic))
         self._attempts = Attempts(cluster, self._request)
         self._healthy_from = float("inf")
         self._is_retrying = False
@@ -55,9 +56,10 @@ class Tailing:
             del self._buffer[: end + 2]
             searched = 0
             fields = {name: value for name, _, value in (line.partition(": ") for line in lines)}
-            self.cursor = fields.get("id", self.cursor)
             match fields.get("event"):
                 case "ready":
+                    self.cursor = fields.get("id", self.cursor)
+                    self._request.awaits_token = True
                     self._healthy_from = time.monotonic() + HEALTHY_SECONDS_MIN
                     yield None
                 case "end":
@@ -65,8 +67,12 @@ class Tailing:
                 case "problem":
                     raise problems.from_problem(json.loads(fields["data"]))
                 case None if "data" in fields:
+                    row = json.loads(fields["data"])
+                    if not self._request.is_own(row):
+                        raise foreign_answer(self._attempts.url, self._request.path)
+                    self.cursor = fields.get("id", self.cursor)
                     self._healthy_from = 0
-                    yield decode(Event, json.loads(fields["data"]))
+                    yield decode(Event, row)
 
     def check_ended(self) -> None:
         if not self.has_ended:

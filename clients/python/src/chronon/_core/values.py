@@ -1,7 +1,6 @@
 """Converts arguments to their form in the API, and refuses ambiguous ones."""
 
 import base64
-import json
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
@@ -82,13 +81,6 @@ def path(*segments: str) -> str:
     return "/v1/" + "/".join(map(_segment, segments))
 
 
-def dumps(value: object) -> bytes:
-    """Serializes JSON. NaN and infinities raise `ValueError`, and other objects `TypeError`."""
-    return json.dumps(
-        value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_mapping
-    ).encode()
-
-
 def _segment(name: str) -> str:
     if not isinstance(name, str):
         raise TypeError(f"a name or id must be a string, and not {name!r}")
@@ -96,9 +88,3 @@ def _segment(name: str) -> str:
         raise ValueError("a name or id must not be empty")
     # URL parsers remove these two segments, even if they are percent-encoded.
     return f"={name}" if name in (".", "..") else quote(name, safe="")
-
-
-def _mapping(value: object) -> Fields:
-    if isinstance(value, Mapping):
-        return dict(value)
-    raise TypeError(f"a {type(value).__name__} is not JSON; convert it, or publish str or bytes")

@@ -4,7 +4,8 @@ import copy
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from .._core import problems, values
+from .._core import answers, problems, values
+from .._core.exact_json import dumps
 from .._core.requests import Operation, Request
 from ..errors import BatchError, ChrononError
 from ..models import NewEvent, Receipt
@@ -36,7 +37,7 @@ def publish_batch(topic: str, events: Iterable[NewEvent]) -> Operation[list[Rece
     entries = [_entry(event) for event in events]
     try:
         for chunk in _chunks(entries):
-            yield from _send(route, chunk)
+            yield from _send(route, topic, chunk)
     except ChrononError as error:
         if not error.maybe_applied and all(entry.result is None for entry in entries):
             raise
@@ -63,7 +64,7 @@ def _entry(event: NewEvent) -> _Entry:
     if not isinstance(event, NewEvent):
         raise TypeError(f"a batch takes NewEvent objects, and not a {type(event).__name__}")
     body = event_fields(event)
-    return _Entry(body["id"], event.id is None, values.dumps(body))
+    return _Entry(body["id"], event.id is None, dumps(body))
 
 
 def _chunks(entries: list[_Entry]) -> Iterator[list[_Entry]]:
@@ -79,9 +80,12 @@ def _chunks(entries: list[_Entry]) -> Iterator[list[_Entry]]:
         yield chunk
 
 
-def _send(route: str, pending: list[_Entry]) -> Operation[None]:
+def _send(route: str, topic: str, pending: list[_Entry]) -> Operation[None]:
     def body() -> bytes:
         return b'{"events":[' + b",".join(entry.json for entry in pending) + b"]}"
+
+    def is_own(answer: object) -> bool:
+        return answers.results([answers.about(topic=topic, id=entry.id) for entry in pending])(answer)
 
     def review(answer: values.Fields) -> None:
         transient = []
@@ -97,5 +101,5 @@ def _send(route: str, pending: list[_Entry]) -> Operation[None]:
             request.body = body()
             raise max(transient, key=lambda error: error.maybe_applied)
 
-    request = Request("POST", route, body(), review=review)
+    request = Request("POST", route, body(), review=review, is_own=is_own)
     yield request

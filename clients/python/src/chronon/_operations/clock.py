@@ -2,17 +2,21 @@
 
 from datetime import datetime
 
+from .._core.answers import having
 from .._core.requests import Operation, Request
 from .._core.values import Span, path, span
 
 
 def now() -> Operation[datetime]:
     """Returns the cluster's time."""
-    return datetime.fromisoformat((yield Request("GET", path("clock")))["time"])
+    answer = yield Request("GET", path("clock"), is_own=having("time"))
+    return datetime.fromisoformat(answer["time"])
 
 
 def advance(by: Span) -> Operation[datetime]:
     """Moves the time of a `--dev` node forward. Returns it once all that falls due has happened."""
     body = {"advance": span("by", by)}
-    answer = yield Request("POST", path("dev", "clock"), body, repeatable=False, wait=None)
+    answer = yield Request(
+        "POST", path("dev", "clock"), body, repeatable=False, wait=None, is_own=having("time")
+    )
     return datetime.fromisoformat(answer["time"])

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from .._core.answers import about, having
 from .._core.decoding import UNPARSED, decode
 from .._core.requests import Listing, Operation, Request
 from .._core.values import Time, path, present, strings, time
@@ -10,12 +11,17 @@ from ..models import DeadLetter, Redrive
 
 def list_letters(topic: str, group: str) -> Listing[DeadLetter]:
     """Iterates over the dead letters of a group."""
-    return Listing(DeadLetter, _path(topic, group, "dead-letters"), "dead_letters")
+    return Listing(DeadLetter, topic, _path(topic, group, "dead-letters"), "dead_letters")
 
 
 def get(topic: str, group: str, letter: str) -> Operation[DeadLetter]:
     """Returns one dead letter."""
-    answer = yield Request("GET", _path(topic, group, "dead-letters", letter), query=UNPARSED)
+    answer = yield Request(
+        "GET",
+        _path(topic, group, "dead-letters", letter),
+        query=UNPARSED,
+        is_own=about(topic=topic, letter=letter),
+    )
     return decode(DeadLetter, answer)
 
 
@@ -48,7 +54,10 @@ def redrive(
     }
     route = _path(topic, group, "redrive")
     # A retry would redrive the letters that have died again.
-    return decode(Redrive, (yield Request("POST", route, present(body), repeatable=dry_run, wait=None)))
+    answer = yield Request(
+        "POST", route, present(body), repeatable=dry_run, wait=None, is_own=having("redriven")
+    )
+    return decode(Redrive, answer)
 
 
 def discard(
@@ -60,7 +69,9 @@ def discard(
         return 0
     body = present({"letters": names, "all": all or None})
     # A retry with `all` would delete the letters that have died since.
-    answer = yield Request("POST", _path(topic, group, "discard"), body, repeatable=not all)
+    answer = yield Request(
+        "POST", _path(topic, group, "discard"), body, repeatable=not all, is_own=having("discarded")
+    )
     return int(answer["discarded"])
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from .._core.answers import about, having, rows
 from .._core.decoding import decode
 from .._core.requests import Operation, Request
 from .._core.values import Span, path, present, span, strings
@@ -12,7 +13,7 @@ from ..models import Endpoint
 def set_endpoint(
     topic: str,
     name: str,
-    target: str,
+    target: str | None = None,
     *,
     secrets: str | list[str] | tuple[str, ...] | None = None,
     headers: Mapping[str, str] | None = None,
@@ -27,7 +28,8 @@ def set_endpoint(
 ) -> Operation[Endpoint]:
     """Creates or changes an endpoint. A setting that is left out keeps its value.
 
-    `target` is a URL or "topic:NAME". Each of `secrets`, the newest first, signs every request.
+    `target` is a URL or "topic:NAME", and only a new endpoint needs it. Each of `secrets`, the newest
+    first, signs every request.
     """
     body = {
         "target": target,
@@ -42,17 +44,26 @@ def set_endpoint(
         "max_backoff": span("max_backoff", max_backoff),
         "breaker_failures": breaker_failures,
     }
-    return decode(Endpoint, (yield Request("PUT", path("topics", topic, "endpoints", name), present(body))))
+    answer = yield Request(
+        "PUT", path("topics", topic, "endpoints", name), present(body), is_own=about(topic=topic, name=name)
+    )
+    return decode(Endpoint, answer)
 
 
 def get(topic: str, name: str) -> Operation[Endpoint]:
     """Returns an endpoint with its circuit breaker."""
-    return decode(Endpoint, (yield Request("GET", path("topics", topic, "endpoints", name))))
+    answer = yield Request(
+        "GET", path("topics", topic, "endpoints", name), is_own=about(topic=topic, name=name)
+    )
+    return decode(Endpoint, answer)
 
 
 def list_endpoints(topic: str | None = None) -> Operation[list[Endpoint]]:
     """Returns the endpoints of one topic, or of all."""
-    answer = yield Request("GET", path("endpoints") if topic is None else path("topics", topic, "endpoints"))
+    is_own = rows("endpoints", having("topic") if topic is None else about(topic=topic))
+    answer = yield Request(
+        "GET", path("endpoints") if topic is None else path("topics", topic, "endpoints"), is_own=is_own
+    )
     return [decode(Endpoint, row) for row in answer["endpoints"]]
 
 

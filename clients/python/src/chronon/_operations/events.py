@@ -6,6 +6,7 @@ from dataclasses import replace as with_fields
 from datetime import datetime
 
 from .._core import values
+from .._core.answers import about
 from .._core.decoding import UNPARSED, decode
 from .._core.requests import Listing, Operation, Request
 from .._core.values import Fields, Span, Time, path
@@ -33,7 +34,7 @@ def publish(
     event expires `ttl` after it is due. `zone` applies to time strings and to delays in days.
     """
     body = values.content(payload, key, meta, ttl) | values.timing(delay, at, zone)
-    return _submit(path("topics", topic, "events"), body, id)
+    return _submit(path("topics", topic, "events"), body, id, topic=topic)
 
 
 def webhook(
@@ -79,12 +80,15 @@ def webhook(
 def get(topic: str, id: str, *, partition_key: str | None = None) -> Operation[EventDetail]:
     """Returns the state, the attempts and the content of an event."""
     query = UNPARSED | {"partition_key": partition_key}
-    return decode(EventDetail, (yield Request("GET", path("topics", topic, "events", id), query=query)))
+    answer = yield Request(
+        "GET", path("topics", topic, "events", id), query=query, is_own=about(topic=topic, id=id)
+    )
+    return decode(EventDetail, answer)
 
 
 def list_events(topic: str, *, state: State = "scheduled", group: str | None = None) -> Listing[Event]:
     """Iterates over the events in a state, which is that in `group` if one is given."""
-    return Listing(Event, path("topics", topic, "events"), "events", {"state": state, "group": group})
+    return Listing(Event, topic, path("topics", topic, "events"), "events", {"state": state, "group": group})
 
 
 def move(
@@ -100,7 +104,9 @@ def move(
     if delay is None and at is None:
         raise ValueError("give the new due time as delay= or at=")
     route, query = path("topics", topic, "events", id), {"partition_key": partition_key}
-    answer = yield Request("PATCH", route, values.timing(delay, at, zone), query)
+    answer = yield Request(
+        "PATCH", route, values.timing(delay, at, zone), query, is_own=about(topic=topic, id=id)
+    )
     return datetime.fromisoformat(answer["due"])
 
 
@@ -123,14 +129,25 @@ def replace(
     then, so the client does not retry once an attempt may have taken effect.
     """
     body = values.content(payload, key, meta, ttl) | values.timing(delay, at, zone) | {"debounce": debounce}
-    answer = yield Request("PUT", path("topics", topic, "events", id), body, repeatable=not debounce)
+    answer = yield Request(
+        "PUT",
+        path("topics", topic, "events", id),
+        body,
+        repeatable=not debounce,
+        is_own=about(topic=topic, id=id),
+    )
     return decode(Receipt, answer)
 
 
 def cancel(topic: str, id: str, *, partition_key: str | None = None) -> Operation[None]:
     """Cancels a scheduled event. Raises `NotScheduledError` if it is due or was cancelled before."""
     try:
-        yield Request("DELETE", path("topics", topic, "events", id), query={"partition_key": partition_key})
+        yield Request(
+            "DELETE",
+            path("topics", topic, "events", id),
+            query={"partition_key": partition_key},
+            is_own=about(topic=topic, id=id),
+        )
     except NotScheduledError as error:
         if not error.maybe_applied:
             raise
@@ -156,10 +173,15 @@ def receipt(answer: Fields, is_id_generated: bool) -> Receipt:
     return decoded
 
 
-def _submit(route: str, body: Fields, id: str | None, *, repeatable: bool = True) -> Operation[Receipt]:
+def _submit(
+    route: str, body: Fields, id: str | None, *, repeatable: bool = True, **names: str
+) -> Operation[Receipt]:
     body["id"] = new_id() if id is None else id
     try:
-        return receipt((yield Request("POST", route, body, repeatable=repeatable)), id is None)
+        answer = yield Request(
+            "POST", route, body, repeatable=repeatable, is_own=about(id=body["id"], **names)
+        )
+        return receipt(answer, id is None)
     except ChrononError as error:
         error.event_id = body["id"]
         raise

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from .._core.answers import about, rows
 from .._core.decoding import decode
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, Time, path, present, span, time
@@ -11,12 +12,13 @@ from ..models import Group
 
 def get(topic: str, name: str) -> Operation[Group]:
     """Returns a group with its options and its lag."""
-    return decode(Group, (yield Request("GET", path("topics", topic, "groups", name))))
+    answer = yield Request("GET", path("topics", topic, "groups", name), is_own=about(topic=topic, name=name))
+    return decode(Group, answer)
 
 
 def list_groups(topic: str) -> Operation[list[Group]]:
     """Returns the groups of a topic."""
-    answer = yield Request("GET", path("topics", topic, "groups"))
+    answer = yield Request("GET", path("topics", topic, "groups"), is_own=rows("groups", about(topic=topic)))
     return [decode(Group, row) for row in answer["groups"]]
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from .._core.answers import about, having, rows
 from .._core.decoding import decode
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, Time, content, path, present, span, time
@@ -32,33 +33,39 @@ def set_schedule(
         raise ValueError("give either cron= or every=")
     body = content(payload, key, meta, ttl)
     body |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
-    return decode(Schedule, (yield Request("PUT", _path(topic, name), body)))
+    answer = yield Request("PUT", _path(topic, name), body, is_own=about(topic=topic, name=name))
+    return decode(Schedule, answer)
 
 
 def get(topic: str, name: str) -> Operation[Schedule]:
     """Returns a schedule with its next times."""
-    return decode(Schedule, (yield Request("GET", _path(topic, name))))
+    answer = yield Request("GET", _path(topic, name), is_own=about(topic=topic, name=name))
+    return decode(Schedule, answer)
 
 
 def list_schedules(topic: str) -> Operation[list[Schedule]]:
     """Returns the schedules of a topic."""
-    answer = yield Request("GET", path("topics", topic, "schedules"))
+    answer = yield Request(
+        "GET", path("topics", topic, "schedules"), is_own=rows("schedules", about(topic=topic))
+    )
     return [decode(Schedule, row) for row in answer["schedules"]]
 
 
 def pause(topic: str, name: str) -> Operation[Schedule]:
     """Stops the occurrences until `resume`."""
-    return decode(Schedule, (yield Request("POST", _path(topic, name, "pause"))))
+    answer = yield Request("POST", _path(topic, name, "pause"), is_own=about(topic=topic, name=name))
+    return decode(Schedule, answer)
 
 
 def resume(topic: str, name: str) -> Operation[Schedule]:
     """Ends a pause."""
-    return decode(Schedule, (yield Request("POST", _path(topic, name, "resume"))))
+    answer = yield Request("POST", _path(topic, name, "resume"), is_own=about(topic=topic, name=name))
+    return decode(Schedule, answer)
 
 
 def trigger(topic: str, name: str) -> Operation[bool]:
     """Publishes an occurrence now. Returns False if this instant already has one."""
-    answer = yield Request("POST", _path(topic, name, "trigger"), repeatable=False)
+    answer = yield Request("POST", _path(topic, name, "trigger"), repeatable=False, is_own=having("accepted"))
     return bool(answer["accepted"])
 
 
@@ -67,7 +74,8 @@ def backfill(
 ) -> Operation[Backfill]:
     """Publishes the occurrences of a past period, including both of its ends."""
     body = present({"from": time("start", start, zone), "to": time("end", end, zone), "zone": zone})
-    return decode(Backfill, (yield Request("POST", _path(topic, name, "backfill"), body)))
+    answer = yield Request("POST", _path(topic, name, "backfill"), body, is_own=having("duplicates"))
+    return decode(Backfill, answer)
 
 
 def delete(topic: str, name: str) -> Operation[None]:

@@ -2,6 +2,7 @@
 
 from typing import TypedDict, Unpack
 
+from .._core.answers import about, having, rows
 from .._core.decoding import decode
 from .._core.requests import Operation, Request
 from .._core.values import Fields, Span, path, present, span
@@ -27,22 +28,25 @@ class TopicOptions(TypedDict, total=False):
 
 def create(name: str, **options: Unpack[TopicOptions]) -> Operation[TopicSettings]:
     """Creates a topic, unless it exists. It is an error if it exists with other settings."""
-    return decode(TopicSettings, (yield Request("PUT", path("topics", name), _body(options))))
+    answer = yield Request("PUT", path("topics", name), _body(options), is_own=about(name=name))
+    return decode(TopicSettings, answer)
 
 
 def update(name: str, **options: Unpack[TopicOptions]) -> Operation[TopicSettings]:
     """Changes the given settings, and keeps the others."""
-    return decode(TopicSettings, (yield Request("PATCH", path("topics", name), _body(options))))
+    answer = yield Request("PATCH", path("topics", name), _body(options), is_own=about(name=name))
+    return decode(TopicSettings, answer)
 
 
 def get(name: str) -> Operation[Topic]:
     """Returns a topic with its settings and counters."""
-    return decode(Topic, (yield Request("GET", path("topics", name))))
+    answer = yield Request("GET", path("topics", name), is_own=about(name=name))
+    return decode(Topic, answer)
 
 
 def list_topics() -> Operation[list[Topic]]:
     """Returns the topics that the caller may see."""
-    answer = yield Request("GET", path("topics"))
+    answer = yield Request("GET", path("topics"), is_own=rows("topics", having("name")))
     return [decode(Topic, row) for row in answer["topics"]]
 
 

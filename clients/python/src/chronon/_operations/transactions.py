@@ -2,9 +2,11 @@
 
 from collections.abc import Iterable
 
+from .._core.answers import about, results
 from .._core.delivery import BaseDelivery
+from .._core.exact_json import dumps
 from .._core.requests import Operation, Request
-from .._core.values import Fields, dumps, path
+from .._core.values import Fields, path
 from ..models import NewEvent, Receipt
 from .batch import event_fields
 from .events import receipt
@@ -26,8 +28,12 @@ def transact(
         delivery._lease.is_settled, delivery._lease.transaction_error = True, None
     try:
         pairs = list(events)
-        body = {"acks": [each.delivery_id for each in deliveries], "events": list(map(_fields, pairs))}
-        answer = yield Request("POST", path("transactions"), dumps(body))
+        rows = list(map(_fields, pairs))
+        is_own = results([about(topic=row["topic"], id=row["id"]) for row in rows])
+        body = {"acks": [each.delivery_id for each in deliveries], "events": rows}
+        answer = yield Request(
+            "POST", path("transactions"), dumps(body), awaits_token=bool(deliveries), is_own=is_own
+        )
     except Exception as error:
         for delivery in deliveries:
             delivery._lease.transaction_error = error

@@ -26,7 +26,7 @@ from .transport import Resource, Transport, method, paged
 
 
 class Chronon(Resource):
-    """A client of one cluster. Threads may share it.
+    """A client of one cluster. Threads may share it, and forked processes may go on using it.
 
     Args:
         urls: The HTTP addresses of the nodes. The default is `CHRONON_URL`, separated by commas, or
@@ -50,7 +50,7 @@ class Chronon(Resource):
         trust_env: bool = True,
     ) -> None:
         cluster = Cluster(urls, token, timeout, retry_for)
-        transport = Transport(cluster, httpx.Client(**cluster.http_options(tls, trust_env)))
+        transport = Transport(cluster, lambda: httpx.Client(**cluster.http_options(tls, trust_env)))
         super().__init__(transport)
         self.events = Events(transport)
         self.schedules = Schedules(transport)
@@ -76,7 +76,7 @@ class Chronon(Resource):
         return Tail(self._transport, Tailing(self._transport.cluster, topic, start, after))
 
     def close(self) -> None:
-        """Closes the connections."""
+        """Closes the connections of this process."""
         self._transport.http.close()
 
     def __enter__(self) -> Self:

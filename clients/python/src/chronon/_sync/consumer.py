@@ -12,7 +12,10 @@ from typing import Self
 from .._core.cluster import log
 from .._core.decoding import decode
 from .._core.delivery import BaseDelivery, fail, settle
-from .._core.subscription import OUTAGE_PAUSE_SECONDS, Subscription, check_concurrency, log_failure
+from .._core.failures import ends_worker, is_interrupt
+from .._core.forks import PerProcess, current_process, exit_child
+from .._core.leases import Leases, log_failure
+from .._core.subscription import POLL_SECONDS, Claimed, Subscription, check_concurrency
 from .._core.values import Span
 from .transport import Transport
 
@@ -36,6 +39,17 @@ class Delivery(BaseDelivery):
         self._transport.run(settle(self, "release"))
 
 
+@dataclass
+class _Session:
+    """The state of a consumer in one process. A forked child finds the consumer closed and empty."""
+
+    leases: Leases = field(default_factory=Leases)
+    wake: threading.Event = field(default_factory=threading.Event)
+    stack: ExitStack = field(default_factory=ExitStack)
+    is_active: bool = False
+    current: Delivery | None = None
+
+
 class Consumer:
     """A member of a consumer group. Call `run(handler)`, or iterate inside a `with` block.
 
@@ -45,31 +59,30 @@ class Consumer:
 
     def __init__(self, transport: Transport, subscription: Subscription) -> None:
         self._transport, self._subscription = transport, subscription
-        self._wake = threading.Event()
-        self._is_active = False
-        self._current: Delivery | None = None
-        self._stack = ExitStack()
+        self._sessions = PerProcess(_Session)
 
     def run(self, handler: Callable[[Delivery], object], *, concurrency: int = 1) -> None:
         """Calls the handler for each delivery until `stop`, in threads if `concurrency` is above 1.
 
-        A return acknowledges the delivery. An exception is logged, and fails the delivery.
+        A return acknowledges the delivery. An exception is logged, and fails the delivery. So does
+        `sys.exit`, which then ends the call.
         """
         check_concurrency(concurrency)
         with self._renewing(), futures.ThreadPoolExecutor(concurrency, "chronon-handler") as pool:
             running: set[futures.Future[None]] = set()
             while not self._subscription.is_stopped:
-                deliveries = self._claim(concurrency - len(running))
-                is_idle = not deliveries and self._subscription.until_idle
-                if is_idle and not running:
+                claimed = self._claim(concurrency - len(running))
+                # A handler that has finished during the claim still counts: it may have made an event ready.
+                if claimed.is_idle and not running:
                     break
-                for delivery in deliveries:
+                for delivery in claimed.deliveries:
                     if concurrency == 1:
                         self._handle(handler, delivery)
                     else:
                         running.add(pool.submit(self._handle, handler, delivery))
-                must_wait = is_idle or len(running) == concurrency
-                done, running = futures.wait(running, None if must_wait else 0, futures.FIRST_COMPLETED)
+                seconds = POLL_SECONDS if claimed.is_idle else 0
+                is_full = len(running) == concurrency
+                done, running = futures.wait(running, None if is_full else seconds, futures.FIRST_COMPLETED)
                 for future in done:
                     future.result()
             for future in running:
@@ -80,82 +93,99 @@ class Consumer:
         self._subscription.is_stopped = True
 
     def __enter__(self) -> Self:
-        self._stack.enter_context(self._renewing())
+        self._session.stack.enter_context(self._renewing())
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
-        with self._stack:
+        with self._session.stack:
             self._finish_current(error)
 
     def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> Delivery:
-        if not self._is_active:
-            raise RuntimeError("iterate inside `with client.consume(...) as deliveries:`")
+        if not self._session.is_active:
+            raise RuntimeError(
+                "iterate inside `with client.consume(...) as deliveries:`, in the process that entered it"
+            )
         self._finish_current(None)
         while not self._subscription.is_stopped:
-            if deliveries := self._claim(1):
-                self._current = deliveries[0]
-                return self._current
-            if self._subscription.until_idle:
+            claimed = self._claim(1)
+            if claimed.deliveries:
+                self._session.current = claimed.deliveries[0]
+                return self._session.current
+            if claimed.is_idle:
                 break
         raise StopIteration
 
-    def _claim(self, count: int) -> list[Delivery]:
-        rows = self._transport.run(self._subscription.claim(count))
-        if rows is None and not self._subscription.is_stopped:
-            time.sleep(OUTAGE_PAUSE_SECONDS)
-        deliveries = [decode(Delivery, row, _transport=self._transport) for row in rows or ()]
+    @property
+    def _session(self) -> _Session:
+        return self._sessions.get()
+
+    def _claim(self, count: int) -> Claimed[Delivery]:
+        claim = self._subscription.claim(count, lambda row: decode(Delivery, row, _transport=self._transport))
+        claimed = self._transport.run(claim)
+        if claimed.pause:
+            time.sleep(claimed.pause)
         if self._subscription.is_stopped:
-            for delivery in deliveries:
-                self._transport.run(self._subscription.release(delivery))
-            return []
-        for delivery in deliveries:
-            self._subscription.hold(delivery)
-        self._wake.set()
-        return deliveries
+            for delivery in claimed.deliveries:
+                self._transport.run(self._session.leases.release(delivery))
+            return Claimed([])
+        for delivery in claimed.deliveries:
+            self._session.leases.hold(delivery)
+        self._session.wake.set()
+        return claimed
 
     def _handle(self, handler: Callable[[Delivery], object], delivery: Delivery) -> None:
+        process = current_process()
         try:
             result = handler(delivery)
         except BaseException as error:
-            self._transport.run(self._subscription.finish(delivery, error))
-            if not isinstance(error, Exception):
+            if current_process() != process:
+                exit_child(error)
+            is_shutdown = is_interrupt(error)
+            self._transport.run(self._session.leases.finish(delivery, error, is_shutdown=is_shutdown))
+            if not is_shutdown:
+                log_failure(delivery, error)
+            if is_shutdown or ends_worker(error):
                 raise
-            log_failure(delivery, error)
             return
+        if current_process() != process:
+            exit_child(None)
         if inspect.iscoroutine(result):
             result.close()
-            self._transport.run(self._subscription.release(delivery))
+            self._transport.run(self._session.leases.release(delivery))
             raise TypeError("the handler is async, so it has not run; use AsyncChronon")
-        self._transport.run(self._subscription.finish(delivery, None))
+        self._transport.run(self._session.leases.finish(delivery, None, is_shutdown=False))
 
     def _finish_current(self, error: BaseException | None) -> None:
-        delivery, self._current = self._current, None
+        delivery = self._session.current
+        self._session.current = None
         if delivery is not None:
-            self._transport.run(self._subscription.finish(delivery, error))
+            self._transport.run(self._session.leases.finish(delivery, error, is_shutdown=is_interrupt(error)))
 
     @contextmanager
     def _renewing(self) -> Iterator[None]:
-        if self._is_active:
+        if self._session.is_active:
             raise RuntimeError("this consumer is in use; call either run() or `with`, once at a time")
-        self._is_active = True
+        self._session.is_active = True
+        process = current_process()
         thread = threading.Thread(target=self._renew, name="chronon-renewal", daemon=True)
         thread.start()
         try:
             yield
         finally:
-            self._is_active = False
-            self._wake.set()
-            thread.join()
+            if current_process() == process:
+                self._session.is_active = False
+                self._session.wake.set()
+                thread.join()
 
     def _renew(self) -> None:
-        while self._is_active:
-            self._wake.wait(self._subscription.next_renewal_in())
-            self._wake.clear()
+        while self._session.is_active:
+            self._session.wake.wait(self._session.leases.next_renewal_in())
+            self._session.wake.clear()
             try:
-                self._transport.run(self._subscription.renew())
+                self._transport.run(self._session.leases.renew())
             except Exception:  # noqa: BLE001
                 # The token function may raise anything, and may work at the next renewal.
                 log.exception("cannot renew leases")

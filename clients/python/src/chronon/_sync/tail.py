@@ -8,6 +8,7 @@ from typing import Self
 import httpx
 
 from .._core import problems
+from .._core.forks import PerProcess
 from .._core.tailing import Tailing
 from ..errors import ChrononError
 from ..models import Event
@@ -22,7 +23,8 @@ class Tail:
 
     def __init__(self, transport: Transport, tailing: Tailing) -> None:
         self._tailing = tailing
-        self._items = _follow(transport.http, tailing)
+        # A forked child resumes at the cursor, on a connection of its own.
+        self._items = PerProcess(lambda: _follow(transport.http, tailing))
 
     @property
     def cursor(self) -> str | None:
@@ -30,11 +32,12 @@ class Tail:
         return self._tailing.cursor
 
     def close(self) -> None:
-        self._items.close()
+        self._tailing.has_ended = True
+        self._items.get().close()
 
     def __enter__(self) -> Self:
         if not self._tailing.has_begun:
-            next(self._items, None)
+            next(self._items.get(), None)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -44,7 +47,7 @@ class Tail:
         return self
 
     def __next__(self) -> Event:
-        while (item := next(self._items)) is None:
+        while (item := next(self._items.get())) is None:
             pass
         return item
 

@@ -7,6 +7,7 @@ from typing import Concatenate, ParamSpec, TypeVar
 import httpx
 
 from .._core.cluster import Cluster, Outcome
+from .._core.forks import PerProcess
 from .._core.requests import Listing, Operation
 from .._core.signatures import describe
 
@@ -15,8 +16,14 @@ T = TypeVar("T")
 
 
 class Transport:
-    def __init__(self, cluster: Cluster, http: httpx.Client) -> None:
-        self.cluster, self.http = cluster, http
+    def __init__(self, cluster: Cluster, make_pool: Callable[[], httpx.Client]) -> None:
+        self.cluster = cluster
+        self._pool = PerProcess(make_pool)
+
+    @property
+    def http(self) -> httpx.Client:
+        """The connections of this process."""
+        return self._pool.get()
 
     def run(self, operation: Operation[T]) -> T:
         steps = self.cluster.steps(operation)
