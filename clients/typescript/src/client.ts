@@ -41,7 +41,10 @@ export class Chronon {
   /** Publishes a string, bytes or a JSON value that is due now, `in` a span, or `at` a time. */
   async publish<T>(topic: string, payload?: T, options: PublishOptions = {}): Promise<Receipt> {
     const { signal } = options;
-    return publishOne(this.transport, path("topics", topic, "events"), content(payload, options), { signal });
+    return publishOne(this.transport, path("topics", topic, "events"), content(payload, options), {
+      topic,
+      signal,
+    });
   }
 
   /**
@@ -53,7 +56,7 @@ export class Chronon {
     events: Iterable<NewEvent<T>>,
     options: Abortable = {},
   ): Promise<Receipt[]> {
-    return publishBatch(this.transport, path("topics", topic, "batch"), events, options.signal);
+    return publishBatch(this.transport, path("topics", topic, "batch"), topic, events, options.signal);
   }
 
   /**

@@ -5,6 +5,7 @@ export type { ConsumeOptions, Consumer, Handler } from "./consumer/consumer.js";
 export type { Delivery, FailOptions } from "./consumer/delivery.js";
 export type { ClientOptions } from "./core/transport.js";
 export * from "./errors.js";
+export { ExactNumber } from "./exact-number.js";
 export type * from "./models.js";
 export type * from "./options.js";
 export type { Tail, TailOptions } from "./tail.js";

@@ -127,7 +127,7 @@ export interface GroupChanges extends RetryOptions {
   lease?: Span;
 }
 
-/** The options of a consumer group. Those that are given must match the group, if it exists. */
+/** The options of a consumer group. Those that are given must match an existing group at the start. */
 export interface GroupOptions extends GroupChanges {
   /** The start of a new group: "earliest" (the default), "latest" or a time. */
   from?: Time;

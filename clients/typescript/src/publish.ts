@@ -2,8 +2,10 @@
 
 import { randomUUID } from "node:crypto";
 
+import { about, type Check, resultsOf } from "./core/answers.js";
 import { decode } from "./core/decode.js";
-import { content, type Fields, stringify } from "./core/encode.js";
+import { content, type Fields } from "./core/encode.js";
+import { stringify } from "./core/json.js";
 import { fromProblem, type Problem } from "./core/problems.js";
 import type { Call, Transport } from "./core/transport.js";
 import { BatchError, ChrononError } from "./errors.js";
@@ -14,6 +16,7 @@ interface Entry {
   id: string;
   isIdGenerated: boolean;
   json: string;
+  isOwn: Check;
   result?: Receipt | ChrononError;
 }
 
@@ -25,11 +28,14 @@ export async function publishOne(
   transport: Transport,
   path: string,
   fields: Fields,
-  options: Pick<Call, "signal" | "repeatable">,
+  { topic, ...options }: Pick<Call, "signal" | "repeatable"> & { topic?: string },
 ): Promise<Receipt> {
-  const event = entry(fields);
+  const event = entry(fields, topic);
   try {
-    return receipt(await transport.send({ method: "POST", path, body: event.json, ...options }), event);
+    return receipt(
+      await transport.send({ method: "POST", path, body: event.json, isOwn: event.isOwn, ...options }),
+      event,
+    );
   } catch (error) {
     if (error instanceof ChrononError) error.eventId = event.id;
     throw error;
@@ -39,13 +45,14 @@ export async function publishOne(
 export async function publishBatch(
   transport: Transport,
   path: string,
+  topic: string,
   events: Iterable<NewEvent>,
   signal?: AbortSignal,
 ): Promise<Receipt[]> {
   const entries = Array.from(events, (event) => {
     if (typeof event !== "object") throw new TypeError("a batch takes objects such as { payload, id }");
     const { payload, ...options } = event;
-    return entry(content(payload, options));
+    return entry(content(payload, options), topic);
   });
   try {
     for (const chunk of chunks(entries)) await sendChunk(transport, { method: "POST", path, signal }, chunk);
@@ -66,13 +73,13 @@ export async function publishBatch(
 async function sendChunk(transport: Transport, call: Call, pending: Entry[]): Promise<void> {
   const body = () => `{"events":[${pending.map(({ json }) => json).join(",")}]}`;
   call.body = body();
+  call.isOwn = (answer) => resultsOf(pending.map(({ isOwn }) => isOwn))(answer);
   call.review = (answer) => {
     const { results } = answer as { results: { problem?: Problem }[] };
     let transient: ChrononError | undefined;
     for (const [index, each] of pending.entries()) {
       const result = results[index];
-      if (!result) throw new ChrononError("the answer to a batch has too few results", "bad_response");
-      const error = result.problem && fromProblem(result.problem);
+      const error = result?.problem && fromProblem(result.problem);
       if (!error) each.result = receipt(result, each);
       else if (error.retry === "never") each.result = forEvent(error, each.id);
       else if (!transient?.maybeApplied) transient = error;
@@ -100,9 +107,15 @@ function* chunks(entries: Entry[]): Generator<Entry[]> {
   if (chunk.length > 0) yield chunk;
 }
 
-export function entry(fields: Fields): Entry {
+/** Encodes an event. A webhook has no `topic`, because the node chooses it. */
+export function entry(fields: Fields, topic: string | undefined): Entry {
   const id = (fields.id as string | null | undefined) ?? randomUUID();
-  return { id, isIdGenerated: id !== fields.id, json: stringify({ ...fields, id }) };
+  return {
+    id,
+    isIdGenerated: id !== fields.id,
+    json: stringify({ ...fields, id }),
+    isOwn: about({ topic, id }),
+  };
 }
 
 export function receipt(answer: unknown, { isIdGenerated }: Entry): Receipt {

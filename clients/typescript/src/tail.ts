@@ -1,5 +1,6 @@
 /** Follows a topic by server-sent events, and resumes on another node after a failure. */
 
+import { about, foreignAnswer } from "./core/answers.js";
 import { Attempts } from "./core/attempts.js";
 import { decode, UNPARSED } from "./core/decode.js";
 import { encode, path } from "./core/encode.js";
@@ -38,6 +39,7 @@ export class Tail<T = unknown> implements AsyncIterable<StoredEvent<T>> {
       method: "GET",
       path: path("topics", topic, "tail"),
       query: { ...encode(options), ...UNPARSED },
+      isOwn: about({ topic }),
     };
     this.items = this.follow(transport, call, options.signal);
   }
@@ -76,13 +78,17 @@ export class Tail<T = unknown> implements AsyncIterable<StoredEvent<T>> {
           for await (const { event, id, data } of frames(transport, attempts.url, resumed, signal)) {
             if (event === "end" || signal.aborted) return;
             if (event === "problem") throw fromProblem(JSON.parse(data ?? "") as Problem);
-            this.cursor = id ?? this.cursor;
             if (event === "ready") {
+              this.cursor = id ?? this.cursor;
+              call.awaitsToken = true;
               healthyFrom = performance.now() + HEALTHY_MS_MIN;
               yield "ready";
             } else if (event === undefined && data !== undefined) {
+              const row: unknown = JSON.parse(data);
+              if (call.isOwn?.(row) === false) throw foreignAnswer(attempts.url, call.path);
+              this.cursor = id ?? this.cursor;
               healthyFrom = 0;
-              yield decode<StoredEvent<T>>(JSON.parse(data));
+              yield decode<StoredEvent<T>>(row);
             }
           }
         } catch (error) {

@@ -1,6 +1,8 @@
 /** Acknowledges deliveries and publishes events atomically. */
 
 import { type Delivery, leaseOf } from "./consumer/delivery.js";
+import { reasonOf } from "./consumer/failures.js";
+import { resultsOf } from "./core/answers.js";
 import { content, path } from "./core/encode.js";
 import type { Transport } from "./core/transport.js";
 import type { Receipt } from "./models.js";
@@ -20,13 +22,22 @@ export async function transact(transport: Transport, transaction: Transaction): 
   try {
     const [unknown] = Object.keys(others);
     if (unknown) throw new TypeError(`a transaction takes acks, events and signal, and not "${unknown}"`);
-    const entries = [...events].map(({ payload, ...options }) => entry(content(payload, options)));
+    const entries = [...events].map(({ payload, ...options }) =>
+      entry(content(payload, options), options.topic),
+    );
     const ids = JSON.stringify(leases.map(({ delivery }) => delivery.deliveryId));
     const body = `{"acks":${ids},"events":[${entries.map(({ json }) => json).join(",")}]}`;
-    const answer = await transport.send({ method: "POST", path: path("transactions"), body, signal });
+    const answer = await transport.send({
+      method: "POST",
+      path: path("transactions"),
+      body,
+      signal,
+      awaitsToken: leases.length > 0,
+      isOwn: resultsOf(entries.map(({ isOwn }) => isOwn)),
+    });
     return entries.map((each, index) => receipt((answer as { results: unknown[] }).results[index], each));
   } catch (error) {
-    for (const lease of leases) lease.transactionError = String(error);
+    for (const lease of leases) lease.transactionError = reasonOf(error);
     throw error;
   }
 }

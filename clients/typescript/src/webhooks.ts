@@ -7,11 +7,12 @@ import { SignatureError } from "./errors.js";
 
 /** An authentic request. The signature covers only `id`, `timestamp` and `body`. */
 export interface Webhook {
-  /** The same in every attempt. Remember it to process an event once. */
+  /** The delivery key: the same in every attempt, and unique to the event. Deduplicate by it. */
   id: string;
   timestamp: Date;
   body: Uint8Array;
   topic: string | undefined;
+  /** The publisher's id, which other events may have too. */
   eventId: string | undefined;
   key: string | undefined;
   attempt: number | undefined;
@@ -98,7 +99,8 @@ function rawBytes(body: Uint8Array | ArrayBuffer | string): Uint8Array {
 function signingKey(secret: string): Buffer {
   const encoded = typeof secret === "string" ? secret.replace(/^whsec_/, "") : "";
   const key = Buffer.from(encoded, "base64");
-  if (key.toString("base64") !== encoded || key.length < 24 || key.length > 64) {
+  const padded = encoded.padEnd(Math.ceil(encoded.length / 4) * 4, "=");
+  if (key.toString("base64") !== padded || key.length < 24 || key.length > 64) {
     throw new TypeError("a secret must be `whsec_` and the base64 of 24 to 64 bytes");
   }
   return key;

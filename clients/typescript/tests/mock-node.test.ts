@@ -22,7 +22,7 @@ const UNAVAILABLE = problem(503, "unavailable", "elsewhere");
 const parse = ({ body }: Received) => JSON.parse(body.toString()) as Body;
 
 /** Hands out one of `ready` for each claim, and never renews the delivery "stuck". */
-async function mockNode(t: TestContext, options: ClientOptions = {}) {
+async function mockNode(t: TestContext, options: ClientOptions = {}, topic = "t") {
   const ready: string[] = [];
   const faults: unknown[] = [];
   const result = async (request: Received) => {
@@ -32,7 +32,11 @@ async function mockNode(t: TestContext, options: ClientOptions = {}) {
       case "claim":
         // A node holds an idle claim, which keeps a consumer from spinning.
         await sleep(20);
-        return { deliveries: ready.splice(0, 1).map((id) => ({ id, delivery_id: id, lease_ms: 900 })) };
+        return {
+          deliveries: ready
+            .splice(0, 1)
+            .map((id) => ({ topic, group: "g", id, delivery_id: id, lease_ms: 900 })),
+        };
       case "settlements":
         return {
           results: parse(request).settlements.map((each) =>
@@ -91,7 +95,11 @@ test("latest with a prefix becomes one fixed time", async (t) => {
     ["shop", "latest", "latest"],
     ["shop.*", "earliest", "earliest"],
   ] as const) {
-    const { client, ready, sentTo } = await mockNode(t);
+    const { client, ready, sentTo } = await mockNode(
+      t,
+      {},
+      [topics].flat().includes("shop.*") ? "shop.a" : "shop",
+    );
     ready.push("a");
     await collect(client.consume(topics, "g", { from, ordered: true, untilIdle: true }));
     const expected = { from: sent, ordered: true };

@@ -55,7 +55,10 @@ test("a retry waits as long as it is told", async (t) => {
 test("a batch retries only its transient failures", async (t) => {
   const proxy = await faultyProxy(t, node.url);
   proxy.reply(200, {
-    results: [{ id: "a", status: "accepted" }, { problem: problem(503, "unavailable", "elsewhere") }],
+    results: [
+      { topic: "t", id: "a", status: "accepted" },
+      { problem: problem(503, "unavailable", "elsewhere") },
+    ],
   });
   const receipts = await proxy.client.publishBatch("t", [{ id: "a" }, { id: "b" }]);
   assert.deepEqual(

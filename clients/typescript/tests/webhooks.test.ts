@@ -59,7 +59,7 @@ test("a request of an advanced node verifies and decodes", async (t) => {
   await node.advance("1h");
   const { due } = await client.publish(topic, "hi", { id: "größe", key: "k", meta });
   const { body, headers } = await waitFor(() => requests[0]);
-  for (const secret of secrets) {
+  for (const secret of [...secrets, secrets[0].replace("=", "")]) {
     const webhook = verifyWebhook(body, headers, secret);
     assert.deepEqual(
       [webhook.topic, webhook.eventId, webhook.key, webhook.attempt],

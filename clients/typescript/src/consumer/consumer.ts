@@ -1,22 +1,19 @@
 /** Consumes events. A consumer claims only as many as it can start at once, so none waits in a buffer. */
 
-import { inspect } from "node:util";
-
-import { UNPARSED } from "../core/decode.js";
-import { encode, type Fields, path } from "../core/encode.js";
-import { sleep } from "../core/timers.js";
 import type { Transport } from "../core/transport.js";
-import { ChrononError, LeaseLostError } from "../errors.js";
+import { LeaseLostError } from "../errors.js";
 import type { GroupOptions } from "../options.js";
 import { type Delivery, Lease } from "./delivery.js";
+import { isShutdown, logError, reasonOf } from "./failures.js";
 import { Renewer } from "./renewer.js";
+import { POLL_MS, Subscription } from "./subscription.js";
 
 export interface ConsumeOptions extends GroupOptions {
   /** End once no event is ready, instead of waiting for more. */
   untilIdle?: boolean;
   /** The name of this member of the group. */
   worker?: string;
-  /** Stops the consumer, as `stop` does. */
+  /** Stops the consumer, as `stop` does. If it also aborts a handler of `run`, that delivery is released. */
   signal?: AbortSignal;
   /**
    * Gets the errors that the consumer survives: those of handlers, renewals and settlements, and
@@ -27,12 +24,6 @@ export interface ConsumeOptions extends GroupOptions {
 
 export type Handler<T = unknown> = (delivery: Delivery<T>) => unknown;
 
-/**
- * A claim is never interrupted, because its deliveries would be lost until their leases end. So this
- * is also the time that an idle consumer needs to stop.
- */
-const POLL_MS = 2000;
-const OUTAGE_PAUSE_MS = 1000;
 const CONCURRENCY_MAX = 1000;
 
 /**
@@ -42,10 +33,8 @@ const CONCURRENCY_MAX = 1000;
  * `throw`, so both fail the delivery. To leave after a success, call `stop`, or `ack` before `break`.
  */
 export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
-  private readonly route: string;
-  private readonly body: Fields;
+  private readonly subscription: Subscription;
   private readonly renewer: Renewer<T>;
-  private needsStartTime: boolean;
   private wasStopped = false;
 
   /** @internal */
@@ -55,15 +44,11 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     group: string,
     private readonly options: ConsumeOptions,
   ) {
-    const groupOptions = encode({ ...options, untilIdle: undefined, worker: undefined, onError: undefined });
-    this.body = { ...UNPARSED, worker: options.worker, options: groupOptions };
-    if (typeof topics === "string" && !topics.endsWith("*")) {
-      this.route = path("topics", topics, "groups", group, "claim");
-    } else {
-      this.route = path("groups", group, "claim");
-      this.body.topics = [topics].flat();
-    }
-    this.needsStartTime = options.from === "latest" && [topics].flat().some((topic) => topic.endsWith("*"));
+    const { untilIdle = false, worker, ...groupOptions } = { ...options, onError: undefined };
+    const isStopped = () => this.isStopped();
+    const report = (error: unknown) => this.report(error);
+    const member = { topics, group, worker, untilIdle, isStopped, report };
+    this.subscription = new Subscription(transport, member, groupOptions);
     this.renewer = new Renewer(transport, (error, delivery) => this.report(error, delivery));
   }
 
@@ -81,8 +66,7 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     try {
       while (!this.isStopped()) {
         const runningBefore = running.size;
-        const leases = await this.claim(concurrency - runningBefore);
-        const isIdle = leases.length === 0 && this.options.untilIdle;
+        const { leases, isIdle } = await this.claim(concurrency - runningBefore);
         // A handler that has finished during the claim may have made another event ready.
         if (isIdle && runningBefore === 0) return;
         for (const lease of leases) {
@@ -93,7 +77,10 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
           running.add(task);
         }
         if (running.size === concurrency || (isIdle && running.size === runningBefore)) {
+          // A running handler may wait for an event that becomes ready later.
+          const timer = isIdle ? setTimeout(() => onFinished(), POLL_MS) : undefined;
           await new Promise<void>((resolve) => (onFinished = resolve));
+          clearTimeout(timer);
         }
       }
     } finally {
@@ -108,8 +95,9 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Delivery<T>, void> {
     while (!this.isStopped()) {
-      const [lease] = await this.claim(1);
-      if (!lease && this.options.untilIdle) return;
+      const { leases, isIdle } = await this.claim(1);
+      if (isIdle) return;
+      const [lease] = leases;
       if (!lease) continue;
       let settle = () => lease.delivery.fail("the consumer left its loop before acknowledging");
       try {
@@ -125,37 +113,15 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     return this.wasStopped || this.options.signal?.aborted === true;
   }
 
-  private async claim(count: number): Promise<Lease<T>[]> {
-    const waitMs = this.options.untilIdle ? 0 : POLL_MS;
-    let answer: unknown;
-    try {
-      if (this.needsStartTime) await this.fixStartTime();
-      const body = { ...this.body, count, wait: `${waitMs}ms` };
-      const isAbandoned = () => this.isStopped();
-      answer = await this.transport.send({ method: "POST", path: this.route, body, waitMs, isAbandoned });
-    } catch (error) {
-      if (!(error instanceof ChrononError) || error.retry === "never" || this.options.untilIdle) throw error;
-      this.report(error);
-      if (!this.isStopped()) await sleep(OUTAGE_PAUSE_MS);
-      return [];
-    }
-    const leases = (answer as { deliveries: unknown[] }).deliveries.map(
-      (row) => new Lease<T>(this.transport, row),
-    );
+  private async claim(count: number): Promise<{ leases: Lease<T>[]; isIdle: boolean }> {
+    const { deliveries, isIdle } = await this.subscription.claim(count);
+    const leases = deliveries.map((row) => new Lease<T>(this.transport, row));
     if (this.isStopped()) {
       await Promise.all(leases.map((lease) => this.finish(lease, lease.delivery.release)));
-      return [];
+      return { leases: [], isIdle };
     }
     this.renewer.hold(leases);
-    return leases;
-  }
-
-  /** Replaces "latest", which would skip the first events of a topic that is created later. */
-  private async fixStartTime(): Promise<void> {
-    const call = { method: "GET", path: path("clock"), isAbandoned: () => this.isStopped() };
-    const { time } = (await this.transport.send(call)) as { time: string };
-    this.body.options = { ...(this.body.options as Fields), from: time };
-    this.needsStartTime = false;
+    return { leases, isIdle };
   }
 
   private async handle(handler: Handler<T>, lease: Lease<T>): Promise<void> {
@@ -163,8 +129,12 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     try {
       await handler(lease.delivery);
     } catch (error) {
-      this.report(error, lease.delivery);
-      settle = () => lease.delivery.fail(error instanceof Error ? String(error) : inspect(error));
+      if (isShutdown(error, this.options.signal)) {
+        settle = lease.delivery.release;
+      } else {
+        this.report(error, lease.delivery);
+        settle = () => lease.delivery.fail(reasonOf(error));
+      }
     }
     await this.finish(lease, settle);
   }
@@ -185,11 +155,11 @@ export class Consumer<T = unknown> implements AsyncIterable<Delivery<T>> {
     const subject = delivery
       ? `event ${JSON.stringify(delivery.id)}, attempt ${delivery.attempt}`
       : "consumer";
-    if (!this.options.onError) return console.error(`chronon: ${subject}:`, error);
+    if (!this.options.onError) return logError(`chronon: ${subject}:`, error);
     try {
       this.options.onError(error, delivery);
     } catch (thrown) {
-      console.error(`chronon: ${subject}: onError has thrown`, thrown, "at", error);
+      logError(`chronon: ${subject}: onError has thrown`, thrown, "at", error);
     }
   }
 }

@@ -60,7 +60,13 @@ export class Lease<T = unknown> {
     const settle = async (action: string, body?: Fields) => {
       this.isSettled = true;
       const route = path("deliveries", this.delivery.deliveryId, action);
-      await transport.send({ method: "POST", path: route, body, doneIfRepeated: "lease_lost" });
+      await transport.send({
+        method: "POST",
+        path: route,
+        body,
+        doneIfRepeated: "lease_lost",
+        awaitsToken: true,
+      });
     };
     this.delivery = {
       ...decode<Delivery<T>>(row),

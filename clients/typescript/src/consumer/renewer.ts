@@ -1,5 +1,6 @@
 /** Renews the leases of one consumer, several in a request. */
 
+import { having, resultsOf } from "../core/answers.js";
 import { path } from "../core/encode.js";
 import { fromProblem, type Problem } from "../core/problems.js";
 import type { Transport } from "../core/transport.js";
@@ -56,6 +57,8 @@ export class Renewer<T> {
         timeoutMsMax: Math.max(TIMEOUT_MS_MIN, Math.min(...due.map(({ periodMs }) => periodMs))),
         // No other renewal starts while this one retries.
         retryForMsMax: Math.min(...held.map(({ periodMs }) => periodMs)),
+        awaitsToken: true,
+        isOwn: resultsOf(due.map(() => having("ok"))),
         review: (answer) =>
           this.#review(due, (answer as { results: { problem?: Problem | null }[] }).results),
         isAbandoned: () => !due.some((lease) => lease.needsRenewal),

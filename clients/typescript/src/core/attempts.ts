@@ -5,11 +5,12 @@
  * off. A request that is not repeatable is sent again only if it cannot have taken effect.
  */
 
-import { type ChrononError, TlsError } from "../errors.js";
+import { AuthenticationError, type ChrononError, TlsError } from "../errors.js";
 
 export interface Cluster {
   readonly urls: readonly string[];
   readonly retryForMs: number;
+  readonly hasTokenFunction: boolean;
   preferred: number;
 }
 
@@ -17,6 +18,10 @@ export interface RetryRule {
   method: string;
   /** False if a second attempt could repeat the effect of the first. */
   repeatable?: boolean;
+  /** True to go on asking the token function for a valid token. Other requests ask again only once. */
+  awaitsToken?: boolean;
+  /** The time for which a node may hold the request on purpose. */
+  waitMs?: number;
   retryForMsMax?: number;
   isAbandoned?: () => boolean;
 }
@@ -35,6 +40,7 @@ export class Attempts {
   #node: number;
   #backoffMs = BACKOFF_MS_FIRST;
   #moves = 0;
+  #hasRenewedToken = false;
 
   constructor(cluster: Cluster, rule: RetryRule) {
     this.#cluster = cluster;
@@ -51,18 +57,26 @@ export class Attempts {
   failed(error: ChrononError): number {
     const now = performance.now();
     const nodes = this.#cluster.urls.length;
+    const isTokenRefused = error instanceof AuthenticationError && this.#cluster.hasTokenFunction;
+    // A node ends a long call halfway if its token expires.
+    error.maybeApplied ||= isTokenRefused && this.#rule.waitMs === Infinity;
     this.maybeApplied ||= error.maybeApplied && this.#rule.method !== "GET";
     error.maybeApplied = this.maybeApplied;
+    const isUnsafe = this.maybeApplied && this.#rule.repeatable === false;
+    if (isTokenRefused && !this.#hasRenewedToken && !isUnsafe) {
+      this.#hasRenewedToken = true;
+      return 0;
+    }
+    const retry = isTokenRefused && this.#rule.awaitsToken ? "later" : error.retry;
     this.#notBefore.set(this.#node, now + (error.retryAfterMs ?? 0));
     if (error instanceof TlsError) this.#untrusted.add(this.#node);
-    else if (error.retry === "never") throw error;
-    if (error.retry !== "later") this.#move();
+    else if (retry === "never") throw error;
+    if (retry !== "later") this.#move();
     let pause = Math.max(0, (this.#notBefore.get(this.#node) ?? now) - now);
-    if (error.retry === "later" || this.#moves % nodes === 0) {
+    if (retry === "later" || this.#moves % nodes === 0) {
       pause += (this.#backoffMs * (1 + Math.random())) / 2;
       this.#backoffMs = Math.min(this.#backoffMs * 2, BACKOFF_MS_MAX);
     }
-    const isUnsafe = this.maybeApplied && this.#rule.repeatable === false;
     const isLate = now + pause >= this.#deadline;
     if (isUnsafe || isLate || this.#untrusted.size === nodes || this.#rule.isAbandoned?.()) throw error;
     return pause;

@@ -1,6 +1,7 @@
 /** Builds models from JSON: names in camel case, times as `Date`, and payloads as they were published. */
 
 import { BINARY, contentType, type Fields } from "./encode.js";
+import { parseJson } from "./json.js";
 
 /** The parameter with which a node returns the exact bytes of each payload. */
 export const UNPARSED = { encoding: "text" };
@@ -26,7 +27,8 @@ function convert(name: string, value: unknown): unknown {
   return (value as Fields).encoding ? Object.assign(model, content(value as Fields)) : model;
 }
 
-function content(row: Fields): { payload: unknown; data: Uint8Array } {
+function content(row: Fields): { payload: unknown; data?: Uint8Array } {
+  if (row.encoding === "json") return { payload: row.payload };
   if (row.encoding === "base64") {
     const data = new Uint8Array(Buffer.from(row.payload_base64 as string, "base64"));
     return { payload: data, data };
@@ -38,13 +40,4 @@ function content(row: Fields): { payload: unknown; data: Uint8Array } {
   const value = type === "application/json" || type.endsWith("+json") ? parseJson(text) : undefined;
   // As on the server, a JSON string and text that is not JSON stay as they are.
   return { payload: value === undefined || typeof value === "string" ? text : value, data };
-}
-
-/** Returns undefined for text that is not JSON. */
-export function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

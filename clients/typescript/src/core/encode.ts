@@ -24,6 +24,7 @@ const UNITS = {
   seconds: "s",
   milliseconds: "ms",
 };
+const UNIT_MS: Record<string, number> = { w: 604_800_000, d: 86_400_000, h: 3_600_000, m: 60_000, s: 1000 };
 const LOCAL_TIME = /^\s*\d{4}-\d\d-\d\d([T ]+[\d:.,]+)?\s*$/i;
 
 /** Renames options to snake case. Unknown ones are passed on, so that the node names the mistake. */
@@ -65,24 +66,6 @@ export function path(...segments: string[]): string {
   return `/v1/${segments.map(segment).join("/")}`;
 }
 
-/** Serializes JSON, and refuses the values that `JSON.stringify` would silently change. */
-export function stringify(body: Fields): string {
-  return JSON.stringify(body, (key, value: unknown) => {
-    const isLost =
-      typeof value === "object"
-        ? types.isMap(value) ||
-          types.isSet(value) ||
-          types.isPromise(value) ||
-          types.isAnyArrayBuffer(value) ||
-          ArrayBuffer.isView(value) ||
-          value instanceof Headers ||
-          value instanceof Blob
-        : typeof value === "function" || (typeof value === "number" && !Number.isFinite(value));
-    if (isLost) throw new TypeError(`${key}: ${inspect(value, { depth: -1 })} is not JSON; convert it first`);
-    return value;
-  });
-}
-
 function segment(name: string): string {
   if (typeof name !== "string" || name === "") {
     throw new TypeError(`a name or id must be a string that is not empty, and not ${inspect(name)}`);
@@ -103,11 +86,33 @@ function span(name: string, value: unknown): string {
     .map(({ amount, unit }) => {
       if (typeof amount !== "number" || !Number.isFinite(amount)) throw refusal();
       if (amount < 0) throw new RangeError(`${name}: ${inspect(value)} is negative`);
-      // Round up, so that no event is early.
-      return { amount: unit === "ms" ? Math.ceil(amount) : Number(amount.toFixed(6)), unit };
+      return { amount, unit };
     });
   if (parts.length === 0) throw refusal();
-  return parts.flatMap(({ amount, unit }) => (amount === 0 ? [] : `${amount}${unit}`)).join(" ") || "0s";
+  return spanText(name, parts);
+}
+
+/** Writes a span. A fraction with more than six digits, such as a third of an hour, becomes milliseconds. */
+function spanText(name: string, parts: { amount: number; unit: string }[]): string {
+  const words = [];
+  let ms = 0;
+  for (const { amount, unit } of parts) {
+    const unitMs = UNIT_MS[unit];
+    if (unit === "ms") {
+      ms += amount;
+    } else if (Number(amount.toFixed(6)) === amount) {
+      if (amount > 0) words.push(`${amount}${unit}`);
+    } else if (unitMs === undefined) {
+      throw new RangeError(`${name}: ${amount}${unit} has no exact length; give it in days`);
+    } else {
+      if (amount >= 1) words.push(`${Math.floor(amount)}${unit}`);
+      // Less than a microsecond is an error of the float.
+      ms += Number(((amount % 1) * unitMs).toFixed(3));
+    }
+  }
+  // Round up, so that no event is early.
+  if (ms > 0) words.push(`${Math.ceil(ms)}ms`);
+  return words.join(" ") || "0s";
 }
 
 function time(name: string, value: unknown, zone: unknown): string {

@@ -2,7 +2,7 @@
 
 import * as errors from "../errors.js";
 import { ChrononError } from "../errors.js";
-import { parseJson } from "./decode.js";
+import { parseJson } from "./json.js";
 
 export interface Problem {
   code: string;

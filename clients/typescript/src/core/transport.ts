@@ -1,9 +1,11 @@
 /** Sends requests to the nodes. */
 
 import { ChrononError } from "../errors.js";
+import { about, type Check, foreignAnswer, rows } from "./answers.js";
 import { Attempts, type Cluster, type RetryRule } from "./attempts.js";
-import { decode, parseJson, UNPARSED } from "./decode.js";
-import { type Fields, stringify } from "./encode.js";
+import { decode, UNPARSED } from "./decode.js";
+import type { Fields } from "./encode.js";
+import { parseJson, stringify } from "./json.js";
 import { fromResponse, fromTransport } from "./problems.js";
 import { sleep, Watchdog } from "./timers.js";
 
@@ -27,8 +29,8 @@ export interface Call extends RetryRule {
   signal?: AbortSignal;
   /** The code that a retry gets if an earlier attempt has taken effect. */
   doneIfRepeated?: string;
-  /** The time for which a node may hold the request on purpose. */
-  waitMs?: number;
+  /** Tells the answer to this request from the answer to another. */
+  isOwn?: Check;
   timeoutMsMax?: number;
   /** Inspects a successful answer. It may change `body` and throw, to have that sent next. */
   review?: (answer: unknown) => void;
@@ -40,6 +42,7 @@ export class Transport implements Cluster {
   readonly urls: readonly string[];
   readonly timeoutMs: number;
   readonly retryForMs: number;
+  readonly hasTokenFunction: boolean;
   preferred = 0;
   readonly #token: ClientOptions["token"];
   readonly #fetch: ClientOptions["fetch"];
@@ -58,6 +61,7 @@ export class Transport implements Cluster {
       throw new RangeError("timeoutMs must be positive, and retryForMs must not be negative");
     }
     this.#token = options.token ?? process.env.CHRONON_TOKEN;
+    this.hasTokenFunction = typeof options.token === "function";
     this.#fetch = options.fetch;
   }
 
@@ -74,6 +78,7 @@ export class Transport implements Cluster {
     for (;;) {
       try {
         const answer = await this.#attempt(attempts.url, call);
+        if (call.isOwn?.(answer) === false) throw foreignAnswer(attempts.url, call.path);
         call.review?.(answer);
         return answer;
       } catch (error) {
@@ -85,15 +90,16 @@ export class Transport implements Cluster {
     }
   }
 
-  async *pages<T>(path: string, rows: string, query: Fields = {}): AsyncGenerator<T, void> {
+  async *pages<T>(topic: string, path: string, field: string, query: Fields = {}): AsyncGenerator<T, void> {
     let page: unknown;
     do {
       const answer = (await this.send({
         method: "GET",
         path,
         query: { ...query, ...UNPARSED, page },
+        isOwn: rows(field, about({ topic })),
       })) as Fields;
-      yield* decode<T[]>(answer[rows]);
+      yield* decode<T[]>(answer[field]);
       page = answer.next_page;
     } while (page);
   }

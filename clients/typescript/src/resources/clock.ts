@@ -1,3 +1,4 @@
+import { having } from "../core/answers.js";
 import { encode, path } from "../core/encode.js";
 import type { Span } from "../options.js";
 import { Resource } from "./resource.js";
@@ -6,13 +7,21 @@ import { Resource } from "./resource.js";
 export class Clock extends Resource {
   /** Returns the cluster's time. */
   async now(): Promise<Date> {
-    return (await this.transport.call<{ time: Date }>({ method: "GET", path: path("clock") })).time;
+    const call = { method: "GET", path: path("clock"), isOwn: having("time") };
+    return (await this.transport.call<{ time: Date }>(call)).time;
   }
 
   /** Moves the time of a `--dev` node forward. Returns it once all that falls due has happened. */
   async advance(by: Span): Promise<Date> {
     const body = encode({ advance: by });
-    const call = { method: "POST", path: path("dev", "clock"), body, repeatable: false, waitMs: Infinity };
+    const call = {
+      method: "POST",
+      path: path("dev", "clock"),
+      body,
+      repeatable: false,
+      waitMs: Infinity,
+      isOwn: having("time"),
+    };
     return (await this.transport.call<{ time: Date }>(call)).time;
   }
 }

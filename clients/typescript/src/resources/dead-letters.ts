@@ -1,3 +1,4 @@
+import { about, having } from "../core/answers.js";
 import { UNPARSED } from "../core/decode.js";
 import { encode, path } from "../core/encode.js";
 import type { DeadLetter, Redrive } from "../models.js";
@@ -8,7 +9,7 @@ import { Resource } from "./resource.js";
 export class DeadLetters extends Resource {
   /** Iterates over the dead letters of a group. */
   list<T = unknown>(topic: string, group: string): AsyncGenerator<DeadLetter<T>, void> {
-    return this.transport.pages(route(topic, group, "dead-letters"), "dead_letters");
+    return this.transport.pages(topic, route(topic, group, "dead-letters"), "dead_letters");
   }
 
   /** Returns one dead letter. */
@@ -17,6 +18,7 @@ export class DeadLetters extends Resource {
       method: "GET",
       path: route(topic, group, "dead-letters", letter),
       query: UNPARSED,
+      isOwn: about({ topic, letter }),
     });
   }
 
@@ -31,6 +33,7 @@ export class DeadLetters extends Resource {
       // A retry would redrive the letters that have died again.
       repeatable: options.dryRun === true,
       waitMs: Infinity,
+      isOwn: having("redriven"),
     });
   }
 
@@ -47,6 +50,7 @@ export class DeadLetters extends Resource {
       path: route(topic, group, "discard"),
       body: encode(which),
       repeatable: !("all" in which),
+      isOwn: having("discarded"),
     };
     return (await this.transport.call<{ discarded: number }>(call)).discarded;
   }

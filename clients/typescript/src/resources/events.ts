@@ -1,3 +1,4 @@
+import { about } from "../core/answers.js";
 import { UNPARSED } from "../core/decode.js";
 import { content, encode, path } from "../core/encode.js";
 import { NotScheduledError } from "../errors.js";
@@ -13,6 +14,7 @@ export class Events extends Resource {
       method: "GET",
       path: route(topic, id),
       query: { ...encode(options), ...UNPARSED },
+      isOwn: about({ topic, id }),
     });
   }
 
@@ -21,7 +23,7 @@ export class Events extends Resource {
     topic: string,
     options: { state?: State; group?: string } = {},
   ): AsyncGenerator<StoredEvent<T>, void> {
-    return this.transport.pages(path("topics", topic, "events"), "events", encode(options));
+    return this.transport.pages(topic, path("topics", topic, "events"), "events", encode(options));
   }
 
   /** Gives a scheduled event a new due time, and returns it. Throws `NotScheduledError` if it is late. */
@@ -31,6 +33,7 @@ export class Events extends Resource {
       path: route(topic, id),
       body: encode(due),
       query: encode({ partitionKey }),
+      isOwn: about({ topic, id }),
     };
     return (await this.transport.call<{ due: Date }>(call)).due;
   }
@@ -45,13 +48,19 @@ export class Events extends Resource {
       body,
       repeatable: !debounce,
       signal,
+      isOwn: about({ topic, id }),
     });
   }
 
   /** Cancels a scheduled event. Throws `NotScheduledError` if it is due or was cancelled before. */
   async cancel(topic: string, id: string, options: EventLookup = {}): Promise<void> {
     try {
-      await this.transport.send({ method: "DELETE", path: route(topic, id), query: encode(options) });
+      await this.transport.send({
+        method: "DELETE",
+        path: route(topic, id),
+        query: encode(options),
+        isOwn: about({ topic, id }),
+      });
     } catch (error) {
       if (!(error instanceof NotScheduledError && error.maybeApplied)) throw error;
       // Either an earlier attempt has cancelled the event, or it has fallen due.

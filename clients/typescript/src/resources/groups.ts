@@ -1,3 +1,4 @@
+import { about, rows } from "../core/answers.js";
 import { encode, path } from "../core/encode.js";
 import type { Group } from "../models.js";
 import type { GroupChanges } from "../options.js";
@@ -7,12 +8,13 @@ import { Resource } from "./resource.js";
 export class Groups extends Resource {
   /** Returns a group with its options and its lag. */
   async get(topic: string, name: string): Promise<Group> {
-    return this.transport.call({ method: "GET", path: route(topic, name) });
+    return this.transport.call({ method: "GET", path: route(topic, name), isOwn: about({ topic, name }) });
   }
 
   /** Returns the groups of a topic. */
   async list(topic: string): Promise<Group[]> {
-    return (await this.transport.call<{ groups: Group[] }>({ method: "GET", path: route(topic) })).groups;
+    const call = { method: "GET", path: route(topic), isOwn: rows("groups", about({ topic })) };
+    return (await this.transport.call<{ groups: Group[] }>(call)).groups;
   }
 
   /** Changes the given options, and keeps the others. */

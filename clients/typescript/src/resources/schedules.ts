@@ -1,3 +1,4 @@
+import { about, having, rows } from "../core/answers.js";
 import { content, encode, path } from "../core/encode.js";
 import type { Backfill, Schedule } from "../models.js";
 import type { ScheduleOptions, Time } from "../options.js";
@@ -8,33 +9,51 @@ export class Schedules extends Resource {
   /** Declares a schedule, by `cron` in `zone` or `every` span. Declaring it again changes nothing. */
   async set<T>(topic: string, name: string, payload: T, options: ScheduleOptions): Promise<Schedule> {
     if (!options) throw new TypeError("give the payload, and then options with `cron` or `every`");
-    return this.transport.call({ method: "PUT", path: route(topic, name), body: content(payload, options) });
+    return this.transport.call({
+      method: "PUT",
+      path: route(topic, name),
+      body: content(payload, options),
+      isOwn: about({ topic, name }),
+    });
   }
 
   /** Returns a schedule with its next times. */
   async get(topic: string, name: string): Promise<Schedule> {
-    return this.transport.call({ method: "GET", path: route(topic, name) });
+    return this.transport.call({ method: "GET", path: route(topic, name), isOwn: about({ topic, name }) });
   }
 
   /** Returns the schedules of a topic. */
   async list(topic: string): Promise<Schedule[]> {
-    return (await this.transport.call<{ schedules: Schedule[] }>({ method: "GET", path: route(topic) }))
-      .schedules;
+    const call = { method: "GET", path: route(topic), isOwn: rows("schedules", about({ topic })) };
+    return (await this.transport.call<{ schedules: Schedule[] }>(call)).schedules;
   }
 
   /** Stops the occurrences until `resume`. */
   async pause(topic: string, name: string): Promise<Schedule> {
-    return this.transport.call({ method: "POST", path: route(topic, name, "pause") });
+    return this.transport.call({
+      method: "POST",
+      path: route(topic, name, "pause"),
+      isOwn: about({ topic, name }),
+    });
   }
 
   /** Ends a pause. */
   async resume(topic: string, name: string): Promise<Schedule> {
-    return this.transport.call({ method: "POST", path: route(topic, name, "resume") });
+    return this.transport.call({
+      method: "POST",
+      path: route(topic, name, "resume"),
+      isOwn: about({ topic, name }),
+    });
   }
 
   /** Publishes an occurrence now. Returns false if this instant already has one. */
   async trigger(topic: string, name: string): Promise<boolean> {
-    const call = { method: "POST", path: route(topic, name, "trigger"), repeatable: false };
+    const call = {
+      method: "POST",
+      path: route(topic, name, "trigger"),
+      repeatable: false,
+      isOwn: having("accepted"),
+    };
     return (await this.transport.call<{ accepted: boolean }>(call)).accepted;
   }
 
@@ -48,6 +67,7 @@ export class Schedules extends Resource {
       method: "POST",
       path: route(topic, name, "backfill"),
       body: encode(period),
+      isOwn: having("duplicates"),
     });
   }
 

@@ -1,3 +1,4 @@
+import { about, having, rows } from "../core/answers.js";
 import { encode, path } from "../core/encode.js";
 import type { Topic, TopicSettings } from "../models.js";
 import type { TopicOptions } from "../options.js";
@@ -7,22 +8,33 @@ import { Resource } from "./resource.js";
 export class Topics extends Resource {
   /** Creates a topic, unless it exists. It is an error if it exists with other settings. */
   async create(name: string, options: TopicOptions = {}): Promise<TopicSettings> {
-    return this.transport.call({ method: "PUT", path: path("topics", name), body: encode(options) });
+    return this.transport.call({
+      method: "PUT",
+      path: path("topics", name),
+      body: encode(options),
+      isOwn: about({ name }),
+    });
   }
 
   /** Changes the given settings, and keeps the others. */
   async update(name: string, options: Omit<TopicOptions, "partitions">): Promise<TopicSettings> {
-    return this.transport.call({ method: "PATCH", path: path("topics", name), body: encode(options) });
+    return this.transport.call({
+      method: "PATCH",
+      path: path("topics", name),
+      body: encode(options),
+      isOwn: about({ name }),
+    });
   }
 
   /** Returns a topic with its settings and counters. */
   async get(name: string): Promise<Topic> {
-    return this.transport.call({ method: "GET", path: path("topics", name) });
+    return this.transport.call({ method: "GET", path: path("topics", name), isOwn: about({ name }) });
   }
 
   /** Returns the topics that the caller may see. */
   async list(): Promise<Topic[]> {
-    return (await this.transport.call<{ topics: Topic[] }>({ method: "GET", path: path("topics") })).topics;
+    const call = { method: "GET", path: path("topics"), isOwn: rows("topics", having("name")) };
+    return (await this.transport.call<{ topics: Topic[] }>(call)).topics;
   }
 
   /** Stops all deliveries and webhooks. The topic still accepts events. */
