@@ -195,6 +195,11 @@ export interface Schedule {
   jitter: string | null;
   catchUp: CatchUp;
   grace: string | null;
+  /** This and the following fields describe its event. Only `get` returns them. */
+  payload?: unknown;
+  key?: string;
+  meta?: Record<string, string>;
+  ttl?: string;
 }
 
 /** The numbers of occurrences that a backfill has published and has found. */

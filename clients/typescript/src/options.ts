@@ -76,6 +76,8 @@ export type ReplaceOptions = ContentOptions &
 
 export type ScheduleOptions = ContentOptions & Recurrence;
 
+export type ScheduleChanges<T = unknown> = Partial<ScheduleOptions> & { payload?: T };
+
 interface Replacing {
   id: string;
   /** Take the place of the scheduled webhook of this id. If it has fallen due, the status is "duplicate". */

@@ -230,7 +230,7 @@ class Endpoint:
 
 @dataclass(frozen=True)
 class Schedule:
-    """A recurring schedule."""
+    """A recurring schedule. Only `get` fills in the fields of its event, which `==` therefore ignores."""
 
     topic: str
     name: str
@@ -246,6 +246,10 @@ class Schedule:
     jitter: str | None
     catch_up: CatchUp
     grace: str | None
+    payload: Any = field(default=None, compare=False)
+    key: str | None = field(default=None, compare=False)
+    meta: dict[str, str] = field(default_factory=dict, compare=False)
+    ttl: str | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,7 @@
 import { about, having, rows } from "../core/answers.js";
-import { content, encode, path } from "../core/encode.js";
+import { content, encode, path, payload as payloadField } from "../core/encode.js";
 import type { Backfill, Schedule } from "../models.js";
-import type { ScheduleOptions, Time } from "../options.js";
+import type { ScheduleChanges, ScheduleOptions, Time } from "../options.js";
 import { Resource } from "./resource.js";
 
 /** Manages recurring schedules. */
@@ -17,7 +17,22 @@ export class Schedules extends Resource {
     });
   }
 
-  /** Returns a schedule with its next times. */
+  /** Changes the given fields, and keeps the others. */
+  async update<T>(
+    topic: string,
+    name: string,
+    { payload, ...changes }: ScheduleChanges<T>,
+  ): Promise<Schedule> {
+    const body = { ...encode(changes), ...payloadField("payload", payload) };
+    return this.transport.call({
+      method: "PATCH",
+      path: route(topic, name),
+      body,
+      isOwn: about({ topic, name }),
+    });
+  }
+
+  /** Returns a schedule with its event and its next times. */
   async get(topic: string, name: string): Promise<Schedule> {
     return this.transport.call({ method: "GET", path: route(topic, name), isOwn: about({ topic, name }) });
   }

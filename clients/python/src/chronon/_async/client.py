@@ -85,6 +85,7 @@ class AsyncEvents(Resource):
 
 class AsyncSchedules(Resource):
     set = method(schedules.set_schedule)
+    update = method(schedules.update)
     get = method(schedules.get)
     list = method(schedules.list_schedules)
     pause = method(schedules.pause)

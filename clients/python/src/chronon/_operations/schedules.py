@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from .._core import values
 from .._core.answers import about, having, rows
 from .._core.decoding import decode
 from .._core.requests import Operation, Request
@@ -37,8 +38,35 @@ def set_schedule(
     return decode(Schedule, answer)
 
 
+def update(
+    topic: str,
+    name: str,
+    payload: object = ...,
+    *,
+    cron: str | None = None,
+    every: Span | None = None,
+    zone: str | None = None,
+    start: Time | None = None,
+    end: Time | None = None,
+    count: int | None = None,
+    jitter: Span | None = None,
+    catch_up: CatchUp | None = None,
+    grace: Span | None = None,
+    key: str | None = None,
+    meta: Mapping[str, str] | None = None,
+    ttl: Span | None = None,
+) -> Operation[Schedule]:
+    """Changes the given fields, and keeps the others. A payload of `None` is JSON's null."""
+    body = present({"key": key, "meta": meta, "ttl": span("ttl", ttl)})
+    body |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
+    if payload is not ...:
+        body |= values.payload("payload", payload)
+    answer = yield Request("PATCH", _path(topic, name), body, is_own=about(topic=topic, name=name))
+    return decode(Schedule, answer)
+
+
 def get(topic: str, name: str) -> Operation[Schedule]:
-    """Returns a schedule with its next times."""
+    """Returns a schedule with its event and its next times."""
     answer = yield Request("GET", _path(topic, name), is_own=about(topic=topic, name=name))
     return decode(Schedule, answer)
 

@@ -96,6 +96,7 @@ class Events(Resource):
 
 class Schedules(Resource):
     set = method(schedules.set_schedule)
+    update = method(schedules.update)
     get = method(schedules.get)
     list = method(schedules.list_schedules)
     pause = method(schedules.pause)
