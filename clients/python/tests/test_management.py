@@ -65,3 +65,16 @@ def test_dead_letters_are_listed_redriven_and_discarded(client, topic):
     assert client.dead_letters.redrive(topic, "g", all=True).redriven == 1
     with client.consume(topic, "g", until_idle=True) as deliveries:
         assert [each.id for each in deliveries] == ["a"]
+
+
+def test_an_update_of_a_schedule_keeps_what_is_left_out(client, topic):
+    payload = {"user": 2**64 + 1}
+    client.schedules.set(
+        topic, "s", payload, cron="0 9 1 1 *", zone="Europe/Berlin", key="k", meta={"a": "b"}
+    )
+    assert client.schedules.update(topic, "s", cron="0 8 1 1 *").zone == "Europe/Berlin"
+    assert client.schedules.get(topic, "s").payload == payload
+    for payload in (None, "text", b"\xff"):
+        client.schedules.update(topic, "s", payload)
+        found = client.schedules.get(topic, "s")
+        assert (found.payload, found.cron, found.key, found.meta["a"]) == (payload, "0 8 1 1 *", "k", "b")

@@ -86,3 +86,12 @@ def test_a_webhook_is_replaced_or_debounced(node, client, receiver):
     node.advance("1h")
     wait_for(lambda: len(receiver.requests) >= 2)
     assert [request.body for request in receiver.requests] == [b"b", b"d"]
+
+
+def test_signing_a_waiting_webhook_keeps_its_url(node, client, receiver):
+    receipt = client.webhook(f"{receiver.url}/remind", delay="1h")
+    assert client.endpoints.set(receipt.topic, "origin", secrets=SECRET).signed
+    node.advance("1h")
+    request = wait_for(lambda: receiver.requests)[0]
+    assert request.path == "/remind"
+    assert verify_webhook(request.body, request.headers, SECRET).event_id == receipt.id

@@ -131,3 +131,23 @@ def test_until_idle_claims_the_event_that_a_handler_waits_for(client, topic):
     client.publish(topic, id="parent")
     client.consume(topic, "g", max_attempts=1, until_idle=True).run(handle, concurrency=2)
     assert client.events.get(topic, "parent").state == "processed"
+
+
+def test_until_idle_finds_a_match_behind_filtered_events(client, topic):
+    client.publish_batch(topic, [NewEvent(key="k")] * 1000)
+    client.publish(topic, id="match", key="k", meta={"kind": "mail"})
+    with client.consume(topic, "g", filter={"kind": "mail"}, until_idle=True) as deliveries:
+        assert [each.id for each in deliveries] == ["match"]
+
+
+def test_until_idle_finds_an_event_behind_a_blocked_key(chronon_client):
+    def handle(delivery):
+        keys.append(delivery.key)
+        delivery.fail(retry_in="1h")
+
+    keys = []
+    chronon_client.topics.create("t", partitions=1)
+    # One log entry looks at 4,096 events.
+    chronon_client.publish_batch("t", [NewEvent(key="blocked")] * 4200 + [NewEvent(key="free")])
+    chronon_client.consume("t", "g", ordered=True, until_idle=True).run(handle)
+    assert keys == ["blocked", "free"]

@@ -202,3 +202,21 @@ test("an endpoint keeps settings that are left out", async (t) => {
   await client.endpoints.delete(topic, "e");
   assert.deepEqual(await client.endpoints.list(topic), []);
 });
+
+test("an update of a schedule keeps what is left out", async () => {
+  const topic = await newTopic(client);
+  const first = { user_id: 2n ** 64n + 1n };
+  await client.schedules.set(topic, "s", first, {
+    cron: "0 9 1 1 *",
+    zone: "Europe/Berlin",
+    key: "k",
+    meta: { a: "b" },
+  });
+  assert.equal((await client.schedules.update(topic, "s", { cron: "0 8 1 1 *" })).zone, "Europe/Berlin");
+  assert.deepEqual((await client.schedules.get(topic, "s")).payload, first);
+  for (const payload of [null, "text", new Uint8Array([255])]) {
+    await client.schedules.update(topic, "s", { payload });
+    const found = await client.schedules.get(topic, "s");
+    assert.deepEqual([found.payload, found.cron, found.key, found.meta?.a], [payload, "0 8 1 1 *", "k", "b"]);
+  }
+});

@@ -106,3 +106,13 @@ test("a webhook is replaced or debounced", async (t) => {
     ["b", "d"],
   );
 });
+
+test("signing a waiting webhook keeps its URL", async (t) => {
+  const { url, requests } = await receiver(t);
+  const { topic, id } = await client.webhook(`${url}/remind`, "", { in: "1h" });
+  assert.ok((await client.endpoints.set(topic, "origin", { secrets: SECRET })).signed);
+  await node.advance("1h");
+  const { path, body, headers } = await waitFor(() => requests[0]);
+  assert.equal(path, "/remind");
+  assert.equal(verifyWebhook(body, headers, SECRET).eventId, id);
+});
