@@ -53,7 +53,7 @@ def test_a_request_of_an_advanced_node_verifies_and_decodes(node, client, topic,
     node.advance("1h")
     receipt = client.publish(topic, b"\xff", id="größe", key="k", meta=meta)
     request = wait_for(lambda: receiver.requests)[0]
-    for secret in secrets:
+    for secret in [*secrets, secrets[0].rstrip("=")]:
         webhook = verify_webhook(request.body, request.headers, secret)
         assert (webhook.topic, webhook.event_id, webhook.key, webhook.attempt) == (topic, "größe", "k", 1)
         assert (webhook.body, webhook.due) == (b"\xff", receipt.due)
@@ -86,3 +86,12 @@ def test_a_webhook_is_replaced_or_debounced(node, client, receiver):
     node.advance("1h")
     wait_for(lambda: len(receiver.requests) >= 2)
     assert [request.body for request in receiver.requests] == [b"b", b"d"]
+
+
+def test_signing_a_waiting_webhook_keeps_its_url(node, client, receiver):
+    receipt = client.webhook(f"{receiver.url}/remind", delay="1h")
+    assert client.endpoints.set(receipt.topic, "origin", secrets=SECRET).signed
+    node.advance("1h")
+    request = wait_for(lambda: receiver.requests)[0]
+    assert request.path == "/remind"
+    assert verify_webhook(request.body, request.headers, SECRET).event_id == receipt.id

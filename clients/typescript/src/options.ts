@@ -76,6 +76,8 @@ export type ReplaceOptions = ContentOptions &
 
 export type ScheduleOptions = ContentOptions & Recurrence;
 
+export type ScheduleChanges<T = unknown> = Partial<ScheduleOptions> & { payload?: T };
+
 interface Replacing {
   id: string;
   /** Take the place of the scheduled webhook of this id. If it has fallen due, the status is "duplicate". */
@@ -127,7 +129,7 @@ export interface GroupChanges extends RetryOptions {
   lease?: Span;
 }
 
-/** The options of a consumer group. Those that are given must match the group, if it exists. */
+/** The options of a consumer group. Those that are given must match an existing group at the start. */
 export interface GroupOptions extends GroupChanges {
   /** The start of a new group: "earliest" (the default), "latest" or a time. */
   from?: Time;

@@ -59,7 +59,7 @@ test("a request of an advanced node verifies and decodes", async (t) => {
   await node.advance("1h");
   const { due } = await client.publish(topic, "hi", { id: "größe", key: "k", meta });
   const { body, headers } = await waitFor(() => requests[0]);
-  for (const secret of secrets) {
+  for (const secret of [...secrets, secrets[0].replace("=", "")]) {
     const webhook = verifyWebhook(body, headers, secret);
     assert.deepEqual(
       [webhook.topic, webhook.eventId, webhook.key, webhook.attempt],
@@ -105,4 +105,14 @@ test("a webhook is replaced or debounced", async (t) => {
     requests.map(({ body }) => body.toString()),
     ["b", "d"],
   );
+});
+
+test("signing a waiting webhook keeps its URL", async (t) => {
+  const { url, requests } = await receiver(t);
+  const { topic, id } = await client.webhook(`${url}/remind`, "", { in: "1h" });
+  assert.ok((await client.endpoints.set(topic, "origin", { secrets: SECRET })).signed);
+  await node.advance("1h");
+  const { path, body, headers } = await waitFor(() => requests[0]);
+  assert.equal(path, "/remind");
+  assert.equal(verifyWebhook(body, headers, SECRET).eventId, id);
 });
