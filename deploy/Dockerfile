@@ -9,6 +9,8 @@ ARG CHRONON_COMMIT
 RUN cargo build --release --locked -p chronon -p chronon-sim --bins
 
 FROM debian:bookworm-slim
+# The key `webhook_system_ca` needs the system's authorities.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 COPY --from=build /chronon/target/release/chronon /chronon/target/release/chronon-sim /usr/local/bin/
 # The ids are fixed because volumes and swarm.yaml refer to them. A new named volume inherits the directory's owner.
 RUN groupadd --system --gid 999 chronon && useradd --system --uid 999 --gid 999 chronon \

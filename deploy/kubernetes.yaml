@@ -2,7 +2,8 @@
 #
 # Build the image from deploy/Dockerfile. Load it into the nodes, or push it to a registry and change `image` below.
 #
-#   chronon tls init --node 1=chronon-0.chronon,2=chronon-1.chronon,3=chronon-2.chronon
+#   chronon tls init --node 1=chronon-0.chronon,2=chronon-1.chronon,3=chronon-2.chronon \
+#     --node 1=chronon,2=chronon,3=chronon --node 1=chronon-client,2=chronon-client,3=chronon-client
 #   kubectl create secret generic chronon-tls --from-file=tls/ca.pem \
 #     $(printf -- '--from-file=tls/node-%s ' 1.pem 1.key 2.pem 2.key 3.pem 3.key)
 #   kubectl apply -f deploy/kubernetes.yaml
@@ -53,6 +54,18 @@ spec:
     - {name: grpc, port: 9000}
     - {name: requests, port: 9100}
     - {name: peers, port: 9200}
+    - {name: https, port: 8080}
+---
+# The address for clients, as in https://chronon-client:8080. It leads only to ready pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: chronon-client
+  labels: {app.kubernetes.io/name: chronon}
+spec:
+  selector: {app.kubernetes.io/name: chronon}
+  ports:
+    - {name: grpc, port: 9000}
     - {name: https, port: 8080}
 ---
 apiVersion: policy/v1

@@ -12,12 +12,16 @@ permissions:
 jobs:
   build:
     runs-on: ${{ matrix.runner }}
+    container: ${{ matrix.container }}
     timeout-minutes: 90
+    defaults:
+      run:
+        shell: bash
     strategy:
       matrix:
         include:
-          # The older image links against an older glibc, so the binaries run on more systems.
-          - { runner: ubuntu-22.04, target: x86_64-unknown-linux-gnu }
+          # The container has an older glibc than the runner, so the binaries run on more systems.
+          - { runner: ubuntu-latest, container: "rust:1-bookworm", target: x86_64-unknown-linux-gnu }
           - { runner: ubuntu-latest, target: x86_64-unknown-linux-musl }
           - { runner: macos-latest, target: aarch64-apple-darwin }
     env:
@@ -27,6 +31,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - name: Let git read the commit, although the runner's user owns the checkout
+        if: matrix.container
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag matches the version
         run: |
           version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)

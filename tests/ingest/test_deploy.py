@@ -3,6 +3,8 @@
 import json
 import re
 import shutil
+import socket
+import ssl
 import subprocess
 import textwrap
 import unittest
@@ -78,6 +80,20 @@ class Monitoring(unittest.TestCase):
 
 
 class Kubernetes(unittest.TestCase):
+    def test_the_certificates_name_every_service(self) -> None:
+        manifest = (DEPLOY / "kubernetes.yaml").read_text()
+        tls = folder(self)
+        hosts = re.findall(r"--node (\d=\S+)", manifest)
+        nodes.chronon("tls", "init", "--dir", tls, *(f"--node={host}" for host in hosts))
+        context = ssl.create_default_context(cafile=tls / "ca.pem")
+        files = ["--http-certificate", tls / "node-3.pem", "--http-key", tls / "node-3.key"]
+        node = nodes.Node(self.addCleanup, *files, tls=context)
+        services = re.findall(r"kind: Service\nmetadata:\n  name: (\S+)", manifest)
+        self.assertEqual(services, ["chronon", "chronon-client"])
+        for name in services:
+            with socket.create_connection(("127.0.0.1", node.port), nodes.WAIT_SECONDS_MAX) as connection:
+                context.wrap_socket(connection, server_hostname=name).close()
+
     def test_only_the_script_formats_a_volume_and_only_once(self):
         manifest, root = (DEPLOY / "kubernetes.yaml").read_text(), folder(self)
         self.assertNotRegex(manifest.partition("kind: StatefulSet")[2], r"chronon format|format\.sh|\[format")
