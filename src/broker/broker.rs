@@ -3,7 +3,7 @@
 
 use chronon_core::types::{Monotonic, Now};
 
-use crate::access::{Guard, Viewer};
+use crate::access::{Guard, Lapsed, Viewer};
 use crate::api::{CallId, Credential, Item, Refused, Request, Response};
 use crate::calls::Calls;
 use crate::config::Config;
@@ -178,9 +178,8 @@ impl Broker {
 
     fn end_forbidden_calls(&mut self) {
         let shared = &mut self.shared;
-        for (call, error) in self.guard.review(shared) {
-            // As on a node that is cut off, a member may be about to resume at another node.
-            self.subscriptions.abort(shared, call, &error, !matches!(error, Refused::Unavailable(_)));
+        for Lapsed { call, error, may_resume } in self.guard.review(shared) {
+            self.subscriptions.abort(shared, call, &error, !may_resume);
             shared.responses.respond(&mut shared.scheduler, call, Err(error));
             self.calls.cancel(shared, call);
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Once;
 use std::time::Duration;
 
+use chronon_client::events::Token;
 use chronon_client::{Client, ClientConfig, Connector, LastAnswered};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId};
@@ -14,7 +15,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
-use crate::secret::Secret;
+use crate::secret::{Secret, given_token};
 use crate::times::{fixed_span, up_to_an_hour};
 
 /// The consensus groups of a program, each with its kind.
@@ -79,7 +80,7 @@ impl NodesArgs {
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
     connector: Connector,
-    /// True if `--token` was given without TLS.
+    /// True if `--token` or `--token-file` was given without TLS.
     drops_token: bool,
 }
 
@@ -92,18 +93,20 @@ impl Tls {
 
     pub(crate) fn load(matches: &ArgMatches) -> anyhow::Result<Self> {
         let [ca, certificate, key] = Self::OPTIONS.map(|(id, _)| matches.get_one::<PathBuf>(id));
-        let token = matches.get_one::<Secret>("token").map(Secret::token).transpose()?.flatten();
+        let token_file = matches.get_one::<PathBuf>("token_file");
+        let token = given_token(matches.get_one("token"), token_file)?;
         let connector = match (ca, certificate, key) {
             (None, None, None) => {
                 return Ok(Self {
                     connector: Connector::default(),
-                    drops_token: is_flag_given(matches, "token"),
+                    drops_token: is_flag_given(matches, "token") || is_flag_given(matches, "token_file"),
                 });
             }
             (Some(ca), None, None) => Connector::tls(ca, None)?,
             (Some(ca), Some(certificate), Some(key)) => Connector::tls(ca, Some((certificate, key)))?,
             _ => anyhow::bail!("--tls-certificate and --tls-key must be given together, and need --tls-ca"),
         };
+        let token = token_file.map(|file| Token::read(file)).transpose()?.or(token);
         let connector = connector.with_token(token.as_ref().map_or("", |token| token.expose()));
         let is_demanded = Self::OPTIONS.iter().any(|(id, _)| is_flag_given(matches, id));
         Ok(Self { connector: if is_demanded { connector } else { connector.or_plain() }, drops_token: false })
@@ -121,7 +124,11 @@ impl Args for Tls {
             arg(id).value_name("FILE").value_parser(clap::value_parser!(PathBuf)).help(help)
         });
         let help = "An administrator's API token, for a cluster with TLS and access control";
-        command.args(files).arg(token.hide_env_values(true).help(help))
+        let token_file = arg("token_file").value_name("FILE").value_parser(clap::value_parser!(PathBuf));
+        command
+            .args(files)
+            .arg(token.hide_env_values(true).help(help))
+            .arg(token_file.help("A file with that token, instead of --token"))
     }
 
     fn augment_args_for_update(command: Command) -> Command {

@@ -152,7 +152,8 @@ fn warn_of_unused_flags(verb: &EffectVerb, given: &clap::ArgMatches) {
         if is_given("server") && !is_given("nodes") {
             warn(format_args!("--server has no effect here: this command needs --nodes, the requests port"));
         }
-        for flag in ["token", "context"].into_iter().filter(|flag| is_given(flag)) {
+        for id in ["token", "token_file", "context"].into_iter().filter(|id| is_given(id)) {
+            let flag = chronon_server::config::flag(id);
             warn(format_args!("--{flag} has no effect here: it applies only to the gRPC port"));
         }
         return;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use chronon_client::events::{EventsError, Token};
@@ -19,6 +20,16 @@ impl Secret {
     pub(crate) fn token(&self) -> Result<Option<Token>, EventsError> {
         (!self.0.is_empty()).then(|| Token::new(&self.0)).transpose()
     }
+}
+
+/// Validates `--token`, which excludes `--token-file`.
+pub(crate) fn given_token(token: Option<&Secret>, file: Option<&PathBuf>) -> anyhow::Result<Option<Token>> {
+    let token = token.map(Secret::token).transpose()?.flatten();
+    anyhow::ensure!(
+        token.is_none() || file.is_none(),
+        "both --token (CHRONON_TOKEN) and --token-file (CHRONON_TOKEN_FILE) are given; remove one"
+    );
+    Ok(token)
 }
 
 impl FromStr for Secret {

@@ -8,6 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+pub use crate::grpc::access::CertificateNames;
 use crate::grpc::access::Peer;
 pub use crate::grpc::access::scram::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
 use crate::grpc::transport::Charge;
@@ -31,8 +32,7 @@ pub struct Client {
     pub socket: Box<dyn Socket>,
     pub address: SocketAddr,
     pub activity: Activity,
-    /// That of its certificate, if it has one.
-    pub credential: Credential,
+    pub certificate: CertificateNames,
 }
 
 /// A stream with or without TLS.
@@ -81,16 +81,21 @@ impl Host {
             return Box::pin(listening.incoming().map(|stream| {
                 let stream = stream?;
                 let (address, activity) = (stream.peer_address()?, stream.activity());
-                Ok(Client { socket: Box::new(stream), address, activity, credential: Credential::None })
+                Ok(Client {
+                    socket: Box::new(stream),
+                    address,
+                    activity,
+                    certificate: CertificateNames::default(),
+                })
             }));
         };
         Box::pin(tls::incoming(listening, tls, self.0.metrics.clone()).map(|stream| {
             let stream = stream?;
             let (accepted, session) = stream.get_ref();
             let certificate = session.peer_certificates().and_then(<[_]>::first);
-            let credential = Peer::new(certificate.map(AsRef::as_ref)).of_certificate();
+            let certificate = CertificateNames::of(certificate.map(AsRef::as_ref));
             let (address, activity) = (accepted.peer_address()?, accepted.activity());
-            Ok(Client { socket: Box::new(stream), address, activity, credential })
+            Ok(Client { socket: Box::new(stream), address, activity, certificate })
         }))
     }
 }

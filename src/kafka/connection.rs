@@ -42,8 +42,11 @@ struct Reader {
     requests: u64,
 }
 
-pub(crate) async fn serve(node: Rc<Node>, Client { socket, address, activity, credential }: Client) -> Close {
-    let session = match Session::new(node, address, credential) {
+pub(crate) async fn serve(
+    node: Rc<Node>,
+    Client { socket, address, activity, certificate }: Client,
+) -> Close {
+    let session = match Session::new(node, address, certificate) {
         Ok(session) => Rc::new(session),
         Err(close) => return close,
     };
@@ -224,7 +227,7 @@ impl Reader {
 const AHEAD_MAX: usize = 1024;
 const FIRST_BUFFER_BYTES: usize = 64 << 10;
 /// The limits of a client that has not authenticated, while access control is on.
-const ANONYMOUS_BYTES_MAX: usize = 16 << 10;
+const ANONYMOUS_BYTES_MAX: usize = 40 << 10;
 const ANONYMOUS_REQUESTS_MAX: u64 = 8;
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Kafka's default. Its clients close idle connections a minute earlier.

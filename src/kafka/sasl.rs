@@ -200,7 +200,7 @@ fn refused(why: &str) -> Close {
 
 const MECHANISMS: [Mechanism; 3] =
     [("PLAIN", None), ("SCRAM-SHA-256", Some(ScramHash::Sha256)), ("SCRAM-SHA-512", Some(ScramHash::Sha512))];
-const MESSAGE_BYTES_MAX: usize = 12 << 10;
+const MESSAGE_BYTES_MAX: usize = 36 << 10;
 const MALFORMED: &str = "the SASL message is malformed, or its user name or password is missing or has a control \
     character, such as a final newline";
 const OUT_OF_TURN: &str = "a connection authenticates once, beginning with SaslHandshake";

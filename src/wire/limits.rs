@@ -14,6 +14,9 @@ pub const CONTENT_BYTES_MAX: usize = ANSWER_BYTES_MAX - ENVELOPE_BYTES_MAX;
 /// page token, and the meta entry that forwarding adds.
 const ENVELOPE_BYTES_MAX: usize = 2 << 10;
 
+/// The longest API token or JWT. Some issuers list hundreds of groups in a JWT.
+pub const TOKEN_BYTES_MAX: usize = 32 << 10;
+
 /// Entries of one map in a request. More distinct keys do not fit into an event's 64 KiB of meta.
 pub const MAP_ENTRIES_MAX: usize = 32_768;
 /// Elements of one repeated field in a request, such as the events of a batch.

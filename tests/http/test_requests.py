@@ -51,10 +51,10 @@ class Errors(SharedNodeTest):
     def test_every_error_is_a_problem_document(self):
         for body in [b"{", b"hello", b"[]", b'{"payload": "\xff"}']:
             self.assertEqual(self.api.post(f"{self.topic}/events", body, 400)["code"], "malformed_json")
-        for path in ["/nothing", "/v1", f"{self.topic}/events/a/b"]:
+        for path in ["/nothing", "/v1", f"{self.topic}/events/a/", f"{self.topic}/groups/a/b"]:
             self.assertEqual(self.api.get(path, 404)["code"], "no_route")
         response = self.api.send("OPTIONS", f"{self.topic}/events")
-        self.assertEqual((response.status, response.headers["allow"]), (405, "POST, GET"))
+        self.assertEqual((response.status, response.headers["allow"]), (405, "POST, GET, HEAD"))
 
     def test_size_nesting_and_batches_are_limited(self):
         with raw_connection(
@@ -83,6 +83,85 @@ class Errors(SharedNodeTest):
             f"{self.topic}/events", {}, 201, {"Origin": f"http://{own}", "Sec-Fetch-Site": "same-origin"}
         )
         self.assertEqual(self.api.exchange("POST", "/health", b"x", {"Host": "other.test"}).body, b"OK")
+
+
+class Conventions(SharedNodeTest):
+    def test_an_idempotency_key_makes_a_repeat_a_duplicate(self) -> None:
+        events = f"{self.topic}/events"
+        webhook = {"url": f"http://127.0.0.1:{self.node.port}/health", "in": "1h"}
+        for key in ["plain", "x" * 255, "x" * 254, "\xe4"]:
+            for path, body in [(events, {}), ("/v1/webhooks", webhook)]:
+                first = self.api.post(path, body, 201, {"Idempotency-Key": key})
+                second = self.api.post(path, body, 200, {"Idempotency-Key": f'"{key}"'})
+                self.assertEqual(second["id"], first["id"])
+        self.assertEqual(self.api.post(events, {"id": "own"}, 201, {"Idempotency-Key": "plain"})["id"], "own")
+        for key, path, event in [
+            ("b", f"{self.topic}/batch", {}),
+            ("t", "/v1/transactions", {"topic": self.name}),
+        ]:
+            for status in ["accepted", "duplicate"]:
+                answer = self.api.post(path, {"events": [event] * 2}, 200, {"Idempotency-Key": key})
+                results = [(result["id"], result["status"]) for result in answer["results"]]
+                self.assertEqual(results, [(f"{key}:0", status), (f"{key}:1", status)])
+
+    def test_a_numeric_id_keeps_its_digits(self) -> None:
+        for number in ["7", "-7", "1.10", "18446744073709551617"]:
+            self.api.post(f"{self.topic}/events", f'{{"id": {number} , "key": {number}}}'.encode(), 201)
+            self.assertEqual(self.api.get(f"{self.topic}/events/{number}")["key"], number)
+        self.api.post(f"{self.topic}/events", {"id": None}, 201)
+        for wrong in [True, [1], {"a": 1}]:
+            self.assertEqual(self.api.post(f"{self.topic}/events", {"id": wrong}, 400)["field"], "id")
+
+    def test_a_publish_without_a_body_warns_or_is_refused(self) -> None:
+        for body in [None, b"", b"\xef\xbb\xbf\r\n"]:
+            self.assertIn("no body", self.api.post(f"{self.topic}/events", body, 201)["warning"])
+            self.api.post(f"{self.topic}/events?require_body=true", body, 400)
+        self.assertNotIn("warning", self.api.post(f"{self.topic}/events?require_body=true", {}, 201))
+
+    def test_trace_headers_become_meta_unless_that_would_do_harm(self) -> None:
+        trace = {"traceparent": f"00-{'1' * 32}-{'2' * 16}-00", "tracestate": "a=1"}
+        self.api.post(f"{self.topic}/batch", {"events": [{"id": "batch"}]}, 200, trace)
+        self.api.put(f"{self.topic}/events/put", {"in": "1h"}, 201, trace)
+        self.api.post("/v1/transactions", {"events": [{"topic": self.name, "id": "atomic"}]}, 200, trace)
+        for id in ["batch", "put", "atomic"]:
+            self.assertEqual(self.api.get(f"{self.topic}/events/{id}")["meta"], trace)
+        full = {"k": "x" * 65_535}
+        for meta, headers, expected in [
+            ({}, trace | {"tracestate": "a=1,b=" + "x" * 600}, trace),
+            ({}, trace | {"traceparent": "nonsense"}, {}),
+            ({"traceparent": "own"}, trace, {"traceparent": "own"}),
+            (full, trace, full),
+        ]:
+            id = self.api.post(f"{self.topic}/events", {"meta": meta}, 201, headers)["id"]
+            self.assertEqual(self.api.get(f"{self.topic}/events/{id}")["meta"], expected)
+
+    def test_head_is_get_without_the_body(self) -> None:
+        self.publish("a")
+        for path in ["/openapi.json", self.topic, f"{self.topic}/tail"]:
+            with raw_connection(self.node, f"HEAD {path} HTTP/1.1") as raw:
+                self.assertRegex(raw.recv(4096), rb"\AHTTP/1.1 200 OK\r\n(.+\r\n)+\r\n\Z")
+        self.assertEqual(self.api.exchange("HEAD", f"{self.topic}/pause").status, 405)
+
+    def test_the_document_fits_proxies_and_generated_clients(self) -> None:
+        self.assertEqual(self.api.document["servers"], [{"url": "."}])
+        content = self.api.documented("GET", f"{self.topic}/replay", 200)["content"]
+        self.assertEqual(content["text/event-stream"]["schema"], {"type": "string"})
+
+    def test_an_event_is_found_after_a_proxy_has_decoded_its_slashes(self) -> None:
+        self.publish("a/b/c", in_="1h")
+        self.api.delete(f"{self.topic}/events/a", 404)
+        self.assertEqual(self.api.exchange("HEAD", f"{self.topic}/events/a/b/c/watch").status, 200)
+        self.assertEqual(self.api.exchange("DELETE", f"{self.topic}/events/a/b/c").status, 200)
+        self.assertEqual(self.api.exchange("GET", f"{self.topic}/events/a/b/c").json["state"], "cancelled")
+
+    def test_a_forwarded_host_counts_only_if_no_stranger_can_own_it(self) -> None:
+        for origin, host, status in [
+            ("localhost:81", "localhost:81, inner", 201),
+            ("localhost:82", "localhost:81", 403),
+            ("other.test", "other.test", 403),
+        ]:
+            headers = {"Origin": f"http://{origin}", "X-Forwarded-Host": host}
+            self.api.post(f"{self.topic}/events", {}, status, headers)
 
 
 class Port(unittest.TestCase):

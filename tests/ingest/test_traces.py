@@ -1,6 +1,7 @@
 """The export of spans, to a collector that decodes OTLP."""
 
 import collections
+import gzip
 import http.server
 import io
 import queue
@@ -133,6 +134,17 @@ class Traces(unittest.TestCase):
         self.answer(503, 503, 503)
         self.publish("given up")
         nodes.until(lambda: self.counted() == [1, 2, 1, 2])
+
+    def test_the_headers_of_a_request_reach_a_compressed_span(self) -> None:
+        self.export(EXPORTER_OTLP_COMPRESSION="gzip")
+        self.answer(200)
+        trace = {"traceparent": f"00-{TRACE}-{PARENT}-01", "tracestate": "shop=7"}
+        self.node.api.post("/v1/topics/t/events", {}, 201, trace)
+        _, headers, body = self.requests.get(timeout=nodes.WAIT_SECONDS_MAX)
+        self.assertEqual(headers["content-encoding"], "gzip")
+        of_resource = decode(decode(gzip.decompress(body))[1][0])
+        span = decode(decode(of_resource[2][0])[2][0])
+        self.assertEqual((span[1][0].hex(), span[3]), (TRACE, [b"shop=7"]))
 
     def test_an_unsupported_variable_does_not_stop_the_node(self):
         self.export(EXPORTER_OTLP_PROTOCOL="grpc")

@@ -94,7 +94,7 @@ class Sasl(ProtectedCase):
 
     def test_an_anonymous_client_gets_only_a_few_small_greetings(self):
         self.assertIsNone(self.raw().ask(*METADATA))
-        self.assertIsNone(self.raw().ask(API_VERSIONS, 0, bytes(20_000)))
+        self.assertIsNone(self.raw().ask(API_VERSIONS, 0, bytes(50_000)))
         connection = self.raw()
         self.assertEqual([bool(connection.ask(API_VERSIONS, 0)) for _ in range(9)], [True] * 8 + [False])
 

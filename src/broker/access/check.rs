@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::catalog::access::{AccessState, Action, Identity};
-use chronon_core::types::Timestamp;
+use chronon_core::types::{Nanos, Timestamp};
 
 use super::needs::{Need, OVERVIEW, Target, each_need, find_need};
 use crate::api::{Claims, Credential, Refused, Request, WebhookUrl};
@@ -123,8 +123,8 @@ fn check_claims(state: &AccessState, claims: &Claims, now: Timestamp) -> Result<
     });
     if !is_trusted {
         Err("the JWT's issuer or key is no longer trusted; get a new one")
-    } else if now < claims.not_before {
-        Err("the JWT is not valid yet")
+    } else if now.after(NOT_BEFORE_LEEWAY) < claims.not_before {
+        Err("the JWT is not valid yet; check the clocks of its issuer and of this node")
     } else if now >= claims.expires {
         Err("the JWT has expired; get a new one")
     } else {
@@ -200,6 +200,8 @@ impl Viewer {
     }
 }
 
+/// Issuers set `nbf` to the time of issue, by a clock that may be ahead of this node's.
+const NOT_BEFORE_LEEWAY: Nanos = Nanos::from_secs(60);
 const NO_TOKEN: &str =
     "this cluster needs a token: pass --token or CHRONON_TOKEN, or the header `authorization: Bearer TOKEN`";
 const NO_CERTIFICATE: &str = "access control is off, so the requests port needs an administrator's certificate; \

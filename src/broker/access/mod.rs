@@ -69,6 +69,15 @@ struct Waiting {
     request: Request,
 }
 
+/// An open call that has lost its right.
+pub(crate) struct Lapsed {
+    pub call: CallId,
+    pub error: Refused,
+    /// True if a consumer is about to resume, at another node or with its next JWT. It must then stay a
+    /// member, or the deliveries that it is working on would go to others.
+    pub may_resume: bool,
+}
+
 impl Guard {
     pub(crate) fn new() -> Self {
         Self {
@@ -142,7 +151,7 @@ impl Guard {
     }
 
     /// Returns the open calls that have lost their right, which the broker must end.
-    pub(crate) fn review(&mut self, shared: &mut Shared) -> Vec<(CallId, Refused)> {
+    pub(crate) fn review(&mut self, shared: &mut Shared) -> Vec<Lapsed> {
         let (mut ended, revision) = (Vec::new(), shared.access.state.revision());
         if !shared.access.is_active || (self.reviewed_revision == revision && shared.now() < self.review_due)
         {
@@ -158,7 +167,11 @@ impl Guard {
                 Ok(caller) => caller.into_iter().for_each(|caller| self.shares.count(caller)),
                 Err(error) => {
                     self.audit.refused(shared, credential, request, &error);
-                    ended.push((*call, error));
+                    let may_resume = matches!(
+                        (&error, credential),
+                        (Refused::Unavailable(_), _) | (Refused::Unauthenticated(_), Credential::Jwt(_))
+                    );
+                    ended.push(Lapsed { call: *call, error, may_resume });
                 }
             }
         }

@@ -16,7 +16,7 @@ pub enum Credential {
     /// The hash of an API token.
     Token(Hash),
     Jwt(Arc<Claims>),
-    /// The common name of a client certificate that the TLS handshake has verified.
+    /// A name in a client certificate that the TLS handshake has verified.
     Certificate(Arc<String>),
     /// The front end has rejected the credential for this reason.
     Rejected(Arc<String>),

@@ -25,6 +25,7 @@ pub(super) struct Profile {
     pub tls_certificate: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     pub token: Option<Token>,
+    pub token_file: Option<PathBuf>,
 }
 
 impl Contexts {
@@ -96,6 +97,10 @@ impl Contexts {
 }
 
 impl Profile {
+    pub(super) fn has_tls_files(&self) -> bool {
+        self.tls_ca.is_some() || self.tls_certificate.is_some()
+    }
+
     fn parse(value: Value) -> anyhow::Result<Self> {
         let (Value::Table(table), mut profile) = (value, Self::default()) else {
             anyhow::bail!("it is not a table")
@@ -106,6 +111,7 @@ impl Profile {
                 ("tls_ca", Some(file)) => profile.tls_ca = Some(file.into()),
                 ("tls_certificate", Some(file)) => profile.tls_certificate = Some(file.into()),
                 ("tls_key", Some(file)) => profile.tls_key = Some(file.into()),
+                ("token_file", Some(file)) => profile.token_file = Some(file.into()),
                 ("token", Some(secret)) => profile.token = Some(Token::new(secret)?),
                 _ => anyhow::bail!("key `{key}` is unknown or not a string"),
             }
@@ -116,9 +122,12 @@ impl Profile {
 
     fn to_table(&self) -> anyhow::Result<Table> {
         let mut table = Table::from_iter([("server".to_owned(), self.server.join(",").into())]);
-        for (key, file) in
-            [("tls_ca", &self.tls_ca), ("tls_certificate", &self.tls_certificate), ("tls_key", &self.tls_key)]
-        {
+        for (key, file) in [
+            ("tls_ca", &self.tls_ca),
+            ("tls_certificate", &self.tls_certificate),
+            ("tls_key", &self.tls_key),
+            ("token_file", &self.token_file),
+        ] {
             if let Some(file) = file {
                 let text =
                     file.to_str().with_context(|| format!("the path {} is not UTF-8", file.display()))?;

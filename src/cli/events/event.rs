@@ -143,6 +143,8 @@ fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result
                     Ok(None) => break false,
                     // Reconnect: the next gateway starts with the event's current state.
                     Err(status) if LOST.contains(&status.code()) => break true,
+                    // The next call takes a new token, or fails if there is none.
+                    Err(status) if status.code() == Code::Unauthenticated => break true,
                     Err(status) => anyhow::bail!("{}", status.message()),
                 };
                 anyhow::ensure!(fate.found, "event {} is no longer known in topic {}", name.id, name.topic);

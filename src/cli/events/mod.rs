@@ -40,8 +40,8 @@ use crate::args::{CONNECTION, Timeout};
 use crate::output::text_or_hex as text;
 use crate::output::{note, rows};
 use crate::ports::GrpcFailure;
-use crate::secret::Secret;
-use chronon_client::events::{ConnectOptions, Events, EventsError};
+use crate::secret::{Secret, given_token};
+use chronon_client::events::{ConnectOptions, Events, EventsError, TokenSource, public_authorities};
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::tls;
@@ -76,7 +76,8 @@ pub(super) struct ServerArgs {
         help_heading = CONNECTION
     )]
     server: Vec<String>,
-    /// Connect over TLS, and trust this CA certificate (PEM).
+    /// Connect over TLS, and trust only this CA certificate (PEM) [default for https://: the public and the
+    /// system's authorities].
     #[arg(long, global = true, env = "CHRONON_TLS_CA", value_name = "FILE", help_heading = CONNECTION)]
     tls_ca: Option<PathBuf>,
     /// The client certificate (PEM), for nodes that require one.
@@ -89,6 +90,9 @@ pub(super) struct ServerArgs {
     /// a flag, but not the variable.
     #[arg(long, global = true, env = "CHRONON_TOKEN", hide_env_values = true, value_name = "TOKEN", help_heading = CONNECTION)]
     token: Option<Secret>,
+    /// A file with the token, instead of --token. It is read again when the token expires.
+    #[arg(long, global = true, env = "CHRONON_TOKEN_FILE", value_name = "FILE", help_heading = CONNECTION)]
+    token_file: Option<PathBuf>,
     /// Take the options that are not given from this saved context; see `chronon context`.
     #[arg(long, global = true, env = "CHRONON_CONTEXT", value_name = "NAME", help_heading = CONNECTION)]
     context: Option<String>,
@@ -106,17 +110,26 @@ impl ServerArgs {
             Some(name) => contexts.get(name)?.clone(),
             None => Profile { server: vec![SERVER_DEFAULT.to_owned()], ..Profile::default() },
         };
-        let token = self.token.as_ref().map(Secret::token).transpose()?.flatten();
+        let token = given_token(self.token.as_ref(), self.token_file.as_ref())?;
         if let Some(name) = &self.context {
             // A forgotten variable must not send the command, or a token, to another cluster.
             let variable = |name| std::env::var(name).unwrap_or_default();
-            let other_token =
-                token.as_ref().filter(|token| saved.token.as_ref().is_some_and(|own| own != *token));
+            let has_credential = saved.token.is_some() || saved.token_file.is_some();
+            let other_token = token.as_ref().filter(|_| has_credential && token != saved.token);
+            let other_file = self
+                .token_file
+                .as_ref()
+                .filter(|file| has_credential && std::path::absolute(file).ok() != saved.token_file);
             for (variable, differs) in [
                 ("CHRONON_SERVER", !variable("CHRONON_SERVER").is_empty() && self.server != saved.server),
                 (
                     "CHRONON_TOKEN",
                     other_token.is_some_and(|token| token.expose() == variable("CHRONON_TOKEN").trim()),
+                ),
+                (
+                    "CHRONON_TOKEN_FILE",
+                    other_file
+                        .is_some_and(|file| file.as_os_str() == variable("CHRONON_TOKEN_FILE").as_str()),
                 ),
             ] {
                 anyhow::ensure!(!differs, "{variable} contradicts the context {name}; unset the variable");
@@ -127,14 +140,15 @@ impl ServerArgs {
             tls_ca: self.tls_ca.clone().or(saved.tls_ca),
             tls_certificate: self.tls_certificate.clone().or(saved.tls_certificate),
             tls_key: self.tls_key.clone().or(saved.tls_key),
-            token: token.or(saved.token),
+            token_file: self.token_file.clone().or(saved.token_file.filter(|_| token.is_none())),
+            token: token.or(saved.token.filter(|_| self.token_file.is_none())),
         })
     }
 }
 
-/// Returns the addresses as URLs. One without a scheme uses TLS if `--tls-ca` is given.
+/// Returns the addresses as URLs. One without a scheme uses TLS if a TLS file is given.
 fn urls(profile: &Profile) -> impl Iterator<Item = String> {
-    let scheme = if profile.tls_ca.is_some() { "https" } else { "http" };
+    let scheme = if profile.has_tls_files() { "https" } else { "http" };
     profile.server.iter().map(move |address| match address.parse::<Place>() {
         Ok(_) => format!("{scheme}://{address}"),
         Err(_) => address.clone(),
@@ -175,14 +189,17 @@ async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
 }
 
 async fn connect_once(profile: &Profile, timeout: Duration) -> anyhow::Result<Events> {
-    let files = match (&profile.tls_ca, &profile.tls_certificate, &profile.tls_key) {
-        (None, None, None) => None,
-        (Some(ca), None, None) => Some((ca, None)),
-        (Some(ca), Some(certificate), Some(key)) => Some((ca, Some((certificate.as_path(), key.as_path())))),
-        _ => anyhow::bail!("--tls-certificate and --tls-key must be given together, and need --tls-ca"),
+    let shown = match (&profile.tls_certificate, &profile.tls_key) {
+        (None, None) => None,
+        (Some(certificate), Some(key)) => Some((certificate.as_path(), key.as_path())),
+        _ => anyhow::bail!("--tls-certificate and --tls-key must be given together"),
     };
     let mut options = ConnectOptions::default();
-    options.tls = files.map(|(ca, shown)| tls::client(tls::authorities(ca)?, shown)).transpose()?;
+    if profile.has_tls_files() {
+        let trusted = profile.tls_ca.as_deref().map(tls::authorities).transpose()?;
+        options.tls = Some(tls::client(trusted.unwrap_or_else(public_authorities), shown)?);
+    }
+    options.token_source = profile.token_file.as_ref().map(TokenSource::file);
     options.token.clone_from(&profile.token);
     Ok(Events::connect_with(urls(profile), options, timeout).await?)
 }

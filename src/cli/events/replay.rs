@@ -1,9 +1,11 @@
 //! `chronon replay`: streams a topic's past events without using a consumer group.
 
+use std::collections::BTreeMap;
+
 use chronon_text::{Time, escape_line};
 use clap::Args;
 use serde_json::json;
-use tokio_stream::StreamExt as _;
+use tonic::Code;
 
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, put_payload, text, time};
 use crate::output::counted;
@@ -51,6 +53,14 @@ enum From {
     Offset(u32),
 }
 
+/// The position of a replay, from which it resumes when its token has expired.
+#[derive(Default)]
+struct Position {
+    /// The sequence number after the last printed event of each partition.
+    next_seqs: BTreeMap<i32, i64>,
+    latest_due_ms: i64,
+}
+
 pub(crate) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Result<Answer> {
     let (from, start_offset) = match &args.from {
         From::Time(at) => (Some(at), 0),
@@ -70,25 +80,57 @@ pub(crate) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Result<Answer
     };
     block_on(async {
         let events = connect(&args.server).await?;
-        let mut events = events
-            .call(request, |channel, request| async move {
-                EventServiceClient::new(channel)
-                    .max_decoding_message_size(ANSWER_BYTES_MAX)
-                    .replay(request)
-                    .await
-            })
-            .await?;
+        let open = |channel, request| async move {
+            EventServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).replay(request).await
+        };
+        let mut stream = events.call(request.clone(), open).await?;
+        let mut position = Position::default();
         let mut count = 0;
+        let mut count_at_resume = None;
         // A `--chronosdb` node ignores a count of 1 in a time range, as ChronosDB does.
-        while args.count.is_none_or(|most| most == 0 || count < most)
-            && let Some(replayed) = events.next().await
-        {
-            let replayed = replayed.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
-            print(output, &shown(&replayed));
-            count += 1;
+        while args.count.is_none_or(|most| most == 0 || count < most) {
+            match stream.message().await {
+                Ok(Some(replayed)) => {
+                    if position.advance(&replayed, start_offset) {
+                        print(output, &shown(&replayed));
+                        count += 1;
+                    }
+                }
+                Ok(None) => break,
+                // A replay that printed nothing in a token's whole life would start over for ever.
+                Err(status) if status.code() == Code::Unauthenticated && count_at_resume != Some(count) => {
+                    count_at_resume = Some(count);
+                    stream = events.call(position.rest_of(&request), open).await?;
+                }
+                Err(status) => anyhow::bail!("{}", status.message()),
+            }
         }
         Ok(Answer { text: counted(count, "event"), json: json!({ "events": count }) })
     })
+}
+
+impl Position {
+    /// Moves past an event. Returns false if it lies before the position.
+    fn advance(&mut self, replayed: &pb::ReplayEvent, first_seq: i64) -> bool {
+        let Some(event) = &replayed.event else { return true };
+        let next_seq = self.next_seqs.entry(event.partition_id).or_insert(first_seq);
+        if replayed.replay_offset < *next_seq {
+            return false;
+        }
+        *next_seq = replayed.replay_offset + 1;
+        self.latest_due_ms = self.latest_due_ms.max(event.schedule_ts);
+        true
+    }
+
+    /// Returns a request that covers the events after the position. They come in the order of becoming
+    /// ready, and none is ready before its due time, which may have been rounded up.
+    fn rest_of(&self, request: &pb::ReplayRequest) -> pb::ReplayRequest {
+        let whole = pb::ReplayRequest { count: 0, ..request.clone() };
+        if self.latest_due_ms <= request.start_ts.max(PLAUSIBLE_MS_MIN) {
+            return whole;
+        }
+        pb::ReplayRequest { start_ts: self.latest_due_ms - 1, start_offset: 0, ..whole }
+    }
 }
 
 fn shown(replayed: &pb::ReplayEvent) -> Answer {
@@ -113,3 +155,6 @@ fn from(text: &str) -> Result<From, String> {
     let time = text.parse::<Time>();
     time.map(From::Time).map_err(|error| format!("expected an offset or a time: {error}"))
 }
+
+/// A time in 2001. A node may refuse an earlier one as being in seconds.
+const PLAUSIBLE_MS_MIN: i64 = 1_000_000_000_000;

@@ -1,7 +1,7 @@
 //! Adds the `authorization` header to every request of an HTTP/2 connection.
 //!
 //! [`Events`](super::Events) hands out tonic's `Channel`, which takes no interceptor. The header is
-//! therefore added below it: each header block that the client sends gets one more frame.
+//! therefore added below it: each header block that the client sends gets more frames.
 //!
 //! ```text
 //! HEADERS (END_HEADERS)  ->  HEADERS, CONTINUATION (END_HEADERS) with the header
@@ -12,24 +12,25 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::AsyncWrite;
 
+use super::login::Login;
 use super::token::Token;
 
 /// The write half of a connection. Without a token, it passes all bytes on unchanged.
 pub(super) struct BearerWriter<W> {
     inner: W,
-    rewriter: Option<Rewriter>,
+    login: Option<Arc<Login>>,
+    rewriter: Rewriter,
     /// Rewritten bytes, of which `inner` has taken the first `written`.
     output: Vec<u8>,
     written: usize,
 }
 
 struct Rewriter {
-    /// The encoded header field.
-    field: Vec<u8>,
     /// The part of the next frame header that has arrived.
     header: Vec<u8>,
     /// The bytes left of the connection preface or of the current frame's payload.
@@ -39,8 +40,8 @@ struct Rewriter {
 }
 
 impl<W: AsyncWrite + Unpin> BearerWriter<W> {
-    pub(super) fn new(inner: W, token: Option<&Token>) -> Self {
-        Self { inner, rewriter: token.map(Rewriter::new), output: Vec::new(), written: 0 }
+    pub(super) fn new(inner: W, login: Option<Arc<Login>>) -> Self {
+        Self { inner, login, rewriter: Rewriter::new(), output: Vec::new(), written: 0 }
     }
 
     fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -62,11 +63,11 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for BearerWriter<W> {
         if this.output.len() >= OUTPUT_BYTES {
             ready!(this.poll_drain(context))?;
         }
-        let Some(rewriter) = &mut this.rewriter else {
+        let Some(login) = &this.login else {
             return Pin::new(&mut this.inner).poll_write(context, bytes);
         };
         let taken = &bytes[..bytes.len().min(OUTPUT_BYTES)];
-        rewriter.rewrite(taken, &mut this.output);
+        this.rewriter.rewrite(taken, &login.token(), &mut this.output);
         Poll::Ready(Ok(taken.len()))
     }
 
@@ -75,7 +76,7 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for BearerWriter<W> {
         context: &mut Context<'_>,
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if self.rewriter.is_none() {
+        if self.login.is_none() {
             return Pin::new(&mut self.inner).poll_write_vectored(context, pieces);
         }
         self.poll_write(context, pieces.iter().find(|piece| !piece.is_empty()).map_or(&[], |piece| piece))
@@ -97,24 +98,12 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for BearerWriter<W> {
 }
 
 impl Rewriter {
-    fn new(token: &Token) -> Self {
-        let value = format!("Bearer {}", token.expose());
-        let mut field = AUTHORIZATION.to_vec();
-        // The length is an integer with a prefix of 7 bits (RFC 7541, 5.1).
-        field.push(value.len().min(0x7f) as u8);
-        if let Some(mut rest) = value.len().checked_sub(0x7f) {
-            while rest >= 0x80 {
-                field.push(rest as u8 | 0x80);
-                rest >>= 7;
-            }
-            field.push(rest as u8);
-        }
-        field.extend_from_slice(value.as_bytes());
-        Self { field, header: Vec::new(), remaining: PREFACE_BYTES, ending: None }
+    fn new() -> Self {
+        Self { header: Vec::new(), remaining: PREFACE_BYTES, ending: None }
     }
 
     /// Rewrites the next bytes of the connection, which may end anywhere in a frame.
-    fn rewrite(&mut self, mut input: &[u8], output: &mut Vec<u8>) {
+    fn rewrite(&mut self, mut input: &[u8], token: &Token, output: &mut Vec<u8>) {
         while !input.is_empty() {
             let wanted = if self.remaining > 0 { self.remaining } else { HEADER_BYTES - self.header.len() };
             let (part, rest) = input.split_at(wanted.min(input.len()));
@@ -127,10 +116,7 @@ impl Rewriter {
                 self.begin_frame(output);
             }
             if let Some(stream) = self.ending.take_if(|_| self.remaining == 0) {
-                output.extend_from_slice(&(self.field.len() as u32).to_be_bytes()[1..]);
-                output.extend_from_slice(&[CONTINUATION, END_HEADERS]);
-                output.extend_from_slice(&stream);
-                output.extend_from_slice(&self.field);
+                end_header_block(stream, &field(token), output);
             }
         }
     }
@@ -147,6 +133,36 @@ impl Rewriter {
     }
 }
 
+/// Encodes the header field.
+fn field(token: &Token) -> Vec<u8> {
+    let value = format!("Bearer {}", token.expose());
+    let mut field = AUTHORIZATION.to_vec();
+    // The length is an integer with a prefix of 7 bits (RFC 7541, 5.1).
+    field.push(value.len().min(0x7f) as u8);
+    if let Some(mut rest) = value.len().checked_sub(0x7f) {
+        while rest >= 0x80 {
+            field.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        field.push(rest as u8);
+    }
+    field.extend_from_slice(value.as_bytes());
+    field
+}
+
+fn end_header_block(stream: [u8; 4], field: &[u8], output: &mut Vec<u8>) {
+    let mut fragments = field.chunks(FRAME_BYTES_MAX).peekable();
+    while let Some(fragment) = fragments.next() {
+        let flags = if fragments.peek().is_none() { END_HEADERS } else { 0 };
+        output.extend_from_slice(&(fragment.len() as u32).to_be_bytes()[1..]);
+        output.extend_from_slice(&[CONTINUATION, flags]);
+        output.extend_from_slice(&stream);
+        output.extend_from_slice(fragment);
+    }
+}
+
+/// The longest frame that every HTTP/2 server takes.
+const FRAME_BYTES_MAX: usize = 16 << 10;
 const PREFACE_BYTES: usize = 24;
 const HEADER_BYTES: usize = 9;
 const HEADERS: u8 = 1;
@@ -159,7 +175,7 @@ const OUTPUT_BYTES: usize = 256 << 10;
 
 #[cfg(test)]
 mod tests {
-    use super::{PREFACE_BYTES, Rewriter, Token};
+    use super::{PREFACE_BYTES, Rewriter, Token, field};
 
     fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
         [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, 5], payload].concat()
@@ -175,8 +191,10 @@ mod tests {
             [&*preface, &frame(1, 1, b"ab"), &added, &data, &frame(1, 0, b"c"), &frame(9, 0, b""), &added]
                 .concat();
         for size in 1..=input.len() {
-            let (mut rewriter, mut output) = (Rewriter::new(&Token::new("x").unwrap()), Vec::new());
-            input.chunks(size).for_each(|part| rewriter.rewrite(part, &mut output));
+            let token = Token::new("x").unwrap();
+            let mut rewriter = Rewriter::new();
+            let mut output = Vec::new();
+            input.chunks(size).for_each(|part| rewriter.rewrite(part, &token, &mut output));
             assert_eq!(output, expected, "writes of {size} bytes");
         }
     }
@@ -184,7 +202,7 @@ mod tests {
     #[test]
     fn a_long_value_has_a_length_of_several_bytes() {
         for (length, encoded) in [(126, &[126][..]), (127, &[127, 0]), (1337, &[127, 0xba, 9])] {
-            let field = Rewriter::new(&Token::new(&"x".repeat(length - 7)).unwrap()).field;
+            let field = field(&Token::new(&"x".repeat(length - 7)).unwrap());
             assert_eq!(&field[2..field.len() - length], encoded);
         }
     }

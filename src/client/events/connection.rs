@@ -10,9 +10,9 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use super::error::{EventsError, is_transient};
-use super::gateway::Gateway;
-use super::token::Token;
-use chronon_wire::tls::HTTP_2;
+use super::gateway::{Gateway, public_authorities};
+use super::login::{Login, Relogin};
+use chronon_wire::tls::{self, HTTP_2};
 
 /// The gateways and the current connection. Clones share both.
 #[derive(Clone, Debug)]
@@ -21,6 +21,7 @@ pub(super) struct Gateways(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     gateways: Vec<Gateway>,
+    login: Option<Arc<Login>>,
     patience: Duration,
     current: Mutex<Current>,
 }
@@ -40,26 +41,41 @@ pub(super) struct Connected {
 
 impl Gateways {
     pub(super) fn new(
-        addresses: impl IntoIterator<Item = impl Into<String>>,
+        addresses: Vec<String>,
         tls: Option<ClientConfig>,
-        token: Option<Token>,
+        login: Option<Arc<Login>>,
         patience: Duration,
     ) -> Result<Self, EventsError> {
-        let tls = tls.map(|mut tls| {
+        let wants_tls = addresses.iter().any(|address| address.to_ascii_lowercase().starts_with("https://"));
+        let public =
+            || tls::client(public_authorities(), None).expect("only a client certificate can be unusable");
+        let tls = tls.or_else(|| wants_tls.then(public)).map(|mut tls| {
             tls.alpn_protocols = vec![HTTP_2.into()];
             Arc::new(tls)
         });
         let gateways =
-            addresses.into_iter().map(|it| Gateway::new(it.into(), tls.as_ref(), token.clone(), patience));
+            addresses.into_iter().map(|address| Gateway::new(address, tls.as_ref(), login.clone(), patience));
         let gateways = gateways.collect::<Result<Vec<_>, _>>()?;
         if gateways.is_empty() {
             return Err(EventsError::NoAddress);
         }
-        Ok(Self(Arc::new(Inner { gateways, patience, current: Mutex::default() })))
+        Ok(Self(Arc::new(Inner { gateways, login, patience, current: Mutex::default() })))
     }
 
     pub(super) fn patience(&self) -> Duration {
         self.0.patience
+    }
+
+    pub(super) fn relogin(&self) -> Relogin<'_> {
+        Relogin::new(self.0.login.as_deref())
+    }
+
+    /// Like [`Self::connect`], for a call that cannot be repeated if its token has expired.
+    pub(super) async fn connect_with_fresh_token(&self) -> Result<Connected, EventsError> {
+        if let Some(login) = &self.0.login {
+            login.refresh().await;
+        }
+        self.connect().await
     }
 
     /// Returns a connection to the current gateway, or to the next one that accepts it.
@@ -115,11 +131,13 @@ impl Gateways {
         Q: Clone,
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (start, patience) = (Instant::now(), self.0.patience);
+        let mut start = Instant::now();
+        let patience = self.0.patience;
         // Split the timeout, so that a hung gateway leaves time for the others.
         let turns = u32::try_from(self.0.gateways.len()).unwrap_or(u32::MAX);
         let turn = (patience / turns).max(ATTEMPT_TIMEOUT_MIN);
         let mut last = None;
+        let mut relogin = self.relogin();
         loop {
             let left = patience.saturating_sub(start.elapsed()).min(turn);
             let mut place = self.current().place;
@@ -129,9 +147,18 @@ impl Gateways {
                 Ok::<_, EventsError>(ask(connected.channel, question.clone()).await)
             };
             let words = match timeout(left, asked).await {
-                Ok(Ok(Ok(answer))) => return Ok(answer.into_inner()),
+                Ok(Ok(Ok(answer))) => {
+                    relogin.accepted();
+                    return Ok(answer.into_inner());
+                }
                 Ok(Ok(Err(status))) if is_transient(&status) => status.message().to_owned(),
-                Ok(Ok(Err(status))) => return Err(EventsError::of(&status)),
+                Ok(Ok(Err(status))) => {
+                    let refused_at = Instant::now();
+                    relogin.recover(&status).await?;
+                    // The wait for a token has a timeout of its own.
+                    start += refused_at.elapsed();
+                    continue;
+                }
                 Ok(Err(error)) => error.to_string(),
                 // An earlier error is more informative than the timeout.
                 Err(_) => last.take().unwrap_or_else(|| format!("no node answered within {left:.0?}")),
@@ -157,7 +184,8 @@ impl Gateways {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (start, connected) = (Instant::now(), self.connect().await?);
+        let start = Instant::now();
+        let connected = self.connect_with_fresh_token().await?;
         let words = match timeout(self.0.patience, ask(connected.channel, question)).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status)) if is_transient(&status) => status.message().to_owned(),

@@ -1,5 +1,6 @@
 //! A delivered event, and the stream that carries its settlements.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronon_core::events::WHY_BYTES_MAX;
@@ -22,6 +23,7 @@ pub struct Delivered {
     receipt: Receipt,
     /// Tells the renewal task, if there is one, that the delivery was settled or dropped.
     settled: Option<watch::Sender<()>>,
+    liveness: Arc<()>,
 }
 
 /// The means to settle a delivery, without its event.
@@ -34,7 +36,12 @@ pub(super) struct Receipt {
 impl Delivered {
     pub(super) fn new(delivery: pb::Delivery, acks: Requester<Acks>) -> Self {
         let receipt = Receipt { id: delivery.delivery_id.clone(), acks };
-        Self { delivery, receipt, settled: None }
+        Self { delivery, receipt, settled: None, liveness: Arc::default() }
+    }
+
+    /// Returns a reference that dies when the delivery is dropped.
+    pub(super) fn liveness(&self) -> Weak<()> {
+        Arc::downgrade(&self.liveness)
     }
 
     pub(super) fn receipt(&self) -> Receipt {

@@ -13,6 +13,7 @@ use tonic::{Status, Streaming};
 
 use super::connection::{Gateways, PAUSE};
 use super::error::{EventsError, is_transient};
+use super::login::Relogin;
 
 /// A gRPC call with a stream of requests and a stream of responses.
 pub(super) trait Exchange: Send + 'static {
@@ -87,8 +88,10 @@ impl<T> PendingResponse<T> {
 async fn run<E: Exchange>(gateways: Gateways, mut queue: mpsc::Receiver<Waiting<E>>) {
     let mut unanswered: BTreeMap<u64, Waiting<E>> = BTreeMap::new();
     let mut last = 0;
+    let mut relogin = gateways.relogin();
     loop {
         if unanswered.is_empty() {
+            relogin.reset();
             match queue.recv().await {
                 Some(waiting) => drop(take(waiting, &mut last, &mut unanswered)),
                 None => return,
@@ -97,12 +100,17 @@ async fn run<E: Exchange>(gateways: Gateways, mut queue: mpsc::Receiver<Waiting<
         unanswered.retain(|_, waiting| !waiting.reply.is_closed());
         let connected = gateways.connect().await;
         let ended = match &connected {
-            Ok(connected) => stream(connected.channel.clone(), &mut queue, &mut last, &mut unanswered).await,
+            Ok(connected) => {
+                stream(connected.channel.clone(), &mut queue, &mut last, &mut unanswered, &mut relogin).await
+            }
             Err(_) => Err(None),
         };
         let Err(why) = ended else { return };
         let permanent_failure = match &why {
-            Some(status) if !is_transient(status) => Some(EventsError::of(status)),
+            Some(status) if !is_transient(status) => match relogin.recover(status).await {
+                Ok(()) => continue,
+                Err(error) => Some(error),
+            },
             _ => gateways.refusal(),
         };
         match permanent_failure {
@@ -112,6 +120,7 @@ async fn run<E: Exchange>(gateways: Gateways, mut queue: mpsc::Receiver<Waiting<
                 }
             }
             None => {
+                relogin.reset();
                 tracing::debug!(?why, "reopening the stream");
                 connected.iter().for_each(|connected| gateways.turn(connected));
                 sleep(PAUSE).await;
@@ -126,12 +135,14 @@ async fn stream<E: Exchange>(
     queue: &mut mpsc::Receiver<Waiting<E>>,
     last: &mut u64,
     unanswered: &mut BTreeMap<u64, Waiting<E>>,
+    relogin: &mut Relogin<'_>,
 ) -> Result<(), Option<Status>> {
     let (sender, questions) = mpsc::channel(IN_FLIGHT_MAX);
     for waiting in unanswered.values() {
         sender.send(waiting.question.clone()).await.map_err(|_| None)?;
     }
     let mut answers = E::open(channel, ReceiverStream::new(questions)).await.map_err(Some)?;
+    relogin.accepted();
     let mut is_open = true;
     while is_open || !unanswered.is_empty() {
         tokio::select! {

@@ -23,7 +23,7 @@ use http::Uri;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use rustls::{AlertDescription, ClientConfig, InvalidMessage};
+use rustls::{AlertDescription, CertificateError, ClientConfig, InvalidMessage, RootCertStore};
 use tokio::io::{AsyncRead, Join, ReadBuf, ReadHalf, WriteHalf, join, split};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
@@ -31,7 +31,7 @@ use tower::{BoxError, ServiceExt as _, service_fn};
 
 use super::bearer::BearerWriter;
 use super::error::EventsError;
-use super::token::Token;
+use super::login::Login;
 use chronon_wire::causes::in_words;
 
 /// One gateway.
@@ -39,7 +39,7 @@ use chronon_wire::causes::in_words;
 pub(super) struct Gateway {
     address: Uri,
     tls: Option<Arc<ClientConfig>>,
-    token: Option<Token>,
+    login: Option<Arc<Login>>,
     endpoint: Endpoint,
     refusal: Refusal,
 }
@@ -53,7 +53,7 @@ impl Gateway {
     pub(super) fn new(
         address: String,
         tls: Option<&Arc<ClientConfig>>,
-        token: Option<Token>,
+        login: Option<Arc<Login>>,
         patience: Duration,
     ) -> Result<Self, EventsError> {
         let bad = || EventsError::BadAddress { address: address.clone() };
@@ -74,7 +74,7 @@ impl Gateway {
             .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
-        Ok(Self { address: uri, tls: tls.cloned(), token, endpoint, refusal: Refusal::default() })
+        Ok(Self { address: uri, tls: tls.cloned(), login, endpoint, refusal: Refusal::default() })
     }
 
     pub(super) fn address(&self) -> String {
@@ -83,9 +83,9 @@ impl Gateway {
 
     pub(super) async fn connect(&self) -> Result<Channel, String> {
         let (address, tls, refusal) = (self.address.clone(), self.tls.clone(), self.refusal.clone());
-        let token = self.token.clone();
+        let login = self.login.clone();
         let dialling =
-            service_fn(move |_| dial(address.clone(), tls.clone(), token.clone(), refusal.clone()));
+            service_fn(move |_| dial(address.clone(), tls.clone(), login.clone(), refusal.clone()));
         let connected = self.endpoint.connect_with_connector(dialling).await;
         connected.map_err(|error| self.refusal().unwrap_or_else(|| in_words(&error)))
     }
@@ -94,6 +94,18 @@ impl Gateway {
     pub(super) fn refusal(&self) -> Option<String> {
         self.refusal.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
+}
+
+/// Returns Mozilla's root certificates and those of the operating system, or of `SSL_CERT_FILE` and
+/// `SSL_CERT_DIR`. A client trusts them for an `https://` address unless it is given others.
+pub fn public_authorities() -> RootCertStore {
+    let mut trusted = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+    let system = rustls_native_certs::load_native_certs();
+    for error in &system.errors {
+        tracing::warn!(%error, "cannot read some of the system's CA certificates");
+    }
+    trusted.add_parsable_certificates(system.certs);
+    trusted
 }
 
 impl Refusal {
@@ -107,7 +119,7 @@ type Line = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
 async fn dial(
     address: Uri,
     tls: Option<Arc<ClientConfig>>,
-    token: Option<Token>,
+    login: Option<Arc<Login>>,
     refusal: Refusal,
 ) -> Result<TokioIo<Join<Listener, BearerWriter<WriteHalf<Line>>>>, BoxError> {
     let mut tcp = HttpConnector::new();
@@ -119,7 +131,7 @@ async fn dial(
     };
     let line = dialled.inspect_err(|error| refusal.set(permanent_failure(error.as_ref())))?;
     let (line, writer) = split(TokioIo::new(line));
-    let writer = BearerWriter::new(writer, token.as_ref());
+    let writer = BearerWriter::new(writer, login);
     Ok(TokioIo::new(join(Listener { line, refusal, has_received: false }, writer)))
 }
 
@@ -154,10 +166,15 @@ impl AsyncRead for Listener {
 /// Explains an error if it is a permanent TLS failure.
 fn permanent_failure(error: &(dyn Error + 'static)) -> Option<String> {
     let error = tls_error(error)?;
+    if let Some(remedy) = chronon_wire::tls::remedy(error) {
+        return Some(remedy.to_owned());
+    }
     let meaning = match error {
-        rustls::Error::InvalidCertificate(_) => {
-            chronon_wire::tls::remedy(error).unwrap_or("the certificate of the server is not trusted")
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
+            "the certificate of the server is not trusted; give the certificate of the authority that signed it, \
+             as with --tls-ca FILE"
         }
+        rustls::Error::InvalidCertificate(_) => "the certificate of the server is not trusted",
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "the server may speak without TLS; try http://"
         }

@@ -14,8 +14,10 @@ mod error;
 mod event;
 mod exchange;
 mod gateway;
+mod held;
 mod ids;
 mod layout;
+mod login;
 mod publisher;
 mod renewal;
 mod subscription;
@@ -37,25 +39,30 @@ use connection::Gateways;
 pub use delivered::Delivered;
 pub use error::EventsError;
 pub use event::{Changed, Due, EventId, NewEvent, Published, draw_name};
+pub use gateway::public_authorities;
 pub use ids::Replaced;
 pub use layout::SplitOptions;
+use login::Login;
 pub use publisher::{Pending, Publisher};
 pub use subscription::{Subscribe, Subscription};
-pub use token::Token;
+pub use token::{Token, TokenSource};
 pub use transaction::TransactError;
 
 /// A client of the event database. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct Events(Gateways);
 
-/// The optional settings of [`Events::connect_with`]. The default has neither TLS nor a token.
+/// The optional settings of [`Events::connect_with`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ConnectOptions {
-    /// The trusted authorities and any client certificate.
+    /// The trusted authorities and any client certificate. Without it, `https://` addresses trust the
+    /// [`public_authorities`].
     pub tls: Option<ClientConfig>,
     /// The token that every request carries, including those on [`Events::channel`].
     pub token: Option<Token>,
+    /// The supplier of tokens that expire, instead of `token`.
+    pub token_source: Option<TokenSource>,
 }
 
 impl Events {
@@ -83,7 +90,12 @@ impl Events {
         tls: ClientConfig,
         patience: Duration,
     ) -> Result<Self, EventsError> {
-        Self::connect_with(addresses, ConnectOptions { tls: Some(tls), token: None }, patience).await
+        Self::connect_with(
+            addresses,
+            ConnectOptions { tls: Some(tls), ..ConnectOptions::default() },
+            patience,
+        )
+        .await
     }
 
     /// Like [`Events::connect`], with a token, over TLS, or both. The cluster checks the token at each
@@ -93,10 +105,12 @@ impl Events {
     /// Those of [`Events::connect_over_tls`].
     pub async fn connect_with(
         addresses: impl IntoIterator<Item = impl Into<String>>,
-        ConnectOptions { tls, token }: ConnectOptions,
+        ConnectOptions { tls, token, token_source }: ConnectOptions,
         patience: Duration,
     ) -> Result<Self, EventsError> {
-        let gateways = Gateways::new(addresses, tls, token, patience)?;
+        let addresses = addresses.into_iter().map(Into::into).collect();
+        let login = Login::start(token, token_source, patience).await?;
+        let gateways = Gateways::new(addresses, tls, login, patience)?;
         gateways.connect().await?;
         Ok(Self(gateways))
     }
@@ -208,7 +222,7 @@ impl Events {
     /// # Errors
     /// [`EventsError::Unreachable`].
     pub async fn channel(&self) -> Result<Channel, EventsError> {
-        self.0.connect().await.map(|connected| connected.channel)
+        self.0.connect_with_fresh_token().await.map(|connected| connected.channel)
     }
 
     /// Makes any call of the services in [`chronon_wire::proto`], with failover. The call must be

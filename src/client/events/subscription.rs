@@ -1,6 +1,7 @@
 //! Subscriptions: receiving deliveries as a member of a consumer group.
 //!
-//! If its gateway fails, a subscription resumes on another one as the same member.
+//! If its gateway fails, a subscription resumes on another one as the same member. It also resumes
+//! with a new token.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -18,6 +19,8 @@ use super::delivered::{Acks, Delivered};
 use super::error::{EventsError, is_transient};
 use super::event::draw_name;
 use super::exchange::Requester;
+use super::held::Held;
+use super::login::Relogin;
 use super::renewal::{Buffered, Renewal};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
@@ -201,6 +204,8 @@ async fn run(
     out: mpsc::Sender<Result<Buffered, EventsError>>,
 ) {
     let mut outage = Outage::None;
+    let mut relogin = gateways.relogin();
+    let mut held = Held::default();
     loop {
         let connected = tokio::select! {
             connected = gateways.connect() => connected,
@@ -209,7 +214,16 @@ async fn run(
         let taking = async {
             let channel = connected.as_ref().map(|connected| connected.channel.clone());
             let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-            take(channel, (&mut wanted, topics.clone()), &mut outage, (&acks, &renewal), &out).await
+            take(
+                channel,
+                (&mut wanted, topics.clone()),
+                &mut outage,
+                &mut relogin,
+                &mut held,
+                (&acks, &renewal),
+                &out,
+            )
+            .await
         };
         let taken = tokio::select! {
             taken = taking => taken,
@@ -217,7 +231,9 @@ async fn run(
         };
         match taken {
             Err(status) if !is_transient(&status) => {
-                let _nobody_listens = out.send(Err(EventsError::of(&status))).await;
+                held.expect_repeats();
+                let Err(error) = relogin.recover(&status).await else { continue };
+                let _nobody_listens = out.send(Err(error)).await;
                 return;
             }
             Ok(()) => {}
@@ -227,6 +243,7 @@ async fn run(
                     return;
                 }
                 tracing::debug!(%why, "reopening the subscription");
+                relogin.reset();
                 outage.continues(&why);
             }
         }
@@ -240,25 +257,34 @@ async fn take(
     channel: Channel,
     (wanted, topics): (&mut pb::SubscribeRequest, Option<Vec<String>>),
     outage: &mut Outage,
+    relogin: &mut Relogin<'_>,
+    held: &mut Held,
     (acks, renewal): (&Requester<Acks>, &Renewal),
     out: &mpsc::Sender<Result<Buffered, EventsError>>,
 ) -> Result<(), Status> {
+    let mut request = wanted.clone();
+    if request.max_events > 0 {
+        // The gateway counts repeats against the limit.
+        request.max_events = request.max_events.saturating_add(held.expected_repeats());
+    }
     let (sender, requests) = mpsc::channel(1);
-    let sent = sender.send(wanted.clone()).await;
+    let sent = sender.send(request.clone()).await;
     sent.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut deliveries = if let Some(topics) = topics {
         let mut client = MultiTopicServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
-        client
-            .subscribe(SubscribeTopicsRequest { topics, subscription: Some(wanted.clone()) })
-            .await?
-            .into_inner()
+        client.subscribe(SubscribeTopicsRequest { topics, subscription: Some(request) }).await?.into_inner()
     } else {
         let mut client = EventServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
         client.subscribe(ReceiverStream::new(requests)).await?.into_inner()
     };
     outage.ends();
+    relogin.accepted();
     while let Some(delivery) = deliveries.message().await? {
-        let buffered = renewal.buffer(Delivered::new(delivery, acks.clone()));
+        let delivered = Delivered::new(delivery, acks.clone());
+        if !held.admit(&delivered) {
+            continue;
+        }
+        let buffered = renewal.buffer(delivered);
         if out.send(Ok(buffered)).await.is_err() {
             break;
         }

@@ -7,8 +7,10 @@ mod server;
 pub(crate) mod service;
 mod state;
 pub(crate) mod timestamps;
+pub(crate) mod trace_headers;
 pub(crate) mod transport;
 
+pub use access::KeySet;
 pub use server::{Serving, is_wanted, start, start_with};
 pub(crate) use state::Gateway;
 pub use state::NodeHandle;

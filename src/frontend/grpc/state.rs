@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 
 use super::transport::{Budget, Schema};
+use chronon_broker::api::{Refused, WebhookUrl};
 use chronon_broker::config::Config;
 use chronon_server::broker::BrokerHandle;
 use chronon_server::disk::usage::DiskUsage;
@@ -43,4 +44,19 @@ pub(crate) struct Gateway {
     pub(crate) schema: Arc<Schema>,
     /// Each open request of the HTTP API holds a receiver.
     pub(crate) http_calls: watch::Sender<()>,
+}
+
+impl Gateway {
+    /// Returns a function that gives the refusal of a webhook its exact cause, if the allow-list
+    /// forbids `url`. The broker knows only that it does. A caller without the right learns nothing.
+    pub(crate) fn webhook_refusal(&self, url: &str) -> impl FnOnce(Refused) -> Refused + use<> {
+        let explanation = WebhookUrl::parse(url).ok().and_then(|url| {
+            let objection = self.poster.objection(&url.text)?;
+            Some(format!("this node may not post to that URL of {}: {objection}", url.origin))
+        });
+        move |refusal| match (refusal, explanation) {
+            (Refused::Invalid(_), Some(explanation)) => Refused::Invalid(explanation),
+            (refusal, _) => refusal,
+        }
+    }
 }

@@ -132,5 +132,5 @@ impl Contents {
 
 /// Returns true for a currently valid certificate with `CA:TRUE`.
 fn is_authority(certificate: &CertificateDer<'_>) -> bool {
-    first_objection(certificate, UnixTime::now()).is_some_and(|error| remedy(&error).is_some())
+    first_objection(certificate, UnixTime::now()).is_some_and(|error| remedy(&error) == Some(NEEDS_CA_FALSE))
 }

@@ -86,6 +86,7 @@ impl Reloader {
             Port::Http => ("HTTP", "http_certificate"),
             Port::Kafka => ("Kafka", "kafka_certificate"),
         };
+        self.metrics.certificate_file_expires(key, expires);
         if expires < SystemTime::now()
             && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL)
         {

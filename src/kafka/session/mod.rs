@@ -12,6 +12,7 @@ use std::time::Duration;
 use chronon_broker::api::{Authorize, Call, Credential, Handshake, Refused};
 use chronon_core::coordinator::Link;
 use chronon_core::types::ClusterId;
+use chronon_frontend::host::CertificateNames;
 use chronon_frontend::host::Host;
 use chronon_server::broker::{Caller, Connection};
 use chronon_server::metrics::Metrics;
@@ -38,6 +39,7 @@ pub(crate) struct Session {
     /// Once it is set, no further call starts. Requests that have started are still answered.
     pub closing: SetOnce<Close>,
     connection: Connection,
+    certificate: CertificateNames,
     credential: RefCell<Credential>,
     is_admitted: Cell<bool>,
     link: Cell<Link>,
@@ -48,7 +50,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(node: Rc<Node>, peer: SocketAddr, credential: Credential) -> Result<Self, Close> {
+    pub(crate) fn new(
+        node: Rc<Node>,
+        peer: SocketAddr,
+        certificate: CertificateNames,
+    ) -> Result<Self, Close> {
         let (hangup, mut id) = (Arc::new(Notify::new()), [0; 16]);
         getrandom::fill(&mut id).map_err(|error| Close::Internal(format!("no random bytes: {error}")))?;
         Ok(Self {
@@ -58,7 +64,8 @@ impl Session {
             hangup,
             closing: SetOnce::new(),
             connection: node.host.broker().connection(),
-            credential: RefCell::new(credential),
+            credential: RefCell::new(certificate.credential()),
+            certificate,
             is_admitted: Cell::new(false),
             link: Cell::new(Link { connection: u128::from_be_bytes(id), handshake: None, added: 0 }),
             added: RefCell::default(),
@@ -128,7 +135,7 @@ impl Session {
         let broker = self.node.host.broker();
         let call =
             Authorize { method: "Kafka".to_owned(), connection: self.connection.id(), shows_cluster: false };
-        broker.begin(credential.clone(), None, call).reply().await?;
+        let credential = self.certificate.authorize(broker, credential, call).await?;
         self.credential.replace(credential);
         self.is_admitted.set(!broker.is_unrestricted());
         Ok(())

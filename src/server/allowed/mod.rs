@@ -4,6 +4,7 @@
 mod networks;
 mod proxy;
 
+use chronon_core::catalog::{ORIGIN_SCHEME, TOPIC_SCHEME};
 use http::Uri;
 use percent_encoding::percent_decode;
 
@@ -30,13 +31,38 @@ struct Receiver {
     path: String,
 }
 
+/// The reason why a URL is refused. No text quotes the URL, which may hold a secret.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+pub(crate) enum Objection {
+    #[error("it must be topic:NAME, or an http or https URL such as https://hooks.example.com/in")]
+    Malformed,
+    #[error("the URL must not have a user or password; send an Authorization header")]
+    UserInfo,
+    #[error("the path has a `\\`, or a segment that a server could read as `.` or `..`; remove it")]
+    DotSegment,
+    #[error("the path has %2F or %5C, so the key `webhooks` must allow the whole host, as in https://HOST/")]
+    EncodedSlash,
+    #[error(
+        "the key `webhooks` has no entry with this scheme, host and port; add one, as in --webhooks https://HOST/"
+    )]
+    UnlistedOrigin,
+    #[error("in the key `webhooks`, `*` stands only for a port; name each host, as in https://HOST:*/")]
+    WildcardHost,
+    #[error("the key `webhooks` allows only other paths of this host; add a prefix of this URL to it")]
+    UnlistedPath,
+}
+
 impl Allowed {
     /// Parses a list such as
     /// `https://hooks.example.com/,http://127.0.0.1:*/in/`, where `*` allows any port. Returns `None`
     /// if an item is invalid.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-        let receiver = |part: &str| Receiver::parse(part).filter(|_| !part.contains('?'));
+        let receiver = |part: &str| {
+            Receiver::parse(part)
+                .ok()
+                .filter(|prefix| !part.contains('?') && !has_encoded_slash(&prefix.path))
+        };
         Some(Self { prefixes: parts.map(receiver).collect::<Option<_>>()?, ..Self::default() })
     }
 
@@ -54,23 +80,72 @@ impl Allowed {
 
     /// Returns true if `target` is a URL that some allow-list could permit.
     pub fn is_target(target: &str) -> bool {
-        Receiver::parse(target).is_some_and(|receiver| receiver.port.is_some())
+        Receiver::of_target(target).is_ok()
+    }
+
+    /// Checks the target of an endpoint, and returns the form to store: a URL gets a scheme in lower
+    /// case and a path. Unstable.
+    #[doc(hidden)]
+    pub fn endpoint_target(target: &str) -> Result<String, String> {
+        if [TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|scheme| target.starts_with(scheme)) {
+            return Ok(target.to_owned());
+        }
+        let (scheme, rest) = target.split_once("://").unwrap_or_default();
+        let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        let slash = if path.starts_with('/') { "" } else { "/" };
+        let url = format!("{}://{authority}{slash}{path}", scheme.to_ascii_lowercase());
+        Receiver::of_target(&url).map_err(|objection| objection.to_string())?;
+        Ok(url)
     }
 
     pub(super) fn allows(&self, target: &str) -> bool {
-        let Some(Receiver { scheme, host, port, path }) = Receiver::parse(target) else { return false };
-        let is_there = |receiver: &Receiver| {
-            receiver.scheme == scheme
-                && receiver.host == host
-                && (receiver.port.is_none() || receiver.port == port)
-                && path.starts_with(&receiver.path)
-        };
-        port.is_some() && self.prefixes.iter().any(is_there)
+        self.check(target).is_ok()
+    }
+
+    pub(crate) fn check(&self, target: &str) -> Result<(), Objection> {
+        let target = Receiver::of_target(target)?;
+        let of_origin = || self.prefixes.iter().filter(|prefix| prefix.covers_origin(&target));
+        if of_origin().next().is_none() {
+            let has_wildcard = self.wildcard_hosts().next().is_some();
+            return Err(if has_wildcard { Objection::WildcardHost } else { Objection::UnlistedOrigin });
+        }
+        if !of_origin().any(|prefix| target.path.starts_with(&prefix.path)) {
+            return Err(Objection::UnlistedPath);
+        }
+        // Servers differ on where an encoded slash leads, but it cannot lead to another host.
+        if has_encoded_slash(&target.path) && !of_origin().any(|prefix| prefix.path == "/") {
+            return Err(Objection::EncodedSlash);
+        }
+        Ok(())
+    }
+
+    /// Returns the listed hosts that look like patterns. They match nothing.
+    pub(crate) fn wildcard_hosts(&self) -> impl Iterator<Item = &str> {
+        self.prefixes.iter().map(|prefix| prefix.host.as_str()).filter(|host| host.contains('*'))
     }
 }
 
 impl Receiver {
-    fn parse(url: &str) -> Option<Self> {
+    fn covers_origin(&self, target: &Self) -> bool {
+        self.scheme == target.scheme
+            && self.host == target.host
+            && (self.port.is_none() || self.port == target.port)
+    }
+
+    fn of_target(url: &str) -> Result<Self, Objection> {
+        let target = Self::parse(url)?;
+        if target.port.is_some() { Ok(target) } else { Err(Objection::Malformed) }
+    }
+
+    fn parse(url: &str) -> Result<Self, Objection> {
+        if url.split('/').nth(2).is_some_and(|authority| authority.contains('@')) {
+            return Err(Objection::UserInfo);
+        }
+        let receiver = Self::split(url).ok_or(Objection::Malformed)?;
+        if is_plain(&receiver.path) { Ok(receiver) } else { Err(Objection::DotSegment) }
+    }
+
+    fn split(url: &str) -> Option<Self> {
         let (scheme, rest) =
             url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme))?;
         let authority = &rest[..rest.find('/')?];
@@ -80,7 +155,7 @@ impl Receiver {
             None => (false, url.to_owned()),
         };
         let uri: Uri = url.parse().ok()?;
-        let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'))?;
+        let authority = uri.authority()?;
         let named = authority.as_str().strip_prefix(authority.host())?;
         let port = match named.strip_prefix(':') {
             _ if any_port => None,
@@ -88,26 +163,24 @@ impl Receiver {
             None => Some(if scheme == "https" { 443 } else { 80 }),
         };
         let host = authority.host().to_ascii_lowercase();
-        is_plain(uri.path()).then(|| Self {
-            scheme: scheme.to_owned(),
-            host,
-            port,
-            path: uri.path().to_owned(),
-        })
+        Some(Self { scheme: scheme.to_owned(), host, port, path: uri.path().to_owned() })
     }
 }
 
-/// Returns true if the path has no dot segments or encoded slashes, which a server could resolve to
-/// a path outside the prefix.
-fn is_plain(path: &str) -> bool {
+fn has_encoded_slash(path: &str) -> bool {
     let lower = path.to_ascii_lowercase();
-    let is_hidden = ["%2f", "%5c", "\\"].iter().any(|hidden| lower.contains(hidden));
+    lower.contains("%2f") || lower.contains("%5c")
+}
+
+/// Returns true if the path has no dot segments or backslashes, which a server could resolve to a
+/// path outside the prefix.
+fn is_plain(path: &str) -> bool {
     // Each proxy on the way may decode the path once more.
     let mut decoded = path.as_bytes().to_vec();
     for _ in 0..DECODINGS_MAX {
         let next: Vec<u8> = percent_decode(&decoded).collect();
         if next == decoded {
-            return !is_hidden && !decoded.split(|byte| b"/\\".contains(byte)).any(is_dot_segment);
+            return !path.contains('\\') && !decoded.split(|byte| b"/\\".contains(byte)).any(is_dot_segment);
         }
         decoded = next;
     }

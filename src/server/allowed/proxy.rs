@@ -30,6 +30,10 @@ impl Proxy {
     }
 
     pub(crate) fn matcher(&self) -> Matcher {
+        // The matcher applies `*` to names only, and curl to addresses too.
+        if self.bypassed.split(',').any(|host| host.trim() == "*") {
+            return Matcher::builder().build();
+        }
         Matcher::builder().all(self.url.as_str()).no(self.bypassed.as_str()).build()
     }
 

@@ -38,7 +38,7 @@ impl Reports {
                 log_publish(&traced, &partition, &published)
             }
             Report::TracedDelivery { traced, partition, group, attempt } => {
-                let Traced { trace_id, parent_id, message_id } = *traced;
+                let Traced { trace_id, parent_id, message_id, .. } = *traced;
                 let (topic, partition) = (&*partition.topic.name, partition.id);
                 tracing::info!(
                     trace_id,
@@ -142,7 +142,7 @@ fn log_audit(AuditRecord { call, subject, identity, token, outcome, dropped_befo
 }
 
 fn log_publish(
-    Traced { trace_id, parent_id, message_id }: &Traced,
+    Traced { trace_id, parent_id, message_id, .. }: &Traced,
     partition: &Partition,
     published: &Published,
 ) {

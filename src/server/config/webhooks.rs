@@ -5,11 +5,14 @@ use std::io;
 use rustls::RootCertStore;
 
 use super::{ConfigError, Settings, get, switch};
-use crate::allowed::{Allowed, Networks, Proxy};
+use crate::allowed::{Allowed, Networks, Objection, Proxy};
 
 /// Reads the allow-list, with its networks and its proxy.
 pub(super) fn allowed(settings: &Settings) -> Result<Allowed, ConfigError> {
     let mut allowed = get(settings, "webhooks", Allowed::parse)?;
+    for host in allowed.wildcard_hosts() {
+        tracing::warn!("the webhook host {host} matches no URL: {}", Objection::WildcardHost);
+    }
     if settings.contains_key(NETWORKS) {
         allowed = allowed.within(get(settings, NETWORKS, Networks::parse)?);
     }

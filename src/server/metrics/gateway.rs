@@ -39,6 +39,7 @@ pub struct GatewayMetrics {
     access_refused: Family<Labels, Counter>,
     handshakes_failed: Family<Labels, Counter>,
     certificate_expires: Family<Labels, Seconds>,
+    certificate_files_expire: Family<Labels, Seconds>,
 }
 
 /// The reason why a TLS handshake failed.
@@ -128,6 +129,7 @@ impl Default for GatewayMetrics {
             access_refused: Family::default(),
             handshakes_failed,
             certificate_expires: Family::default(),
+            certificate_files_expire: Family::default(),
         }
     }
 }
@@ -230,11 +232,24 @@ impl GatewayMetrics {
             Unit::Seconds,
             self.certificate_expires.clone(),
         );
+        to.register_with_unit(
+            "tls_expiry_timestamp",
+            "Expiry of each certificate in use, by its configuration key, in Unix time",
+            Unit::Seconds,
+            self.certificate_files_expire.clone(),
+        );
     }
 
     /// Counts a failed TLS handshake.
     pub fn handshake_failed(&self, failure: HandshakeFailure) {
         self.handshakes_failed.get_or_create(&failure.labels()).inc();
+    }
+
+    /// Sets the expiry time of the certificate that a configuration key names. Unstable.
+    #[doc(hidden)]
+    pub fn certificate_file_expires(&self, key: &str, at: SystemTime) {
+        let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        self.certificate_files_expire.get_or_create(&vec![("key", key.to_owned())]).set(since.as_secs_f64());
     }
 
     /// Sets the expiry time of the server certificate.

@@ -17,6 +17,7 @@ mod udp;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
 
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::gauge::Gauge;
@@ -87,6 +88,10 @@ impl Metrics {
     pub fn text_with(&self, report: &StatusReport, consensus: &ConsensusReport) -> String {
         let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         self.node.set_consensus(report, consensus);
+        if let Some(seconds) = consensus.security().certificate_expires {
+            self.gateway
+                .certificate_file_expires("node_certificate", UNIX_EPOCH + Duration::from_secs(seconds));
+        }
         drop(registry);
         self.text(report)
     }

@@ -8,10 +8,11 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use http::uri::Scheme;
-use http::{HeaderValue, Uri};
+use http::{Extensions, HeaderValue, Uri};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
@@ -45,7 +46,12 @@ struct Resolver {
 pub(super) struct Stream {
     tcp: TokioIo<TcpStream>,
     is_forwarded: bool,
+    history: History,
 }
+
+/// Records that a connection has carried a response. hyper attaches it to responses and errors.
+#[derive(Clone, Debug, Default)]
+pub(super) struct History(Arc<AtomicBool>);
 
 pub(super) fn system_lookup(host: &str) -> io::Result<Vec<IpAddr>> {
     Ok((host, 0).to_socket_addrs()?.map(|address| address.ip()).collect())
@@ -79,7 +85,7 @@ impl Service<Uri> for Connector {
     fn call(&mut self, target: Uri) -> Self::Future {
         let Some(proxy) = self.proxy.as_ref().and_then(|proxy| proxy.intercept(&target)) else {
             let opening = self.direct.call(target);
-            return Box::pin(async { Ok(Stream { tcp: opening.await?, is_forwarded: false }) });
+            return Box::pin(async { Ok(Stream::new(opening.await?)) });
         };
         Box::pin(async move {
             let (address, mut dialler) = (proxy.uri().clone(), HttpConnector::new());
@@ -88,16 +94,13 @@ impl Service<Uri> for Connector {
             };
             if target.scheme() == Some(&Scheme::HTTP) {
                 let tcp = dialler.call(address.clone()).await.map_err(|error| failed(&error))?;
-                return Ok(Stream { tcp, is_forwarded: true });
+                return Ok(Stream { is_forwarded: true, ..Stream::new(tcp) });
             }
             let mut tunnel = Tunnel::new(address.clone(), dialler);
             if let Some(credentials) = proxy.basic_auth() {
                 tunnel = tunnel.with_auth(credentials.clone());
             }
-            Ok(Stream {
-                tcp: tunnel.call(target).await.map_err(|error| failed(&error))?,
-                is_forwarded: false,
-            })
+            Ok(Stream::new(tunnel.call(target).await.map_err(|error| failed(&error))?))
         })
     }
 }
@@ -136,9 +139,29 @@ impl Resolver {
     }
 }
 
+impl History {
+    pub(super) fn note_response(extensions: &Extensions) {
+        if let Some(Self(has_answered)) = extensions.get() {
+            has_answered.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn was_reused(connection: &Connected) -> bool {
+        let mut extensions = Extensions::new();
+        connection.get_extras(&mut extensions);
+        extensions.get().is_some_and(|Self(has_answered)| has_answered.load(Ordering::Relaxed))
+    }
+}
+
+impl Stream {
+    fn new(tcp: TokioIo<TcpStream>) -> Self {
+        Self { tcp, is_forwarded: false, history: History::default() }
+    }
+}
+
 impl Connection for Stream {
     fn connected(&self) -> Connected {
-        self.tcp.connected().proxy(self.is_forwarded)
+        self.tcp.connected().proxy(self.is_forwarded).extra(self.history.clone())
     }
 }
 

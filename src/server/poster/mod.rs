@@ -24,11 +24,11 @@ use bytes::{Bytes, BytesMut};
 use chronon_core::kernel::SIDE_EFFECT_ANSWER_BYTES_MAX;
 use chronon_core::types::ClusterId;
 use http::header::{self, HeaderMap, HeaderValue};
-use http::{Request, StatusCode, Uri};
+use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full};
-use hyper::body::Body as HttpBody;
+use hyper::body::{Body as HttpBody, Incoming};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
@@ -37,7 +37,7 @@ use tokio::time::timeout;
 use super::allowed::Allowed;
 use chronon_wire::causes::in_words;
 use chronon_wire::tls;
-use connector::{Connector, Lookup};
+use connector::{Connector, History, Lookup};
 
 /// The targets that a node may post to, and the CAs that it verifies them with.
 #[derive(Clone, Debug)]
@@ -61,6 +61,8 @@ impl Receivers {
 pub struct Poster {
     allowed: Allowed,
     client: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    /// Opens a new connection for each request.
+    unpooled: Client<HttpsConnector<Connector>, Full<Bytes>>,
     connector: Connector,
     /// The cluster id, so that receivers can separate the fencing tokens of different clusters.
     cluster: String,
@@ -111,17 +113,30 @@ impl Poster {
             .with_no_client_auth();
         let connector = Connector::new(&allowed, lookup);
         let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        let client = Client::builder(TokioExecutor::new())
+        let https = https.wrap_connector(connector.clone());
+        let mut builder = Client::builder(TokioExecutor::new());
+        // The status says what the receiver has done, however untidy its headers are.
+        builder
+            .http1_allow_obsolete_multiline_headers_in_responses(true)
+            .http1_allow_spaces_after_header_name_in_responses(true)
+            .http1_ignore_invalid_headers_in_responses(true)
+            .http1_max_headers(RESPONSE_HEADERS_MAX)
             .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(https.wrap_connector(connector.clone()));
-        Self { allowed, client, connector, cluster: format!("{:032x}", cluster.get()) }
+            .pool_idle_timeout(IDLE_MAX);
+        let client = builder.pool_max_idle_per_host(IDLE_CONNECTIONS_MAX).build(https.clone());
+        let unpooled = builder.pool_max_idle_per_host(0).build(https);
+        Self { allowed, client, unpooled, connector, cluster: format!("{:032x}", cluster.get()) }
     }
 
     /// Returns true if the allow-list permits `target`.
     pub fn allows(&self, target: &str) -> bool {
         self.allowed.allows(target)
+    }
+
+    /// Returns the cause and the remedy if the allow-list does not permit `target`. Unstable.
+    #[doc(hidden)]
+    pub fn objection(&self, target: &str) -> Option<String> {
+        self.allowed.check(target).err().map(|objection| objection.to_string())
     }
 
     /// Sends the request, and waits for the response or the timeout.
@@ -150,8 +165,7 @@ impl Poster {
 
     async fn exchange(&self, post: Post<'_>, answered: &mut Option<u16>) -> Result<Posted, String> {
         let wants_answer = post.wants_answer;
-        let request = self.request(post).map_err(|error| error.to_string())?;
-        let response = self.client.request(request).await.map_err(|error| with_remedy(&error))?;
+        let response = self.send(&post).await?;
         let (status, rest) = (response.status(), retry_after(response.headers(), SystemTime::now()));
         *answered = Some(status.as_u16());
         let body = read_body(response.into_body());
@@ -166,12 +180,27 @@ impl Poster {
         }
     }
 
-    fn request(&self, post: Post<'_>) -> Result<Request<Full<Bytes>>, http::Error> {
+    /// Sends a request. A receiver may close an idle connection just as the request leaves, so the
+    /// request is then repeated once, on a new connection. Its idempotency key makes that safe.
+    async fn send(&self, post: &Post<'_>) -> Result<Response<Incoming>, String> {
+        let request = || self.request(post).map_err(|error| error.to_string());
+        let response = match self.client.request(request()?).await {
+            Err(error) if is_stale_connection(&error) => self.unpooled.request(request()?).await,
+            response => response,
+        };
+        let response = response.map_err(|error| with_remedy(&error))?;
+        History::note_response(response.extensions());
+        Ok(response)
+    }
+
+    fn request(&self, post: &Post<'_>) -> Result<Request<Full<Bytes>>, http::Error> {
         let mut request = Request::post(post.target)
             .header(header::USER_AGENT, AGENT)
             .header("Chronon-Cluster", &self.cluster)
             .header("Idempotency-Key", post.key)
             .header("Fencing-Token", post.token)
+            // hyper omits the length of an empty body, to which some servers answer 411.
+            .header(header::CONTENT_LENGTH, post.body.len())
             .header(header::CONTENT_TYPE, HeaderValue::from_bytes(post.content_type.as_bytes())?);
         for (name, value) in post.headers {
             request = request.header(*name, HeaderValue::from_bytes(value.as_bytes())?);
@@ -179,8 +208,14 @@ impl Poster {
         if let Some(credentials) = request.uri_ref().and_then(|uri| self.connector.proxy_authorization(uri)) {
             request = request.header(header::PROXY_AUTHORIZATION, credentials);
         }
-        request.body(Full::new(post.body))
+        request.body(Full::new(post.body.clone()))
     }
+}
+
+/// Returns true if a connection from the pool broke before a response arrived.
+fn is_stale_connection(error: &ClientError) -> bool {
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<hyper::Error>());
+    !cause.is_some_and(hyper::Error::is_parse) && error.connect_info().is_some_and(History::was_reused)
 }
 
 /// Reads a response body, truncated to the size limit of a side effect's answer.
@@ -198,10 +233,10 @@ async fn read_body(
     Ok(answer.into())
 }
 
-/// Like [`in_words`], with the remedy for a TLS error among the causes.
+/// Like [`in_words`], but explains a TLS error among the causes.
 fn with_remedy(error: &dyn std::error::Error) -> String {
     match std::iter::successors(Some(error), |error| error.source()).find_map(tls::remedy) {
-        Some(remedy) => format!("{remedy} ({})", in_words(error)),
+        Some(remedy) => remedy.to_owned(),
         None => in_words(error),
     }
 }
@@ -245,6 +280,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of idle connections pooled per host, and their lifetime.
 const IDLE_CONNECTIONS_MAX: usize = 32;
 const IDLE_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_HEADERS_MAX: usize = 1000;
 /// The upper limit on `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
 

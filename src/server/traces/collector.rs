@@ -1,9 +1,10 @@
 //! Posts batches of spans to the collector, and counts what becomes of them.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flate2::write::GzEncoder;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -15,7 +16,7 @@ use prost::Message as _;
 use tokio::time::{sleep, timeout};
 
 use super::otlp::{self, KeyValue};
-use super::settings::TraceSettings;
+use super::settings::{Compression, TraceSettings};
 use super::span::Span;
 use crate::metrics::{SpanDrop, TraceMetrics};
 use chronon_wire::causes::in_words;
@@ -24,6 +25,7 @@ pub(super) struct Collector {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     endpoint: Uri,
     headers: HeaderMap,
+    compression: Compression,
     timeout: Duration,
     resource: otlp::Resource,
     /// Span ids count up from a random number.
@@ -41,8 +43,11 @@ struct Failure {
 
 impl Collector {
     pub(super) fn new(settings: TraceSettings, metrics: TraceMetrics) -> io::Result<Self> {
-        let TraceSettings { endpoint, mut headers, timeout, resource, tls, .. } = settings;
+        let TraceSettings { endpoint, mut headers, compression, timeout, resource, tls, .. } = settings;
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
+        if compression == Compression::Gzip {
+            headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        }
         headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
         let attributes = resource.iter().map(|(key, value)| KeyValue::text(key, value)).collect();
@@ -50,6 +55,7 @@ impl Collector {
             client: Client::builder(TokioExecutor::new()).build(connector.build()),
             endpoint,
             headers,
+            compression,
             timeout,
             resource: otlp::Resource { attributes },
             // Half of the range keeps the ids from wrapping to 0, which is not a valid one.
@@ -98,7 +104,11 @@ impl Collector {
         let scope = Some(otlp::Scope { name: "chronon".to_owned() });
         let scope_spans = vec![otlp::ScopeSpans { scope, spans: spans.collect() }];
         let resource_spans = vec![otlp::ResourceSpans { resource: Some(self.resource.clone()), scope_spans }];
-        otlp::ExportRequest { resource_spans }.encode_to_vec().into()
+        let message = otlp::ExportRequest { resource_spans }.encode_to_vec();
+        match self.compression {
+            Compression::None => message.into(),
+            Compression::Gzip => gzip(&message).expect("writing to memory cannot fail").into(),
+        }
     }
 
     /// Returns the number of spans that the collector has rejected.
@@ -126,6 +136,12 @@ impl Collector {
         let late = |_| Err(transient(format!("no answer within {:?}", self.timeout)));
         timeout(self.timeout, exchange).await.unwrap_or_else(late)
     }
+}
+
+fn gzip(message: &[u8]) -> io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(message)?;
+    encoder.finish()
 }
 
 const AGENT: &str = concat!("chronon/", env!("CARGO_PKG_VERSION"));

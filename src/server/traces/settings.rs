@@ -19,12 +19,20 @@ use chronon_wire::tls;
 pub struct TraceSettings {
     pub(super) endpoint: Uri,
     pub(super) headers: HeaderMap,
+    pub(super) compression: Compression,
     pub(super) tls: ClientConfig,
     pub(super) timeout: Duration,
     pub(super) resource: BTreeMap<String, String>,
     pub(super) delay: Duration,
     pub(super) queue_max: usize,
     pub(super) batch_max: usize,
+}
+
+/// The encoding of a request's body.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Compression {
+    None,
+    Gzip,
 }
 
 /// The default attributes of the node's resource.
@@ -45,12 +53,10 @@ impl TraceSettings {
     pub fn read(variable: &dyn Fn(&str) -> Option<String>, node: Identity) -> Result<Option<Self>, String> {
         let variables = Variables(variable);
         let Some(endpoint) = variables.endpoint()? else { return Ok(None) };
-        for (suffix, only) in [("PROTOCOL", "http/protobuf"), ("COMPRESSION", "none")] {
-            if let Some((name, value)) = variables.of_exporter(suffix)
-                && !value.eq_ignore_ascii_case(only)
-            {
-                return Err(format!("{name} is {value:?}, and this node supports only {only}"));
-            }
+        if let Some((name, value)) = variables.of_exporter("PROTOCOL")
+            && !value.eq_ignore_ascii_case("http/protobuf")
+        {
+            return Err(format!("{name} is {value:?}, and this node supports only http/protobuf"));
         }
         let mut resource = BTreeMap::from(
             [("name", "chronon".to_owned()), ("instance.id", node.instance), ("version", node.version)]
@@ -66,6 +72,7 @@ impl TraceSettings {
         Ok(Some(Self {
             endpoint,
             headers: variables.headers()?,
+            compression: variables.compression()?,
             tls: variables.tls()?,
             timeout: millis(variables.of_exporter("TIMEOUT"), 10_000)?,
             resource,
@@ -121,6 +128,15 @@ impl Variables<'_> {
         let uri = url.parse().ok().filter(is_usable);
         uri.map(Some)
             .ok_or_else(|| format!("{name} must be a URL without a user, such as http://collector:4318"))
+    }
+
+    fn compression(&self) -> Result<Compression, String> {
+        let Some((name, value)) = self.of_exporter("COMPRESSION") else { return Ok(Compression::None) };
+        match value.to_ascii_lowercase().as_str() {
+            "none" => Ok(Compression::None),
+            "gzip" => Ok(Compression::Gzip),
+            _ => Err(format!("{name} is {value:?}; it takes gzip or none")),
+        }
     }
 
     fn headers(&self) -> Result<HeaderMap, String> {

@@ -55,6 +55,7 @@ impl Span {
         Some(Self(otlp::Span {
             trace_id: u128::from_str_radix(&traced.trace_id, 16).ok()?.to_be_bytes().into(),
             span_id: Vec::new(),
+            trace_state: traced.state.clone(),
             parent_span_id: u64::from_str_radix(&traced.parent_id, 16).ok()?.to_be_bytes().into(),
             name: format!("{operation} {topic}"),
             kind,

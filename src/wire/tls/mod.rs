@@ -54,7 +54,7 @@ pub enum TlsError {
         what: String,
     },
     /// The certificate and key do not match, or cannot be used.
-    #[error("{} with the key {}: {what}", .certificate.display(), .key.display())]
+    #[error("{} with the key {}: {}", .certificate.display(), .key.display(), explained(.what))]
     Unusable {
         /// The certificate.
         certificate: PathBuf,
@@ -110,7 +110,12 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErro
 }
 
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_slice(&bytes(path)?).map_err(|error| match error {
+    let contents = bytes(path)?;
+    PrivateKeyDer::from_pem_slice(&contents).map_err(|error| match error {
+        // The word is in the marker of PKCS #8, and in a header of the older formats.
+        _ if String::from_utf8_lossy(&contents).contains("ENCRYPTED") => {
+            TlsError::Unreadable { path: path.to_owned(), cause: io::Error::other(ENCRYPTED_KEY) }
+        }
         pem::Error::NoItemsFound => TlsError::Empty { path: path.to_owned(), wanted: PRIVATE_KEY },
         error => malformed(path, PRIVATE_KEY, &error),
     })
@@ -144,8 +149,13 @@ fn malformed(path: &Path, wanted: &'static str, error: &dyn std::error::Error) -
 
 /// Explains a TLS error whose own text does not say what to do.
 pub fn remedy(error: &dyn std::error::Error) -> Option<&'static str> {
-    // rustls has no variant for this error: it wraps the verifier's, and prints its name.
-    error.to_string().contains("CaUsedAsEndEntity").then_some(NEEDS_CA_FALSE)
+    // rustls has no variants for most of these errors: it wraps the verifier's, and prints their names.
+    let text = error.to_string();
+    REMEDIES.iter().find(|(sign, _)| text.contains(sign)).map(|(_, remedy)| *remedy)
+}
+
+fn explained(error: &rustls::Error) -> String {
+    remedy(error).map_or_else(|| error.to_string(), str::to_owned)
 }
 
 pub fn provider() -> Arc<CryptoProvider> {
@@ -157,6 +167,28 @@ pub const HTTP_2: &[u8] = b"h2";
 
 pub const NEEDS_CA_FALSE: &str = "the certificate is a CA certificate (CA:TRUE), and a server or client needs one with \
     CA:FALSE; make it with `openssl req -x509 -addext basicConstraints=critical,CA:FALSE ...`";
+
+/// A part of an error's text, and its explanation.
+const REMEDIES: [(&str, &str); 4] = [
+    ("CaUsedAsEndEntity", NEEDS_CA_FALSE),
+    (
+        "UnsupportedCertVersion",
+        "the certificate is not of X.509 version 3; sign it again with an extension, as in \
+         `openssl x509 -req -extfile <(echo subjectAltName=DNS:HOST) ...`",
+    ),
+    (
+        "UnsupportedSignatureAlgorithm",
+        "the certificate's signature has an unsupported algorithm, such as SHA-1, or ECDSA with SHA-512 or \
+         P-521; sign it again with `openssl x509 -sha256 ...`, by an RSA, P-256 or P-384 authority",
+    ),
+    (
+        "failed to parse private key",
+        "the key is damaged or of an unsupported type, such as P-521; use RSA of 2048 to 4096 bits, P-256, \
+         P-384 or Ed25519, as from `openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256`",
+    ),
+];
+
+const ENCRYPTED_KEY: &str = "the key is encrypted; decrypt it with `openssl pkey -in FILE -out plain.key`";
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 

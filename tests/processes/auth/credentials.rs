@@ -1,11 +1,13 @@
 //! JWTs and client certificates as credentials.
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use chronon::client::events::NewEvent;
+use chronon::client::events::{ConnectOptions, Events, NewEvent, Subscribe, Token, TokenSource};
 use chronon::gateway::proto::cronos_db::AckRequest;
 use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -81,6 +83,52 @@ fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
         client.publish(event()).await.unwrap();
         assert!(trust(&keys[1..]).status.success());
         assert!(client.publish(event()).await.unwrap_err().to_string().contains("no longer trusted"));
+    });
+}
+
+#[test]
+fn a_token_function_keeps_streams_and_held_deliveries_alive() {
+    let node = Secured::start("auth-token-function", 1);
+    let key = |number: usize| Ed25519KeyPair::from_seed_unchecked(&[number as u8; 32]).unwrap();
+    // Replacing the key ends a JWT as its expiry does, but at a moment that the test chooses.
+    let trust = |number| {
+        let keys = [json!({ "kty": "OKP", "crv": "Ed25519", "x": encode(key(number).public_key()) })];
+        fs::write(node.folder.path().join("keys.json"), json!({ "keys": keys }).to_string()).unwrap();
+        node.admin("auth jwt --issuer login --audience chronon --keys keys.json");
+    };
+    trust(0);
+    node.create_topics(&["t"]);
+    node.admin("identity set ada --admin --jwt");
+    let fetches = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&fetches);
+    let mut options = ConnectOptions::default();
+    options.token_source = Some(TokenSource::function(move || {
+        let key = key(counter.fetch_add(1, Ordering::Relaxed));
+        let token = jwt(json!({ "alg": "EdDSA" }), json!({}), |text| key.sign(text).as_ref().to_vec());
+        std::future::ready(Token::new(&token))
+    }));
+    block_on(async {
+        let url = format!("http://{}", node.cluster.grpc_address(0));
+        let client = Events::connect_with([url], options, PATIENCE).await.unwrap();
+        let publisher = client.publisher();
+        let mut deliveries = client.subscribe(Subscribe::new("t", "g")).unwrap();
+        let mut held = Vec::new();
+        for (number, payload) in (1..).zip(["a", "b", "c"]) {
+            publisher.publish(NewEvent::new("t", payload)).await.unwrap().published().await.unwrap();
+            let delivered =
+                tokio::time::timeout(PATIENCE, deliveries.next()).await.unwrap().unwrap().unwrap();
+            assert_eq!(delivered.payload(), payload.as_bytes());
+            held.push(delivered);
+            trust(number);
+        }
+        for delivered in held {
+            delivered.extend().await.unwrap();
+            delivered.ack().await.unwrap();
+        }
+        assert_eq!(fetches.load(Ordering::Relaxed), 4);
+
+        trust(200);
+        assert!(client.publish(NewEvent::new("t", "d")).await.unwrap_err().to_string().contains("no key"));
     });
 }
 

@@ -20,8 +20,9 @@ use super::token::shown_once;
 use super::{ask, identity};
 use crate::args::NodesArgs;
 use crate::events::ServerArgs;
-use crate::output::{Answer, rows};
+use crate::output::{Answer, rows, warn};
 use crate::status::survey::Survey;
+use chronon_frontend::grpc::KeySet;
 use chronon_wire::proto::ext;
 
 /// Turn access control on or off, and show its state.
@@ -94,7 +95,7 @@ fn enable(server: &ServerArgs) -> anyhow::Result<Answer> {
     let token = Token::draw()?;
     let request = ext::EnableAccessRequest { secret: token.expose().to_owned() };
     // The new token authenticates a retry whose first attempt has taken effect.
-    let server = ServerArgs { token: Some(token.expose().parse()?), ..server.clone() };
+    let server = ServerArgs { token: Some(token.expose().parse()?), token_file: None, ..server.clone() };
     let created = ask(&server, request, |mut client, request| async move {
         client.enable(request).await.map_err(|status| match status.code() {
             Code::Unauthenticated => Status::failed_precondition(
@@ -136,6 +137,9 @@ fn jwt(args: &JwtArgs) -> anyhow::Result<Answer> {
             path.display()
         );
         request.key_set = request.key_set.trim_start_matches('\u{feff}').to_owned();
+        for reason in KeySet::parse(&request.key_set).map_err(anyhow::Error::msg)?.skipped {
+            warn(format_args!("{reason}, so the JWTs that it signs will be refused"));
+        }
     }
     ask(&args.server, request, |mut client, request| async move { client.set_jwt_issuer(request).await })?;
     let text = args

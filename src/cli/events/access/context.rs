@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::events::contexts::{Contexts, Profile};
 use crate::output::{Answer, table};
-use crate::secret::Secret;
+use crate::secret::{Secret, given_token};
 
 /// Save a cluster's addresses, certificates and token under a name.
 ///
@@ -58,7 +58,7 @@ pub(crate) struct SetArgs {
     #[arg(long, env = "CHRONON_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
     /// The client certificate (PEM), for nodes that require one.
-    #[arg(long, env = "CHRONON_TLS_CERTIFICATE", value_name = "FILE", requires_all = ["tls_ca", "tls_key"])]
+    #[arg(long, env = "CHRONON_TLS_CERTIFICATE", value_name = "FILE", requires = "tls_key")]
     tls_certificate: Option<PathBuf>,
     /// The private key of the client certificate (PEM).
     #[arg(long, env = "CHRONON_TLS_KEY", value_name = "FILE", requires = "tls_certificate")]
@@ -66,6 +66,9 @@ pub(crate) struct SetArgs {
     /// The API token or JWT.
     #[arg(long, env = "CHRONON_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     token: Option<Secret>,
+    /// A file with the token, instead of --token.
+    #[arg(long, env = "CHRONON_TOKEN_FILE", value_name = "FILE")]
+    token_file: Option<PathBuf>,
 }
 
 pub(crate) fn context(verb: &ContextVerb) -> anyhow::Result<Answer> {
@@ -78,9 +81,11 @@ pub(crate) fn context(verb: &ContextVerb) -> anyhow::Result<Answer> {
                 tls_ca: absolute(&args.tls_ca)?,
                 tls_certificate: absolute(&args.tls_certificate)?,
                 tls_key: absolute(&args.tls_key)?,
-                token: args.token.as_ref().map(Secret::token).transpose()?.flatten(),
+                token: given_token(args.token.as_ref(), args.token_file.as_ref())?,
+                token_file: absolute(&args.token_file)?,
             };
-            let with = if profile.token.is_some() { "with" } else { "without" };
+            let with =
+                if profile.token.is_some() || profile.token_file.is_some() { "with" } else { "without" };
             contexts.profiles.insert(args.name.clone(), profile);
             (format!("saved context {}, {with} a token", args.name), Some(&args.name))
         }
@@ -108,9 +113,10 @@ pub(crate) fn context(verb: &ContextVerb) -> anyhow::Result<Answer> {
 fn list(Contexts { current, profiles }: &Contexts) -> Answer {
     let word = |is_so: bool| if is_so { "yes" } else { "no" }.to_owned();
     let (mut rows, mut json) = (Vec::new(), Vec::new());
-    for (name, Profile { server, tls_ca, token, .. }) in profiles {
-        let (is_current, has_tls, has_token) =
-            (current.as_ref() == Some(name), tls_ca.is_some(), token.is_some());
+    for (name, profile @ Profile { server, token, token_file, .. }) in profiles {
+        let is_current = current.as_ref() == Some(name);
+        let has_tls = profile.has_tls_files() || server.iter().any(|address| address.starts_with("https://"));
+        let has_token = token.is_some() || token_file.is_some();
         rows.push([name.clone(), word(is_current), server.join(","), word(has_tls), word(has_token)]);
         json.push(json!({ "name": name, "current": is_current, "server": server, "tls": has_tls, "has_token": has_token }));
     }

@@ -65,7 +65,7 @@ pub(super) struct RightsArgs {
     /// Limit --consume, --read and --manage to these consumer groups.
     #[arg(long, value_name = "GROUPS", help_heading = RIGHTS)]
     groups: Vec<String>,
-    /// Also authenticate it by a client certificate with its name as the common name.
+    /// Also authenticate it by a client certificate with its name in the `chronon:` URI or the common name.
     #[arg(long, help_heading = RIGHTS)]
     certificate: bool,
     /// Also authenticate it by a JWT with its name as the subject; see `chronon auth jwt`.

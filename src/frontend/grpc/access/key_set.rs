@@ -7,25 +7,53 @@ use serde_json::Value;
 
 use super::jwt;
 
-/// Returns the signature keys of a set. Keys for encryption are left out, and any other key that
-/// cannot be used is an error.
+/// The signature keys of a set.
+#[derive(Debug, Default)]
+pub struct KeySet {
+    usable: Vec<JwtKey>,
+    /// The reason for each key that cannot be used. RFC 7517, 5 has a reader skip those.
+    pub skipped: Vec<String>,
+}
+
+/// Returns the usable signature keys of a set, and logs the others.
 pub(crate) fn read_key_set(text: &str) -> Result<Vec<JwtKey>, String> {
-    if text.len() > KEY_SET_BYTES_MAX {
-        return Err(format!("the key set has {} bytes, and may have {KEY_SET_BYTES_MAX}", text.len()));
+    let KeySet { usable, skipped } = KeySet::parse(text)?;
+    if let Some(first) = skipped.first() {
+        tracing::warn!(count = skipped.len(), first, "some keys for JWTs are skipped");
     }
-    let set: Value =
-        serde_json::from_str(text).map_err(|error| format!("the key set is not JSON: {error}"))?;
-    let keys = set["keys"].as_array().ok_or("the key set has no array `keys`")?;
-    let signing = (1..).zip(keys).filter(|(_, key)| key["use"] != "enc");
-    signing
-        .map(|(number, key)| read_key(key).map_err(|why| format!("key {number} of the key set {why}")))
-        .collect()
+    Ok(usable)
+}
+
+impl KeySet {
+    /// Parses a set.
+    ///
+    /// # Errors
+    /// The set is malformed, has a private key, or has only unusable keys.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        if text.len() > KEY_SET_BYTES_MAX {
+            return Err(format!("the key set has {} bytes, and may have {KEY_SET_BYTES_MAX}", text.len()));
+        }
+        let json: Value =
+            serde_json::from_str(text).map_err(|error| format!("the key set is not JSON: {error}"))?;
+        let keys = json["keys"].as_array().ok_or("the key set has no array `keys`")?;
+        let mut set = Self::default();
+        for (number, key) in (1..).zip(keys).filter(|(_, key)| key["use"] != "enc") {
+            if key.get("d").is_some() {
+                return Err(format!("key {number} of the key set is a private key; give only public keys"));
+            }
+            match read_key(key) {
+                Ok(key) => set.usable.push(key),
+                Err(why) => set.skipped.push(format!("key {number} of the key set {why}")),
+            }
+        }
+        match set.skipped.first() {
+            Some(first) if set.usable.is_empty() => Err(format!("no key can be used: {first}")),
+            _ => Ok(set),
+        }
+    }
 }
 
 fn read_key(key: &Value) -> Result<JwtKey, String> {
-    if key.get("d").is_some() {
-        return Err("is a private key; give only public keys".to_owned());
-    }
     let bytes = |name: &str| {
         let decoded = key[name].as_str().and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
         decoded.ok_or_else(|| format!("has no `{name}` in base64url"))
@@ -43,8 +71,12 @@ fn read_key(key: &Value) -> Result<JwtKey, String> {
     if key.get("alg").is_some_and(|name| *name != jwt::name(&algorithm)) {
         return Err(UNSUPPORTED.to_owned());
     }
+    // The catalog would refuse the whole set.
+    if matches!(&algorithm, JwtAlgorithm::Rs256 { n, .. } if !(256..=1024).contains(&n.len())) {
+        return Err("does not have 2048 to 8192 bits".to_owned());
+    }
     Ok(JwtKey { id: key["kid"].as_str().unwrap_or_default().to_owned(), algorithm })
 }
 
-const UNSUPPORTED: &str = "is not for RS256, ES256 or EdDSA with Ed25519; remove it";
+const UNSUPPORTED: &str = "is not for RS256, ES256 or EdDSA with Ed25519";
 const KEY_SET_BYTES_MAX: usize = 64 << 10;

@@ -1,6 +1,7 @@
 //! Turns the `authorization` header or the client certificate of a request into a credential, and has
 //! the broker check it before the request's body is read. The broker decides everything.
 
+mod certificate;
 mod jwt;
 mod key_set;
 pub(crate) mod scram;
@@ -10,8 +11,11 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use axum::http::HeaderValue;
 use chronon_core::types::Hash;
 
+pub use certificate::CertificateNames;
 use chronon_broker::api::{Authorize, Credential, GetJwtIssuer, Refused};
 use chronon_server::broker::{BrokerHandle, Connection};
+use chronon_wire::limits::TOKEN_BYTES_MAX;
+pub use key_set::KeySet;
 pub(crate) use key_set::read_key_set;
 
 tokio::task_local! {
@@ -22,8 +26,7 @@ tokio::task_local! {
 /// The client at the other end of a connection. All requests of the connection share it.
 #[derive(Debug)]
 pub(crate) struct Peer {
-    /// The common name of its certificate.
-    certificate_name: Option<Arc<String>>,
+    certificate: CertificateNames,
     connection: OnceLock<Connection>,
     /// The hash and the claims of its last valid JWT.
     last_jwt: Mutex<Option<(Hash, Credential)>>,
@@ -32,9 +35,11 @@ pub(crate) struct Peer {
 impl Peer {
     /// Creates a peer. The TLS handshake must have verified its DER `certificate`.
     pub(crate) fn new(certificate: Option<&[u8]>) -> Self {
-        let certificate_name =
-            certificate.and_then(|der| chronon_wire::tls::describe(&der.into())?.common_name).map(Arc::new);
-        Self { certificate_name, connection: OnceLock::new(), last_jwt: Mutex::default() }
+        Self {
+            certificate: CertificateNames::of(certificate),
+            connection: OnceLock::new(),
+            last_jwt: Mutex::default(),
+        }
     }
 
     /// Returns the credential of a request to `path`, unless the broker refuses it. A header takes
@@ -47,9 +52,9 @@ impl Peer {
     ) -> Result<Credential, Refused> {
         let is_checked = !broker.is_unrestricted();
         let credential = match authorization.map(bearer) {
-            None => self.of_certificate(),
+            None => self.certificate.credential(),
             Some(None) => {
-                rejected("the authorization header must be `Bearer`, a space, and a token of at most 8 KiB")
+                rejected("the authorization header must be `Bearer`, a space, and a token of at most 32 KiB")
             }
             Some(Some(token)) => self.of_token(broker, token, is_checked).await?,
         };
@@ -59,13 +64,9 @@ impl Peer {
                 connection: self.connection.get_or_init(|| broker.connection()).id(),
                 shows_cluster: SHOWING_CLUSTER.contains(&path),
             };
-            broker.begin(credential.clone(), None, authorize).reply().await?;
+            return self.certificate.authorize(broker, credential, authorize).await;
         }
         Ok(credential)
-    }
-
-    pub(crate) fn of_certificate(&self) -> Credential {
-        self.certificate_name.clone().map_or(Credential::None, Credential::Certificate)
     }
 
     /// Returns the credential of an API token or a JWT.
@@ -124,6 +125,5 @@ const SHOWING_CLUSTER: [&str; 4] = [
     "/cronos_db.ext.v1.ClusterService/Status",
     "/cronos_db.ext.v1.ConsensusService/Describe",
 ];
-const TOKEN_BYTES_MAX: usize = 8 << 10;
 /// Longer than the path of any method.
 const METHOD_CHARS_MAX: usize = 128;

@@ -1,6 +1,6 @@
 //! `EffectService`: manages webhook endpoints, and serves pull workers (see `pull.rs`).
 
-use chronon_core::catalog::{Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
+use chronon_core::catalog::Endpoint;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, given_span, span_ms};
@@ -118,17 +118,12 @@ pub(super) fn read(
     SetEndpointRequest { endpoint, secrets }: SetEndpointRequest,
 ) -> Result<SetEndpoint, Refused> {
     let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
-    let has_scheme = [TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|scheme| wanted.target.starts_with(scheme));
-    if !Allowed::is_target(&wanted.target) && !has_scheme {
-        return Err(Refused::Invalid(format!(
-            "target {:?} is neither topic:NAME nor an http or https URL with a path, as in https://hooks.example.com/in",
-            wanted.target
-        )));
-    }
+    let target = Allowed::endpoint_target(&wanted.target)
+        .map_err(|why| Refused::Invalid(format!("invalid target: {why}")))?;
     Ok(SetEndpoint {
         topic: wanted.topic,
         name: wanted.name,
-        target: wanted.target,
+        target,
         concurrency: Some(wanted.concurrency).filter(|count| *count > 0),
         timeout: given_span(wanted.timeout_ms),
         is_ordered: wanted.ordered,

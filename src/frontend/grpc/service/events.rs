@@ -12,6 +12,7 @@ use super::convert::{self, Wanted};
 use super::transactions::metadata::transaction_id;
 use super::{Answers, Api, results, status, wrong_item};
 use crate::grpc::timestamps::now_ms;
+use crate::grpc::trace_headers::TraceHeaders;
 use chronon_broker::api::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
 use chronon_server::broker::Items;
 use chronon_server::net::idle::IDLE_TIMEOUT;
@@ -42,12 +43,13 @@ impl Api {
         &self,
         events: Vec<pb::Event>,
         allow_duplicate: bool,
+        trace: &TraceHeaders,
     ) -> Result<Vec<pb::PublishResponse>, Refused> {
         let (now_ms, count) = (now_ms(), events.len());
         let (mut valid, mut invalid) = (Vec::with_capacity(count), Vec::new());
         for (index, event) in events.into_iter().enumerate() {
             match convert::published(Some(event), allow_duplicate, now_ms).and_then(with_payload) {
-                Ok(event) => valid.push(event),
+                Ok(event) => valid.push(trace.added(event)),
                 Err(why) => invalid.push((index, why.to_string())),
             }
         }
@@ -74,8 +76,10 @@ impl EventService for Api {
         request: Request<pb::PublishRequest>,
     ) -> Result<Response<pb::PublishResponse>, Status> {
         let transaction = transaction_id(request.metadata())?;
+        let trace = TraceHeaders::of(request.metadata().as_ref());
         let pb::PublishRequest { event, allow_duplicate } = request.into_inner();
         let event = convert::published(event, allow_duplicate, now_ms()).and_then(with_payload);
+        let event = event.map(|event| trace.added(event));
         let asked_at = Instant::now();
         let answer = match transaction {
             Some(id) => self.stage_events(id, vec![event]).await?.pop().ok_or_else(wrong_item)?,
@@ -90,14 +94,16 @@ impl EventService for Api {
         request: Request<pb::PublishBatchRequest>,
     ) -> Result<Response<pb::PublishBatchResponse>, Status> {
         let transaction = transaction_id(request.metadata())?;
+        let trace = TraceHeaders::of(request.metadata().as_ref());
         let pb::PublishBatchRequest { events, allow_duplicate } = request.into_inner();
         let asked_at = Instant::now();
         let results = if let Some(id) = transaction {
             let decode =
                 |event| convert::published(Some(event), allow_duplicate, now_ms()).and_then(with_payload);
-            self.stage_events(id, events.into_iter().map(decode).collect()).await?
+            let events = events.into_iter().map(|event| decode(event).map(|event| trace.added(event)));
+            self.stage_events(id, events.collect()).await?
         } else {
-            self.publish_batch_of(events, allow_duplicate).await.map_err(|error| status(&error))?
+            self.publish_batch_of(events, allow_duplicate, &trace).await.map_err(|error| status(&error))?
         };
         let count = |status: pb::PublishStatus| {
             let count = results.iter().filter(|result| result.status() == status).count();

@@ -8,6 +8,7 @@ use tonic::{Request, Response, Status};
 use super::events::status_word;
 use super::{Api, convert, fates, status};
 use crate::grpc::timestamps::now_ms;
+use crate::grpc::trace_headers::TraceHeaders;
 use chronon_broker::api::{DescribeEvents, Refused, ReplaceEvent};
 use chronon_wire::proto::ext::event_id_service_server::EventIdService;
 use chronon_wire::proto::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};
@@ -26,9 +27,10 @@ impl EventIdService for Api {
 
     async fn replace(&self, request: Request<ReplaceRequest>) -> Result<Response<ReplaceResponse>, Status> {
         let asked_at = Instant::now();
+        let trace = TraceHeaders::of(request.metadata().as_ref());
         let replaced = async {
             let ReplaceRequest { event, rearm } = request.into_inner();
-            let (topic, event) = convert::published(event, true, now_ms())?;
+            let (topic, event) = trace.added(convert::published(event, true, now_ms())?);
             self.call(ReplaceEvent { topic, event, rearms: rearm }).await
         };
         let (result, replaced) = match replaced.await {

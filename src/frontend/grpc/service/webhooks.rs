@@ -23,7 +23,9 @@ impl WebhookService for Api {
         request: Request<ext::ScheduleWebhookRequest>,
     ) -> Result<Response<ext::ScheduledWebhook>, Status> {
         let call = read(request.into_inner()).map_err(|error| status(&error))?;
-        let ScheduledWebhook { topic, id, outcome } = self.ask(call).await?;
+        let explain = self.0.webhook_refusal(&call.url);
+        let ScheduledWebhook { topic, id, outcome } =
+            self.call(call).await.map_err(|error| status(&explain(error)))?;
         let (outcome, replaced) = match outcome {
             WebhookOutcome::Once(Replaced { receipt, count }) => {
                 if let Published::Refused(why) = &receipt.published {

@@ -113,6 +113,7 @@ impl Transport {
                 .max_concurrent_streams(CALLS_MAX)
                 // Refusing a call early resets its stream, which must not cost the connection.
                 .max_local_error_reset_streams(None)
+                .max_header_list_size(HEADERS_BYTES_MAX)
                 .max_frame_size(FRAME_BYTES_MAX)
                 .keep_alive_interval(KEEP_ALIVE_EVERY)
                 .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
@@ -182,6 +183,8 @@ const CALLS_MAX: u32 = 4096;
 /// HTTP/2's default is 16 KiB. Each frame costs the client a system call, and a batch should be
 /// one.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
+/// Room for the longest token beside other metadata.
+const HEADERS_BYTES_MAX: u32 = chronon_wire::limits::TOKEN_BYTES_MAX as u32 + (16 << 10);
 /// A silent peer is pinged after this time.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(20);
 /// A peer that does not answer the ping within this time is disconnected.

@@ -5,10 +5,13 @@ use std::time::SystemTime;
 
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
+use chronon_core::types::Hash;
 use tokio::sync::watch;
 
+use super::decode::json;
 use super::problem::Problem;
 use crate::grpc::Gateway;
+use crate::grpc::trace_headers::TraceHeaders;
 use chronon_broker::api::{Call, Credential, Refused};
 use chronon_server::broker::{Caller, Held, Items, Pending};
 
@@ -25,6 +28,9 @@ struct Request {
     caller: Caller,
     parameters: Parameters,
     last_event_id: Option<HeaderValue>,
+    idempotency_key: Option<String>,
+    trace: TraceHeaders,
+    has_body: bool,
     _open: watch::Receiver<()>,
 }
 
@@ -41,12 +47,23 @@ impl Context {
         (credential, caller): (Credential, Caller),
         parameters: Parameters,
         headers: &HeaderMap,
+        body: &[u8],
         open: watch::Receiver<()>,
     ) -> Self {
         // A copy, because a clone would keep the connection's read buffer.
         let last_event_id =
             headers.get("last-event-id").and_then(|id| HeaderValue::from_bytes(id.as_bytes()).ok());
-        Self(Arc::new(Request { gateway, credential, caller, parameters, last_event_id, _open: open }))
+        Self(Arc::new(Request {
+            gateway,
+            credential,
+            caller,
+            parameters,
+            last_event_id,
+            idempotency_key: idempotency_key(headers),
+            trace: TraceHeaders::of(headers),
+            has_body: !json::is_blank(body),
+            _open: open,
+        }))
     }
 
     pub(super) fn gateway(&self) -> &Gateway {
@@ -69,6 +86,19 @@ impl Context {
 
     pub(super) fn last_event_id(&self) -> Option<&HeaderValue> {
         self.0.last_event_id.as_ref()
+    }
+
+    /// Returns the event id that the header `Idempotency-Key` stands for.
+    pub(super) fn idempotency_key(&self) -> Option<String> {
+        self.0.idempotency_key.clone()
+    }
+
+    pub(super) fn trace(&self) -> &TraceHeaders {
+        &self.0.trace
+    }
+
+    pub(super) fn has_body(&self) -> bool {
+        self.0.has_body
     }
 
     /// Returns the cluster's time as this node knows it.
@@ -111,3 +141,17 @@ impl AsRef<[u8]> for Charged {
         &self.bytes
     }
 }
+
+/// Reads the key, which may be in quotes. A key that cannot be an id is replaced with its hash.
+fn idempotency_key(headers: &HeaderMap) -> Option<String> {
+    let value = headers.get("idempotency-key")?.as_bytes();
+    let key = value.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(value);
+    match str::from_utf8(key) {
+        Ok("") => None,
+        Ok(text) if text.len() <= VERBATIM_KEY_BYTES_MAX => Some(text.to_owned()),
+        _ => Some(Hash::of(key).as_bytes().iter().map(|byte| format!("{byte:02x}")).collect()),
+    }
+}
+
+/// Leaves room in an id for the event's index in a batch.
+const VERBATIM_KEY_BYTES_MAX: usize = 120;

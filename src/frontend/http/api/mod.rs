@@ -130,7 +130,7 @@ impl Api {
         if broker.is_unrestricted() {
             options.check_without_credential(client, head)?;
         }
-        origin::check_site(&head.headers)?;
+        origin::check_site(&head.headers, &options.hosts)?;
         let (route, parameters) = route::find(&self.routes, &head.method, path)?;
         metadata::check_use(path, &head.headers)?;
         let rejection = broker.state().rejection(route.class);
@@ -151,10 +151,11 @@ impl Api {
             options.check_without_credential(client, head)?;
         }
         let caller = Caller::new(Arc::clone(&client.hangup));
-        let cx = Context::new(Arc::clone(gateway), (credential, caller), parameters, &head.headers, open);
         // The decoded request lives until the handler answers, and so does its charge.
         let charge = gateway.requests.open();
         let body = body::read(&head.headers, body, route, &charge).await?;
+        let cx =
+            Context::new(Arc::clone(gateway), (credential, caller), parameters, &head.headers, &body, open);
         let answer = route.start(cx, head.uri.query().unwrap_or_default(), body)?;
         if route.is_job {
             answer.await
@@ -164,8 +165,8 @@ impl Api {
     }
 
     fn document(&self, method: &Method) -> Result<Response, Problem> {
-        if method != Method::GET {
-            return Err(route::wrong_method(method, &["GET"]));
+        if method != Method::GET && method != Method::HEAD {
+            return Err(route::wrong_method(method, &["GET", "HEAD"]));
         }
         let document = self.document.get_or_init(|| openapi::document(&self.routes).to_string().into());
         Ok(reply::response(StatusCode::OK, reply::JSON, document.clone().into()))

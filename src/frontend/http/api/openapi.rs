@@ -20,6 +20,8 @@ pub(super) fn document(routes: &[Route]) -> Value {
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Chronon", "version": env!("CARGO_PKG_VERSION"), "description": DESCRIPTION },
+        // Relative to this document, so that it holds under any prefix of a proxy.
+        "servers": [{ "url": "." }],
         "paths": paths,
         "security": [{ "bearer": [] }, {}],
         "components": {

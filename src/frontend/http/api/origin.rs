@@ -10,19 +10,20 @@ use axum::http::{HeaderMap, header};
 use super::problem::{Code, Problem};
 
 /// Refuses a request that a page of another origin has made.
-pub(super) fn check_site(headers: &HeaderMap) -> Result<(), Problem> {
+pub(super) fn check_site(headers: &HeaderMap, allowed: &[String]) -> Result<(), Problem> {
     let is_own = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
         // This also holds behind a proxy that rewrites `Host`.
         (Some(site), _) if site == "same-origin" => true,
         (Some(site), _) if site != "none" => false,
         (_, Some(origin)) => {
             let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-            authority.zip(host(headers)).is_some_and(|((_, origin), host)| origin.eq_ignore_ascii_case(host))
+            let mut hosts = host(headers).into_iter().chain(forwarded_host(headers, allowed));
+            authority.is_some_and(|(_, origin)| hosts.any(|host| origin.eq_ignore_ascii_case(host)))
         }
         (_, None) => true,
     };
     let why = "a page of another web site may not call this API; call it from a server, or from a page on this \
-        node's own address";
+        node's own address. A proxy must forward `Host`, as with nginx's `proxy_set_header Host $http_host`";
     if is_own { Ok(()) } else { Err(Problem::new(Code::CrossSite, why)) }
 }
 
@@ -42,6 +43,13 @@ pub(super) fn check_host(headers: &HeaderMap, allowed: &[String]) -> Result<(), 
 
 fn host(headers: &HeaderMap) -> Option<&str> {
     headers.get(header::HOST)?.to_str().ok()
+}
+
+/// Returns the address under which the browser has reached a proxy. Another origin cannot send this
+/// header, because the node allows no preflight. A site that points its name at the proxy can.
+fn forwarded_host<'a>(headers: &'a HeaderMap, allowed: &[String]) -> Option<&'a str> {
+    let first = headers.get("x-forwarded-host")?.to_str().ok()?.split(',').next()?.trim();
+    is_safe(first, allowed).then_some(first)
 }
 
 fn is_safe(authority: &str, allowed: &[String]) -> bool {
@@ -80,7 +88,7 @@ mod tests {
             {
                 value.into_iter().for_each(|value| drop(headers.insert(name, value.parse().unwrap())));
             }
-            check_site(&headers).is_ok()
+            check_site(&headers, &[]).is_ok()
         };
         assert!(is_accepted(None, None) && is_accepted(Some("none"), None));
         assert!(is_accepted(None, Some("http://localhost:8080")));

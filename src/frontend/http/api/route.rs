@@ -152,14 +152,23 @@ pub(super) fn find<'a>(
     method: &Method,
     requested: &str,
 ) -> Result<(&'a Route, Parameters), Problem> {
+    let escaped;
+    let requested = if routes.iter().any(|route| path::matches(route.method_and_path().1, requested)) {
+        requested
+    } else {
+        escaped = path::escape_event_id(requested).ok_or_else(|| unknown(requested))?;
+        &escaped
+    };
     let mut allowed = Vec::new();
     for route in routes {
         let (own, template) = route.method_and_path();
         if path::matches(template, requested) {
-            if own == method {
+            // The server leaves the body out of its answer to HEAD.
+            let methods: &[&str] = if own == "GET" { &["GET", "HEAD"] } else { &[own] };
+            if methods.contains(&method.as_str()) {
                 return Ok((route, path::parameters(template, requested)?));
             }
-            allowed.push(own);
+            allowed.extend_from_slice(methods);
         }
     }
     Err(if allowed.is_empty() { unknown(requested) } else { wrong_method(method, &allowed) })
@@ -167,7 +176,8 @@ pub(super) fn find<'a>(
 
 pub(super) fn unknown(path: &str) -> Problem {
     let why = format!(
-        "no such route: {path:.256}; /openapi.json lists the routes. Write a `/` in a name or id as %2F"
+        "no such route: {path:.256}; /openapi.json lists the routes. Write a `/` in a name or id as %2F, \
+         which a proxy must pass on unchanged"
     );
     Problem::new(Code::NoRoute, why)
 }

@@ -100,11 +100,8 @@ impl<T: ToSchema + 'static> Reply for Events<T> {
             "Server-sent events: `ready`, then unnamed ones whose data is a `{}`, then `end` or `problem`.",
             T::name()
         );
-        let (name, text) =
-            (json!({ "enum": ["ready", "message", "end", "problem"] }), json!({ "type": "string" }));
-        let fields = json!({ "event": name, "id": text, "data": text });
-        let event = json!({ "type": "object", "properties": fields, "required": ["data"] });
-        let content = json!({ "schema": event, "x-data": schemas.refer::<T>() });
+        // The schema is that of the whole body. Generated clients would parse an object as JSON.
+        let content = json!({ "schema": { "type": "string" }, "x-data": schemas.refer::<T>() });
         json!({ "200": { "description": description, "content": { MEDIA_TYPE: content } } })
     }
 }

@@ -13,7 +13,7 @@ use chronon_core::types::NodeId;
 use chronon_text::format_time_seconds;
 use chronon_wire::tls::{self, Identity, TlsError};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, ServerConfig};
 
@@ -245,6 +245,7 @@ impl Loaded {
 }
 
 fn check_holder(certificate: &CertificateDer<'_>, node: NodeId) -> Result<(), String> {
+    ParsedCertificate::try_from(certificate).map_err(|error| tls::explain(&error))?;
     let (found, own) = (tls::identity(certificate), Identity::Node(node));
     if found.as_ref() == Some(&own) {
         return Ok(());

@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status};
 use super::parts::{self, decode_all};
 use crate::grpc::service::{Api, convert, status};
 use crate::grpc::timestamps::now_ms;
+use crate::grpc::trace_headers::TraceHeaders;
 use chronon_broker::api::{ListPrepared, Refused, Staged, Transact, error_text};
 use chronon_wire::proto::ext::transact_service_server::TransactService;
 use chronon_wire::proto::ext::{
@@ -22,7 +23,10 @@ impl TransactService for Api {
         request: Request<TransactRequest>,
     ) -> Result<Response<TransactResponse>, Status> {
         let started = Instant::now();
-        let staged = self.ask(decode(request.into_inner()).map_err(|error| status(&error))?).await?;
+        let trace = TraceHeaders::of(request.metadata().as_ref());
+        let mut work = decode(request.into_inner()).map_err(|error| status(&error))?;
+        trace.add_to_transaction(&mut work);
+        let staged = self.ask(work).await?;
         parts::count(&self.0.metrics, &staged, started);
         check_committed(&staged)?;
         Ok(Response::new(TransactResponse {

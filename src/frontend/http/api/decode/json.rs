@@ -36,9 +36,18 @@ pub(crate) fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(json).map_err(|error| problem(json, &error))
 }
 
+/// Returns true if a body has nothing but white space.
+pub(crate) fn is_blank(json: &[u8]) -> bool {
+    without_mark(json).trim_ascii_start().is_empty()
+}
+
+/// Removes the byte-order mark that PowerShell and Notepad write.
+fn without_mark(json: &[u8]) -> &[u8] {
+    json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json)
+}
+
 fn object(json: &[u8]) -> Result<&[u8], Problem> {
-    // PowerShell and Notepad write a byte-order mark.
-    let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+    let json = without_mark(json);
     match json.trim_ascii_start().first() {
         None => Ok(b"{}"),
         Some(b'{') => Ok(json),

@@ -30,6 +30,15 @@ pub(crate) fn parameters<'a>(template: &'a str, path: &str) -> Result<Vec<(&'a s
     named.map(parameter).collect()
 }
 
+/// Encodes the slashes of an event's id again, after a proxy has decoded them. Returns `None` for the
+/// path of anything else.
+pub(crate) fn escape_event_id(path: &str) -> Option<String> {
+    let (topic, rest) = path.strip_prefix("/v1/topics/")?.split_once('/')?;
+    let rest = rest.strip_prefix("events/").filter(|rest| !rest.split('/').any(str::is_empty))?;
+    let (id, action) = rest.split_at(rest.strip_suffix("/watch").unwrap_or(rest).len());
+    Some(format!("/v1/topics/{topic}/events/{}{action}", id.replace('/', "%2F")))
+}
+
 /// Decodes percent-encoded UTF-8.
 pub(super) fn unescape(text: &str) -> Result<String, &'static str> {
     let is_escape =

@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, NewEvent};
 use chronon_core::types::Blob;
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use utoipa::ToSchema;
@@ -47,9 +48,13 @@ pub(crate) struct Shown {
     pub payload_base64: Option<String>,
 }
 
-/// Makes ids that differ from all others, with one draw for a whole batch.
+/// Makes the ids that a request leaves out. Random ones take one draw for a whole batch.
 #[derive(Default)]
-pub(crate) struct Ids(Option<u128>);
+pub(crate) struct Ids {
+    idempotency_key: Option<String>,
+    next_index: usize,
+    last_random: Option<u128>,
+}
 
 impl Content {
     /// Returns an event that is due at once.
@@ -108,13 +113,25 @@ impl Shown {
 }
 
 impl Ids {
+    /// With a key, the id of an event in a list is `KEY:INDEX`.
+    pub(crate) fn of_list(idempotency_key: Option<String>) -> Self {
+        Self { idempotency_key, ..Self::default() }
+    }
+
     /// Returns the given id, or a new one.
     pub(crate) fn or_new(&mut self, given: Option<String>) -> Result<String, Problem> {
+        let index = self.next_index;
+        self.next_index += 1;
         if let Some(id) = given {
             return Ok(id);
         }
-        let id = self.0.map_or_else(|| random().map(u128::from_be_bytes), |last| Ok(last.wrapping_add(1)))?;
-        Ok(format!("{:032x}", self.0.insert(id)))
+        if let Some(key) = &self.idempotency_key {
+            return Ok(format!("{key}:{index}"));
+        }
+        let id = self
+            .last_random
+            .map_or_else(|| random().map(u128::from_be_bytes), |last| Ok(last.wrapping_add(1)))?;
+        Ok(format!("{:032x}", self.last_random.insert(id)))
     }
 }
 
@@ -130,6 +147,16 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], Problem> {
 /// Deserializes a field in which `null` is a value.
 pub(crate) fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Raw>, D::Error> {
     Raw::deserialize(deserializer).map(Some)
+}
+
+/// Deserializes an id or a key. A number stands for its text as written, so nothing is rounded.
+pub(crate) fn text_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let value = Raw::deserialize(deserializer)?;
+    if value.get().starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
+        return Ok(Some(value.get().to_owned()));
+    }
+    serde_json::from_str(value.get())
+        .map_err(|_| D::Error::custom("it must be a string of Unicode or a number"))
 }
 
 /// Decodes `field` or its `_base64` twin. The flag is true for a JSON value other than a string.

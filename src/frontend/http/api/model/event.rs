@@ -86,6 +86,9 @@ pub(crate) struct Receipt {
     pub replaced: u32,
     /// True for a duplicate of a cancelled event, which will not be delivered.
     pub cancelled: bool,
+    /// A sign that the request was not what its sender meant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<&'static str>,
 }
 
 /// `accepted`: a new event. `duplicate`: the id is known. `recurring`: a schedule was set.
@@ -163,12 +166,32 @@ impl Receipt {
             Published::Refused(refusal) => return Err(refused(&refusal)),
         };
         let (partition, offset) = (Some(receipt.partition_id), Some(Uint64(offset)));
-        Ok(Self { topic, id, status, due, partition, offset, replaced: 0, cancelled: receipt.was_cancelled })
+        Ok(Self {
+            topic,
+            id,
+            status,
+            due,
+            partition,
+            offset,
+            replaced: 0,
+            cancelled: receipt.was_cancelled,
+            warning: None,
+        })
     }
 
     pub(crate) fn of_schedule(Schedule { topic, name, next_ms, .. }: Schedule) -> Self {
         let (status, due) = (Acceptance::Recurring, next_ms.first().copied().map(DateTime));
-        Self { topic, id: name, status, due, partition: None, offset: None, replaced: 0, cancelled: false }
+        Self {
+            topic,
+            id: name,
+            status,
+            due,
+            partition: None,
+            offset: None,
+            replaced: 0,
+            cancelled: false,
+            warning: None,
+        }
     }
 
     pub(crate) fn stored(self) -> Stored<Self> {

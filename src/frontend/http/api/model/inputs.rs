@@ -9,7 +9,7 @@ use chronon_core::events::NewEvent;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::content::{Content, Meta, Raw, present};
+use super::content::{Content, Meta, Raw, present, text_or_number};
 use super::recurrence::{CatchUp, Recurrence};
 use super::times::{Calendar, Span, Time, Timing};
 use crate::http::api::problem::Problem;
@@ -40,6 +40,7 @@ macro_rules! input {
                 /// A binary payload, instead of `payload`.
                 payload_base64: Option<String>,
                 /// The ordering key. Ordered groups get the events of one key one at a time.
+                #[serde(default, deserialize_with = "text_or_number")]
                 key: Option<String>,
                 /// Pairs for consumers and filters.
                 #[schema(value_type = Option<BTreeMap<String, String>>)]
@@ -118,6 +119,7 @@ input! {
     /// An event, or with `cron` or `every`, a recurring schedule.
     PublishInput {
         /// The id of the event, or the name of the schedule. The default is random, which makes a retry unsafe.
+        #[serde(default, deserialize_with = "text_or_number")]
         pub id: Option<String>,
     } content timing recurrence
 }
@@ -126,6 +128,7 @@ input! {
     /// An event of a batch.
     EventInput {
         /// The id. The default is random, which makes a retry unsafe.
+        #[serde(default, deserialize_with = "text_or_number")]
         pub id: Option<String>,
     } content timing
 }
@@ -135,6 +138,7 @@ input! {
     TransactionEventInput {
         pub topic: String,
         /// The id. The default is random, which makes the retry of a transaction without `acks` unsafe.
+        #[serde(default, deserialize_with = "text_or_number")]
         pub id: Option<String>,
     } content timing
 }
@@ -158,6 +162,7 @@ input! {
         /// The target. The node's key `webhooks` must list a prefix of it.
         pub url: String,
         /// The id. The default is random, which makes a retry unsafe.
+        #[serde(default, deserialize_with = "text_or_number")]
         pub id: Option<String>,
         /// A string, which is sent as its text, or any other JSON value. The default is empty.
         #[serde(default, deserialize_with = "present")]

@@ -95,7 +95,7 @@ struct IdentityInput {
     quota: Quota,
     /// True to accept a JWT whose subject is the identity's name.
     accepts_jwt: bool,
-    /// True to accept a client certificate whose common name is the identity's name.
+    /// True to accept a client certificate whose holder has the identity's name.
     accepts_certificate: bool,
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::catalog::{self, ORIGIN_SCHEME, TOPIC_SCHEME};
+use chronon_core::catalog;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -55,7 +55,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct EndpointInput {
-    /// A URL with a path, or `topic:NAME`.
+    /// A URL, or `topic:NAME`.
     #[schema(example = "topic:audit")]
     target: String,
     /// Custom headers, which replace all earlier ones.
@@ -143,13 +143,7 @@ async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Endpoint>, Prob
 }
 
 async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpoint>, Problem> {
-    if !Allowed::is_target(&input.target)
-        && ![TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|of| input.target.starts_with(of))
-    {
-        let why =
-            "it must be topic:NAME, or an http or https URL with a path, as in https://hooks.example.com/in";
-        return Err(Problem::invalid("target", why));
-    }
+    let target = Allowed::endpoint_target(&input.target).map_err(|why| Problem::invalid("target", why))?;
     if input.secrets.as_ref().is_some_and(Vec::is_empty) {
         return Err(Problem::invalid(
             "secrets",
@@ -159,7 +153,7 @@ async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpo
     let call = SetEndpoint {
         topic: cx.topic(),
         name: cx.path("name"),
-        target: input.target,
+        target,
         concurrency: input.concurrency,
         timeout: short("timeout", input.timeout)?,
         is_ordered: input.ordered,

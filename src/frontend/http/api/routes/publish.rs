@@ -38,6 +38,13 @@ pub(super) fn routes() -> Vec<Route> {
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+struct PublishQuery {
+    /// True to refuse a request without a body, which otherwise publishes an empty event at once.
+    require_body: Option<bool>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 struct BatchInput {
     #[schema(max_items = 10_000)]
     events: Vec<EventInput>,
@@ -61,8 +68,20 @@ enum BatchResult {
     Refused { problem: Problem },
 }
 
-async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Stored<Receipt>, Problem> {
-    let (topic, id, started) = (cx.topic(), Ids::default().or_new(input.id.take())?, Instant::now());
+async fn publish(
+    cx: Context,
+    query: PublishQuery,
+    mut input: PublishInput,
+) -> Result<Stored<Receipt>, Problem> {
+    if query.require_body == Some(true) && !cx.has_body() {
+        return Err(Problem::new(
+            Code::Invalid,
+            "the request has no body; send {} to publish an empty event",
+        ));
+    }
+    let topic = cx.topic();
+    let id = Ids::default().or_new(input.id.take().or_else(|| cx.idempotency_key()))?;
+    let started = Instant::now();
     let (event, mut calendar) = (input.take_content(id.clone())?, Calendar::new(cx.now()));
     if let Some(rule) = input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
         let Repetition { cron, zone, every_ms, options } = rule;
@@ -70,9 +89,11 @@ async fn publish(cx: Context, _: Nothing, mut input: PublishInput) -> Result<Sto
         let schedule = cx.call(SetSchedule { topic, name: id, cron, zone, every_ms, event, options }).await?;
         return Ok(Receipt::of_schedule(schedule).stored());
     }
-    let event = timed(event, input.timing(), input.ttl, &mut calendar)?;
+    let mut event = timed(event, input.timing(), input.ttl, &mut calendar)?;
+    cx.trace().add_to(&mut event);
     let receipt = cx.call(Publish { topic: topic.clone(), event, when_full: WhenFull::Refuse }).await?;
-    counted(&cx, started, Receipt::of(topic, id, receipt)).map(Receipt::stored)
+    let receipt = counted(&cx, started, Receipt::of(topic, id, receipt))?;
+    Ok(Receipt { warning: (!cx.has_body()).then_some(NO_BODY), ..receipt }.stored())
 }
 
 async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Stored<Receipt>, Problem> {
@@ -80,8 +101,9 @@ async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Sto
     if input.debounce != Some(true) {
         check_replacement(&input.timing())?;
     }
-    let event =
+    let mut event =
         timed(input.take_content(id.clone())?, input.timing(), input.ttl, &mut Calendar::new(cx.now()))?;
+    cx.trace().add_to(&mut event);
     let done =
         cx.call(ReplaceEvent { topic: topic.clone(), event, rearms: input.debounce == Some(true) }).await?;
     let receipt = counted(&cx, started, Receipt::of(topic, id, done.receipt))?;
@@ -90,7 +112,8 @@ async fn replace(cx: Context, _: Nothing, mut input: ReplaceInput) -> Result<Sto
 
 async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchReceipt>, Problem> {
     let (topic, started) = (cx.topic(), Instant::now());
-    let (mut ids, mut calendar) = (Ids::default(), Calendar::new(cx.now()));
+    let mut ids = Ids::of_list(cx.idempotency_key());
+    let mut calendar = Calendar::new(cx.now());
     let (mut events, mut decoded) =
         (Vec::with_capacity(input.events.len()), Vec::with_capacity(input.events.len()));
     for mut input in input.events {
@@ -98,7 +121,13 @@ async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchR
         let event = input
             .take_content(id.clone())
             .and_then(|event| timed(event, input.timing(), input.ttl, &mut calendar));
-        decoded.push(event.map(|event| events.push((topic.clone(), event))).map(|()| id));
+        match event {
+            Ok(event) => {
+                events.push(cx.trace().added((topic.clone(), event)));
+                decoded.push(Ok(id));
+            }
+            Err(problem) => decoded.push(Err(problem)),
+        }
     }
     let (mut receipts, mut all) =
         (cx.call(PublishBatch { events }).await?.into_iter(), BatchReceipt::default());
@@ -136,3 +165,6 @@ pub(super) fn counted(
     cx.gateway().metrics.published(status, 1, started.elapsed());
     receipt
 }
+
+const NO_BODY: &str = "the request had no body, so the event is empty and due at once; send {} if you mean that, \
+    or add ?require_body=true to have such a request refused";

@@ -45,7 +45,9 @@ async fn transact(
     _: Nothing,
     input: TransactionInput,
 ) -> Result<Json<TransactionReceipt>, Problem> {
-    let (started, work) = (Instant::now(), input.decode(&mut Calendar::new(cx.now()))?);
+    let started = Instant::now();
+    let mut work = input.decode(Ids::of_list(cx.idempotency_key()), &mut Calendar::new(cx.now()))?;
+    cx.trace().add_to_transaction(&mut work);
     let names: Vec<_> =
         work.events.iter().map(|(topic, event)| (topic.clone(), event.name.message_id.clone())).collect();
     let staged = cx.call(work).await?;
@@ -65,8 +67,8 @@ async fn transact(
 }
 
 impl TransactionInput {
-    fn decode(self, calendar: &mut Calendar) -> Result<Transact, Problem> {
-        let (mut work, mut ids) = (Transact::default(), Ids::default());
+    fn decode(self, mut ids: Ids, calendar: &mut Calendar) -> Result<Transact, Problem> {
+        let mut work = Transact::default();
         for (index, id) in self.acks.iter().flatten().enumerate() {
             work.acks
                 .push(parts::acknowledgement(id).map_err(|why| Problem::from(why).within("acks", index))?);

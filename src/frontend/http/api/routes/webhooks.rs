@@ -21,7 +21,9 @@ pub(super) fn routes() -> Vec<Route> {
     vec![Route::new("POST /v1/webhooks", "scheduleWebhook", summary, schedule).with_payloads()]
 }
 
-async fn schedule(cx: Context, _: Nothing, input: WebhookInput) -> Result<Stored<Receipt>, Problem> {
+async fn schedule(cx: Context, _: Nothing, mut input: WebhookInput) -> Result<Stored<Receipt>, Problem> {
+    input.id = input.id.or_else(|| cx.idempotency_key());
+    let explain = cx.gateway().webhook_refusal(&input.url);
     let (mut calendar, started) = (Calendar::new(cx.now()), Instant::now());
     let (timing, expires) = match input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
         Some(Repetition { cron, zone, every_ms, options }) => {
@@ -50,7 +52,8 @@ async fn schedule(cx: Context, _: Nothing, input: WebhookInput) -> Result<Stored
     let (url, id, body) = (input.url, input.id.unwrap_or_default(), Blob::from(body));
     let done = cx
         .call(ScheduleWebhook { url, body, headers, id, timing, expires, if_known, is_allowed: false })
-        .await?;
+        .await
+        .map_err(explain)?;
     match done.outcome {
         WebhookOutcome::Once(Replaced { receipt, count }) => {
             let receipt = counted(&cx, started, Receipt::of(done.topic, done.id, receipt))?;

@@ -100,6 +100,8 @@ async function call(url, options) {
   const headers = new Headers(options.body ? { "content-type": "application/json" } : {});
   const secret = token();
   if (secret) headers.set("authorization", `Bearer ${secret}`);
+  // The node compares `Origin` with this if a proxy has replaced `Host`.
+  headers.set("x-forwarded-host", location.host);
   let response, text;
   try {
     response = await fetch(url, { ...options, headers, cache: "no-store" });
