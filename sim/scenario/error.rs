@@ -20,6 +20,11 @@ impl Located {
 
     /// Converts a TOML syntax or schema error. Adds a hint if an unknown key resembles a known one.
     pub(crate) fn of_toml(error: &toml::de::Error, text: &str) -> Self {
+        let lookalike =
+            error.span().and_then(|span| chronon_text::internal::toml_lookalike(text, span.start));
+        if let Some((offset, what)) = lookalike {
+            return Self { span: Some(offset..offset), what };
+        }
         let message = error.message();
         if let Some(what) = wrong_kind_count(message, text) {
             return Self { span: error.span(), what };

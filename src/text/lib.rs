@@ -5,6 +5,9 @@
 //! here. No function reads a clock. `docs/times.md` lists the accepted forms.
 
 mod escape;
+#[doc(hidden)]
+pub mod internal;
+mod printed;
 mod span;
 #[cfg(test)]
 mod tests;

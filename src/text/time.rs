@@ -12,6 +12,7 @@ use jiff::civil::{self, DateTime};
 use jiff::fmt::temporal::{Pieces, PiecesOffset, TimeZoneAnnotationKind};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
+use crate::printed::{UTC_NAMES, normalize};
 use crate::{Error, bounded, is_digits, zone};
 
 /// A date and a time of day, with the offset and the zone that were written beside them.
@@ -98,11 +99,12 @@ impl FromStr for Time {
         if !text.as_bytes().windows(4).any(|year| year.iter().all(u8::is_ascii_digit)) {
             return Err(refuse("it needs a date with a year of four digits"));
         }
-        let utc = UTC_SUFFIXES.iter().find_map(|suffix| text.strip_suffix(suffix));
+        let plain = normalize(text);
+        let utc = UTC_NAMES.iter().find_map(|suffix| plain.strip_suffix(suffix));
         // `Etc/UTC` is a zone name, not a suffix.
         let utc = utc.filter(|rest| !rest.ends_with('/'));
-        let iso = to_iso(utc.unwrap_or(text));
-        let pieces = Pieces::parse(&iso).map_err(|error| refuse(&error.to_string()))?;
+        let iso = to_iso(utc.unwrap_or(&plain));
+        let pieces = Pieces::parse(&iso).map_err(|_| refuse(invalid_part(&iso)))?;
         let offset = match (utc, pieces.to_numeric_offset()) {
             (None, _) => pieces.offset(),
             (Some(_), None | Some(Offset::UTC)) => Some(PiecesOffset::Zulu),
@@ -158,9 +160,21 @@ fn to_iso(text: &str) -> String {
     iso
 }
 
+/// Names the part of `iso` that jiff has refused. Its own messages are long, and quote the rewritten text.
+fn invalid_part(iso: &str) -> &'static str {
+    let (date, rest) = iso.split_once(['T', 't']).unwrap_or((iso, ""));
+    let clock_end = rest.find(|c: char| !matches!(c, '0'..='9' | ':' | '.' | ',')).unwrap_or(rest.len());
+    if date.get(.."2027-01-05".len()).unwrap_or(date).parse::<civil::Date>().is_err() {
+        "it does not start with a valid year, month and day"
+    } else if format!("T{}", &rest[..clock_end]).parse::<civil::Time>().is_err() {
+        "no valid time of day follows the date"
+    } else {
+        "only an offset or an IANA zone may follow the time"
+    }
+}
+
 fn name(zone: &TimeZone) -> &str {
     zone.iana_name().unwrap_or("the zone")
 }
 
 const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
-const UTC_SUFFIXES: [&str; 4] = ["UTC", "utc", "GMT", "gmt"];

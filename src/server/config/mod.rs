@@ -22,6 +22,7 @@ use std::str::FromStr;
 use chronon_broker::config::Buffers;
 use chronon_core::engine::EngineConfig;
 use chronon_core::types::{ClusterId, Hash, Nanos, NodeId};
+use chronon_text::internal::toml_lookalike;
 use toml::Spanned;
 
 use super::allowed::Allowed;
@@ -265,8 +266,11 @@ pub fn read_file(path: &Path) -> Result<Settings, ConfigError> {
     let text =
         fs::read_to_string(path).map_err(|cause| ConfigError::File { path: path.to_owned(), cause })?;
     let table: BTreeMap<Spanned<String>, Spanned<toml::Value>> = toml::from_str(&text).map_err(|error| {
-        let (line, column) = position(&text, error.span().map_or(0, |span| span.start));
-        ConfigError::Syntax { path: path.to_owned(), line, column, what: error.message().to_owned() }
+        let offset = error.span().map_or(0, |span| span.start);
+        let (offset, what) =
+            toml_lookalike(&text, offset).unwrap_or_else(|| (offset, error.message().to_owned()));
+        let (line, column) = position(&text, offset);
+        ConfigError::Syntax { path: path.to_owned(), line, column, what }
     })?;
     let mut settings = Settings::new();
     for (key, value) in table {

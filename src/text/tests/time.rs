@@ -24,6 +24,13 @@ fn times_are_read_as_people_write_them() {
         "2027-01-05 00:00 Etc/UTC",
         "2027-01-05T00:00:00.0000000001Z",
         "20270105T000000Z",
+        "2027-01-05 01:00:00 +0100 CET",
+        "2027-01-05 00:00:00 +0000 UTC m=+0.000012",
+        "2027-01-05 05:45:00 +0545 +0545",
+        "2027-01-04 21:00:00 -0300 -03",
+        "Tue Jan 05 2027 01:00:00 GMT+0100 (Mitteleuropäische Normalzeit)",
+        "2027-01-05 02:00 GMT+2",
+        "2027-01-04 22:00 Etc/GMT+2",
         "2027-01-05T09:00:00.000000+09:00",
         "2027-01-05T09:00+0900",
         "2027-01-05 09:00:00 +09",
@@ -67,6 +74,10 @@ fn a_refusal_names_the_cause() {
         ("2027-01-05 09:00[Mars/Olympus]", None, "no such time zone"),
         ("2027-01-05", Some("Etc/Unknown"), "no such time zone"),
         ("2027-01-05 09:00 +0900 UTC", None, "both an offset and UTC"),
+        ("2027-01-05 09:00 +0100 PM", None, "only an offset or an IANA zone"),
+        ("2027-01-05 09:00 +0100 +02", None, "only an offset or an IANA zone"),
+        ("2027-01-05 25:00", None, "no valid time of day"),
+        ("2027-13-05 09:00", None, "a valid year, month and day"),
         ("1799107200", None, "a bare number"),
         ("2027-02-30", None, "is not a time"),
         ("2027-01-05 09:00 PM", None, "is not a time"),
@@ -100,6 +111,18 @@ proptest! {
         let text = format!("{local}{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60);
         let expected = SystemTime::UNIX_EPOCH + Duration::from_micros(ms.unsigned_abs() * 1000 + 456);
         prop_assert_eq!(read(&text, None), Ok(expected));
+    }
+
+    #[test]
+    fn a_printed_offset_means_the_same_as_in_iso_8601(sign in "[+-]", hours in 0..14, minutes in 0..60) {
+        let expected = read(&format!("2027-01-05T09:00{sign}{hours:02}:{minutes:02}"), None).unwrap();
+        for text in [
+            format!("2027-01-05 09:00:00 {sign}{hours:02}{minutes:02} CST m=-1.5"),
+            format!("Tue Jan 05 2027 09:00:00 GMT{sign}{hours:02}{minutes:02} (Some Time)"),
+            format!("2027-01-05 09:00 UTC{sign}{hours}:{minutes:02}"),
+        ] {
+            prop_assert_eq!(read(&text, None), Ok(expected));
+        }
     }
 
     #[test]
