@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 import nodes
+from api_client import escaped
 
 
 def run(*arguments, stdin=b"", **variables):
@@ -46,7 +47,7 @@ def free_port():
 
 def event(api, topic, id):
     """Returns an event, or None if the topic does not have it."""
-    response = api.send("GET", f"/v1/topics/{topic}/events/{id}")
+    response = api.send("GET", f"/v1/topics/{topic}/events/{escaped(str(id))}")
     return response.json if response.status == 200 else None
 
 

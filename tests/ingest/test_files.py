@@ -1,5 +1,7 @@
 """`chronon publish --file`."""
 
+import select
+
 import nodes
 from api_client import escaped
 from support import counts, event, folder, run, start
@@ -84,6 +86,44 @@ class Files(nodes.SharedNodeTest):
         self.assertIn("line 2: `at` has passed", log)
         self.assertEqual(self.load(content, "--past", "skip")[1], counts(duplicates=1) | {"skipped": 1})
         self.assertEqual(self.load(content, "--past", "publish")[1], counts(accepted=1, duplicates=1))
+
+    def test_a_file_counts_its_rows_that_are_due_at_once_before_it_publishes(self):
+        content = "id,at,payload\na,never,x\nb,,x\nc, ,x\nd,0001-01-01,x\ne,1899-12-30,x\nf,2020-01-05,x\n"
+        _, answer, log = self.load(content)
+        self.assertEqual(answer, counts(accepted=5, refused=1))
+        before_first_row = log.partition("error: ")[0]
+        for warning in (
+            "3: the time is empty, so 2",
+            "5: .* empty date .* so 2",
+            "7: `at` has passed, so 1",
+        ):
+            self.assertRegex(before_first_row, f"line {warning} such rows? will be due at once")
+        self.assertNotIn("warning", self.load(content, "--past", "publish")[2])
+
+    def test_a_pipe_has_warned_by_the_time_that_its_row_is_stored(self):
+        process = start(self, "publish", self.name, "--server", self.node.grpc, "--file", "-")
+        process.stdin.write(b"id,at,payload\na,,x\nb,,x\n")
+        process.stdin.flush()
+        nodes.until(lambda: self.event("b"))
+        self.assertTrue(select.select([process.stderr], [], [], 0)[0])
+        self.assertEqual(process.stderr.read1().count(b"will be due at once"), 1)
+
+    def test_past_covers_empty_times_but_not_a_delay_of_zero(self):
+        content = '{"id":1,"at":null}\n{"id":2,"in":""}\n{"id":3,"in":"0"}\n{"id":4}\n'
+        self.assertEqual(self.load(content, "--past", "refuse")[:2], (1, counts(accepted=1, refused=3)))
+        _, answer, log = self.load(content, "--past", "skip")
+        self.assertEqual(answer, counts(accepted=1, duplicates=1) | {"skipped": 2})
+        self.assertIn("2 such rows will be skipped", log)
+
+    def test_times_are_read_as_go_and_javascript_print_them(self):
+        times = [
+            "2099-01-05 09:00:00 +0100 CET m=+0.25",
+            "Mon Jan 05 2099 09:00:00 GMT+0100 (Central European Standard Time)",
+            "Jan 5, 2099, 10:00 AM GMT+2",
+        ]
+        self.load("id;at\n" + "".join(f"{id};{text}\n" for id, text in enumerate(times)))
+        for id, text in enumerate(times):
+            self.assertEqual(self.event(id)["due"], "2099-01-05T08:00:00.000Z", text)
 
     def test_a_time_is_never_read_from_only_some_of_its_columns_or_in_two_orders(self):
         self.assertIn("merge it into `at`", self.load("id,at,Time,payload\na,2099-01-05,09:00,x\n")[2])

@@ -3,8 +3,11 @@
 import json
 import shutil
 import signal
+import socket
 import subprocess
+import time
 import unittest
+from datetime import datetime
 
 import nodes
 from support import counts, event, folder, free_port, run, start
@@ -43,7 +46,7 @@ class Redis(nodes.SharedNodeTest):
         return ["source", "redis", self.name, "--stream", "s", "--url", url or self.url, "--server", server]
 
     def event(self, entry):
-        return event(self.api, self.name, f"redis:s:{entry}-0")
+        return event(self.api, self.name, f"redis/2:s:{entry}-0")
 
     def test_entries_become_events_and_only_a_bad_one_stays_pending(self):
         self.redis("XADD s 1 at 2099-01-05 id 7 colour red payload", b"\xff\x00")
@@ -101,10 +104,92 @@ class Redis(nodes.SharedNodeTest):
         for url, cause in [
             (self.url.replace(PASSWORD, f"{PASSWORD}2"), "WRONGPASS"),
             (self.url.replace("/2", "/two"), "--url must be"),
-            (self.url.replace("redis:", "rediss:"), "--redis-ca"),
         ]:
             status, _, log = run(*self.source(url=url), "--drain")
             self.assertEqual((status, cause in log, PASSWORD in log), (1, True, False), log)
+
+    def drain(self, *flags, url=None):
+        status, answer, log = run(*self.source(url=url), "--drain", *flags)
+        self.assertEqual(status, 0, log)
+        return answer
+
+    def test_trimmed_entries_are_counted_once(self):
+        self.redis("-r 5 XADD s MAXLEN 2 * payload before-the-group")
+        self.assertEqual(self.drain(), counts(accepted=2))
+        for added, kept in [(30, 4), (4, 4), (9, 2), (3, 0), (1, 1)]:
+            self.redis(f"-r {added} XADD s MAXLEN {kept} * payload x")
+            lost = {"lost": added - kept} if added > kept else {}
+            self.assertEqual(self.drain(), counts(accepted=kept) | lost)
+            self.assertEqual(self.drain(), counts())
+
+    def test_a_waiting_source_counts_a_trimmed_burst(self):
+        source = start(self, *self.source())
+        nodes.until(lambda: "blocked_clients:1" in self.redis("INFO clients"))
+        burst = b"for id = 1, 20 do redis.call('XADD', 's', 'MAXLEN', 3, id, 'payload', 'x') end"
+        self.redis(f"EVALSHA {self.redis('SCRIPT LOAD', burst)} 0")
+        nodes.until(lambda: self.event(20))
+        source.terminate()
+        answer, log = source.communicate(timeout=nodes.WAIT_SECONDS_MAX)
+        self.assertEqual(json.loads(answer), counts(accepted=3) | {"lost": 17})
+        self.assertIn(b"trimmed or deleted 17 entries", log)
+
+    def test_a_huge_entry_that_was_passed_over_stops_nothing(self):
+        self.redis("XADD s 1 payload", bytes(33 << 20))
+        self.redis("XGROUP CREATE s chronon $")
+        self.redis("XADD s 2 payload x")
+        self.assertEqual(self.drain(), counts(accepted=1))
+
+    def test_an_existing_group_needs_neither_memory_nor_further_rights(self):
+        self.redis("ACL SETUSER reader on >pw ~s +select +xreadgroup +xautoclaim +xack")
+        reader = f"redis://reader:pw@127.0.0.1:{self.port}/2"
+        self.assertIn("XGROUP CREATE s chronon 0", run(*self.source(url=reader), "--drain")[2])
+        self.redis("XGROUP CREATE s chronon 0 MKSTREAM")
+        self.redis("XADD s 1 payload x")
+        self.assertEqual(self.drain(url=reader), counts(accepted=1))
+        self.redis("XADD s 2 payload x")
+        self.redis("CONFIG SET maxmemory 1")
+        self.assertEqual(self.drain(), counts(accepted=1))
+
+    def test_it_outlasts_the_limit_of_clients(self):
+        source = start(self, *self.source())
+        nodes.until(lambda: "blocked_clients:1" in self.redis("INFO clients"))
+        address = ("127.0.0.1", self.port)
+        admin = self.enterContext(socket.create_connection(address, nodes.WAIT_SECONDS_MAX))
+        admin.sendall(f"AUTH {PASSWORD}\nCONFIG SET maxclients 1\nCLIENT KILL TYPE normal\n".encode())
+        self.assertTrue(any(b"`maxclients`; retrying" in source.stderr.readline() for _ in range(6)))
+        admin.sendall(b"CONFIG SET maxclients 100\nSELECT 2\nXADD s 1 payload x\n")
+        nodes.until(lambda: self.event(1))
+
+    def test_a_delay_counts_from_the_time_in_the_id(self):
+        now = time.time()
+        hour_ago = int(now - 3600) * 1000
+        for entry, flags, hours in [
+            (7, [], 2),
+            (hour_ago - 7_200_000, [], 0),
+            (hour_ago, [], 1),
+            (hour_ago + 1, ["--delay-from", "import"], 2),
+            (2**63, [], 2),
+        ]:
+            self.redis(f"XADD s {entry} in 2h payload x")
+            self.drain(*flags)
+            due = datetime.fromisoformat(self.event(entry)["due"]).timestamp()
+            self.assertAlmostEqual(due, now + hours * 3600, delta=600)
+
+    def test_equal_entries_of_two_databases_are_two_events(self):
+        for database in (2, 0, 3):
+            self.redis(f"-n {database} XADD s 1 payload x")
+            self.assertEqual(self.drain(url=f"{self.url[:-1]}{database}"), counts(accepted=1))
+        self.assertTrue(event(self.api, self.name, "redis:s:1-0"))
+
+    def test_entries_with_the_ids_of_an_older_version_are_not_doubled(self):
+        self.redis("XADD s 1 payload x")
+        self.redis("ACL SETUSER limited on >pw ~* +@all -xack")
+        limited = f"redis://limited:pw@127.0.0.1:{self.port}/2"
+        run(*self.source(url=limited), "--drain", "--id-prefix", "redis:s:")
+        self.redis("XADD s 2 payload x")
+        self.assertEqual(self.drain(), counts(accepted=1, duplicates=1))
+        self.assertTrue(self.event(2))
+        self.assertEqual(self.drain("--group", "again"), counts(duplicates=2))
 
     def test_a_reply_is_bounded(self):
         self.redis("XADD s 1 payload", bytes(33 << 20))
@@ -123,3 +208,8 @@ class Redis(nodes.SharedNodeTest):
         source = [*self.source(url=f"rediss://:{PASSWORD}@127.0.0.1:{port}/2"), "--drain", "--redis-ca"]
         self.assertIn("certificate", run(*source, other / "ca.pem")[2])
         self.assertEqual(run(*source, tls / "ca.pem")[:2], (0, counts(accepted=1)))
+        self.assertIn("give its CA with --redis-ca", run(*source[:-1])[2])
+        system = {"SSL_CERT_FILE": str(tls / "ca.pem")}
+        self.assertEqual(run(*source[:-1], **system)[:2], (0, counts()))
+        self.assertEqual(run(*source, other / "ca.pem", **system)[0], 1)
+        self.assertIn("needs TLS", run(*self.source(), "--redis-ca", tls / "ca.pem")[2])

@@ -14,6 +14,7 @@ pub(super) enum DateOrder {
     Mdy,
 }
 
+#[derive(Clone)]
 pub(super) struct Dates {
     order: Option<DateOrder>,
     is_order_used: bool,

@@ -36,8 +36,8 @@ pub(super) fn row(line: &str) -> Result<Row, String> {
         }
         if column == Column::Payload && !value.get().starts_with(['"', 'n']) {
             row.set_json(value.get())?;
-        } else if let Some(text) = scalar(&name, value)? {
-            row.set(&column, text)?;
+        } else {
+            row.set(&column, scalar(&name, value)?.unwrap_or_default())?;
         }
         seen.push(column);
     }

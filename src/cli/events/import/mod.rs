@@ -12,6 +12,7 @@ mod batch;
 mod csv;
 mod dates;
 mod encoding;
+mod immediate;
 mod json_lines;
 mod lines;
 mod past;
@@ -23,7 +24,7 @@ mod summary;
 mod tests;
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{Read, Seek as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -39,9 +40,10 @@ use batch::Batch;
 use chronon_client::events::Events;
 use dates::DateOrder;
 use encoding::Encoding;
+use immediate::Warnings;
 use lines::Lines;
 use past::Past;
-use row::{Event, Reading};
+use row::{Event, Immediate, Reading};
 use rows::Rows;
 pub(crate) use source::{SourceVerb, source};
 use summary::Summary;
@@ -59,8 +61,8 @@ pub(super) struct ImportArgs {
     /// The order of day and month in dates such as 01/02/2027 [default: refuse ambiguous dates].
     #[arg(long, value_name = "ORDER", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     date_order: Option<DateOrder>,
-    /// The rows whose `at` has passed: publish them as due at once, or skip them [default: publish, but
-    /// refuse them if the topic may have forgotten ids].
+    /// The rows whose time has passed or is empty, and so are due at once [default: warn and publish,
+    /// but refuse past rows if the topic may have forgotten ids].
     #[arg(long, value_name = "ACTION", requires = "file", conflicts_with_all = OF_ONE_EVENT, help_heading = HEADING)]
     past: Option<Past>,
     /// The encoding of the file [default: UTF-8, or UTF-16 if the file starts like it].
@@ -82,8 +84,11 @@ struct Import<'a> {
     reading: Reading<'a>,
     summary: Summary,
     bar: ProgressBar,
-    /// `None` until the user or the first such row decides.
+    warnings: Warnings,
+    /// The value of `--past`.
     past: Option<Past>,
+    /// The treatment of past rows without that flag. The first such row decides.
+    default_past: Option<Past>,
 }
 
 /// Imports the file. If a row is refused, prints the summary and ends the process with status 1.
@@ -96,11 +101,22 @@ pub(super) fn import(args: &ImportArgs, target: &Target<'_>, output: Format) -> 
     }
     let reading =
         Reading::new(target.topic, target.zone.find(true)?, args.date_order, target.meta, SystemTime::now());
+    let mut warnings = Warnings::new(args.past);
+    if path != STDIN && path.is_file() && matches!(args.past, None | Some(Past::Skip)) {
+        let mut file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+        let rows = Lines::new(Box::new(file.try_clone()?), args.encoding).and_then(Rows::new);
+        for warning in warnings.of_file(rows.with_context(|| name.clone())?, reading.clone()) {
+            warn(format_args!("{name}: {warning}"));
+        }
+        // On macOS, all openings of /dev/stdin share one position.
+        file.rewind().with_context(|| format!("cannot read {name}"))?;
+    }
     let (input, bar) = open(path).with_context(|| format!("cannot read {name}"))?;
     let lines = Lines::new(Box::new(bar.wrap_read(input)), args.encoding);
     let mut rows = lines.and_then(Rows::new).with_context(|| name.clone())?;
     bar.suspend(|| rows.notes().iter().for_each(|line| warn(format_args!("{name}: {line}"))));
-    let mut import = Import { name, reading, summary: Summary::new(args.dry_run), bar, past: args.past };
+    let summary = Summary::new(args.dry_run);
+    let mut import = Import { name, reading, summary, bar, warnings, past: args.past, default_past: None };
     import.summary.skipped = (args.past == Some(Past::Skip)).then_some(0);
     let result = block_on(async {
         let events = if args.dry_run { None } else { Some(connect(target.server).await?) };
@@ -140,16 +156,14 @@ impl Import<'_> {
             let mut failure = None;
             match next {
                 Ok(Some((line, row))) => match row.and_then(|row| self.reading.event(row)) {
-                    Ok(event) => match self.treatment(&event, events).await? {
-                        Past::Refuse => self.refuse(line, past::REFUSED),
-                        Past::Skip => *self.summary.skipped.get_or_insert(0) += 1,
-                        Past::Publish => {
+                    Ok(event) => {
+                        if self.admit(line, &event, events).await? {
                             self.summary.read(line, &event);
                             if events.is_some() {
                                 batch.push(line, event);
                             }
                         }
-                    },
+                    }
                     Err(why) => self.refuse(line, &why),
                 },
                 Ok(None) => {}
@@ -170,11 +184,30 @@ impl Import<'_> {
         }
     }
 
-    async fn treatment(&mut self, event: &Event, events: Option<&Events>) -> anyhow::Result<Past> {
-        if let Some(events) = events.filter(|_| event.is_past && self.past.is_none()) {
-            self.past = Some(past::choose(events, self.reading.topic, &event.message.message_id).await?);
+    /// Returns true if the event is to be published. Otherwise counts it as skipped or refused.
+    async fn admit(&mut self, line: u64, event: &Event, events: Option<&Events>) -> anyhow::Result<bool> {
+        let Some(cause) = event.immediate else { return Ok(true) };
+        if let (None, Immediate::Passed | Immediate::Placeholder, Some(events)) = (self.past, cause, events) {
+            if self.default_past.is_none() {
+                self.default_past =
+                    Some(past::choose(events, self.reading.topic, &event.message.message_id).await?);
+            }
+            if self.default_past == Some(Past::Refuse) {
+                self.refuse(line, past::REFUSED);
+                return Ok(false);
+            }
         }
-        Ok(self.past.filter(|_| event.is_past).unwrap_or(Past::Publish))
+        if let Some(warning) = self.warnings.of_row(cause, line) {
+            self.bar.suspend(|| warn(format_args!("{}: {warning}", self.name)));
+        }
+        match (self.past, cause) {
+            (None | Some(Past::Publish), _) | (Some(Past::Skip), Immediate::NoTime) => return Ok(true),
+            (Some(Past::Skip), _) => *self.summary.skipped.get_or_insert(0) += 1,
+            (Some(Past::Refuse), _) => {
+                self.refuse(line, &format!("{cause}; give the row a future time, or use --past publish"))
+            }
+        }
+        Ok(false)
     }
 
     fn refuse(&mut self, line: u64, why: &str) {

@@ -12,7 +12,6 @@ use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 pub(super) enum Past {
     Publish,
     Skip,
-    #[value(skip)]
     Refuse,
 }
 

@@ -1,6 +1,7 @@
 //! The columns that every input shares, and the conversion of a row to an event.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
@@ -32,6 +33,10 @@ pub(super) struct Row {
     pub id: String,
     at: String,
     after: String,
+    /// True if the row has `at` or `in`, even an empty one.
+    has_time_column: bool,
+    /// The part of the delay `in` that has passed before the row was read.
+    pub age: Duration,
     zone: String,
     pub payload: Vec<u8>,
     is_json: bool,
@@ -46,11 +51,21 @@ pub(super) struct Event {
     pub message: pb::Event,
     /// The due time by this machine's clock, or `None` if it has come.
     pub due: Option<SystemTime>,
-    /// True if the row has a time, and that has passed.
-    pub is_past: bool,
+    pub immediate: Option<Immediate>,
+}
+
+/// The reason why a row without a delay is due at once.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum Immediate {
+    Passed,
+    /// The date is one that programs write for "none", such as Go's 0001-01-01.
+    Placeholder,
+    EmptyTime,
+    NoTime,
 }
 
 /// The settings that apply to all rows.
+#[derive(Clone)]
 pub(super) struct Reading<'a> {
     pub topic: &'a str,
     /// The start of delays in months and years, and of the due times in a summary.
@@ -85,6 +100,7 @@ impl Column {
 impl Row {
     /// Sets a value. Only a payload keeps the blanks around it.
     pub(super) fn set(&mut self, column: &Column, text: String) -> Result<(), String> {
+        self.has_time_column |= matches!(column, Column::At | Column::In);
         let field = match column {
             _ if text.is_empty() => return Ok(()),
             Column::Payload | Column::Base64 if !self.payload.is_empty() => {
@@ -159,8 +175,15 @@ impl<'a> Reading<'a> {
         let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due).ttl(ttl);
         let mut message = event.into_message().map_err(|why| why.to_string())?;
         message.meta.extend(meta);
-        let is_past = matches!(due, Due::At(at) if at <= self.now);
-        Ok(Event { message, due: Some(due_at).filter(|at| *at > self.now), is_past })
+        let immediate = match due {
+            Due::At(at) if at > self.now => None,
+            Due::At(at) if at < SystemTime::UNIX_EPOCH + PLACEHOLDERS_END => Some(Immediate::Placeholder),
+            Due::At(_) => Some(Immediate::Passed),
+            Due::In(_) if !row.after.is_empty() => None,
+            Due::In(_) if row.has_time_column => Some(Immediate::EmptyTime),
+            Due::In(_) => Some(Immediate::NoTime),
+        };
+        Ok(Event { message, due: Some(due_at).filter(|at| *at > self.now), immediate })
     }
 
     /// Returns the flags that were given although no row so far has needed them.
@@ -177,7 +200,9 @@ impl<'a> Reading<'a> {
             (Some(after), true) => {
                 self.is_zone_used |= own.is_none() && after.has_calendar_units();
                 let zone = own.or_else(|| self.zone.clone()).unwrap_or(TimeZone::UTC);
-                after.length_from(self.now, &zone).map(Due::In).map_err(|why| format!("`in`: {why}"))
+                let delay =
+                    after.length_from(self.now - row.age, &zone).map_err(|why| format!("`in`: {why}"))?;
+                Ok(Due::In(delay.saturating_sub(row.age)))
             }
             (None, false) => {
                 let time = self.dates.read(&row.at).map_err(|why| format!("`at`: {why}"))?;
@@ -188,6 +213,17 @@ impl<'a> Reading<'a> {
             }
             (None, true) => Ok(Due::In(Duration::ZERO)),
         }
+    }
+}
+
+impl fmt::Display for Immediate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Passed => "`at` has passed",
+            Self::Placeholder => "`at` looks like an empty date (1970-01-01 or earlier)",
+            Self::EmptyTime => "the time is empty",
+            Self::NoTime => "there is no `at` or `in`",
+        })
     }
 }
 
@@ -220,4 +256,6 @@ pub(super) fn quoted(text: &str) -> String {
 }
 
 const TWO_PAYLOADS: &str = "give either `payload` or `payload_base64`, and not both";
+/// Covers the start of 1970 in every zone.
+const PLACEHOLDERS_END: Duration = Duration::from_secs(86_400);
 const QUOTED_BYTES_MAX: usize = 60;

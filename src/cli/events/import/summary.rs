@@ -17,6 +17,8 @@ pub(super) struct Summary {
     pub refused: u64,
     /// The rows that `--past skip` has left out. `None` without that option.
     pub skipped: Option<u64>,
+    /// The entries that Redis removed before they were read.
+    pub lost: u64,
     /// The valid rows whose time has come, or that have none.
     due_now: u64,
     /// The first and the last of the other due times, in milliseconds since 1970.
@@ -81,6 +83,10 @@ impl Summary {
         if let Some(skipped) = self.skipped {
             answer.text = format!("{}; {skipped} skipped", answer.text);
             answer.json["skipped"] = skipped.into();
+        }
+        if self.lost > 0 {
+            answer.text = format!("{}; {} lost", answer.text, self.lost);
+            answer.json["lost"] = self.lost.into();
         }
         answer
     }

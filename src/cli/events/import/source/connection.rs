@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use redis::{Cmd, ConnectionAddr, IntoConnectionInfo as _, Parser, RedisConnectionInfo, Value};
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use redis::{Cmd, ConnectionAddr, IntoConnectionInfo as _, Parser, RedisConnectionInfo, ServerError, Value};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
+use crate::output::warn;
 use chronon_wire::tls;
 
 pub(super) struct Server {
@@ -26,6 +27,7 @@ pub(super) struct Server {
 pub(super) struct Connection {
     socket: Box<dyn Socket>,
     parser: Parser,
+    has_unread_reply: bool,
 }
 
 /// A failure that another connection may not have.
@@ -40,7 +42,7 @@ impl Server {
     pub(super) fn new(url: &str, ca: Option<&Path>) -> anyhow::Result<Self> {
         // The crate is built without TLS, and would refuse the scheme.
         let secure = url.strip_prefix("rediss://").map(|rest| format!("redis://{rest}"));
-        ensure!(secure.is_some() == ca.is_some(), "a rediss:// URL and --redis-ca must be given together");
+        ensure!(secure.is_some() || ca.is_none(), "--redis-ca needs TLS; start --url with rediss://");
         let info = secure
             .as_deref()
             .unwrap_or(url)
@@ -51,8 +53,12 @@ impl Server {
         else {
             bail!("--url must be redis://[USER:PASSWORD@]HOST[:PORT][/DB], with a percent-encoded password");
         };
-        let tls = ca.map(|ca| tls::client(tls::authorities(ca)?, None)).transpose()?.map(Arc::new);
+        let tls = if secure.is_some() { Some(Arc::new(tls::client(authorities(ca)?, None)?)) } else { None };
         Ok(Self { host: host.clone(), port: *port, login: info.redis_settings().clone(), tls })
+    }
+
+    pub(super) fn database(&self) -> i64 {
+        self.login.db()
     }
 
     pub(super) fn connect(&self) -> anyhow::Result<Connection> {
@@ -67,12 +73,12 @@ impl Server {
             }
             None => Box::new(tcp),
         };
-        let mut connection = Connection { socket, parser: Parser::new() };
+        let mut connection = Connection { socket, parser: Parser::new(), has_unread_reply: false };
         if let Some(password) = login.password()
             && let Value::ServerError(error) =
                 connection.exchange(redis::cmd("AUTH").arg(login.username()).arg(password))?
         {
-            bail!("Redis refused the user or password of --url ({})", error.code());
+            return Err(login_error(&error));
         }
         if login.db() != 0 {
             connection.call(redis::cmd("SELECT").arg(login.db()))?;
@@ -94,6 +100,11 @@ impl Server {
 }
 
 impl Connection {
+    /// Returns true if the last reply was not read to its end, which makes the connection useless.
+    pub(super) fn has_unread_reply(&self) -> bool {
+        self.has_unread_reply
+    }
+
     /// Returns the reply to a command, and fails if that is an error.
     pub(super) fn call(&mut self, command: &Cmd) -> anyhow::Result<Value> {
         self.exchange(command).and_then(checked)
@@ -103,9 +114,17 @@ impl Connection {
     pub(super) fn exchange(&mut self, command: &Cmd) -> anyhow::Result<Value> {
         let lost = |why: &dyn fmt::Display| Transient(format!("the connection to Redis failed: {why}"));
         let sent = self.socket.write_all(&command.get_packed_command()).and_then(|()| self.socket.flush());
-        sent.map_err(|why| lost(&why))?;
+        // The first write makes the TLS handshake.
+        sent.map_err(|why| match why.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
+                lost(&"no trusted CA has signed its certificate; give its CA with --redis-ca FILE")
+            }
+            _ => lost(&why),
+        })?;
         let mut reply = Read::take(&mut self.socket, REPLY_BYTES_MAX);
-        match self.parser.parse_value(Resuming(&mut reply)) {
+        let parsed = self.parser.parse_value(Resuming(&mut reply));
+        self.has_unread_reply = parsed.is_err();
+        match parsed {
             Ok(value) => Ok(value),
             Err(_) if reply.limit() == 0 => bail!(
                 "a reply of Redis has more than {REPLY_BYTES_MAX} bytes; lower --batch, or delete an entry of that size"
@@ -119,8 +138,43 @@ impl Connection {
 /// Fails if a reply is an error.
 pub(super) fn checked(reply: Value) -> anyhow::Result<Value> {
     let Value::ServerError(error) = reply else { return Ok(reply) };
+    if is_at_client_limit(&error) {
+        return Err(Transient(CLIENT_LIMIT.to_owned()).into());
+    }
     let why = format!("Redis answered {} {}", error.code(), error.details().unwrap_or_default());
     Err(if TRANSIENT.contains(&error.code()) { Transient(why).into() } else { anyhow::anyhow!(why) })
+}
+
+/// Explains an error in reply to `AUTH`, without its text.
+fn login_error(error: &ServerError) -> anyhow::Error {
+    match error.code() {
+        _ if is_at_client_limit(error) => Transient(CLIENT_LIMIT.to_owned()).into(),
+        code if TRANSIENT.contains(&code) => Transient(format!("Redis answered {code}")).into(),
+        "WRONGPASS" => anyhow::anyhow!("Redis refused the user or password of --url (WRONGPASS)"),
+        "DENIED" => anyhow::anyhow!("Redis is in protected mode (DENIED); set its `requirepass`"),
+        code => anyhow::anyhow!(
+            "Redis answered {code} to the login; if it has no password, remove that from --url"
+        ),
+    }
+}
+
+/// Redis has no error code for this condition.
+fn is_at_client_limit(error: &ServerError) -> bool {
+    error.details().is_some_and(|details| details.starts_with("max number of clients"))
+}
+
+/// Returns the CAs of a file, or else the public ones and the system's.
+fn authorities(file: Option<&Path>) -> anyhow::Result<RootCertStore> {
+    if let Some(file) = file {
+        return Ok(tls::authorities(file)?);
+    }
+    let mut trusted = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+    let system = rustls_native_certs::load_native_certs();
+    for error in &system.errors {
+        warn(format_args!("cannot read some of the system's CA certificates: {error}"));
+    }
+    trusted.add_parsable_certificates(system.certs);
+    Ok(trusted)
 }
 
 /// Repeats a read that a signal has interrupted, which the parser would take for a failure.
@@ -145,6 +199,7 @@ impl fmt::Display for Transient {
 
 impl std::error::Error for Transient {}
 
+const CLIENT_LIMIT: &str = "Redis has too many clients; close some, or raise its `maxclients`";
 const TIMEOUT: Duration = Duration::from_secs(30);
 const REPLY_BYTES_MAX: u64 = 32 << 20;
 /// The errors of a server that is starting, failing over or busy, or that has lost the stream.

@@ -1,14 +1,77 @@
 //! The entries of a Redis stream, and their conversion to rows.
 
-use anyhow::bail;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, bail};
 use redis::Value;
 
 use crate::events::import::row::{Column, Row, quoted};
 
 pub(super) struct Entry {
-    pub id: String,
+    pub id: EntryId,
     /// Names and values in turn. It is empty if the entry was deleted.
     fields: Vec<Vec<u8>>,
+}
+
+/// A position in a stream. The default, `0-0`, is before every entry.
+#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) struct EntryId {
+    millis: u64,
+    sequence: u64,
+}
+
+/// A reply of `XINFO`, which has names and values in turn.
+pub(super) struct Info(BTreeMap<String, Value>);
+
+impl EntryId {
+    pub(super) fn read(reply: Value) -> anyhow::Result<Self> {
+        let text = text(reply)?;
+        let id = text.split_once('-').and_then(|(millis, sequence)| {
+            Some(Self { millis: millis.parse().ok()?, sequence: sequence.parse().ok()? })
+        });
+        id.with_context(|| format!("Redis sent {} where an entry's id belongs", quoted(&text)))
+    }
+
+    /// Returns the time since the entry was added. It is zero for an id that cannot be that time,
+    /// such as a producer's own counter.
+    pub(super) fn age(self, now: SystemTime) -> Duration {
+        if self.millis < CLOCK_MILLIS_MIN {
+            return Duration::ZERO;
+        }
+        let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        since_epoch.saturating_sub(Duration::from_millis(self.millis))
+    }
+}
+
+impl fmt::Display for EntryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.millis, self.sequence)
+    }
+}
+
+impl Info {
+    pub(super) fn read(reply: Value) -> anyhow::Result<Self> {
+        let mut parts = items(reply)?.into_iter();
+        let mut fields = BTreeMap::new();
+        while let Some((name, value)) = parts.next().zip(parts.next()) {
+            fields.insert(text(name)?, value);
+        }
+        Ok(Self(fields))
+    }
+
+    /// Removes a value. A missing one is nil.
+    pub(super) fn take(&mut self, name: &str) -> Value {
+        self.0.remove(name).unwrap_or(Value::Nil)
+    }
+
+    pub(super) fn count(&self, name: &str) -> Option<u64> {
+        match self.0.get(name) {
+            Some(Value::Int(count)) => u64::try_from(*count).ok(),
+            _ => None,
+        }
+    }
 }
 
 impl Entry {
@@ -19,20 +82,21 @@ impl Entry {
             // Redis 6.2 claims a deleted entry as nil, without its id.
             let Some(id) = parts.next() else { continue };
             let fields = items(parts.next().unwrap_or(Value::Nil))?.into_iter().map(bytes);
-            entries.push(Self { id: text(id)?, fields: fields.collect::<Result<_, _>>()? });
+            entries.push(Self { id: EntryId::read(id)?, fields: fields.collect::<Result<_, _>>()? });
         }
         Ok(entries)
     }
 
-    pub(super) fn deleted(id: String) -> Self {
+    pub(super) fn deleted(id: EntryId) -> Self {
         Self { id, fields: Vec::new() }
     }
 
     /// Returns `None` for a deleted entry.
-    pub(super) fn into_row(self, id_prefix: &str) -> Option<Result<Row, String>> {
+    pub(super) fn into_row(self, id_prefix: &str, age: Duration) -> Option<Result<Row, String>> {
         (!self.fields.is_empty()).then(|| {
             let mut row = row(self.fields)?;
             row.id = format!("{id_prefix}{}", self.id);
+            row.age = age;
             Ok(row)
         })
     }
@@ -90,4 +154,6 @@ fn bytes(reply: Value) -> anyhow::Result<Vec<u8>> {
     }
 }
 
+/// The start of 2017, before which Redis had no streams.
+const CLOCK_MILLIS_MIN: u64 = 1_483_228_800_000;
 const FIELDS_MAX: usize = 256;

@@ -6,6 +6,8 @@
 
 mod connection;
 mod entry;
+mod ids;
+mod losses;
 mod stream;
 
 use std::path::PathBuf;
@@ -13,10 +15,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context as _, ensure};
-use chronon_core::events::MESSAGE_ID_BYTES_MAX;
+use anyhow::Context as _;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
@@ -24,12 +25,13 @@ use super::batch::Batch;
 use super::row::Reading;
 use super::summary::Summary;
 use crate::events::{ServerArgs, block_on, connect};
-use crate::output::{Answer, Format, note, print_and_exit, warn};
+use crate::output::{Answer, Format, counted, note, print_and_exit, warn};
 use crate::secret::Secret;
 use crate::times::up_to_an_hour;
 use chronon_client::events::{Events, EventsError};
 use connection::{Server, Transient};
-use entry::Entry;
+use entry::{Entry, EntryId};
+use ids::Prefixes;
 use stream::{Consumer, Stream};
 
 /// Publish the events of another system as they arrive.
@@ -56,7 +58,8 @@ pub(crate) struct RedisArgs {
     /// this machine can see a flag, but not the variable.
     #[arg(long, env = "CHRONON_REDIS_URL", hide_env_values = true, default_value = "redis://127.0.0.1:6379")]
     url: Secret,
-    /// The CA of the Redis server's certificate (PEM), for rediss://.
+    /// The CA of the Redis server's certificate (PEM), for rediss:// [default: the public CAs and the
+    /// system's].
     #[arg(long, value_name = "FILE")]
     redis_ca: Option<PathBuf>,
     /// The consumer group in Redis. A new one starts at the stream's first entry.
@@ -68,9 +71,13 @@ pub(crate) struct RedisArgs {
     /// Take over entries that a consumer has left unacknowledged for this long.
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = up_to_an_hour(Duration::from_millis(1)))]
     claim_after: Duration,
-    /// The text before the entry's id in a message id [default: redis:KEY:].
+    /// The text before the entry's id in a message id [default: redis:KEY:, or redis/DB:KEY: outside
+    /// database 0].
     #[arg(long, value_name = "TEXT")]
     id_prefix: Option<String>,
+    /// The start of an entry's delay `in`: the time in its id, or the time of its import.
+    #[arg(long, value_name = "START", value_enum, default_value_t = DelayStart::Entry)]
+    delay_from: DelayStart,
     /// The number of entries to read at a time.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=1000))]
     batch: u16,
@@ -81,10 +88,16 @@ pub(crate) struct RedisArgs {
     server: ServerArgs,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum DelayStart {
+    Entry,
+    Import,
+}
+
 /// A running source.
 struct Source<'a> {
     args: &'a RedisArgs,
-    prefix: String,
+    prefixes: Prefixes,
     events: Events,
     summary: Summary,
     is_stopping: Arc<AtomicBool>,
@@ -92,13 +105,8 @@ struct Source<'a> {
 
 /// Runs until a signal comes. With `--drain`, a refused entry ends the process with status 1.
 pub(crate) fn source(SourceVerb::Redis(args): &SourceVerb, output: Format) -> anyhow::Result<Answer> {
-    let prefix = args.id_prefix.clone().unwrap_or_else(|| format!("redis:{}:", args.stream));
-    ensure!(
-        prefix.len() <= PREFIX_BYTES_MAX,
-        "the prefix of message ids has {} bytes; give an --id-prefix of at most {PREFIX_BYTES_MAX}",
-        prefix.len()
-    );
     let server = Server::new(args.url.expose(), args.redis_ca.as_deref())?;
+    let prefixes = Prefixes::new(args.id_prefix.as_deref(), &args.stream, server.database())?;
     let is_stopping = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         // The order matters: the first signal must test the flag before it sets it.
@@ -108,7 +116,7 @@ pub(crate) fn source(SourceVerb::Redis(args): &SourceVerb, output: Format) -> an
     }
     let summary = block_on(async {
         let events = connect(&args.server).await?;
-        let mut source = Source { args, prefix, events, summary: Summary::new(false), is_stopping };
+        let mut source = Source { args, prefixes, events, summary: Summary::new(false), is_stopping };
         source.run(&server).await.map(|()| source.summary)
     })?;
     if args.drain && summary.refused > 0 {
@@ -122,8 +130,8 @@ impl Source<'_> {
     async fn run(&mut self, server: &Server) -> anyhow::Result<()> {
         let RedisArgs { stream: key, group, consumer: name, batch, claim_after, .. } = self.args;
         let consumer = Consumer { key, group, name, count: *batch, claim_after: *claim_after };
-        let join = || Stream::join(server.connect()?, consumer);
-        let (mut joined, mut pause) = (Ok(join()?), PAUSE_MIN);
+        let mut joined = Ok(Stream::join(server, consumer, &mut self.prefixes)?);
+        let mut pause = PAUSE_MIN;
         loop {
             let started = Instant::now();
             let result = match joined {
@@ -141,12 +149,20 @@ impl Source<'_> {
             if self.is_stopping.load(Ordering::Relaxed) {
                 return Ok(());
             }
-            joined = join();
+            joined = Stream::join(server, consumer, &mut self.prefixes);
         }
     }
 
     async fn consume(&mut self, mut stream: Stream<'_>) -> anyhow::Result<()> {
         while !self.is_stopping.load(Ordering::Relaxed) {
+            let lost = stream.count_lost()?;
+            if lost > 0 {
+                self.summary.lost += lost;
+                warn(format_args!(
+                    "Redis trimmed or deleted {} that the group had not read; raise the stream's MAXLEN",
+                    counted(lost, "entry")
+                ));
+            }
             match stream.next(!self.args.drain)? {
                 Some(entries) => {
                     let stored = self.publish(entries).await?;
@@ -162,13 +178,18 @@ impl Source<'_> {
     }
 
     /// Returns the ids of the entries that need no further attempt.
-    async fn publish(&mut self, entries: Vec<Entry>) -> anyhow::Result<Vec<String>> {
+    async fn publish(&mut self, entries: Vec<Entry>) -> anyhow::Result<Vec<EntryId>> {
         let topic = &self.args.topic;
         let mut reading = Reading::new(topic, None, None, &[], SystemTime::now());
         let (mut batch, mut results, mut done) = (Batch::new(topic), Vec::new(), Vec::new());
         for entry in entries {
-            let id = entry.id.clone();
-            match entry.into_row(&self.prefix).map(|row| row.and_then(|row| reading.event(row))) {
+            let id = entry.id;
+            let age = match self.args.delay_from {
+                DelayStart::Entry => id.age(reading.now),
+                DelayStart::Import => Duration::ZERO,
+            };
+            match entry.into_row(self.prefixes.of(id), age).map(|row| row.and_then(|row| reading.event(row)))
+            {
                 Some(Ok(event)) => batch.push(id, event),
                 Some(Err(why)) => results.push((id, Err(why))),
                 None => {
@@ -205,8 +226,6 @@ fn is_transient(error: &anyhow::Error) -> bool {
         )
 }
 
-/// An entry's id is two 64-bit numbers and a dash.
-const PREFIX_BYTES_MAX: usize = MESSAGE_ID_BYTES_MAX as usize - 41;
 /// The bounds of the pause before another connection.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);

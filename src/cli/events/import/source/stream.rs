@@ -8,8 +8,11 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use redis::Value;
 
-use super::connection::{Connection, checked};
-use super::entry::{Entry, items, text};
+use super::connection::{Connection, Server, Transient, checked};
+use super::entry::{Entry, EntryId, items, text};
+use super::ids::Prefixes;
+use super::losses::Losses;
+use crate::output::warn;
 
 #[derive(Clone, Copy)]
 pub(super) struct Consumer<'a> {
@@ -22,9 +25,12 @@ pub(super) struct Consumer<'a> {
 }
 
 pub(super) struct Stream<'a> {
+    server: &'a Server,
     connection: Connection,
     consumer: Consumer<'a>,
     phase: Phase,
+    /// `None` if this server or user cannot count them.
+    losses: Option<Losses<'a>>,
 }
 
 enum Phase {
@@ -38,13 +44,30 @@ enum Phase {
 
 impl<'a> Stream<'a> {
     /// Creates the stream and the group, unless they exist.
-    pub(super) fn join(mut connection: Connection, consumer: Consumer<'a>) -> anyhow::Result<Self> {
-        let create = ["CREATE", consumer.key, consumer.group, "0", "MKSTREAM"];
-        match connection.exchange(redis::cmd("XGROUP").arg(&create))? {
-            Value::ServerError(error) if error.code() == "BUSYGROUP" => {}
-            reply => drop(checked(reply)?),
+    pub(super) fn join(
+        server: &'a Server,
+        consumer: Consumer<'a>,
+        prefixes: &mut Prefixes,
+    ) -> anyhow::Result<Self> {
+        let mut connection = server.connect()?;
+        let is_new = create_group(&mut connection, consumer)?;
+        prefixes.load(&mut connection, consumer.key)?;
+        let losses = Some(Losses::new(consumer.key, consumer.group));
+        let mut stream = Self { server, connection, consumer, phase: Phase::Own(START.to_owned()), losses };
+        if is_new {
+            // Entries that were trimmed before the group existed are no loss.
+            stream.count_lost()?;
         }
-        Ok(Self { connection, consumer, phase: Phase::Own(START.to_owned()) })
+        Ok(stream)
+    }
+
+    /// Returns the number of entries that were trimmed unread since the last call.
+    pub(super) fn count_lost(&mut self) -> anyhow::Result<u64> {
+        let Some(losses) = &mut self.losses else { return Ok(0) };
+        match losses.count(&mut self.connection) {
+            Ok(lost) => Ok(lost),
+            Err(error) => self.stop_counting(error).map(|()| 0),
+        }
     }
 
     /// Returns the next entries, or `None` if no new one has come. Only a consumer that `stays` waits
@@ -53,14 +76,23 @@ impl<'a> Stream<'a> {
         match &self.phase {
             Phase::Own(after) => {
                 let entries = self.read(&after.clone(), None)?;
-                self.phase =
-                    entries.last().map_or(Phase::Claim(START.to_owned()), |last| Phase::Own(last.id.clone()));
+                self.phase = entries
+                    .last()
+                    .map_or(Phase::Claim(START.to_owned()), |last| Phase::Own(last.id.to_string()));
                 Ok(Some(entries))
             }
             Phase::Claim(from) => self.claim(&from.clone()).map(Some),
             Phase::New(until) => {
                 let is_claim_due = stays && Instant::now() >= *until;
-                let entries = self.read(">", stays.then_some(BLOCK_MS))?;
+                // A blocking read would pass over entries that are added and trimmed in one transaction.
+                let entries = self.read(">", (stays && self.losses.is_none()).then_some(BLOCK_MS))?;
+                if stays
+                    && entries.is_empty()
+                    && let Some(losses) = &self.losses
+                    && let Err(error) = losses.wait(&mut self.connection, BLOCK_MS)
+                {
+                    self.stop_counting(error)?;
+                }
                 if is_claim_due {
                     self.phase = Phase::Claim(START.to_owned());
                 }
@@ -69,10 +101,24 @@ impl<'a> Stream<'a> {
         }
     }
 
-    pub(super) fn acknowledge(&mut self, ids: &[String]) -> anyhow::Result<()> {
+    pub(super) fn acknowledge(&mut self, ids: &[EntryId]) -> anyhow::Result<()> {
         if !ids.is_empty() {
+            let ids: Vec<String> = ids.iter().map(EntryId::to_string).collect();
             self.connection
                 .call(redis::cmd("XACK").arg(self.consumer.key).arg(self.consumer.group).arg(ids))?;
+        }
+        Ok(())
+    }
+
+    /// Goes on without counting losses, unless `error` is transient.
+    fn stop_counting(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
+        if error.is::<Transient>() {
+            return Err(error);
+        }
+        warn(format_args!("cannot count entries that are trimmed before they are read: {error:#}"));
+        self.losses = None;
+        if self.connection.has_unread_reply() {
+            self.connection = self.server.connect()?;
         }
         Ok(())
     }
@@ -97,7 +143,7 @@ impl<'a> Stream<'a> {
         let (cursor, mut entries) = (text(part())?, Entry::list(part())?);
         // Redis 7 also names the entries that were deleted.
         for id in items(part())? {
-            entries.push(Entry::deleted(text(id)?));
+            entries.push(Entry::deleted(EntryId::read(id)?));
         }
         self.phase =
             if cursor == START { Phase::New(Instant::now() + claim_after / 2) } else { Phase::Claim(cursor) };
@@ -105,6 +151,27 @@ impl<'a> Stream<'a> {
     }
 }
 
+/// Creates the group unless it exists, and returns true if it is new.
+///
+/// A read tests for the group, because a full Redis or a user's rights may allow nothing else.
+fn create_group(connection: &mut Connection, consumer: Consumer<'_>) -> anyhow::Result<bool> {
+    let Consumer { key, group, name, .. } = consumer;
+    match connection
+        .exchange(redis::cmd("XREADGROUP").arg(&["GROUP", group, name, "COUNT", "1", "STREAMS", key, END]))?
+    {
+        Value::ServerError(error) if error.code() == "NOGROUP" => {}
+        reply => return checked(reply).map(|_| false),
+    }
+    match connection.exchange(redis::cmd("XGROUP").arg(&["CREATE", key, group, "0", "MKSTREAM"]))? {
+        Value::ServerError(error) if error.code() == "BUSYGROUP" => Ok(false),
+        reply => checked(reply).map(|_| true).with_context(|| {
+            format!("the group is missing, and `XGROUP CREATE {key} {group} 0 MKSTREAM` failed")
+        }),
+    }
+}
+
+/// An id beyond the entries. The very last id would mean `>` to Redis.
+const END: &str = "18446744073709551615-0";
 const START: &str = "0-0";
 /// The wait for a new entry, and so for the reaction to a signal.
 const BLOCK_MS: u32 = 500;
