@@ -80,7 +80,7 @@ pub enum CheckError {
 pub fn check(name: &str, history: &History, limits: Limits) -> Result<Verdict, CheckError> {
     let values = Numbers::default();
     match name {
-        "cas-register" => by_key(history, limits, &Register, values, register),
+        "cas-register" => check_register(&Value::Null, history, limits),
         "kv-append" => by_key(history, limits, &Text, values, |operation, _| text(operation)),
         "mutex" => by_key(history, limits, &Mutex, values, |operation, _| mutex(operation)),
         "queue" => by_key(history, limits, &Queue, values, queue),
@@ -96,6 +96,15 @@ pub fn check(name: &str, history: &History, limits: Limits) -> Result<Verdict, C
         }
         _ => Err(CheckError::Model { name: name.to_owned() }),
     }
+}
+
+/// Checks `history` against a `cas-register` whose keys all start with `initial`.
+pub(crate) fn check_register(
+    initial: &Value,
+    history: &History,
+    limits: Limits,
+) -> Result<Verdict, CheckError> {
+    by_key(history, limits, &Register, Numbers { initial: initial.clone(), ..Numbers::default() }, register)
 }
 
 /// Checks each key separately. A violation takes precedence over giving up.
@@ -159,19 +168,21 @@ struct Object<O> {
 struct Numbers {
     /// The number of the first value.
     first: u32,
+    /// The value with the number [`UNSET`], which a register holds at first.
+    initial: Value,
     numbers: BTreeMap<Value, u32>,
 }
 
 impl Default for Numbers {
-    /// Starts at 1, because null is 0.
+    /// Starts at 1, because the initial value is 0.
     fn default() -> Self {
-        Self { first: 1, numbers: BTreeMap::new() }
+        Self { first: 1, initial: Value::Null, numbers: BTreeMap::new() }
     }
 }
 
 impl Numbers {
     fn of(&mut self, value: &Value) -> u32 {
-        if *value == Value::Null {
+        if *value == self.initial {
             return UNSET;
         }
         let next = self.numbers.len() as u32 + self.first;
@@ -181,7 +192,7 @@ impl Numbers {
     /// Formats the value with this number.
     fn name(&self, number: u32) -> String {
         let known = self.numbers.iter().find(|(_, known)| **known == number);
-        known.map_or(&Value::Null, |(value, _)| value).to_string()
+        known.map_or(&self.initial, |(value, _)| value).to_string()
     }
 }
 
@@ -321,13 +332,14 @@ fn bank(operation: &Operation, accounts: &mut Numbers) -> ReadOp<BankOp> {
         ("read", End::Ok { value: Value::Map(balances), .. }) => {
             let mut seen = Vec::with_capacity(balances.len());
             for (name, balance) in balances {
-                let Some(balance) = balance.as_u64() else {
-                    let what = format!("the balance is {balance}; expected a non-negative integer");
-                    return wrong(Part::Answer, what);
+                let Value::Int(balance) = balance else {
+                    return wrong(Part::Answer, format!("the balance is {balance}; expected an integer"));
                 };
-                seen.push((account(&Value::from(name.as_str())), balance));
+                let account = account(&Value::from(name.as_str()));
+                seen.push(u64::try_from(*balance).ok().map(|balance| (account, balance)));
             }
-            Ok(Some(BankOp::Read(seen)))
+            // No state of the model has an overdrawn account.
+            Ok(Some(seen.into_iter().collect::<Option<_>>().map_or(BankOp::Impossible, BankOp::Read)))
         }
         ("read", End::Ok { value, .. }) => {
             wrong(Part::Answer, format!("its result is {value}; expected {{account: balance}}"))

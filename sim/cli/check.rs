@@ -8,9 +8,10 @@ use chronon_text::escape_line;
 use clap::Args;
 
 use super::print;
-use crate::checker::formats::{self, FILE_BYTES_MAX, ReadOptions, Reading, Values};
+use crate::checker::formats::{self, Disorder, FILE_BYTES_MAX, ReadOptions, Reading, Values};
 use crate::checker::{
-    CheckError, End, History, Limit, Limits, MODELS, Value, Verdict, Violation, check, picture, tell,
+    CheckError, End, History, Limit, Limits, MODELS, Value, Verdict, Violation, check, check_register,
+    picture, tell,
 };
 use crate::run::{ALL_HELD, GAVE_UP, INVARIANT_BROKE, NOTHING_COMPARED};
 use crate::search::swarm::record::program;
@@ -29,6 +30,9 @@ pub(super) struct CheckArgs {
     /// The meaning of the events' values.
     #[arg(long, value_name = "KIND", value_enum, default_value_t = Values::Auto)]
     values: Values,
+    /// The value that each cas-register holds at first, in JSON or EDN [default: null].
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true, value_parser = formats::value)]
+    initial: Option<Value>,
     /// Trust the order of the file, even where `time` decreases.
     #[arg(long)]
     ignore_time: bool,
@@ -52,18 +56,45 @@ pub(super) fn run(args: &CheckArgs, json: bool) -> Result<u8, String> {
     if failed_cas_is_mismatch && model != "cas-register" {
         return Err(format!("--failed-cas-is-mismatch only applies to cas-register, and {model} has no cas"));
     }
+    if args.initial.is_some() && model != "cas-register" {
+        return Err(format!("--initial only applies to cas-register; leave it out for {model}"));
+    }
     let limits = Limits { configurations_max: args.configurations_max, steps_max: args.steps_max };
     let in_file = |what: String| escape_line(&format!("{}: {what}", path.display())).into_owned();
     let file = bytes_of(path).map_err(|error| in_file(error.to_string()))?;
     let options = ReadOptions { model, values, ignore_time, failed_cas_is_mismatch };
-    let Reading { history, format, notes } =
+    let Reading { history, format, notes, disorder } =
         formats::read(&file, options).map_err(|error| in_file(error.to_string()))?;
     drop(file);
-    notes.into_iter().for_each(|note| eprintln!("{}: {}", program(), in_file(note)));
-    let verdict = check(model, &history, limits).map_err(|error| match error {
-        CheckError::Operation { process, .. } => in_file(history.naming(process, &error)),
-        CheckError::Model { .. } => error.to_string(),
-    })?;
+    let note = |text: String| eprintln!("{}: {}", program(), in_file(text));
+    notes.into_iter().for_each(note);
+    let judge = |history: &History| {
+        let verdict = match &args.initial {
+            Some(initial) => check_register(initial, history, limits),
+            None => check(model, history, limits),
+        };
+        verdict.map_err(|error| match error {
+            CheckError::Operation { process, .. } => in_file(history.naming(process, &error)),
+            CheckError::Model { .. } => error.to_string(),
+        })
+    };
+    let mut verdict = judge(&history)?;
+    if let Some(Disorder { error, by_time }) = disorder {
+        verdict = reconcile(verdict, judge(&by_time)?).map_err(|order| {
+            in_file(format!("{error}; the history is linearizable only in the order of {order}"))
+        })?;
+        note(format!(
+            "`time` decreases on line {}, so the order of the file and that of `time` were both checked",
+            error.line
+        ));
+    }
+    if model == "cas-register"
+        && args.initial.is_none()
+        && let Verdict::Violation(violation) = &verdict
+        && violation.evidence.states.iter().any(|state| state.to_string() == Value::Null.to_string())
+    {
+        note("registers start as null; if yours start with a value, give it as in --initial 0".to_owned());
+    }
     if json {
         let mut told = to_json(model, &history, &verdict);
         told["format"] = format.word().into();
@@ -78,6 +109,17 @@ pub(super) fn run(args: &CheckArgs, json: bool) -> Result<u8, String> {
         Verdict::Violation(_) => INVARIANT_BROKE,
         Verdict::GaveUp { .. } => GAVE_UP,
     })
+}
+
+/// Combines the verdicts on the two orders of a file. If they contradict each other, returns the name
+/// of the linearizable order.
+fn reconcile(by_file: Verdict, by_time: Verdict) -> Result<Verdict, &'static str> {
+    match (&by_file, &by_time) {
+        (Verdict::Linearizable { .. }, Verdict::Violation(_)) => Err("the file"),
+        (Verdict::Violation(_), Verdict::Linearizable { .. }) => Err("`time`"),
+        (_, Verdict::GaveUp { .. }) => Ok(by_time),
+        _ => Ok(by_file),
+    }
 }
 
 /// Reads the file. Stops one byte beyond the size limit, which the parser then reports.
@@ -226,7 +268,7 @@ const FORMAT: &str = r#"A history lists events in real-time order. Its format is
   key      the object, any value; each key is checked separately (default: a single object)
   value    the argument in an invoke event, the result in an ok event; or a [key, value] pair
   error    the reason for a fail; a cas with "mismatch" asserts that the value was not `from`
-  time     an optional timestamp; it must not decrease
+  time     an optional timestamp; if it decreases, both orders must give the same verdict
   index    an optional event number; it must not decrease
 
 Other members, and the events of the process "nemesis", are skipped.
@@ -247,7 +289,63 @@ const STATES_SHOWN: usize = 5;
 mod tests {
     use super::{CheckArgs, Values, run, to_json, to_text};
     use crate::checker::{History, Limits, check};
-    use crate::run::GAVE_UP;
+    use crate::run::{ALL_HELD, GAVE_UP, INVARIANT_BROKE};
+
+    /// Runs the command on a history, and returns its exit status.
+    fn status(flags: &str, lines: &str) -> Result<u8, String> {
+        #[derive(clap::Parser)]
+        struct Command {
+            #[command(flatten)]
+            args: CheckArgs,
+        }
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), lines).expect("a write");
+        let words = ["check", file.path().to_str().expect("a path")].into_iter().chain(flags.split(' '));
+        let command = <Command as clap::Parser>::try_parse_from(words).map_err(|error| error.to_string())?;
+        run(&command.args, true)
+    }
+
+    #[test]
+    fn times_out_of_order_are_refused_only_if_they_change_the_verdict() {
+        // The read follows the write in the file, and overlaps it in time.
+        let reading = |value: &str| {
+            format!(
+                "{{:process 0 :type :invoke :f :write :value 1 :time 10}}
+                 {{:process 0 :type :ok :f :write :value 1 :time 30}}
+                 {{:process 1 :type :invoke :f :read :time 20}}
+                 {{:process 1 :type :ok :f :read :value {value} :time 40}}"
+            )
+        };
+        let model = "--model cas-register";
+        assert_eq!(status(model, &reading("1")), Ok(ALL_HELD));
+        assert_eq!(status(model, &reading("2")), Ok(INVARIANT_BROKE));
+        assert!(status(model, &reading("nil")).unwrap_err().ends_with("only in the order of `time`"));
+        assert_eq!(status("--model cas-register --ignore-time", &reading("nil")), Ok(INVARIANT_BROKE));
+        let early_read = reading("1").replace("20", "2").replace("40", "4");
+        assert!(status(model, &early_read).unwrap_err().ends_with("only in the order of the file"));
+    }
+
+    #[test]
+    fn a_register_starts_with_the_given_value() {
+        let from_zero =
+            |history: &[(&str, &str)]| status("--model cas-register --initial 0", &calls(history));
+        assert_eq!(
+            from_zero(&[("read", "0"), ("cas", "[0,1]"), ("write", "0"), ("read", "0")]),
+            Ok(ALL_HELD)
+        );
+        assert_eq!(from_zero(&[("read", "null")]), Ok(INVARIANT_BROKE));
+        assert_eq!(from_zero(&[("write", "null"), ("read", "0")]), Ok(INVARIANT_BROKE));
+        assert!(status("--model bank --initial 0", "").unwrap_err().contains("only applies"));
+        assert!(status("--model cas-register --initial 0]", "").unwrap_err().contains("one value"));
+    }
+
+    #[test]
+    fn a_negative_balance_is_a_violation_even_beyond_the_limit_of_the_search() {
+        let overdrawn = r#"{"process":0,"type":"invoke","f":"read","key":"b"}
+{"process":0,"type":"ok","f":"read","key":"b","value":{"1":-1,"2":1000001}}"#;
+        let lines = hard_history() + overdrawn;
+        assert_eq!(status("--model bank --steps-max 1000", &lines), Ok(INVARIANT_BROKE));
+    }
 
     fn told(model: &str, lines: &str) -> String {
         let history = History::read(lines).expect("a history");
@@ -362,6 +460,7 @@ mod tests {
                 history: path.clone(),
                 model: "bank".to_owned(),
                 values: Values::Auto,
+                initial: None,
                 ignore_time: false,
                 failed_cas_is_mismatch: false,
                 configurations_max,

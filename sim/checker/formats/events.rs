@@ -7,12 +7,14 @@ use crate::checker::history::{Event, EventKind, ReadError, Spot};
 use crate::checker::value::Value;
 
 /// An event with its position in the file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Placed {
     pub(super) event: Event,
     pub(super) spot: Spot,
     /// The column at which the event starts.
     pub(super) column: usize,
+    /// The key that sorts the events by `time`. It never decreases within a process.
+    pub(super) instant: i128,
 }
 
 /// The events of a file so far.
@@ -26,6 +28,10 @@ pub(super) struct Events<'a> {
     ignore_time: bool,
     time: Option<Stamp>,
     index: Option<Stamp>,
+    /// The latest [`Placed::instant`] of each process.
+    instants: BTreeMap<u64, i128>,
+    /// The first place at which `time` decreases.
+    pub(super) disorder: Option<Flaw>,
 }
 
 /// The latest `time` or `index`.
@@ -47,6 +53,8 @@ impl<'a> Events<'a> {
             ignore_time,
             time: None,
             index: None,
+            instants: BTreeMap::new(),
+            disorder: None,
         }
     }
 
@@ -78,8 +86,12 @@ impl<'a> Events<'a> {
         let key = take("key").map_or(Ok(Value::Null), |key| key.value)?;
         let (value, error) = (take("value"), take("error").and_then(error));
         let time = take("time").filter(|_| !self.ignore_time);
-        follow(&mut self.time, "time", time, spot.line)?;
-        follow(&mut self.index, "index", take("index"), spot.line)?;
+        let decrease = follow(&mut self.time, "time", time, spot.line)?;
+        self.disorder = self.disorder.take().or(decrease);
+        if let Some(decrease) = follow(&mut self.index, "index", take("index"), spot.line)? {
+            return Err(decrease);
+        }
+        let instant = self.instant(process);
         let has_value = value.is_some();
         let value = match (kind, value) {
             (_, None) => Value::Null,
@@ -89,8 +101,16 @@ impl<'a> Events<'a> {
         };
         let event = Event { process, kind, f, key, value, time: None, index: None, error };
         self.check_extras(&event, has_value, record)?;
-        self.events.push(Placed { event, spot, column });
+        self.events.push(Placed { event, spot, column, instant });
         Ok(())
+    }
+
+    /// Returns the last `time` so far, but keeps the events of `process` in their order.
+    fn instant(&mut self, process: u64) -> i128 {
+        let time = self.time.as_ref().map_or(i128::MIN, |stamp| stamp.billionths);
+        let latest = self.instants.entry(process).or_insert(time);
+        *latest = time.max(*latest);
+        *latest
     }
 
     /// Returns the position of a record and its first column. A member on a later line gets that
@@ -216,28 +236,27 @@ fn resembles(found: &str, known: &str) -> bool {
     }
 }
 
-/// Checks that the `time` or `index` in `member` does not decrease. Events out of order would give
-/// a wrong verdict.
+/// Records the `time` or `index` in `member`. Returns a flaw if it decreases, and fails if it is invalid.
 fn follow(
     latest: &mut Option<Stamp>,
     name: &str,
     member: Option<Member<'_>>,
     line: usize,
-) -> Result<(), Flaw> {
-    let Some(member) = member.filter(|member| member.value != Ok(Value::Null)) else { return Ok(()) };
+) -> Result<Option<Flaw>, Flaw> {
+    let Some(member) = member.filter(|member| member.value != Ok(Value::Null)) else { return Ok(None) };
     let remedy = if name == "time" { " (--ignore-time trusts the order of the file)" } else { "" };
     let billionths = billionths(&member)
         .ok_or_else(|| expected(name, &member, &format!("a number or an RFC 3339 time{remedy}")))?;
     let text = excerpt(member.text);
-    if let Some(before) = latest.as_ref().filter(|before| billionths < before.billionths) {
+    let decrease = latest.as_ref().filter(|before| billionths < before.billionths).map(|before| {
         let Stamp { text: earlier, line, .. } = before;
         let what = format!(
             "`{name}` is {text}, and line {line} has {earlier}; events must be in real-time order{remedy}"
         );
-        return Err(Flaw::new(member.offset, what));
-    }
+        Flaw::new(member.offset, what)
+    });
     *latest = Some(Stamp { billionths, text, line });
-    Ok(())
+    Ok(decrease)
 }
 
 fn billionths(member: &Member<'_>) -> Option<i128> {

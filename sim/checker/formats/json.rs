@@ -41,6 +41,13 @@ pub(super) fn read(text: &str, sink: Sink<'_>) -> Result<(), Flaw> {
     }
 }
 
+/// Parses a text that is exactly one value.
+pub(super) fn value(text: &str) -> Option<Value> {
+    let mut parser = serde_json::Deserializer::from_str(text);
+    let value = ValueVisitor { depth: 1 }.deserialize(&mut parser).ok()?;
+    parser.end().is_ok().then_some(value)
+}
+
 /// Returns the offset after the object that starts at `start`. If it has no end, returns the end of
 /// its first line, so that the parser reports the error there and not in a later event.
 fn end_of_object(text: &str, start: usize) -> Result<usize, Flaw> {

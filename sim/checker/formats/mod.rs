@@ -16,6 +16,7 @@ mod record;
 mod text_log;
 
 use super::history::{History, ReadError};
+use super::value::Value;
 use crate::units::plural;
 use events::Events;
 pub(crate) use pairs::Values;
@@ -48,6 +49,23 @@ pub(crate) struct Reading {
     pub(crate) history: History,
     pub(crate) format: Format,
     pub(crate) notes: Vec<String>,
+    pub(crate) disorder: Option<Disorder>,
+}
+
+/// The second reading of a file in which `time` decreases.
+#[derive(Debug)]
+pub(crate) struct Disorder {
+    /// The first decrease.
+    pub(crate) error: ReadError,
+    /// The history in the order of `time`.
+    pub(crate) by_time: History,
+}
+
+impl Reading {
+    /// Returns the history, unless the file has two readings.
+    fn unambiguous(self) -> Result<History, ReadError> {
+        self.disorder.map_or(Ok(self.history), |disorder| Err(disorder.error))
+    }
 }
 
 impl History {
@@ -58,16 +76,17 @@ impl History {
     /// [`ReadError`] with the line and column.
     pub fn read(text: &str) -> Result<Self, ReadError> {
         let options = ReadOptions { values: Values::Plain, ..ReadOptions::for_model("") };
-        Ok(read(text.as_bytes(), options)?.history)
+        read(text.as_bytes(), options)?.unambiguous()
     }
 
     /// Reads a file as `chronon-sim check --model MODEL` does. Unlike [`Self::read`], this accepts
-    /// UTF-16 and recognizes values that are Jepsen's `[key, value]` pairs.
+    /// UTF-16 and recognizes values that are Jepsen's `[key, value]` pairs. Unlike the command, it
+    /// refuses every file in which `time` decreases.
     ///
     /// # Errors
     /// [`ReadError`] with the line and column.
     pub fn read_for(model: &str, file: &[u8]) -> Result<Self, ReadError> {
-        Ok(read(file, ReadOptions::for_model(model))?.history)
+        read(file, ReadOptions::for_model(model))?.unambiguous()
     }
 }
 
@@ -117,6 +136,7 @@ pub(crate) fn read(file: &[u8], options: ReadOptions<'_>) -> Result<Reading, Rea
         Format::TextLog => text_log::read(text, &mut add),
     };
     let skipped = skipped.map_err(|flaw: Flaw| flaw.located(text))?;
+    let decrease = events.disorder.take().map(|flaw| flaw.located(text));
     let (mut events, names) = events.finish();
     let mut notes = Vec::new();
     if skipped > 0 {
@@ -128,7 +148,15 @@ pub(crate) fn read(file: &[u8], options: ReadOptions<'_>) -> Result<Reading, Rea
     if options.failed_cas_is_mismatch {
         events.iter_mut().for_each(events::Placed::take_failed_cas_for_mismatch);
     }
+    let copy = decrease.map(|error| (error, events.clone(), names.clone()));
     let (history, altered) = pairing::pair(events, names)?;
+    let disorder = match copy {
+        Some((error, mut events, names)) => {
+            events.sort_by_key(|placed| placed.instant);
+            Some(Disorder { error, by_time: pairing::pair(events, names)?.0 })
+        }
+        None => None,
+    };
     match altered {
         // In JSON the value of an `ok` is any result, such as a revision. In Jepsen's formats it
         // replaces the argument.
@@ -136,7 +164,16 @@ pub(crate) fn read(file: &[u8], options: ReadOptions<'_>) -> Result<Reading, Rea
         Some(altered) => return Err(ReadError { what: altered.what + "; they must agree", ..altered }),
         None => {}
     }
-    Ok(Reading { history, format, notes })
+    Ok(Reading { history, format, notes, disorder })
+}
+
+/// Reads one value in JSON, or else in EDN.
+pub(crate) fn value(text: &str) -> Result<Value, String> {
+    let text = text.trim();
+    let as_edn = || edn::member(text, 0).ok().filter(|member| member.text == text)?.value.ok();
+    json::value(text)
+        .or_else(as_edn)
+        .ok_or_else(|| "expected one value in JSON or EDN, such as 0, '\"text\"' or '[1, 2]'".to_owned())
 }
 
 #[cfg(test)]

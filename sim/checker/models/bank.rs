@@ -4,7 +4,7 @@
 use super::bank_op::{Account, BankOp};
 use super::bank_paths::ways;
 use crate::checker::display::Shown;
-use crate::checker::model::{Bounds, Model, Ways};
+use crate::checker::model::{Bounds, Model, Quick, Timed, Ways};
 
 /// The state of a bank.
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
@@ -52,7 +52,7 @@ impl Model for Bank {
 
     /// Omits accounts that are not open.
     fn show(&self, state: &Books) -> Shown {
-        let Books::Known(balances) = state else { return Shown::text("any balances") };
+        let Books::Known(balances) = state else { return Shown::text("any balances that are not negative") };
         let open = balances.iter().zip(0..).filter_map(|(balance, account)| Some((account, (*balance)?)));
         let told =
             open.map(|(account, balance)| Shown::value(account).then(Shown::text(format!(": {balance}"))));
@@ -95,6 +95,13 @@ impl Model for Bank {
             (looks, changes) if !self.is_pure_here(changes, hint) => owed && share_an_account(looks, changes),
             _ => false,
         }
+    }
+
+    /// Finds an overdrawn account of a founded bank, which a search might give up before reaching.
+    fn quick(&self, operations: &[Timed<BankOp>]) -> Quick {
+        let impossible =
+            operations.iter().position(|timed| timed.op == BankOp::Impossible && timed.returned.is_some());
+        impossible.filter(|_| !self.opens).map_or(Quick::Unknown, |index| Quick::Conflict(vec![index]))
     }
 
     fn guesses(&self, state: &Books) -> bool {
