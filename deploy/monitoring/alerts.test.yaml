@@ -113,6 +113,7 @@ tests:
     input_series:
       - {series: 'chronon_group_timer_overdue_seconds{job="chronon",instance="a",group="4"}', values: 60 0 60x30}
       - {series: 'chronon_endpoint_breaker{job="chronon",instance="a",topic="t",endpoint="e"}', values: 0 2x4 1 2x30}
+      - {series: 'chronon_endpoint_paused{job="chronon",instance="a",topic="t",endpoint="e"}', values: 0 1x30}
       - {series: 'chronon_udp_dropped_total{job="chronon",instance="a",reason="denied"}', values: 0+1x30}
       - {series: 'chronon_udp_dropped_total{job="chronon",instance="a",reason="malformed"}', values: 0 1x30}
       - {series: 'chronon_spans_dropped_total{job="chronon",instance="a",reason="queue_full"}', values: 0+1x30}
@@ -129,6 +130,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chronon, topic: t, endpoint: e}
             exp_annotations: {summary: "The circuit breaker of endpoint e of t stays open."}
+      - {alertname: ChrononEndpointPaused, eval_time: 10m, exp_alerts: []}
+      - alertname: ChrononEndpointPaused
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chronon, topic: t, endpoint: e}
+            exp_annotations: {summary: "Endpoint e of t is paused, and its events wait."}
       - {alertname: ChrononDatagramsDropped, eval_time: 9m, exp_alerts: []}
       - alertname: ChrononDatagramsDropped
         eval_time: 12m

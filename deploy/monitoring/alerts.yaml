@@ -88,6 +88,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The circuit breaker of endpoint {{ $labels.endpoint }} of {{ $labels.topic }} stays open."
+      - alert: ChrononEndpointPaused
+        expr: max by (job, topic, endpoint) (chronon_endpoint_paused) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Endpoint {{ $labels.endpoint }} of {{ $labels.topic }} is paused, and its events wait."
       - alert: ChrononDatagramsDropped
         expr: sum by (job, reason) (rate(chronon_udp_dropped_total[5m])) > 0
         for: 10m

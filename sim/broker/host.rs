@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use chronon_broker::api::{CallId, Item, Publish, Request, Response, WhenFull, event_bytes};
 use chronon_broker::config::Config;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
+use chronon_broker::report::{EndpointChange, Report};
 use chronon_broker::{Broker, NoEventGroups};
 use chronon_core::types::{Monotonic, Now};
 
@@ -82,7 +83,14 @@ impl Host {
         let at = now.monotonic.as_nanos();
         self.see_input(at, &input);
         let mut effects = Vec::new();
+        let is_rejection =
+            matches!(input, Input::Posted { outcome: PostOutcome::Rejected { status: 422, .. }, .. });
         self.broker.step(now, input, &mut effects);
+        if is_rejection {
+            findings.check("EndpointLimits", !effects.iter().any(opens_breaker), || {
+                "expected a 422 to concern only its event, but it opened the circuit breaker".to_owned()
+            });
+        }
         effects.iter().for_each(|effect| self.see_effect(at, effect, findings));
         if self.publishes.len() > 1 {
             let (bytes, max) = (self.publishes.values().sum::<usize>(), self.publish_bytes_max);
@@ -214,6 +222,10 @@ impl Host {
             format!("expected at most {max} unwritten bytes of responses, but there are {total}")
         });
     }
+}
+
+fn opens_breaker(effect: &Effect) -> bool {
+    matches!(effect, Effect::Report(Report::Endpoint { change: EndpointChange::BreakerOpened(_), .. }))
 }
 
 /// The size of an event without its texts.

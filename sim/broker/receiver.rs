@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronon_broker::io::{Post, PostOutcome};
+use chronon_core::types::Hash;
 
 use super::names::DEAD_ORIGIN;
 use crate::random::Draw;
@@ -17,7 +18,8 @@ pub(crate) struct Handling {
     pub after_ns: u64,
 }
 
-/// Handles a post, which fails with a probability of `fail_ppm` parts per million.
+/// Handles a post, which fails with a probability of `fail_ppm` parts per million. Unless that is zero,
+/// the receiver also has bad events.
 pub(crate) fn handle(post: &Post, fail_ppm: u32, draw: &mut Draw) -> Handling {
     let timeout_ns = post.timeout.as_nanos() as u64;
     let after_ns = draw.tailed(10 * MILLISECOND).min(timeout_ns);
@@ -25,6 +27,12 @@ pub(crate) fn handle(post: &Post, fail_ppm: u32, draw: &mut Draw) -> Handling {
         let outcome =
             PostOutcome::Failed { status: None, why: "timed out".to_owned(), retry_after: Duration::ZERO };
         return Handling { is_processed: false, outcome, after_ns: timeout_ns };
+    }
+    if fail_ppm > 0
+        && let Some(outcome) = outcome_if_bad(post)
+    {
+        let after_ns = if outcome.status().is_some() { after_ns } else { timeout_ns };
+        return Handling { is_processed: false, outcome, after_ns };
     }
     if !draw.chance(fail_ppm) {
         return Handling { is_processed: true, outcome: PostOutcome::Accepted { status: 200 }, after_ns };
@@ -46,3 +54,22 @@ pub(crate) fn handle(post: &Post, fail_ppm: u32, draw: &mut Draw) -> Handling {
     };
     Handling { is_processed, outcome, after_ns }
 }
+
+/// Makes one event in eight bad: its attempts all fail in the same way.
+fn outcome_if_bad(post: &Post) -> Option<PostOutcome> {
+    let (_, attempt) = post.headers.iter().find(|(name, _)| name == "Chronon-Attempt")?;
+    if attempt.parse::<u32>().expect("an attempt is a number") > BAD_ATTEMPTS {
+        return None;
+    }
+    let failed =
+        |status, why: &str| PostOutcome::Failed { status, why: why.to_owned(), retry_after: Duration::ZERO };
+    match Hash::of(post.key.as_bytes()).as_bytes()[0] % 32 {
+        0 | 1 => Some(PostOutcome::Rejected { status: 422, why: "status 422".to_owned() }),
+        2 => Some(failed(Some(500), "status 500")),
+        3 => Some(failed(None, "timed out")),
+        _ => None,
+    }
+}
+
+/// Enough to open any breaker of a run. More would stop an ordered endpoint for the whole fault phase.
+const BAD_ATTEMPTS: u32 = 6;

@@ -302,7 +302,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("CronOnce", "a schedule publishes each instant of its rule exactly once, and no other"),
     ("DeadOnRequest", "without an attempt limit, only a consumer's request makes a dead letter"),
     ("DrainEnds", "a draining broker starts no delivery or post, and finishes draining"),
-    ("EndpointLimits", "a broker keeps to the concurrency and the rate limit of an endpoint"),
+    ("EndpointLimits", "a broker keeps to an endpoint's concurrency and rate, and no 422 opens its breaker"),
     ("FateTrue", "every accepted event has a fate that a query tells, and that agrees with its history"),
     ("FilterExact", "a consumer group gets no event that its filter does not match"),
     ("ForwardArrivesOnce", "a forwarded event exists once in its target topic"),

@@ -30,9 +30,27 @@ pub(crate) fn headers(event: &NewEvent) -> impl Iterator<Item = (&'static str, &
     [TRACEPARENT, TRACESTATE].into_iter().filter_map(move |name| Some((name, handed_on(name)?.1.as_str())))
 }
 
-/// Parses the trace id and parent id of a `traceparent`. Returns `None` if it is malformed or not
-/// sampled.
+/// Returns true if `text` is a well-formed `traceparent`, sampled or not.
+pub fn is_parent(text: &str) -> bool {
+    text.len() <= HEADER_BYTES_MAX && parse_parent(text).is_some()
+}
+
+/// Drops entries from the end of a `tracestate` until it fits the limit.
+pub fn bounded_state(mut state: &str) -> &str {
+    while state.len() > HEADER_BYTES_MAX {
+        state = state.rsplit_once(',').map_or("", |(kept, _)| kept);
+    }
+    state
+}
+
+/// Returns the trace id and parent id of a `traceparent`, unless it is malformed or not sampled.
 fn sampled(text: &str) -> Option<(&str, &str)> {
+    let (trace_id, parent_id, flags) = parse_parent(text)?;
+    (flags & SAMPLED != 0).then_some((trace_id, parent_id))
+}
+
+/// Returns the trace id, the parent id and the flags.
+fn parse_parent(text: &str) -> Option<(&str, &str, u8)> {
     let mut fields = text.split('-');
     let mut field = |length: usize| {
         let is_lower_hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
@@ -43,12 +61,14 @@ fn sampled(text: &str) -> Option<(&str, &str)> {
     // Future versions may add fields after the flags.
     let is_well_formed = version != "ff" && (version != "00" || fields.next().is_none());
     let flags = u8::from_str_radix(flags, 16).ok()?;
-    let counts = is_well_formed && !is_nothing(trace_id) && !is_nothing(parent_id) && flags & SAMPLED != 0;
-    counts.then_some((trace_id, parent_id))
+    let counts = is_well_formed && !is_nothing(trace_id) && !is_nothing(parent_id);
+    counts.then_some((trace_id, parent_id, flags))
 }
 
-const TRACEPARENT: &str = "traceparent";
-const TRACESTATE: &str = "tracestate";
+pub const TRACEPARENT: &str = "traceparent";
+pub const TRACESTATE: &str = "tracestate";
+/// The length of a `tracestate` that W3C Trace Context asks every system to pass on.
+const HEADER_BYTES_MAX: usize = 512;
 /// The `sampled` bit of the trace flags.
 const SAMPLED: u8 = 1;
 

@@ -30,6 +30,8 @@ pub(crate) struct Customer {
     evicted: BTreeSet<u64>,
     /// The finished webhooks whose fates had no history.
     without_history: BTreeSet<String>,
+    /// The topic and message id of each delivery key.
+    keys: BTreeMap<String, (String, String)>,
     is_fixed_posted: bool,
     healed_ms: i64,
 }
@@ -209,6 +211,11 @@ impl Customer {
             values.collect::<Vec<_>>().join(",")
         };
         let id = header("Chronon-Message-Id");
+        let event = (header("Chronon-Topic"), id.clone());
+        let owner = self.keys.entry(post.key.clone()).or_insert_with(|| event.clone());
+        findings.check("OneWebhookKey", *owner == event, || {
+            format!("expected events {} and {id} to have different keys, but both have {}", owner.1, post.key)
+        });
         let (url, secret, body) = match self.webhooks.get_mut(&id) {
             Some(Webhook { call, posts, .. }) => {
                 let WebhookTiming::Once(Due::At(due_ms)) = call.timing else {

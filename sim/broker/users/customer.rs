@@ -98,11 +98,18 @@ impl Customer {
                 vec![SetEndpoint { headers, ..impatient(FIXED_TOPIC, "fixed", FIXED_URL.to_owned()) }.into()]
             }
             (Request::CreateTopic(call), Ok(_)) => schedules(&call.topic),
+            (Request::SetEndpoint(call), Err(Refused::Invalid(_)))
+                if call.target.starts_with(LIVE_ORIGIN) =>
+            {
+                Vec::new()
+            }
             (Request::SetEndpoint(call), Ok(_)) => vec![forged(&call.topic)],
             (_, Ok(Response::ScheduleWebhook(done)))
                 if done.topic == LIVE_TOPIC && !std::mem::replace(&mut self.has_tuned, true) =>
             {
-                vec![impatient(LIVE_TOPIC, WEBHOOK_ENDPOINT, format!("origin:{LIVE_ORIGIN}")).into()]
+                // The second call must be refused: its target would replace the webhooks' own URLs.
+                let targets = [String::new(), format!("{LIVE_ORIGIN}/")];
+                targets.map(|target| impatient(LIVE_TOPIC, WEBHOOK_ENDPOINT, target).into()).into()
             }
             (Request::SubscribeTopics(_), _) | (_, Err(_)) => vec![request],
             (_, Ok(_)) => Vec::new(),
@@ -125,7 +132,7 @@ pub(super) fn receive(deliveries: &[Delivered], turn: &mut Turn<'_>) {
 fn webhook(number: u64, turn: &mut Turn<'_>) -> ScheduleWebhook {
     let origin = if turn.draw.below(3) == 0 { DEAD_ORIGIN } else { LIVE_ORIGIN };
     ScheduleWebhook {
-        url: format!("{origin}/{number}"),
+        url: format!("{origin}/{}?n={number}", number % 3),
         body: if turn.draw.coin() { number.to_string().into_bytes() } else { Vec::new() }.into(),
         headers: vec![Header::new("Authorization", format!("{SECRET}{number}"))],
         id: format!("call-{number}"),

@@ -1,7 +1,8 @@
 //! Calls about endpoints: the webhooks and topics to which a topic's events are pushed.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::alphabet;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use chronon_core::catalog::Endpoint;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Nanos;
@@ -15,7 +16,7 @@ use super::Header;
 pub struct SetEndpoint {
     pub topic: String,
     pub name: String,
-    /// A URL, which the front end has checked, or `topic:NAME`.
+    /// A URL, which the front end has checked, or `topic:NAME`. Empty means not given.
     pub target: String,
     pub concurrency: Option<u32>,
     pub timeout: Option<Nanos>,
@@ -100,10 +101,15 @@ impl SetEndpoint {
     }
 }
 
-/// Decodes a signing secret: base64, with an optional `whsec_` prefix.
+/// Decodes a signing secret: base64, with an optional `whsec_` prefix and optional padding.
 pub fn signing_key(secret: &str) -> Option<Vec<u8>> {
-    STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()
+    SECRET_BASE64.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()
 }
+
+const SECRET_BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 
 static DEFAULT_ENDPOINT: Endpoint = Endpoint {
     name: String::new(),

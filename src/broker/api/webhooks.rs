@@ -109,6 +109,14 @@ impl Default for WebhookTiming {
 }
 
 impl WebhookUrl {
+    /// Returns the origin whose scheduled webhooks a topic of this name holds.
+    pub(crate) fn origin_of_topic(topic: &str) -> Option<String> {
+        let (scheme, authority) = topic.strip_prefix(WEBHOOK_TOPIC_PREFIX)?.split_once('.')?;
+        let (host, port) = authority.rsplit_once('.')?;
+        let url = Self::parse(&format!("{scheme}://{host}:{port}")).ok()?;
+        (url.topic == topic).then_some(url.origin)
+    }
+
     /// Parses a URL. An error does not quote it, because it may hold a secret.
     ///
     /// # Errors

@@ -48,8 +48,6 @@ pub(crate) struct Grant {
     pub received: Duration,
     /// True once the event is known to match the group's filter.
     pub is_wanted: bool,
-    /// The size of the event if an endpoint has read it, and else 0.
-    pub bytes: usize,
 }
 
 #[derive(Clone)]
@@ -318,7 +316,6 @@ impl<K> Feed<K> {
                 delivery: delivery.clone(),
                 received: shared.now(),
                 is_wanted: false,
-                bytes: 0,
             });
         }
     }

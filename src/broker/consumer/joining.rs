@@ -73,14 +73,14 @@ impl Join {
     }
 
     /// Returns the query for the member's open deliveries after a grant.
-    pub(super) fn deliveries_after(&self, after: GrantId) -> EventsQuery {
+    pub(crate) fn deliveries_after(&self, after: GrantId) -> EventsQuery {
         let (topic, group, member) = self.names();
         EventsQuery::Deliveries { topic, group, member, after }
     }
 
     /// Reads the event of a delivery into the cache, and returns its location. Compaction may have
     /// moved it while the delivery waited. Returns `None` if the delivery is no longer open.
-    pub(super) fn load(&self, cx: &mut Context<'_>, delivery: &Delivery) -> Step<Option<Stored>> {
+    pub(crate) fn load(&self, cx: &mut Context<'_>, delivery: &Delivery) -> Step<Option<Stored>> {
         let Err(error) = cx.next_event(self.partition.group, delivery.stored).catch()? else {
             return Ok(Some(delivery.stored));
         };

@@ -51,7 +51,7 @@ pub(crate) fn restore(
             BackupRecord::PausedTopic(pause) => drop(operations::topics::pause(cx, pause)?),
             BackupRecord::Group(group) => groups::create(cx, group)?,
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
-            BackupRecord::Endpoint(endpoint) => drop(endpoints::set(cx, endpoint)?),
+            BackupRecord::Endpoint(endpoint) => drop(endpoints::store(cx, endpoint)?),
             BackupRecord::Schedule(schedule) => drop(schedules::restore(cx, schedule)?),
             BackupRecord::PausedSchedule(pause) => drop(schedules::pause(cx, pause)?),
             BackupRecord::Ids { topic, partition_id, ids } => {

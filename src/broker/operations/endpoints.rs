@@ -7,12 +7,22 @@ use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEM
 use super::{access, groups};
 use crate::access::Viewer;
 use crate::api::{
-    EndpointState, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WebhookUrl, signing_key,
+    EndpointState, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WEBHOOK_ENDPOINT, WebhookUrl,
+    signing_key,
 };
 use crate::task::{Context, Step};
 use crate::topics;
 
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint> {
+    let known = topics::find(cx, &request.topic)?;
+    let before =
+        known.iter().flat_map(|known| &known.topic.endpoints).find(|known| known.name == request.name);
+    let target = resolve_target(request, before)?;
+    store(cx, &SetEndpoint { target, ..request.clone() })
+}
+
+/// Like [`set`], for a target that is settled. A backup may hold one that [`set`] refuses.
+pub(crate) fn store(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint> {
     if !request.secrets.iter().all(|secret| is_secret(secret)) {
         // Do not quote the secret: the error may be logged.
         let why = "invalid secret: it must be `whsec_` followed by the base64 of 24 to 64 bytes";
@@ -73,6 +83,36 @@ pub(crate) fn list(
         }
     }
     Ok(states)
+}
+
+/// Returns the target that a call gives or keeps. Refuses one that would misroute or double scheduled
+/// webhooks.
+fn resolve_target(request: &SetEndpoint, before: Option<&Endpoint>) -> Result<String, Refused> {
+    let SetEndpoint { topic, name, target, .. } = request;
+    // The name counts too, because the consumer group and its webhooks outlive a removed endpoint.
+    let posts_webhooks = name == WEBHOOK_ENDPOINT || before.is_some_and(|before| before.origin().is_some());
+    let required = WebhookUrl::origin_of_topic(topic).map(|origin| format!("{ORIGIN_SCHEME}{origin}"));
+    let why = match (required, before) {
+        (Some(required), _) if posts_webhooks => {
+            if target.is_empty() || *target == required {
+                return Ok(required);
+            }
+            format!(
+                "endpoint {name} posts each scheduled webhook to its own URL, so its target must stay {required}; \
+                 leave the target out, as in `chronon endpoint set {topic} {name} --secret SECRET`"
+            )
+        }
+        (Some(required), _) if *target == required => format!(
+            "endpoint {name} would post each scheduled webhook a second time; change the existing endpoint with \
+             `chronon endpoint set {topic} {WEBHOOK_ENDPOINT}`"
+        ),
+        _ if !target.is_empty() => return Ok(target.clone()),
+        (_, Some(before)) => return Ok(before.target.clone()),
+        (_, None) => format!(
+            "topic {topic} has no endpoint {name}, and a new one needs a target; give a URL or topic:NAME"
+        ),
+    };
+    Err(Refused::Invalid(why))
 }
 
 /// Refuses an endpoint that lets events choose their URL, except in the topic of its origin.

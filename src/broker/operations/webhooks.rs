@@ -15,24 +15,32 @@ use crate::api::{
     WebhookUrl,
 };
 use crate::task::{Context, Step};
+use crate::trace_context::{self, TRACEPARENT, TRACESTATE};
 use crate::units::usize_of;
 use crate::{private_meta, topics};
 
 pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<ScheduledWebhook> {
     let url = WebhookUrl::parse(&request.url)?;
+    let mut headers = request.headers.clone();
+    let trace = take_trace_context(&mut headers)?;
+    Header::check_all(&headers)?;
     check(request, &url)?;
     let id = match request.id.as_str() {
         "" => cx.once(|shared| format!("{:032x}", shared.scheduler.random_id()))?,
         id => id.to_owned(),
     };
-    let headers = (!request.headers.is_empty()).then(|| private_meta::headers_pair(&request.headers));
+    let headers = (!headers.is_empty()).then(|| private_meta::headers_pair(&headers));
     let event = NewEvent {
         name: EventName { partition_key: String::new(), message_id: id.clone() },
         ordering_key: String::new(),
         due: Due::In(0),
         expires: request.expires,
         payload: request.body.clone(),
-        meta: headers.into_iter().chain([(WEBHOOK_URL_KEY.to_owned(), url.text.clone())]).collect(),
+        meta: headers
+            .into_iter()
+            .chain(trace)
+            .chain([(WEBHOOK_URL_KEY.to_owned(), url.text.clone())])
+            .collect(),
         allow_duplicate: false,
     };
     let outcome = match request.timing.clone() {
@@ -62,8 +70,32 @@ pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<
     Ok(ScheduledWebhook { topic: url.topic, id, outcome })
 }
 
+/// Removes the trace context from a webhook's headers, and returns it as meta pairs.
+fn take_trace_context(headers: &mut Vec<Header>) -> Result<Vec<(String, String)>, Refused> {
+    let mut take = |name: &str, is_valid: fn(&str) -> bool, form: &str| {
+        let given: Vec<_> = headers.extract_if(.., |header| header.name.eq_ignore_ascii_case(name)).collect();
+        match given.as_slice() {
+            [] => Ok(None),
+            [header] if is_valid(&header.value) => Ok(Some((name.to_owned(), header.value.clone()))),
+            _ => Err(Refused::Invalid(format!("header {name} must be given once, as {form}"))),
+        }
+    };
+    let example = "in 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    let parent = take(TRACEPARENT, trace_context::is_parent, example)?;
+    let is_state = |text: &str| {
+        trace_context::bounded_state(text) == text
+            && text.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~'))
+    };
+    let state = take(TRACESTATE, is_state, "at most 512 bytes of printable ASCII")?;
+    if parent.is_none() && state.is_some() {
+        return Err(Refused::Invalid(
+            "header tracestate needs a traceparent; give both or neither".to_owned(),
+        ));
+    }
+    Ok(parent.into_iter().chain(state).collect())
+}
+
 fn check(request: &ScheduleWebhook, url: &WebhookUrl) -> Result<(), Refused> {
-    Header::check_all(&request.headers)?;
     let bytes = request.body.as_slice().len();
     let why = if !request.is_allowed {
         format!(
@@ -98,7 +130,7 @@ fn prepare(cx: &mut Context<'_>, url: &WebhookUrl) -> Step<Arc<KnownTopic>> {
         Some(known) if is_served(known) => return Ok(Arc::clone(known)),
         Some(known) if known.topic.endpoints.iter().any(|of| of.name == WEBHOOK_ENDPOINT) => {
             return Err(Refused::Invalid(format!(
-                "topic {} has an endpoint {WEBHOOK_ENDPOINT} with another target; remove it",
+                "topic {0} has an endpoint {WEBHOOK_ENDPOINT} with another target; reset it with `chronon endpoint set {0} {WEBHOOK_ENDPOINT}`",
                 url.topic
             ))
             .into());
@@ -116,7 +148,7 @@ fn prepare(cx: &mut Context<'_>, url: &WebhookUrl) -> Step<Arc<KnownTopic>> {
     }
     let (topic, name) = (url.topic.clone(), WEBHOOK_ENDPOINT.to_owned());
     let target = format!("{ORIGIN_SCHEME}{}", url.origin);
-    endpoints::set(cx, &SetEndpoint { topic, name, target, ..SetEndpoint::default() })?;
+    endpoints::store(cx, &SetEndpoint { topic, name, target, ..SetEndpoint::default() })?;
     topics::existing(cx, &url.topic)
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chronon_text::format_span;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -47,8 +48,7 @@ enum EndpointVerb {
     #[command(after_help = "\
         chronon endpoint set orders shop https://shop.example.com/hooks/orders\n\
         # Change it: at most 50 posts a second, and 5 attempts for each event\n\
-        chronon endpoint set orders shop https://shop.example.com/hooks/orders \\\n\
-        --rate 50 --max-attempts 5\n\
+        chronon endpoint set orders shop --rate 50 --max-attempts 5\n\
         # Forward events to another topic\n\
         chronon endpoint set orders copy topic:audit")]
     Set {
@@ -56,8 +56,10 @@ enum EndpointVerb {
         topic: String,
         /// The endpoint's name, unique within the topic.
         name: String,
-        /// A URL, which the nodes' --webhooks setting must allow, or `topic:NAME`.
-        target: String,
+        /// A URL, which the nodes' --webhooks setting must allow, or `topic:NAME`. Only a new endpoint
+        /// needs it.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        target: Option<String>,
         /// Post at most this many events of a partition at once [default: 8].
         #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         concurrency: u32,
@@ -166,7 +168,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 let endpoint = ext::Endpoint {
                     topic: topic.clone(),
                     name: name.clone(),
-                    target: target.clone(),
+                    target: target.clone().unwrap_or_default(),
                     concurrency: *concurrency,
                     timeout_ms: span_ms_or_unset("--post-timeout", post_timeout.or(timeout_flag))?,
                     ordered: ordered.then_some(true),

@@ -7,6 +7,7 @@ mod server;
 pub(crate) mod service;
 mod state;
 pub(crate) mod timestamps;
+pub(crate) mod trace_headers;
 pub(crate) mod transport;
 
 pub use server::{Serving, is_wanted, start, start_with};

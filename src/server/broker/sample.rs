@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use chronon_broker::api::topic_of;
 use chronon_broker::report::GroupSurvey;
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::PartitionView;
 use chronon_core::types::Timestamp;
 
@@ -21,6 +22,8 @@ pub(super) struct Sample {
 #[derive(Clone, Copy, Debug, Default)]
 struct ConsumerSample {
     totals: ConsumerTotals,
+    /// True if it is paused in any partition.
+    is_paused: bool,
     dead_dropped: u64,
     /// The topic's limit of dead letters per partition.
     dead_max: u32,
@@ -52,6 +55,7 @@ impl Sample {
         for group in &partition.groups {
             let consumer = self.consumers.entry((topic.to_owned(), group.name.clone())).or_default();
             consumer.dead_dropped += group.dead_dropped;
+            consumer.is_paused |= group.is_paused;
             consumer.dead_max = partition.config.dead_max;
             let totals = &mut consumer.totals;
             totals.lag += group.lag;
@@ -77,6 +81,22 @@ impl Sample {
             metrics.consumer_group(topic, group, consumer.totals);
             metrics.dead_letters_dropped(topic, group, consumer.dead_dropped);
         }
+        let endpoints = self.endpoints();
+        for (topic, endpoint) in before.endpoints().keys().filter(|name| !endpoints.contains_key(name)) {
+            metrics.forget_endpoint(topic, endpoint);
+        }
+        for ((topic, endpoint), is_paused) in endpoints {
+            metrics.endpoint_paused(topic, endpoint, is_paused);
+        }
+    }
+
+    /// Returns the pauses of the endpoints that get a series, by topic and name. Paused ones are preferred.
+    fn endpoints(&self) -> BTreeMap<(&str, &str), bool> {
+        let endpoints = self.consumers.iter().filter_map(|((topic, group), consumer)| {
+            Some(((topic.as_str(), group.strip_prefix(ENDPOINT_GROUP_PREFIX)?), consumer.is_paused))
+        });
+        let (paused, running): (Vec<_>, Vec<_>) = endpoints.partition(|(_, is_paused)| *is_paused);
+        paused.into_iter().chain(running).take(SERIES_MAX).collect()
     }
 
     /// Logs each group that has lost deliveries since `before`, whether it has series or not.

@@ -35,6 +35,7 @@ pub struct GatewayMetrics {
     expired: Family<Labels, Gauge>,
     overdue: Family<Labels, Seconds>,
     breakers: Family<Labels, Gauge>,
+    paused_endpoints: Family<Labels, Gauge>,
     posts: Family<Labels, Counter>,
     access_refused: Family<Labels, Counter>,
     handshakes_failed: Family<Labels, Counter>,
@@ -124,6 +125,7 @@ impl Default for GatewayMetrics {
             expired: Family::default(),
             overdue: Family::default(),
             breakers: Family::default(),
+            paused_endpoints: Family::default(),
             posts: Family::default(),
             access_refused: Family::default(),
             handshakes_failed,
@@ -212,6 +214,11 @@ impl GatewayMetrics {
             "endpoint_breaker",
             "Circuit breaker of an endpoint that this node posts to: 0 closed, 1 half-open, 2 open",
             self.breakers.clone(),
+        );
+        to.register(
+            "endpoint_paused",
+            "1 if an operator or a 410 has paused an endpoint, and else 0",
+            self.paused_endpoints.clone(),
         );
         to.register("endpoint_posts", "Webhook requests to endpoints, by result", self.posts.clone());
         to.register(
@@ -302,6 +309,15 @@ impl GatewayMetrics {
             let labels = vec![("topic", label(topic)), ("endpoint", label(endpoint))];
             self.breakers.get_or_create(&labels).set(open);
         }
+    }
+
+    pub(crate) fn endpoint_paused(&self, topic: &str, endpoint: &str, is_paused: bool) {
+        let labels = vec![("topic", label(topic)), ("endpoint", label(endpoint))];
+        self.paused_endpoints.get_or_create(&labels).set(i64::from(is_paused));
+    }
+
+    pub(crate) fn forget_endpoint(&self, topic: &str, endpoint: &str) {
+        self.paused_endpoints.remove(&vec![("topic", label(topic)), ("endpoint", label(endpoint))]);
     }
 
     /// Counts a webhook request by its result.

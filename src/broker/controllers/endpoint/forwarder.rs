@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::{
@@ -27,6 +28,7 @@ pub(super) struct Forwarder {
     tasks: Tasks<Event>,
     /// A route has a queue exactly while it has a task.
     queues: BTreeMap<Route, Queue>,
+    stale: Vec<PostId>,
 }
 
 /// One event on its way.
@@ -37,6 +39,7 @@ pub(super) struct Forward {
     /// The position below which the source has no open deliveries.
     pub watermark: GrantId,
     pub forwarded: Forwarded,
+    pub queued_at: Duration,
 }
 
 /// The result of a forward. `Ok(None)` means that the event was forwarded before.
@@ -68,7 +71,13 @@ struct Command {
 
 impl Forwarder {
     pub(super) fn new() -> Self {
-        Self { tasks: Tasks::new(Owner::Forwarder), queues: BTreeMap::new() }
+        Self { tasks: Tasks::new(Owner::Forwarder), queues: BTreeMap::new(), stale: Vec::new() }
+    }
+
+    /// Returns the forwards that were not sent, because they had waited so long that their deliveries may
+    /// have been paused or ended.
+    pub(super) fn take_stale(&mut self) -> Vec<PostId> {
+        std::mem::take(&mut self.stale)
     }
 
     pub(super) fn forward(&mut self, shared: &mut Shared, topic: &str, forward: Forward) {
@@ -117,7 +126,12 @@ impl Forwarder {
     /// Sends the route's next batch, if it has one. Returns the forwards of the previous batch.
     fn send_next(&mut self, shared: &mut Shared, route: Route) -> Vec<PostId> {
         let Some(mut queue) = self.queues.remove(&route) else { return Vec::new() };
-        let batch = queue.waiting.take(&shared.config.limits);
+        let mut batch = Vec::new();
+        while batch.is_empty() && !queue.waiting.is_empty() {
+            batch = queue.waiting.take(&shared.config.limits);
+            let stale = batch.extract_if(.., |forward| shared.now() > forward.queued_at + QUEUED_MAX);
+            self.stale.extend(stale.map(|forward| forward.id));
+        }
         let ended = std::mem::replace(&mut queue.in_flight, batch.iter().map(|forward| forward.id).collect());
         let Some(settled) = batch.iter().map(|forward| forward.watermark).max() else { return ended };
         let source = Source { partition: route.0.partition.unsigned_abs(), group: route.0.group.clone() };
@@ -225,6 +239,8 @@ pub(super) fn renamed(position: String, event: NewEvent) -> Result<NewEvent, Str
 /// The meta key that counts how often an event has been forwarded.
 const HOPS: &str = "chronon-hops";
 const HOPS_MAX: u32 = 16;
+/// The longest wait of a forward for the batch before it.
+const QUEUED_MAX: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {

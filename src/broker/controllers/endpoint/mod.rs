@@ -5,11 +5,17 @@
 //! with the same open deliveries. It therefore waits for no lease, and events that were never posted
 //! use no attempt. Requests that were in flight are posted again with the same idempotency key.
 //!
-//! This file matches the lanes to the catalog and to the node's leadership. `delivery.rs` posts.
+//! This file matches the lanes to the catalog and to the node's leadership. A grant waits in its
+//! lane's `queue`, gets a slot in `admission`, is confirmed by `recheck`, and is sent by `delivery`.
 
+mod admission;
+mod breaker;
 mod delivery;
 mod forwarder;
 mod headers;
+mod paths;
+mod queue;
+mod recheck;
 mod throttle;
 mod webhook;
 
@@ -18,9 +24,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::{GrantId, GroupOptions, MemberId};
+use chronon_core::events::{Disposition, GrantId, GroupOptions, MemberId, Stored};
 use chronon_core::types::Hash;
-use chronon_status::{BreakerReport, EndpointReport};
+use chronon_status::EndpointReport;
 
 use crate::api::{KnownTopic, Partition, Refused};
 use crate::consumer::{FeedEvent, FeedId, Feeds, Join, Settler};
@@ -31,9 +37,13 @@ use crate::shared::Shared;
 use crate::task::{TaskId, Tasks};
 use crate::topics;
 use crate::units::usize_of;
-use delivery::{Attempt, Ticket};
+use breaker::Breaker;
+use delivery::{InFlight, Ticket, Unsent};
 use forwarder::Forwarder;
-use throttle::{Circuit, Throttle};
+use paths::Paths;
+use queue::Queue;
+use recheck::Check;
+use throttle::Throttle;
 
 /// The endpoints of the partitions that this node leads.
 #[derive(Clone)]
@@ -44,7 +54,7 @@ pub(crate) struct Endpoints {
     forwarder: Forwarder,
     served: BTreeMap<Key, Served>,
     /// The posts and forwards in flight, which may outlive their lanes.
-    attempts: BTreeMap<PostId, Attempt>,
+    attempts: BTreeMap<PostId, InFlight>,
     /// Their deliveries, until the outcome is committed. A new lane does not post these again.
     started: BTreeSet<(MemberId, GrantId)>,
     load: Load,
@@ -59,23 +69,42 @@ type Key = (u32, Arc<str>);
 /// One endpoint on this node.
 #[derive(Clone)]
 struct Served {
+    key: Key,
     topic: Arc<KnownTopic>,
     endpoint: Arc<Endpoint>,
-    /// One throttle covers all lanes, because a receiver that is down is down for all of them.
+    /// One breaker covers all lanes, because a receiver that is down is down for all of them.
+    breaker: Breaker,
     throttle: Throttle,
+    paths: Paths,
     lanes: BTreeMap<i32, Lane>,
     load: Load,
+    /// The part of `load` that is not fresh.
+    suspect_load: Load,
+    /// Orders the endpoints by their last starts.
+    turn: u64,
     /// True from a 410 until the group is paused.
     is_pausing: bool,
-    /// Grants that arrive before this time are from before the pause, and are released.
-    released_until: Duration,
     timer: Option<(Duration, TaskId)>,
 }
 
 #[derive(Clone)]
 struct Lane {
     feed: FeedId,
+    join: Arc<Join>,
+    queue: Queue,
+    /// The attempts that wait for `check`. They count as in flight.
+    unsent: Vec<Unsent>,
+    check: Option<TaskId>,
+    /// The start of the last check, if that found the consumer group running.
+    confirmed_at: Option<Duration>,
+    read: Option<TaskId>,
     in_flight: usize,
+    suspects_in_flight: usize,
+    /// Orders the lanes by their last starts.
+    turn: u64,
+    /// The end of the pause after a failed check.
+    waits_until: Duration,
+    suspects_wait_until: Duration,
     /// The position below which the group has no open deliveries.
     watermark: GrantId,
     /// The time at which the leases of the waiting grants were last extended.
@@ -97,6 +126,8 @@ enum Event {
     Reconcile,
     Timer(Key),
     Altered(Key, i32),
+    Read(Key, i32, GrantId, Result<Option<Stored>, Refused>),
+    Checked(Key, i32, Result<Check, Refused>),
     Unsendable(PostId, String),
     Paused(Key, Result<String, Refused>),
 }
@@ -136,11 +167,8 @@ impl Endpoints {
             Owner::EndpointFeeds => match self.feeds.resume(shared, waiter, outcome) {
                 Some((key, _, FeedEvent::Changed)) => self.pump(shared, &key),
                 Some((key, feed, FeedEvent::Failed(error))) => {
-                    self.feeds.close(shared, feed, false);
-                    if let Some(served) = self.served.get_mut(&key) {
-                        served.lanes.retain(|_, lane| lane.feed != feed);
-                        served.report(shared, EndpointChange::Failed(error));
-                    }
+                    let partition = self.feeds.get(feed).join.partition.id;
+                    self.fail_lane(shared, &key, partition, error);
                 }
                 None => {}
             },
@@ -151,6 +179,9 @@ impl Endpoints {
             Owner::Forwarder => {
                 let arrivals = self.forwarder.resume(shared, waiter, outcome);
                 arrivals.into_iter().for_each(|(id, arrival)| self.on_forwarded(shared, id, arrival));
+                for id in self.forwarder.take_stale() {
+                    self.on_not_sent(shared, id, Disposition::Release);
+                }
             }
             _ => match self.tasks.resume(shared, waiter, outcome) {
                 None => {}
@@ -174,7 +205,18 @@ impl Endpoints {
                         self.feeds.refresh(shared, lane.feed);
                     }
                 }
-                Some(Event::Unsendable(id, why)) => self.on_unsendable(shared, id, why),
+                Some(Event::Read(key, partition, grant, Ok(stored))) => {
+                    let served = self.served.get_mut(&key).expect("a lane's read ends with the lane");
+                    served.lane(partition).on_read(grant, stored);
+                    self.pump(shared, &key);
+                }
+                Some(Event::Read(key, partition, _, Err(error))) => {
+                    self.fail_lane(shared, &key, partition, error)
+                }
+                Some(Event::Checked(key, partition, result)) => {
+                    self.on_checked(shared, &key, partition, result)
+                }
+                Some(Event::Unsendable(id, why)) => self.on_not_sent(shared, id, Disposition::Term { why }),
                 Some(Event::Paused(key, result)) => self.on_paused(shared, &key, result),
             },
         }
@@ -193,17 +235,19 @@ impl Endpoints {
                 wanted.insert(key, (endpoint.clone(), led.clone()));
             }
         }
-        for (key, served) in &mut self.served {
-            let led = wanted.get(key).map_or(&[][..], |(_, led)| led);
-            for (_, lane) in
-                served.lanes.extract_if(.., |id, _| led.iter().all(|partition| partition.id != *id))
-            {
-                // The member stays for the next primary, unless the endpoint was removed.
-                let group = self.feeds.get(lane.feed).join.partition.group;
-                self.feeds.close(shared, lane.feed, self.is_enabled && shared.status.leads(group));
+        for (key, mut served) in std::mem::take(&mut self.served) {
+            let led = wanted.get(&key).map_or(&[][..], |(_, led)| led);
+            for id in served.partitions() {
+                if led.iter().all(|partition| partition.id != id) {
+                    // The member stays for the next primary, unless the endpoint was removed.
+                    let leaves = self.is_enabled && shared.status.leads(served.lane(id).join.partition.group);
+                    self.close_lane(shared, &mut served, id, leaves);
+                }
+            }
+            if !led.is_empty() {
+                self.served.insert(key, served);
             }
         }
-        self.served.retain(|key, _| wanted.contains_key(key));
         for (key, (endpoint, led)) in wanted {
             self.serve(shared, &key, endpoint, led);
             self.pump(shared, &key);
@@ -214,33 +258,54 @@ impl Endpoints {
             .report(Report::Endpoints(self.served.values().map(|served| served.status(now)).collect()));
     }
 
+    /// Closes a lane, which the next reconciliation opens again.
+    fn fail_lane(&mut self, shared: &mut Shared, key: &Key, partition: i32, error: Refused) {
+        let mut served = self.served.remove(key).expect("a lane belongs to a served endpoint");
+        self.close_lane(shared, &mut served, partition, false);
+        served.report(shared, EndpointChange::Failed(error));
+        self.served.insert(key.clone(), served);
+    }
+
+    fn close_lane(&mut self, shared: &mut Shared, served: &mut Served, partition: i32, leaves: bool) {
+        self.abandon_check(shared, served, partition);
+        let lane = served.lanes.remove(&partition).expect("only an open lane is closed");
+        if let Some(task) = lane.read {
+            self.tasks.cancel(shared, task);
+        }
+        self.feeds.close(shared, lane.feed, leaves);
+    }
+
     fn serve(&mut self, shared: &mut Shared, key: &Key, endpoint: Endpoint, led: Vec<Partition>) {
         let served = self.served.entry(key.clone()).or_insert_with(|| Served {
             topic: Arc::clone(&led[0].topic),
-            throttle: Throttle::new(endpoint.failures_max),
+            key: key.clone(),
+            breaker: breaker_of(&endpoint),
+            throttle: Throttle::default(),
+            paths: Paths::default(),
             endpoint: Arc::new(endpoint.clone()),
             lanes: BTreeMap::new(),
             load: Load::default(),
             is_pausing: false,
-            released_until: Duration::ZERO,
+            suspect_load: Load::default(),
+            turn: 0,
             timer: None,
         });
         served.topic = Arc::clone(&led[0].topic);
         if *served.endpoint != endpoint {
             // A changed endpoint gets a closed circuit.
-            (served.throttle, served.endpoint) =
-                (Throttle::new(endpoint.failures_max), Arc::new(endpoint.clone()));
+            served.breaker = breaker_of(&endpoint);
+            served.throttle = Throttle::default();
+            served.endpoint = Arc::new(endpoint.clone());
         }
         served.throttle.set_rate(endpoint.rate, (led.len(), usize_of(served.topic.topic.partitions)));
         let now = shared.now();
-        let (credits, _) = served.throttle.credits(now, endpoint.concurrency);
+        let credits = served.throttle.credits(endpoint.concurrency);
         for partition in led {
             let lane = served.lanes.entry(partition.id).or_insert_with(|| {
                 let member = member_of(&partition, &endpoint);
                 let join = Join::new(partition.clone(), endpoint.group(), member, endpoint.group_options());
                 let feed = self.feeds.open(shared, key.clone(), join, (credits, false));
-                let (watermark, extended_at) = Default::default();
-                Lane { feed, in_flight: 0, watermark, extended_at, is_altering: false, refreshed_at: now }
+                Lane::new(feed, Arc::clone(&self.feeds.get(feed).join), now)
             });
             // All nodes share the member, so a late command of a deposed primary may have replaced its
             // credits, even with zero.
@@ -269,23 +334,96 @@ impl Endpoints {
 }
 
 impl Served {
+    fn lane(&mut self, partition: i32) -> &mut Lane {
+        self.lanes.get_mut(&partition).expect("a lane's tasks and unsent attempts end with the lane")
+    }
+
+    fn partitions(&self) -> Vec<i32> {
+        self.lanes.keys().copied().collect()
+    }
+
+    /// Returns false during a pause for a 410, and from a change in the catalog until its reconciliation.
+    fn may_send(&self, shared: &Shared) -> bool {
+        let current = shared.catalog.by_number(self.topic.topic.number);
+        !self.is_pausing && current.is_some_and(|known| known.topic.endpoints.contains(&self.endpoint))
+    }
+
     fn report(&self, shared: &mut Shared, change: EndpointChange) {
         let (topic, endpoint) = (self.topic.name.clone(), self.endpoint.name.clone());
         shared.scheduler.report(Report::Endpoint { topic, endpoint, change });
     }
 
     fn status(&self, now: Duration) -> EndpointReport {
-        let open = |until: Duration| BreakerReport::Open {
-            ms: u64::try_from(until.saturating_sub(now).as_millis()).unwrap_or(u64::MAX),
-        };
-        let breaker = match (self.throttle.suspended_until(now), self.throttle.circuit()) {
-            (Some(until), _) | (None, Circuit::Open { until }) => open(until),
-            (None, Circuit::HalfOpen { .. }) => BreakerReport::HalfOpen,
-            (None, Circuit::Closed) => BreakerReport::Closed,
+        let breaker = match self.throttle.suspended_until(now) {
+            Some(until) => breaker::open_report(until - now),
+            None => self.breaker.report(now),
         };
         let (topic, endpoint) = (self.topic.name.clone(), self.endpoint.name.clone());
-        EndpointReport { topic, endpoint, breaker, failures: self.throttle.failures() }
+        EndpointReport { topic, endpoint, breaker, failures: self.breaker.failures() }
     }
+}
+
+impl Lane {
+    fn new(feed: FeedId, join: Arc<Join>, now: Duration) -> Self {
+        Self {
+            feed,
+            join,
+            queue: Queue::default(),
+            unsent: Vec::new(),
+            check: None,
+            confirmed_at: None,
+            read: None,
+            in_flight: 0,
+            suspects_in_flight: 0,
+            turn: 0,
+            waits_until: Duration::ZERO,
+            suspects_wait_until: Duration::ZERO,
+            watermark: GrantId::default(),
+            extended_at: None,
+            is_altering: false,
+            refreshed_at: now,
+        }
+    }
+
+    /// Records the location of a grant's event, or that the delivery is no longer open.
+    fn on_read(&mut self, grant: GrantId, stored: Option<Stored>) {
+        self.read = None;
+        match (self.queue.find(grant), stored) {
+            (Some(waiting), Some(stored)) => waiting.delivery.stored = stored,
+            (Some(_), None) => _ = self.queue.remove(grant),
+            (None, _) => {}
+        }
+    }
+}
+
+impl Load {
+    fn node_max(shared: &Shared) -> Self {
+        Self { count: shared.config.limits.posts, bytes: shared.config.buffers.posts }
+    }
+
+    fn part(self, shares: usize, all_shares: usize) -> Self {
+        Self { count: self.count / all_shares * shares, bytes: self.bytes / all_shares * shares }
+    }
+
+    /// Returns true if one more attempt of this size stays within `max`. The first always does.
+    fn admits(self, bytes: usize, max: Self) -> bool {
+        self.count == 0 || (self.count < max.count && self.bytes + bytes <= max.bytes)
+    }
+
+    fn add(&mut self, bytes: usize) {
+        self.count += 1;
+        self.bytes += bytes;
+    }
+
+    /// An attempt may end after its endpoint was dropped and served again, so this saturates.
+    fn remove(&mut self, bytes: usize) {
+        self.count = self.count.saturating_sub(1);
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+}
+
+fn breaker_of(endpoint: &Endpoint) -> Breaker {
+    Breaker::new(endpoint.failures_max, endpoint.attempts_max == 1)
 }
 
 /// Returns an endpoint's member id in a partition, which is the same on every node.

@@ -6,6 +6,7 @@ use chronon_core::catalog::Endpoint;
 use chronon_core::events::{Delivery, Disposition, NewEvent};
 use chronon_core::types::Timestamp;
 
+use super::breaker::Health;
 use super::headers::{self, EventHeaders};
 use crate::api::{Header, Partition, WEBHOOK_URL_KEY, WebhookUrl};
 use crate::io::{Post, PostOutcome};
@@ -112,6 +113,17 @@ pub(super) fn verdict(outcome: PostOutcome, sent: &Sent) -> Verdict {
         PostOutcome::Failed { why, .. } | PostOutcome::Rejected { why, .. } => {
             Verdict::Settle(retry(None, why))
         }
+    }
+}
+
+/// Judges the receiver by the status of its answer.
+pub(super) fn health(status: Option<u16>, sent: &Sent) -> Health {
+    match status {
+        // One failing URL must not open the circuit for the others of its origin.
+        Some(_) if sent.has_own_url => Health::Working,
+        None | Some(408 | 429 | 500..) => Health::Failing,
+        Some(300..=399 | 401..=405 | 407) => Health::Refusing,
+        Some(_) => Health::Working,
     }
 }
 

@@ -113,13 +113,13 @@ impl EffectService for Api {
     }
 }
 
-/// Decodes an endpoint. A number that is 0 is not given.
+/// Decodes an endpoint. An empty target or a number that is 0 is not given.
 pub(super) fn read(
     SetEndpointRequest { endpoint, secrets }: SetEndpointRequest,
 ) -> Result<SetEndpoint, Refused> {
     let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
     let has_scheme = [TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|scheme| wanted.target.starts_with(scheme));
-    if !Allowed::is_target(&wanted.target) && !has_scheme {
+    if !wanted.target.is_empty() && !Allowed::is_target(&wanted.target) && !has_scheme {
         return Err(Refused::Invalid(format!(
             "target {:?} is neither topic:NAME nor an http or https URL with a path, as in https://hooks.example.com/in",
             wanted.target

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::problem::Problem;
 use crate::grpc::Gateway;
+use crate::grpc::trace_headers::TraceHeaders;
 use chronon_broker::api::{Call, Credential, Refused};
 use chronon_server::broker::{Caller, Held, Items, Pending};
 
@@ -25,6 +26,7 @@ struct Request {
     caller: Caller,
     parameters: Parameters,
     last_event_id: Option<HeaderValue>,
+    trace: TraceHeaders,
     _open: watch::Receiver<()>,
 }
 
@@ -46,7 +48,15 @@ impl Context {
         // A copy, because a clone would keep the connection's read buffer.
         let last_event_id =
             headers.get("last-event-id").and_then(|id| HeaderValue::from_bytes(id.as_bytes()).ok());
-        Self(Arc::new(Request { gateway, credential, caller, parameters, last_event_id, _open: open }))
+        Self(Arc::new(Request {
+            gateway,
+            credential,
+            caller,
+            parameters,
+            last_event_id,
+            trace: TraceHeaders::of(headers),
+            _open: open,
+        }))
     }
 
     pub(super) fn gateway(&self) -> &Gateway {
@@ -69,6 +79,10 @@ impl Context {
 
     pub(super) fn last_event_id(&self) -> Option<&HeaderValue> {
         self.0.last_event_id.as_ref()
+    }
+
+    pub(super) fn trace(&self) -> &TraceHeaders {
+        &self.0.trace
     }
 
     /// Returns the cluster's time as this node knows it.

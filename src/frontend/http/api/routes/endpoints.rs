@@ -55,9 +55,9 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct EndpointInput {
-    /// A URL with a path, or `topic:NAME`.
+    /// A URL with a path, or `topic:NAME`. Only a new endpoint needs it.
     #[schema(example = "topic:audit")]
-    target: String,
+    target: Option<String>,
     /// Custom headers, which replace all earlier ones.
     headers: Option<BTreeMap<String, String>>,
     /// Signing secrets as `whsec_BASE64`, the newest first.
@@ -143,8 +143,9 @@ async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Endpoint>, Prob
 }
 
 async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpoint>, Problem> {
-    if !Allowed::is_target(&input.target)
-        && ![TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|of| input.target.starts_with(of))
+    if let Some(target) = &input.target
+        && !Allowed::is_target(target)
+        && ![TOPIC_SCHEME, ORIGIN_SCHEME].iter().any(|of| target.starts_with(of))
     {
         let why =
             "it must be topic:NAME, or an http or https URL with a path, as in https://hooks.example.com/in";
@@ -159,7 +160,7 @@ async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpo
     let call = SetEndpoint {
         topic: cx.topic(),
         name: cx.path("name"),
-        target: input.target,
+        target: input.target.unwrap_or_default(),
         concurrency: input.concurrency,
         timeout: short("timeout", input.timeout)?,
         is_ordered: input.ordered,

@@ -15,6 +15,7 @@ use crate::http::api::problem::Problem;
 use crate::http::api::reply::Stored;
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::{Header, IfKnown, Replaced, ScheduleWebhook, WebhookOutcome, WebhookTiming};
+use chronon_broker::trace_context::{TRACEPARENT, TRACESTATE};
 
 pub(super) fn routes() -> Vec<Route> {
     let summary = "Post to a URL later; the receipt's topic and id name the event or schedule";
@@ -43,6 +44,12 @@ async fn schedule(cx: Context, _: Nothing, input: WebhookInput) -> Result<Stored
         input.headers.into_iter().flatten().map(|(name, value)| Header { name, value }).collect();
     if is_json && !headers.iter().any(|header| header.name.eq_ignore_ascii_case(CONTENT_TYPE)) {
         headers.push(Header::new(CONTENT_TYPE, JSON));
+    }
+    let is_trace =
+        |header: &Header| [TRACEPARENT, TRACESTATE].iter().any(|name| header.name.eq_ignore_ascii_case(name));
+    // A recurring webhook would extend the request's trace without end.
+    if matches!(timing, WebhookTiming::Once(_)) && !headers.iter().any(is_trace) {
+        headers.extend(cx.trace().entries().iter().map(|(name, value)| Header::new(name, value)));
     }
     let rearms = input.debounce == Some(true);
     let if_known =
