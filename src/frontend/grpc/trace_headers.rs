@@ -29,6 +29,9 @@ impl TraceHeaders {
         Self(entries)
     }
 
+    pub(crate) fn entries(&self) -> &[(String, String)] {
+ &self.0 }
+
     /// Adds the context to an event that has none of its own.
     pub(crate) fn add_to(&self, event: &mut NewEvent) {
         if self.0.is_empty() || event.meta.iter().any(|(key, _)| key == TRACEPARENT || key == TRACESTATE) {

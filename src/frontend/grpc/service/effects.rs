@@ -113,13 +113,16 @@ impl EffectService for Api {
     }
 }
 
-/// Decodes an endpoint. A number that is 0 is not given.
+/// Decodes an endpoint. An empty target or a number that is 0 is not given.
 pub(super) fn read(
     SetEndpointRequest { endpoint, secrets }: SetEndpointRequest,
 ) -> Result<SetEndpoint, Refused> {
     let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
-    let target = Allowed::endpoint_target(&wanted.target)
-        .map_err(|why| Refused::Invalid(format!("invalid target: {why}")))?;
+    let target = match wanted.target.as_str() {
+ // An existing endpoint keeps its target.
+ "" => String::new(),
+ given => Allowed::endpoint_target(given).map_err(|why| Refused::Invalid(format!("invalid target: {why}")))?,
+};
     Ok(SetEndpoint {
         topic: wanted.topic,
         name: wanted.name,

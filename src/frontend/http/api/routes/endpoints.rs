@@ -55,9 +55,9 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct EndpointInput {
-    /// A URL, or `topic:NAME`.
+    /// A URL, or `topic:NAME`. Only a new endpoint needs it.
     #[schema(example = "topic:audit")]
-    target: String,
+    target: Option<String>,
     /// Custom headers, which replace all earlier ones.
     headers: Option<BTreeMap<String, String>>,
     /// Signing secrets as `whsec_BASE64`, the newest first.
@@ -143,7 +143,8 @@ async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Endpoint>, Prob
 }
 
 async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpoint>, Problem> {
-    let target = Allowed::endpoint_target(&input.target).map_err(|why| Problem::invalid("target", why))?;
+    let target = input.target.as_deref().map(Allowed::endpoint_target).transpose();
+ let target = target.map_err(|why| Problem::invalid("target", why))?.unwrap_or_default();
     if input.secrets.as_ref().is_some_and(Vec::is_empty) {
         return Err(Problem::invalid(
             "secrets",
