@@ -47,7 +47,7 @@ tests:
       - {series: 'chronon_disk_faults_found_total{job="chronon",instance="a"}', values: 3x4 4x5}
       - {series: 'chronon_clock_outvoted{job="chronon",instance="a"}', values: 0x10}
       - {series: 'chronon_clocks_disagree{job="chronon",instance="a"}', values: 0x4 1x5}
-      - {series: 'chronon_tls_certificate_expiry_timestamp_seconds{job="chronon",instance="a"}', values: 1209870x10}
+      - {series: 'chronon_tls_expiry_timestamp_seconds{key="node_certificate",job="chronon",instance="a"}', values: 1209870x10}
       - {series: 'chronon_groups_diverged{job="chronon",instance="a"}', values: 0x4 1x5}
       - {series: 'chronon_group_halted{job="chronon",instance="a",group="4"}', values: 0x4 1x5}
     alert_rule_test:
@@ -73,8 +73,8 @@ tests:
       - alertname: ChrononCertificateExpiring
         eval_time: 5m
         exp_alerts:
-          - exp_labels: {severity: warning, job: chronon, instance: a}
-            exp_annotations: {summary: "The gRPC certificate of a expires within 14 days."}
+          - exp_labels: {severity: warning, job: chronon, instance: a, key: node_certificate}
+            exp_annotations: {summary: "The node_certificate of a expires within 14 days."}
       - {alertname: ChrononReplicasDiverged, eval_time: 4m, exp_alerts: []}
       - alertname: ChrononReplicasDiverged
         eval_time: 5m

@@ -42,10 +42,10 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} does not agree with a majority."
       - alert: ChrononCertificateExpiring
-        expr: chronon_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: chronon_tls_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The gRPC certificate of {{ $labels.instance }} expires within 14 days."
+          summary: "The {{ $labels.key }} of {{ $labels.instance }} expires within 14 days."
 
   - name: chronon-consensus
     rules:

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::events::{Delivery, EventsView, GrantId, GroupOptions, NewEvent, Stored};
+use chronon_core::node::Freshness;
 use chronon_core::types::{Op, Timestamp};
 
+use super::check::Check;
 use super::joining::Join;
 use crate::api::Refused;
 use crate::report::Report;
@@ -50,6 +52,16 @@ pub(crate) struct Grant {
     pub is_wanted: bool,
 }
 
+/// The verdict on the grants that wait in a feed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Validity {
+    Valid,
+    /// The feed reads its partition, and reports a change afterwards.
+    Checking,
+    /// The partition is paused or unreadable. The owner must release the grants.
+    Withheld,
+}
+
 #[derive(Clone)]
 pub(crate) struct Feed<K> {
     pub join: Arc<Join>,
@@ -71,6 +83,9 @@ pub(crate) struct Feed<K> {
     is_attaching: bool,
     poll: Option<TaskId>,
     read: Option<TaskId>,
+    check: Option<TaskId>,
+    /// The last check's verdict, and the time from which it ages.
+    checked: Option<(Validity, Duration)>,
     renewal: TaskId,
     /// True once the member is to leave its group.
     is_leaving: bool,
@@ -81,6 +96,7 @@ enum Event {
     Attached(u32, Result<(Op, GroupOptions), Refused>),
     Polled(Result<(Op, Arc<EventsView>), Refused>),
     Read(GrantId, Result<Option<Stored>, Refused>),
+    Checked(Result<Check, Refused>),
     /// The renewal or the departure has ended.
     Ended,
 }
@@ -133,6 +149,8 @@ impl<K: Clone> Feeds<K> {
             is_attaching: false,
             poll: None,
             read: None,
+            check: None,
+            checked: None,
             renewal,
             is_leaving: false,
         };
@@ -158,7 +176,9 @@ impl<K: Clone> Feeds<K> {
     /// deliveries, for another feed to resume.
     pub(crate) fn close(&mut self, shared: &mut Shared, id: FeedId, leaves: bool) {
         let Some(mut feed) = self.feeds.remove(&id) else { return };
-        for task in [feed.poll.take(), feed.read.take(), Some(feed.renewal)].into_iter().flatten() {
+        for task in
+            [feed.poll.take(), feed.read.take(), feed.check.take(), Some(feed.renewal)].into_iter().flatten()
+        {
             self.tasks.cancel(shared, task);
         }
         shared.scheduler.report(Report::Members(-1));
@@ -166,6 +186,25 @@ impl<K: Clone> Feeds<K> {
             self.feeds.insert(id, Feed { is_leaving: true, grants: VecDeque::new(), ..feed });
             self.advance(shared, id, Duration::ZERO);
         }
+    }
+
+    /// Judges the oldest grant just before it is sent. One that has waited needs a check.
+    pub(crate) fn validity(&mut self, shared: &mut Shared, id: FeedId) -> Validity {
+        let feed = self.feeds.get_mut(&id).expect("an owner uses only the feeds that it has not closed");
+        if feed.checked.take_if(|(verdict, _)| *verdict == Validity::Withheld).is_some() {
+            return Validity::Withheld;
+        }
+        let valid_at = feed.grants.front().map(|grant| grant.received).max(feed.checked.map(|(_, at)| at));
+        if valid_at.is_none_or(|at| shared.now() <= at + VALID_FOR) || feed.read.is_some() {
+            return Validity::Valid;
+        }
+        if feed.check.is_none() {
+            let join = Arc::clone(&feed.join);
+            let end = move |check| (id, Event::Checked(check));
+            feed.check =
+                Some(self.tasks.spawn(shared, move |cx| Check::read(cx, &join, Freshness::Stale), end));
+        }
+        Validity::Checking
     }
 
     /// Returns the event of the oldest grant and the time at which it was accepted. If it is not
@@ -197,7 +236,15 @@ impl<K: Clone> Feeds<K> {
             }
             Event::Attached(credits, result) => feed.on_attached(shared, credits, result),
             Event::Polled(result) => feed.on_polled(shared, result),
-            Event::Read(grant, result) => feed.on_read(grant, result),
+            Event::Read(grant, result) => {
+                // Another check could outlast the event in the cache, and the two reads would alternate.
+                feed.checked = Some((Validity::Valid, shared.now()));
+                feed.on_read(grant, result)
+            }
+            Event::Checked(result) => {
+                feed.on_checked(shared, result);
+                Ok(Duration::ZERO)
+            }
         };
         let (user, is_leaving) = (feed.user.clone(), feed.is_leaving);
         if is_leaving || progress.is_ok() {
@@ -320,6 +367,21 @@ impl<K> Feed<K> {
         }
     }
 
+    fn on_checked(&mut self, shared: &mut Shared, result: Result<Check, Refused>) {
+        self.check = None;
+        let verdict = match result {
+            Ok(check) => {
+                self.grants.retain(|grant| check.is_open(grant.delivery.grant));
+                if check.is_paused { Validity::Withheld } else { Validity::Valid }
+            }
+            Err(error) => {
+                shared.report_retry("check that a consumer's waiting deliveries are still open", error);
+                Validity::Withheld
+            }
+        };
+        self.checked = Some((verdict, shared.now()));
+    }
+
     fn on_read(
         &mut self,
         grant: GrantId,
@@ -336,6 +398,8 @@ impl<K> Feed<K> {
     }
 }
 
+/// A grant or a check is trusted for this time, so a consumer that keeps up needs no reads.
+const VALID_FOR: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(20);
 /// A backup usually learns of a commit within this time.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(5);

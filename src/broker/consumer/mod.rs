@@ -6,6 +6,7 @@
 //!     '------------------------------- settler <-------- Settle ----------------------'
 //! ```
 
+mod check;
 mod claims;
 mod feeds;
 mod growth;
@@ -17,6 +18,7 @@ mod subscriptions;
 mod topic_set;
 mod window;
 
+pub(crate) use check::Check;
 pub(crate) use claims::{claim, claim_topics};
 pub(crate) use feeds::{FeedEvent, FeedId, Feeds, Grant};
 pub(crate) use joining::{Join, resolve_options};

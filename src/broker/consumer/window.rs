@@ -59,6 +59,10 @@ impl Window {
         self.open.len() < self.size()
     }
 
+    pub(super) fn free_slots(&self) -> usize {
+        self.size().saturating_sub(self.open.len())
+    }
+
     pub(super) fn has_open_in(&self, partition: i32) -> bool {
         self.open_in(partition).next().is_some()
     }

@@ -30,7 +30,8 @@ impl TraceHeaders {
     }
 
     pub(crate) fn entries(&self) -> &[(String, String)] {
- &self.0 }
+        &self.0
+    }
 
     /// Adds the context to an event that has none of its own.
     pub(crate) fn add_to(&self, event: &mut NewEvent) {

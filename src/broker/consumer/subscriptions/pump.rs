@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Event, Subscription, Subscriptions, ack_timeout};
 use crate::api::{CallId, Delivered, Item, delivery_bytes};
-use crate::consumer::feeds::{Feed, FeedId};
+use crate::consumer::feeds::{Feed, FeedId, Validity};
 use crate::consumer::joining::Join;
 use crate::consumer::window::Window;
 use crate::report::Report;
@@ -20,6 +20,8 @@ use crate::units::u32_of;
 enum Halt {
     /// It has no grant, or waits for a slot or a read.
     Idle,
+    /// Its oldest grant could be sent, but has waited so long that it is being checked.
+    Checking,
     /// The stream needs this many bytes of the budget, or with 0, room in its window.
     NoRoom(usize),
 }
@@ -86,16 +88,21 @@ impl Subscriptions {
             .waiting
             .sort_by_cached_key(|feed| self.feeds.get(*feed).grants.front().map(|grant| grant.received));
         let mut deliveries = Vec::new();
+        let mut checking = 0;
         for feed in &subscription.waiting {
-            if let Halt::NoRoom(bytes) =
-                self.take_from(shared, call, *feed, &mut subscription.window, &mut deliveries)
-            {
+            let halt = self.take_from(shared, call, *feed, &mut subscription.window, &mut deliveries);
+            // A feed keeps a slot during its check, or younger grants would always overtake it.
+            checking += usize::from(matches!(halt, Halt::Checking));
+            if let Halt::NoRoom(bytes) = halt {
                 let wait = self.tasks.spawn(
                     shared,
                     move |cx| cx.await_room(call, bytes),
                     move |_| (call, Event::Room),
                 );
                 subscription.blocked = Some((shared.now(), wait));
+                break;
+            }
+            if checking > 0 && checking >= subscription.window.free_slots() {
                 break;
             }
         }
@@ -123,6 +130,16 @@ impl Subscriptions {
             }
             if !shared.responses.has_window(call) {
                 return Halt::NoRoom(0);
+            }
+            match self.feeds.validity(shared, id) {
+                Validity::Valid => {}
+                Validity::Checking => return Halt::Checking,
+                Validity::Withheld => {
+                    for grant in self.feeds.get(id).grants.drain(..) {
+                        self.settler.release(shared, membership, &grant.delivery);
+                    }
+                    return Halt::Idle;
+                }
             }
             let Some((accepted, event)) = self.feeds.next_event(shared, id) else { return Halt::Idle };
             let feed = self.feeds.get(id);

@@ -29,7 +29,7 @@ use chronon_core::types::Hash;
 use chronon_status::EndpointReport;
 
 use crate::api::{KnownTopic, Partition, Refused};
-use crate::consumer::{FeedEvent, FeedId, Feeds, Join, Settler};
+use crate::consumer::{Check, FeedEvent, FeedId, Feeds, Join, Settler};
 use crate::io::PostId;
 use crate::report::{EndpointChange, Report};
 use crate::scheduler::{Outcome, Owner, Waiter, id_of};
@@ -42,7 +42,6 @@ use delivery::{InFlight, Ticket, Unsent};
 use forwarder::Forwarder;
 use paths::Paths;
 use queue::Queue;
-use recheck::Check;
 use throttle::Throttle;
 
 /// The endpoints of the partitions that this node leads.

@@ -4,31 +4,17 @@
 //! therefore reads its partition again. The attempt keeps its slot and its event meanwhile, so that a
 //! slow read cannot starve it. One read serves all attempts that wait for it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{EventsView, GrantId};
+use chronon_core::events::GrantId;
 use chronon_core::node::Freshness;
-use chronon_core::types::Op;
 
 use super::delivery::Unsent;
 use super::{Endpoints, Event, Key, Lane, Served};
 use crate::api::Refused;
-use crate::consumer::Join;
+use crate::consumer::Check;
 use crate::shared::Shared;
-use crate::task::{Context, Step};
-use crate::topics;
-
-/// The state of a lane's member in its partition.
-#[derive(Clone)]
-pub(super) struct Check {
-    began_at: Duration,
-    is_paused: bool,
-    /// The open deliveries. The set is complete for the grants up to `op`.
-    open: BTreeSet<GrantId>,
-    op: Op,
-}
 
 impl Endpoints {
     /// Sends an attempt if its grant was known to be valid when it started. Otherwise it waits for a check.
@@ -57,7 +43,12 @@ impl Endpoints {
             let partition = join.partition.id;
             let key = key.clone();
             let end = move |result| Event::Checked(key.clone(), partition, result);
-            lane.check = Some(self.tasks.spawn(shared, move |cx| check(cx, &join), end));
+            // A deposed primary cannot answer a linearizable read from its own old state.
+            lane.check = Some(self.tasks.spawn(
+                shared,
+                move |cx| Check::read(cx, &join, Freshness::Linearizable),
+                end,
+            ));
         }
     }
 
@@ -74,7 +65,7 @@ impl Endpoints {
         match result {
             Ok(check) if check.is_paused => self.release_waiting(shared, &mut served, partition),
             Ok(check) => {
-                let is_open = |grant: GrantId| grant.op > check.op || check.open.contains(&grant);
+                let is_open = |grant: GrantId| check.is_open(grant);
                 lane.confirmed_at = Some(check.began_at);
                 lane.queue.retain(is_open);
                 for unsent in std::mem::take(&mut lane.unsent) {
@@ -120,28 +111,6 @@ impl Endpoints {
     fn put_back(&mut self, served: &mut Served, Unsent { attempt, .. }: Unsent) {
         self.vacate(Some(served), &attempt);
         served.lane(attempt.join.partition.id).queue.push(attempt.waiting);
-    }
-}
-
-/// Uses linearizable reads, which a deposed primary cannot answer from its own old state.
-fn check(cx: &mut Context<'_>, join: &Join) -> Step<Check> {
-    let began_at = cx.now()?;
-    let is_paused = topics::partition_view(cx, &join.partition)?.is_some_and(|view| {
-        let group = view.groups.iter().find(|group| group.name == join.membership.group);
-        view.config.is_paused || group.is_some_and(|group| group.is_paused)
-    });
-    let mut open = BTreeSet::new();
-    loop {
-        let query = join.deliveries_after(open.last().copied().unwrap_or_default());
-        let (op, view) = topics::read(cx, join.partition.group, Freshness::Linearizable, query)?;
-        let EventsView::Deliveries(page) = &*view else {
-            // The member, its consumer group or the topic is gone.
-            return Ok(Check { began_at, is_paused, open: BTreeSet::new(), op });
-        };
-        open.extend(page.deliveries.iter().map(|delivery| delivery.grant));
-        if !page.more {
-            return Ok(Check { began_at, is_paused, open, op });
-        }
     }
 }
 

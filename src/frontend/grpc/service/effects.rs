@@ -119,10 +119,11 @@ pub(super) fn read(
 ) -> Result<SetEndpoint, Refused> {
     let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
     let target = match wanted.target.as_str() {
- // An existing endpoint keeps its target.
- "" => String::new(),
- given => Allowed::endpoint_target(given).map_err(|why| Refused::Invalid(format!("invalid target: {why}")))?,
-};
+        // An existing endpoint keeps its target.
+        "" => String::new(),
+        given => Allowed::endpoint_target(given)
+            .map_err(|why| Refused::Invalid(format!("invalid target: {why}")))?,
+    };
     Ok(SetEndpoint {
         topic: wanted.topic,
         name: wanted.name,

@@ -1,0 +1,54 @@
+//! Reads whether the grants that wait in a broker may still be sent. A pause, an expiry, a seek or a
+//! lost lease changes only the partition.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chronon_core::events::{EventsQuery, EventsView, GrantId};
+use chronon_core::node::Freshness;
+use chronon_core::types::Op;
+
+use super::joining::Join;
+use crate::task::{Context, Step};
+use crate::topics;
+
+/// The state of a member in its partition.
+#[derive(Clone)]
+pub(crate) struct Check {
+    pub began_at: Duration,
+    pub is_paused: bool,
+    /// The open deliveries. The set is complete for the grants up to `op`.
+    open: BTreeSet<GrantId>,
+    op: Op,
+}
+
+impl Check {
+    pub(crate) fn read(cx: &mut Context<'_>, join: &Join, freshness: Freshness) -> Step<Self> {
+        let began_at = cx.now()?;
+        let query = EventsQuery::Partition { topic: join.partition.state_name() };
+        let is_paused = match &*topics::read(cx, join.partition.group, freshness, query)?.1 {
+            EventsView::Partition(view) => {
+                let group = view.groups.iter().find(|group| group.name == join.membership.group);
+                view.config.is_paused || group.is_some_and(|group| group.is_paused)
+            }
+            _ => false,
+        };
+        let mut open = BTreeSet::new();
+        loop {
+            let query = join.deliveries_after(open.last().copied().unwrap_or_default());
+            let (op, view) = topics::read(cx, join.partition.group, freshness, query)?;
+            let EventsView::Deliveries(page) = &*view else {
+                // The member, its consumer group or the topic is gone.
+                return Ok(Self { began_at, is_paused, open: BTreeSet::new(), op });
+            };
+            open.extend(page.deliveries.iter().map(|delivery| delivery.grant));
+            if !page.more {
+                return Ok(Self { began_at, is_paused, open, op });
+            }
+        }
+    }
+
+    pub(crate) fn is_open(&self, grant: GrantId) -> bool {
+        grant.op > self.op || self.open.contains(&grant)
+    }
+}
