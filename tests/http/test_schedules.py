@@ -87,18 +87,18 @@ class Backlogs(unittest.TestCase):
 
     def test_a_restored_schedule_catches_up_by_its_policy(self):
         source, target = Node(self.addCleanup), Node(self.addCleanup)
-        topics = {"all": 40, "full": 40, "latest": 1, "skip": 0, "paused": 0}
-        source.api.put("/v1/topics/full", {"max_pending": 1, "partitions": 1})
-        source.api.post("/v1/topics/full/events", {"in": "99d"}, 201)
+        topics = {"all": 40, "latest": 2, "skip": 1, "paused": 0}
         for topic in topics:
             policy = topic if topic in ("latest", "skip") else "all"
             source.api.put(f"/v1/topics/{topic}/schedules/s", {"cron": daily_in_12_hours(), "catch_up": policy})
         source.api.post("/v1/topics/paused/schedules/s/pause")
-        until(lambda: source.api.get("/v1/topics/all")["counters"]["scheduled"])
+        source.api.post("/v1/dev/clock", {"advance": "1d"})
+        source.api.put("/v1/topics/unfired/schedules/s", {"cron": daily_in_12_hours(), "catch_up": "latest"})
         target.api.post("/v1/dev/clock", {"advance": "40d"})
-        self.assertNotIn("warning", target.api.post("/v1/restore", source.api.exchange("GET", "/v1/backup").body))
+        restored = target.api.post("/v1/restore", source.api.exchange("GET", "/v1/backup").body)
+        self.assertRegex(restored["warning"], "^1 of the recurring schedules")
         until(lambda: {topic: fired(target.api, topic) for topic in topics} == topics)
-        until(lambda: missed(target.api) == 39 + 40)
+        until(lambda: missed(target.api) == 38 + 39)
         until(lambda: target.log.read_text().count("skipped missed occurrences") == 2)
 
     def test_an_edit_keeps_an_occurrence_that_was_postponed(self):
@@ -110,3 +110,14 @@ class Backlogs(unittest.TestCase):
         api.post("/v1/dev/clock", {"advance": "15h"})
         api.patch("/v1/topics/t/schedules/s", {"payload": "new"})
         self.assertEqual(api.get(event)["state"], "scheduled")
+
+    def test_a_new_rule_or_jitter_keeps_an_occurrence_that_waits_for_its_jitter(self):
+        api = Node(self.addCleanup).api
+        changes = {"rule": {"cron": "0 0 29 2 *"}, "jitter": {"jitter": "0s"}}
+        for topic in changes:
+            declare_many(api, topic, 5, {"cron": daily_in_12_hours(), "catch_up": "skip", "jitter": "20h"})
+        api.post("/v1/dev/clock", {"advance": "13h"})
+        for topic, change in changes.items():
+            for number in range(5):
+                api.patch(f"/v1/topics/{topic}/schedules/s{number}", change)
+        self.assertEqual([fired(api, topic) for topic in changes], [5, 5])

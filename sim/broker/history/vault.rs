@@ -283,7 +283,7 @@ fn setting(request: &Request) -> Option<BackupRecord> {
             call.headers.get_or_insert_default();
             BackupRecord::Endpoint(call)
         }
-        Request::SetSchedule(call) => BackupRecord::Schedule(call, None),
+        Request::SetSchedule(call) => BackupRecord::Schedule(call),
         Request::PauseSchedule(call) => BackupRecord::PausedSchedule(call),
         _ => return None,
     })
@@ -292,7 +292,7 @@ fn setting(request: &Request) -> Option<BackupRecord> {
 /// Returns true if `record` reproduces `setting`. The calls of the setup give every option.
 fn has(record: &BackupRecord, setting: &BackupRecord) -> bool {
     match (record, setting) {
-        (BackupRecord::Schedule(of, _), BackupRecord::Schedule(asked, _)) => {
+        (BackupRecord::Schedule(of), BackupRecord::Schedule(asked)) => {
             (&of.name, &of.cron, of.every_ms) == (&asked.name, &asked.cron, asked.every_ms)
                 && (of.cron.is_empty() || of.zone == asked.zone)
                 && is_same(&of.event, &asked.event)

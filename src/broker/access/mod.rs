@@ -164,7 +164,7 @@ impl Guard {
     /// Returns the open calls that have lost their right, which the broker must end.
     pub(crate) fn review(&mut self, shared: &mut Shared) -> Vec<Lapsed> {
         let (mut ended, revision) = (Vec::new(), shared.access.state.revision());
-        if shared.access.usage != AccessUse::Used
+        if !shared.access.needs_quorum()
             || (self.reviewed_revision == revision && shared.now() < self.review_due)
         {
             return ended;
@@ -206,7 +206,7 @@ impl Guard {
         }
         let late: Vec<_> = self.waiting.extract_if(.., |_, waiting| now >= waiting.since + timeout).collect();
         late.into_iter().for_each(|(call, waiting)| self.refuse(shared, call, &waiting, stale()));
-        let is_due = shared.access.usage == AccessUse::Used && now >= self.read_due;
+        let is_due = shared.access.needs_quorum() && now >= self.read_due;
         if is_due || shared.access.current_at.is_none() || !self.waiting.is_empty() {
             self.read(shared);
         }

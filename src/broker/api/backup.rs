@@ -34,9 +34,7 @@ pub enum BackupRecord {
     Group(CreateGroup),
     PausedGroup(PauseGroup),
     Endpoint(SetEndpoint),
-    /// A schedule, and the due time of its first occurrence that is not an event yet. That is `None` if
-    /// the schedule is paused or has ended, and in the backups of versions before 0.3.0.
-    Schedule(SetSchedule, Option<i64>),
+    Schedule(SetSchedule),
     PausedSchedule(PauseSchedule),
     /// If an event is recorded twice, the last record is the correct one.
     Event(BackedUpEvent),
@@ -142,9 +140,8 @@ impl RestoreProgress {
     pub fn warning(&self) -> Option<String> {
         (self.schedules_from_now > 0).then(|| {
             format!(
-                "{} of the recurring schedules skip their occurrences since the backup, because the backup or a node \
-                 is older than version 0.3.0; the node's log names them, and `chronon schedule backfill` publishes \
-                 the occurrences",
+                "{} of the recurring schedules could not catch up with their occurrences since the backup; the \
+                 node's log names them, and `chronon schedule backfill` publishes the occurrences",
                 self.schedules_from_now
             )
         })

@@ -70,19 +70,18 @@ fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<u32>> {
     }
 }
 
-/// Fails unless each node that holds events answers a query that came with schema 3. Heartbeats cannot
+/// Fails unless each node answers a query that came with schema 3. Heartbeats cannot
 /// tell, because nodes that share no group exchange none.
 fn require_upgraded_nodes(cx: &mut Context<'_>) -> Step<()> {
-    let replicas: Arc<[(NodeId, GroupId)]> = cx.once(|shared| {
+    let replicas: Option<Arc<[(NodeId, GroupId)]>> = cx.once(|shared| {
         let map = &shared.placed.map;
         let replica = |node: &NodeId| {
             Some((*node, map.event_groups().find(|group| map.groups[group].holders.contains_key(node))?))
         };
-        map.nodes.keys().filter_map(replica).collect()
+        map.nodes.keys().map(replica).collect()
     })?;
-    if replicas.is_empty() {
-        return Err(Refused::Unavailable("this node has not read the placement map".to_owned()).into());
-    }
+    let unknown = || Refused::Unavailable("a node that holds no events cannot show its version".to_owned());
+    let replicas = replicas.filter(|replicas| !replicas.is_empty()).ok_or_else(unknown)?;
     cx.each(&replicas, |cx, &(node, group)| {
         let body =
             encoded(&BuiltinQuery::fates(&FateQuery::Schedule { topic: String::new(), name: String::new() }));

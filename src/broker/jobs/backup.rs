@@ -30,7 +30,7 @@ use crate::api::{
 };
 use crate::operations::ids::is_scheduled;
 use crate::task::{Context, Next, Step};
-use crate::topics::{self, Definition};
+use crate::topics;
 use crate::units::{millis, signed};
 
 /// The backup of one partition's events.
@@ -147,13 +147,7 @@ fn write_schedules(
     cx.each(rows, |cx, row| {
         let (topic, name) = (partition.topic.name.clone(), row.name.clone());
         cx.emit(call, |cx| {
-            let definition = Definition::read(cx, partition.group, row)?;
-            let event = definition.template.clone();
-            // If this node cannot evaluate the rule, the restore can still continue where the plan ends.
-            let next_ms = match definition.first_unplanned() {
-                Ok(first) => first.map(|(_, due_ms)| due_ms),
-                Err(_) => Some(row.until_ms + 1),
-            };
+            let event = cx.event(partition.group, row.made)?;
             let (cron, zone, every_ms) = match row.rule.clone() {
                 Rule::Cron { expression, zone } => (expression, zone, 0),
                 Rule::Every { ms } => (String::new(), String::new(), ms),
@@ -162,10 +156,15 @@ fn write_schedules(
             // The template holds the options.
             let options = ScheduleOptions::default();
             Ok((
-                item(BackupRecord::Schedule(
-                    SetSchedule { topic, name, cron, zone, every_ms, event, options },
-                    next_ms,
-                )),
+                item(BackupRecord::Schedule(SetSchedule {
+                    topic,
+                    name,
+                    cron,
+                    zone,
+                    every_ms,
+                    event,
+                    options,
+                })),
                 bytes,
             ))
         })?;

@@ -52,9 +52,7 @@ pub(crate) fn restore(
             BackupRecord::Group(group) => groups::create(cx, group)?,
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
             BackupRecord::Endpoint(endpoint) => drop(endpoints::store(cx, endpoint)?),
-            BackupRecord::Schedule(schedule, next_ms) => {
-                restored_schedules::hold(progress, schedule, *next_ms)
-            }
+            BackupRecord::Schedule(schedule) => restored_schedules::hold(progress, schedule),
             BackupRecord::PausedSchedule(pause) => restored_schedules::note_pause(progress, pause)?,
             BackupRecord::Ids { topic, partition_id, ids } => {
                 remember(cx, progress, (topic, *partition_id), ids)?

@@ -9,14 +9,18 @@ use crate::api::{
     BackedUpEvent, CatchUp, HeldSchedule, PauseSchedule, Refused, RestoreProgress, SetSchedule,
 };
 use crate::operations::schedules::{self, Declared};
-use crate::recurrence::instant_of;
+use crate::recurrence::{Terms, instant_of};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Context, Step};
 use crate::units::u64_of;
 
-pub(super) fn hold(progress: &mut RestoreProgress, declaration: &SetSchedule, next_ms: Option<i64>) {
-    let held =
-        HeldSchedule { declaration: declaration.clone(), is_paused: false, next_ms, last_restored_ms: None };
+pub(super) fn hold(progress: &mut RestoreProgress, declaration: &SetSchedule) {
+    let held = HeldSchedule {
+        declaration: declaration.clone(),
+        is_paused: false,
+        next_ms: None,
+        last_restored_ms: None,
+    };
     progress.schedules.insert((declaration.topic.clone(), declaration.name.clone()), held);
 }
 
@@ -38,12 +42,15 @@ pub(super) fn is_planned_again(record: &BackedUpEvent, now_ms: i64) -> bool {
 }
 
 pub(super) fn note_event(progress: &mut RestoreProgress, record: &BackedUpEvent, now_ms: i64) {
-    if record.planned_by.is_empty() {
+    let Some((name, _)) = record.event.name.message_id.rsplit_once('@') else { return };
+    let Some(held) = progress.schedules.get_mut(&(record.topic.clone(), name.to_owned())) else { return };
+    // Only a plan gives the exact position. An older occurrence may precede a pause, so it serves only
+    // the policies that make up for at most one.
+    let makes_up_all =
+        Terms::of(&held.declaration.event).is_ok_and(|terms| terms.options.catch_up == CatchUp::All);
+    if record.planned_by.is_empty() && makes_up_all {
         return;
     }
-    let Some(held) = progress.schedules.get_mut(&(record.topic.clone(), record.planned_by.clone())) else {
-        return;
-    };
     let instant = instant_of(&record.event.name);
     if is_planned_again(record, now_ms) {
         held.next_ms = held.next_ms.into_iter().chain(instant).min();
@@ -60,7 +67,7 @@ pub(super) fn start_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) ->
     Ok(())
 }
 
-/// Returns true if the schedule skips occurrences against its policy.
+/// Returns true if the schedule may have skipped occurrences.
 fn start(cx: &mut Context<'_>, held: &HeldSchedule) -> Step<bool> {
     let after_ms =
         held.next_ms.map(|next_ms| next_ms - 1).or(held.last_restored_ms).filter(|_| !held.is_paused);
@@ -71,7 +78,6 @@ fn start(cx: &mut Context<'_>, held: &HeldSchedule) -> Step<bool> {
     }
     let now_ms = cx.wall_ms()?;
     let has_gap = match after_ms {
-        _ if schedule.options.catch_up == CatchUp::Skip => false,
         Some(after_ms) => declared == Declared::StoredFromNow && after_ms < now_ms,
         None => !schedule.next_ms.is_empty(),
     };

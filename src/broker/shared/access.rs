@@ -34,7 +34,9 @@ pub(crate) enum AccessUse {
     Unused,
     /// The replica has applied further entries, and has to be read.
     Unchecked,
-    /// Only linearizable reads keep the copy current. This is final.
+    /// The catalog has schema 2, so a broker of version 0.2.0 may enable it without an earlier command.
+    Unannounced,
+    /// This is final.
     Used,
 }
 
@@ -60,7 +62,9 @@ impl AccessCopy {
         if self.usage == AccessUse::Used {
             return;
         }
-        if schema < ACCESS_SCHEMA.0 || Some(applied) <= self.unused_at {
+        if schema == ACCESS_SCHEMA.0 {
+            self.usage = AccessUse::Unannounced;
+        } else if schema < ACCESS_SCHEMA.0 || Some(applied) <= self.unused_at {
             self.usage = AccessUse::Unused;
             self.current_at = self.current_at.map(|_| now);
         } else {
@@ -72,16 +76,21 @@ impl AccessCopy {
     pub(crate) fn note_local_read(&mut self, started: Duration, op: u64, revision: u64) {
         if revision > 0 {
             self.usage = AccessUse::Used;
-        } else if self.usage != AccessUse::Used {
+        } else if !self.needs_quorum() {
             self.unused_at = Some(op);
             self.current_at = self.current_at.map(|at| at.max(started));
             self.reads += 1;
         }
     }
 
+    /// Returns true if only linearizable reads keep the copy current.
+    pub(crate) fn needs_quorum(&self) -> bool {
+        matches!(self.usage, AccessUse::Unannounced | AccessUse::Used)
+    }
+
     /// Returns true if the local replica has shown no sign of access control.
     pub(crate) fn seems_unused(&self) -> bool {
-        self.usage != AccessUse::Used && (!self.is_active || self.unused_at.is_some())
+        !self.needs_quorum() && (!self.is_active || self.unused_at.is_some())
     }
 
     /// Returns true if calls may be judged by this copy.

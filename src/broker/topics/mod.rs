@@ -23,11 +23,11 @@ pub(crate) use logs::{
 };
 pub(crate) use partition::{
     applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,
-    partition_view, partition_views, read, try_commands, try_execute, view, views,
+    partition_view, partition_views, read, try_commands, view, views,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
 pub(crate) use routing::{Routed, may_know, route};
-pub(crate) use schedules::{Definition, find_schedule};
+pub(crate) use schedules::{Definition, Revised, find_schedule, revise, revise_from_now};
 pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{
     at_most_one, means_all, partition, replayed_partitions, select, select_all, some_partitions,

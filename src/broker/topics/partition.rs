@@ -39,7 +39,7 @@ pub(crate) fn execute<A: Decode<()> + Value>(
 }
 
 /// Like [`execute`], but it returns the command's own failure as a value.
-pub(crate) fn try_execute<A: Decode<()> + Value>(
+pub(super) fn try_execute<A: Decode<()> + Value>(
     cx: &mut Context<'_>,
     partition: &Partition,
     body: impl Fn() -> Blob,

@@ -1,17 +1,24 @@
-//! Reads recurring schedules from their partitions.
+//! Reads and replaces recurring schedules in their partitions.
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView, NewEvent, RecurringView};
+use chronon_core::builtin::{BuiltinError, BuiltinQuery};
+use chronon_core::codec;
+use chronon_core::events::internal::Declaration;
+use chronon_core::events::{
+    EventName, EventsAnswer, EventsError, EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand,
+    FateQuery, FateView, NewEvent, RecurringView,
+};
 use chronon_core::node::Freshness;
-use chronon_core::types::GroupId;
+use chronon_core::types::{Blob, GroupId, Op};
 
-use super::partition::view;
+use super::activation::decide_schema;
+use super::partition::{try_execute, view};
 use crate::api::{CatchUp, Partition, Refused, topic_of};
 use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};
-use crate::task::{Context, Step};
+use crate::scheduler::Failure;
+use crate::task::{Context, Step, refused};
 use crate::units::millis;
 
 /// A stored schedule with all that is needed to compute its occurrences.
@@ -22,6 +29,19 @@ pub(crate) struct Definition {
     pub terms: Terms,
     pub declared_ms: i64,
     zone: Zone,
+}
+
+/// The result of a command that stores a schedule.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Revised {
+    Stored {
+        revision: Op,
+        until_ms: i64,
+    },
+    /// The schedule has another revision than the command expects.
+    Overtaken,
+    /// The group's schema lacks the command.
+    Unsupported,
 }
 
 impl Definition {
@@ -37,6 +57,12 @@ impl Definition {
     pub(crate) fn series(&self) -> Series<'_> {
         let RecurringView { topic, name, rule, .. } = &self.view;
         Series { topic: topic_of(topic), name, rule, zone: &self.zone, terms: self.terms }
+    }
+
+    /// Returns the planned occurrences whose instants have passed. Jitter or a user may have postponed them.
+    pub(crate) fn begun(&self, now_ms: i64) -> Vec<EventName> {
+        let has_begun = |name: &&EventName| recurrence::instant_of(name).is_some_and(|at| at <= now_ms);
+        self.view.planned.iter().filter(has_begun).cloned().collect()
     }
 
     /// Returns the instant and the due time of the first occurrence that no plan has covered, unless the
@@ -71,5 +97,42 @@ pub(crate) fn find_schedule(
             EventsView::Recurring(rows) => Ok(rows.iter().find(|row| row.name == name).cloned()),
             _ => Ok(None),
         },
+    }
+}
+
+pub(crate) fn revise(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    declaration: &Declaration,
+) -> Step<Revised> {
+    store(cx, partition, &ExtendedCommand::Declare(declaration.clone()))
+}
+
+/// Like [`revise`], with the command of schema 2. That drops the occurrences that have not fired.
+pub(crate) fn revise_from_now(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    declaration: &Declaration,
+) -> Step<Revised> {
+    let Declaration { topic, schedule, rule, event, revision, .. } = declaration.clone();
+    store(cx, partition, &ExtendedCommand::Recur { topic, schedule, rule, event, revision })
+}
+
+fn store(cx: &mut Context<'_>, partition: &Partition, command: &ExtendedCommand) -> Step<Revised> {
+    if !decide_schema(cx, partition.group)? {
+        return Ok(Revised::Unsupported);
+    }
+    let failure = match try_execute(cx, partition, || Blob::from(command.body()))? {
+        Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
+            return Ok(Revised::Stored { revision, until_ms });
+        }
+        Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
+        Err(failure) => failure,
+    };
+    let Failure::Refused(error) = &failure else { return Err(refused(&failure).into()) };
+    match codec::decode(error.as_slice()) {
+        Ok(BuiltinError::Events(EventsError::StalePlan(_))) => Ok(Revised::Overtaken),
+        Ok(BuiltinError::Events(EventsError::Malformed)) => Ok(Revised::Unsupported),
+        _ => Err(refused(&failure).into()),
     }
 }

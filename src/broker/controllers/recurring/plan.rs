@@ -58,7 +58,9 @@ fn ahead(schedule: &Definition) -> Result<Plan, String> {
     let instants = series.instants(after_ms, AT_ONCE)?;
     let due_ms = |at: &i64| series.terms.due_ms((series.topic, series.name), *at);
     let dues = instants.iter().map(|at| (*at, due_ms(at))).collect();
-    let until_ms = instants.last().map(|last| (planned_to_ms + 1).max(*last));
+    // A last instant behind the end would be planned again and again until the end has passed its jitter.
+    let end_ms = instants.last().map(|last| if *last > planned_to_ms { *last } else { due_ms(last) });
+    let until_ms = end_ms.as_ref().map(|last| (planned_to_ms + 1).max(*last));
     Ok(Plan { dues, until_ms, skipped: None })
 }
 

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
-use chronon_core::events::{
-    EventState, EventView, EventsAnswer, EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand,
-    RecurringView, Rule,
-};
+use chronon_core::events::internal::Declaration;
+use chronon_core::events::{EventState, EventView, EventsQuery, EventsView, RecurringView, Rule};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
@@ -19,7 +17,7 @@ use crate::api::{Partition, Refused, topic_of};
 use crate::recurrence::{self, Terms, Timetable, instant_of};
 use crate::report::ScheduleNotice;
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics::{self, Definition};
+use crate::topics::{self, Definition, Revised};
 
 /// The progress of the periodic review of one group.
 #[derive(Clone, Default)]
@@ -123,20 +121,21 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     }
 
     // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
-    let (schedule, rule, revision) = (name.clone(), seen.rule.clone(), Some(seen.revision));
-    let recur = ExtendedCommand::Recur {
+    let declaration = Declaration {
         topic: partition.state_name(),
-        schedule,
-        rule,
+        schedule: name.clone(),
+        rule: seen.rule.clone(),
         event: event.clone(),
-        revision,
+        revision: Some(seen.revision),
+        after_ms: None,
+        kept: definition.begun(cx.wall_ms()?),
     };
-    let (revision, until_ms) = match topics::extended(cx, &partition, &recur)? {
-        Some(ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. })) => (revision, until_ms),
-        Some(other) => return Err(Refused::unexpected(&other).into()),
-        // The next review after the activation of schema 2 replaces the plan.
-        None => return Ok(None),
-    };
+    let mut revised = topics::revise(cx, &partition, &declaration)?;
+    if revised == Revised::Unsupported {
+        revised = topics::revise_from_now(cx, &partition, &declaration)?;
+    }
+    // Otherwise a later review replaces the plan.
+    let Revised::Stored { revision, until_ms } = revised else { return Ok(None) };
     let count = if exceptions.is_empty() { AT_ONCE } else { 2 * AT_ONCE };
     let instants = definition.series().instants(until_ms, count).map_err(Refused::Invalid)?;
     let dues = drift::carry_over(&planned(seen), &exceptions, &instants, until_ms);

@@ -60,6 +60,10 @@ impl Sweep {
         if page.rows.is_empty() || !cx.leads(group)? {
             return Ok(Progress::Idle);
         }
+        // No plan can commit, and reading the time would use up the space that is kept for acknowledgements.
+        if cx.once(|shared| shared.status.pinned.get(&group).is_some_and(|pinned| pinned.lacks_space))? {
+            return Err(Refused::Overloaded("the disk is full".to_owned()).into());
+        }
         let now_ms = log_time_ms(cx, &page.rows)?;
         let break_ms = i64::try_from(cx.config().timeouts.request.as_millis()).unwrap_or(i64::MAX);
         self.attendance = cx.once(|_| {

@@ -2,20 +2,14 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinError;
-use chronon_core::codec;
 use chronon_core::events::internal::Declaration;
-use chronon_core::events::{
-    Due, EventName, EventsCommand, EventsError, ExtendedAnswer, ExtendedCommand, NewEvent, Rule,
-};
-use chronon_core::types::Blob;
+use chronon_core::events::{Due, EventsCommand, NewEvent, Published, Rule};
 
 use super::stored::{await_planner, describe, existing};
-use crate::api::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule};
-use crate::recurrence::{self, Terms};
-use crate::scheduler::Failure;
-use crate::task::{Catch, Context, Next, Step, refused};
-use crate::topics::{self, Definition};
+use crate::api::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
+use crate::recurrence::{self, Terms, occurrence};
+use crate::task::{Catch, Context, Next, Step};
+use crate::topics::{self, Definition, Revised};
 
 /// The result of one attempt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -78,18 +72,10 @@ impl Edit<'_> {
         if let Some(before) = &self.before {
             self.hand_over(cx, before, &mut declaration)?;
         }
-        if !topics::decide_schema(cx, self.partition.group)? {
-            return self.store_from_now(cx, declaration);
-        }
-        let body = || Blob::from(ExtendedCommand::Declare(declaration.clone()).body());
-        let Err(failure) = topics::try_execute::<ExtendedAnswer>(cx, self.partition, body)? else {
-            return Ok(Declared::Stored);
-        };
-        let Failure::Refused(error) = &failure else { return Err(refused(&failure).into()) };
-        match codec::decode(error.as_slice()) {
-            Ok(BuiltinError::Events(EventsError::StalePlan(_))) => Ok(Declared::Overtaken),
-            Ok(BuiltinError::Events(EventsError::Malformed)) => self.store_from_now(cx, declaration),
-            _ => Err(refused(&failure).into()),
+        match topics::revise(cx, self.partition, &declaration)? {
+            Revised::Stored { .. } => Ok(Declared::Stored),
+            Revised::Overtaken => Ok(Declared::Overtaken),
+            Revised::Unsupported => self.store_from_now(cx, declaration),
         }
     }
 
@@ -131,26 +117,36 @@ impl Edit<'_> {
     ) -> Step<()> {
         let now_ms = topics::log_time_ms(cx, self.partition)?;
         declaration.revision = Some(before.view.revision);
-        // Jitter or a user may have postponed these.
-        let has_begun = |name: &&EventName| recurrence::instant_of(name).is_some_and(|at| at <= now_ms);
-        declaration.kept = before.view.planned.iter().filter(has_begun).cloned().collect();
         let has_same_rule = recurrence::is_same(&before.view.rule, &self.rule);
         if has_same_rule && before.terms.options == self.request.options {
+            declaration.kept = before.begun(now_ms);
             return Ok(());
         }
-        self.require_planned(cx, before, now_ms)?;
-        // Another jitter may move the next occurrence from the future into the past.
-        if has_same_rule
-            && before.terms.options.jitter_ms != self.request.options.jitter_ms
-            && let Ok(Some((at, _))) = before.first_unplanned()
-        {
-            declaration.after_ms = Some(at - 1);
+        let current = self.require_planned(cx, before, now_ms)?;
+        declaration.kept = current.begun(now_ms);
+        // A rule that cannot be evaluated has nothing to hand over.
+        let Ok(Some((at, _))) = current.first_unplanned() else { return Ok(()) };
+        if at > now_ms {
+            // The instant may pass before the commit, and a shorter jitter would leave it behind the plan.
+            declaration.after_ms = has_same_rule.then_some(at - 1);
+            return Ok(());
         }
-        Ok(())
+        // Only its jitter holds this occurrence back. It fires now, which needs no room in the topic.
+        let event = NewEvent { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
+        match topics::publish_occurrences(cx, self.partition, vec![event])?.swap_remove(0).published {
+            Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
+            Published::Refused(refusal) => Err(Refused::Invalid(error_text::of_refusal(&refusal)).into()),
+        }
     }
 
-    fn require_planned(&self, cx: &mut Context<'_>, before: &Arc<Definition>, now_ms: i64) -> Step<()> {
-        let Some(remaining) = await_planner(cx, self.partition, before, now_ms)? else { return Ok(()) };
+    fn require_planned(
+        &self,
+        cx: &mut Context<'_>,
+        before: &Arc<Definition>,
+        now_ms: i64,
+    ) -> Step<Arc<Definition>> {
+        let (current, remaining) = await_planner(cx, self.partition, before, now_ms)?;
+        let Some(remaining) = remaining else { return Ok(current) };
         Err(Refused::Unavailable(format!(
             "schedule {} is still catching up with its occurrences since {}; try again, or pause it first to skip them",
             self.request.name, remaining.from
@@ -160,21 +156,16 @@ impl Edit<'_> {
 
     /// Uses the command of an older schema, which drops the occurrences that have not fired.
     fn store_from_now(&self, cx: &mut Context<'_>, declaration: Declaration) -> Step<Declared> {
-        let Declaration { topic, schedule, rule, event, .. } = declaration;
         if let Some(before) = &self.before {
             let now_ms = topics::log_time_ms(cx, self.partition)?;
             self.require_planned(cx, before, now_ms)?;
         }
-        let recur = ExtendedCommand::Recur {
-            topic: topic.clone(),
-            schedule: schedule.clone(),
-            rule: rule.clone(),
-            event: event.clone(),
-            revision: None,
-        };
-        if topics::extended(cx, self.partition, &recur)?.is_some() {
-            return Ok(Declared::StoredFromNow);
+        match topics::revise_from_now(cx, self.partition, &declaration)? {
+            Revised::Stored { .. } => return Ok(Declared::StoredFromNow),
+            Revised::Overtaken => return Ok(Declared::Overtaken),
+            Revised::Unsupported => {}
         }
+        let Declaration { topic, schedule, rule, event, .. } = declaration;
         // A leader of version 0.1.0 would ignore the options.
         if Terms::of(&event) != Ok(Terms::default()) {
             return topics::refuse_feature(

@@ -141,7 +141,7 @@ fn stop(
 ) -> Step<()> {
     let now_ms = topics::log_time_ms(cx, partition)?;
     let notice = match Definition::read(cx, partition.group, view).catch()? {
-        Ok(schedule) => await_planner(cx, partition, &schedule, now_ms)?.map(ScheduleNotice::Abandoned),
+        Ok(schedule) => await_planner(cx, partition, &schedule, now_ms)?.1.map(ScheduleNotice::Abandoned),
         Err(error) => Some(ScheduleNotice::RuleUnreadable(error.to_string())),
     };
     topics::command(cx, partition, command)?;

@@ -38,16 +38,16 @@ pub(super) fn describe(cx: &mut Context<'_>, partition: &Partition, view: &Recur
     })
 }
 
-/// Waits until the planner has dealt with the occurrences that are due at `now_ms`. Returns those that
-/// remain after half a request timeout.
+/// Waits until the planner has dealt with the occurrences that are due at `now_ms`. Returns the schedule as
+/// it is then, and the occurrences that remain after half a request timeout.
 pub(super) fn await_planner(
     cx: &mut Context<'_>,
     partition: &Partition,
     schedule: &Arc<Definition>,
     now_ms: i64,
-) -> Step<Option<Skipped>> {
+) -> Step<(Arc<Definition>, Option<Skipped>)> {
     let deadline = cx.now()? + cx.config().timeouts.request / 2;
-    let (_, remaining) = cx.repeat((Arc::clone(schedule), None), |cx, (schedule, remaining)| {
+    cx.repeat((Arc::clone(schedule), None), |cx, (schedule, remaining)| {
         // A rule that cannot be evaluated has no occurrences to wait for. The planner reports it.
         let first = schedule.first_unplanned().unwrap_or_default();
         let Some((_, due_ms)) = first.filter(|(_, due_ms)| *due_ms <= now_ms) else { return Ok(Next::Done) };
@@ -61,8 +61,7 @@ pub(super) fn await_planner(
         };
         *schedule = Definition::read(cx, partition.group, &view)?;
         Ok(Next::Again)
-    })?;
-    Ok(remaining)
+    })
 }
 
 /// The number of upcoming occurrences reported for a schedule.

@@ -64,11 +64,11 @@ pub(crate) fn write(record: BackupRecord) -> What {
             let secrets = endpoint.secrets.iter().cloned().chain(headers).collect();
             What::Endpoint(SetEndpointRequest { endpoint: Some(effects::to_message(endpoint)), secrets })
         }
-        // The record's event is the schedule's next occurrence. The options are in its meta.
-        BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event, .. }, next_ms) => {
+        // The options are in the event's meta.
+        BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event, .. }) => {
             // The time to live applies to each occurrence, from its own due time.
             let ttl_ms = if let Some(Expires::After(ttl_ms)) = event.expires { signed(ttl_ms) } else { 0 };
-            let event = convert::unplaced_event(0, next_ms.unwrap_or(0), event);
+            let event = convert::unplaced_event(0, 0, event);
             let expires_ts = if ttl_ms > 0 { 0 } else { event.expires_ts };
             let event = Some(Event { topic, ttl_ms, expires_ts, ..event });
             What::Recurring(SetRecurringRequest { event, name, cron, zone, every_ms })
@@ -121,10 +121,7 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
             endpoint.secrets.retain(|secret| Endpoint::header_in(secret).is_none());
             BackupRecord::Endpoint(endpoint)
         }
-        What::Recurring(schedule) => {
-            let next_ms = schedule.event.as_ref().map(|event| event.schedule_ts).filter(|at| *at > 1);
-            BackupRecord::Schedule(recurring::read(schedule)?, next_ms)
-        }
+        What::Recurring(schedule) => BackupRecord::Schedule(recurring::read(schedule)?),
         What::PausedRecurring(RecurringRequest { topic, name }) => {
             BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true })
         }
