@@ -62,8 +62,9 @@ class EndpointTest(SharedNodeTest):
         self.url = f"http://127.0.0.1:{server.server_port}"
         self.origin = f"webhook.http.127.0.0.1.{server.server_port}"
         self.endpoint = f"{self.topic}/endpoints/shop"
+        self.deletion = f"{self.topic}?confirm={self.name}"
         for topic in self.name, self.origin:
-            self.addCleanup(self.api.exchange, "DELETE", f"/v1/topics/{topic}")
+            self.addCleanup(self.api.exchange, "DELETE", f"/v1/topics/{topic}?confirm={topic}")
 
     def create(self, **settings: Any) -> None:
         self.assertLess(self.api.send("PUT", self.topic, {"partitions": 1}).status, 300)
@@ -159,8 +160,8 @@ class WaitingDeliveries(EndpointTest):
 
     def test_a_paused_endpoint_keeps_the_delivery_and_its_attempt(self) -> None:
         group = f"{self.topic}/groups/endpoint:shop"
-        self.assertEqual(self.posts_after(lambda: self.api.post(f"{group}/pause")), [])
-        self.api.post(f"{group}/resume")
+        self.assertEqual(self.posts_after(lambda: self.api.post(f"{group}/pause", None, 204)), [])
+        self.api.post(f"{group}/resume", None, 204)
         self.await_posts("422", 2)
         self.assertEqual(self.posts[3].headers["chronon-attempt"], "2")
 
@@ -171,7 +172,7 @@ class WaitingDeliveries(EndpointTest):
         self.assertEqual(self.posts_after(lambda: self.api.delete(self.endpoint, 204)), [])
 
     def test_a_deleted_topic_posts_nothing(self) -> None:
-        self.assertEqual(self.posts_after(lambda: self.api.delete(self.topic)), [])
+        self.assertEqual(self.posts_after(lambda: self.api.delete(self.deletion)), [])
 
     def test_an_expired_event_is_not_posted(self) -> None:
         def expire() -> None:
@@ -223,7 +224,7 @@ class Requests(EndpointTest):
         self.api.put(f"{self.endpoint}2", {"target": f"{self.url}/in"})
         chronon("cluster", "backup", backup, "--server", original.grpc)
         post_to_both_endpoints()
-        self.api.delete(self.topic)
+        self.api.delete(self.deletion)
         for node in original, Node(self.addCleanup):
             chronon("cluster", "restore", backup, "--server", node.grpc)
             self.api = node.api

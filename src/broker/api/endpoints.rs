@@ -94,7 +94,7 @@ impl SetEndpoint {
             attempts_max: self.attempts_max.unwrap_or(before.attempts_max),
             rest: self.backoff.unwrap_or(before.rest),
             rest_max: self.backoff_max.unwrap_or(before.rest_max),
-            secrets: signing.iter().cloned().chain(headers).collect(),
+            secrets: signing.iter().map(|secret| padded(secret)).chain(headers).collect(),
             rate: self.rate_per_s.unwrap_or(before.rate),
             failures_max: self.breaker_failures.unwrap_or(before.failures_max),
         }
@@ -104,6 +104,12 @@ impl SetEndpoint {
 /// Decodes a signing secret: base64, with an optional `whsec_` prefix and optional padding.
 pub fn signing_key(secret: &str) -> Option<Vec<u8>> {
     SECRET_BASE64.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()
+}
+
+/// Adds the padding of a secret. Without it, a node of an earlier version would post unsigned requests.
+fn padded(secret: &str) -> String {
+    let length = secret.strip_prefix("whsec_").unwrap_or(secret).len();
+    secret.to_owned() + &"=".repeat(length.next_multiple_of(4) - length)
 }
 
 const SECRET_BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -124,3 +130,23 @@ static DEFAULT_ENDPOINT: Endpoint = Endpoint {
     rate: 0,
     failures_max: 5,
 };
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+
+    use super::{SetEndpoint, signing_key};
+
+    #[test]
+    fn a_secret_without_padding_is_stored_with_it() {
+        for length in 24..=64 {
+            let key = vec![7; length];
+            let secret = format!("whsec_{}", STANDARD.encode(&key));
+            let unpadded = secret.trim_end_matches('=').to_owned();
+            assert_eq!(signing_key(&unpadded), Some(key));
+            let call = SetEndpoint { secrets: vec![unpadded, secret.clone()], ..SetEndpoint::default() };
+            assert_eq!(call.resolve(None).secrets, [secret.clone(), secret]);
+        }
+    }
+}

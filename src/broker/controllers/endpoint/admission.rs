@@ -132,6 +132,10 @@ impl Endpoints {
             return Start::Idle;
         }
         let next_probe = served.next_probe(lane, kind);
+        // The untried event may still have to be read, and the receiver must not get both.
+        if kind == Kind::Retry && next_probe.is_some() && served.has_untried_probe() {
+            return Start::Idle;
+        }
         let mut ready_at =
             served.throttle.ready_at(kind).max(lane.waits_until).max(next_probe.unwrap_or_default());
         if kind != Kind::Fresh {
@@ -246,6 +250,11 @@ impl Served {
         // Retries that fill a lane hide the events behind them, which alone can show an outage.
         let is_clogged = kind == Kind::Retry && lane.queue.count(kind) >= self.look_ahead_max();
         self.breaker.next_probe(kind).filter(|_| !is_clogged || self.breaker.holds(Kind::Fresh))
+    }
+
+    fn has_untried_probe(&self) -> bool {
+        let mut held = [Kind::Fresh, Kind::FailingPath].into_iter().filter(|kind| self.breaker.holds(*kind));
+        held.any(|kind| self.lanes.values().any(|lane| lane.queue.count(kind) > 0))
     }
 
     /// Returns the most grants that a lane holds beyond those that it is about to post.
