@@ -27,7 +27,7 @@ fn help_pages_can_be_recorded() {
     }
     let publish = &helps["chronon publish"];
     assert!(arguments(publish)[0].starts_with("<TOPIC>"), "{publish}");
-    for flag in ["--cron ", "--server "] {
+    for flag in ["--cron ", "--file ", "--jitter ", "--server "] {
         assert!(options(publish).iter().any(|entry| entry.contains(flag)), "no {flag}in {publish}");
     }
 }
@@ -156,18 +156,20 @@ fn subcommands(help: &str) -> Vec<String> {
 }
 
 fn arguments(help: &str) -> Vec<String> {
-    section(help, "arguments:")
+    sections(help, |heading| heading == "Arguments:")
 }
 
-/// Returns the options of a help page, also those under headings such as `Connection options:`.
+/// Returns the options of a help page, also those under headings such as `Import:`.
 pub fn options(help: &str) -> Vec<String> {
-    section(help, "options:")
+    let mut entries = sections(help, |heading| heading.ends_with(':') && !heading.starts_with("Example"));
+    entries.retain(|entry| entry.starts_with('-'));
+    entries
 }
 
-/// Returns the entries under every heading that ends with `suffix`, in any case.
-fn section(help: &str, suffix: &str) -> Vec<String> {
+/// Returns the entries under every heading that `is_wanted` accepts.
+fn sections(help: &str, is_wanted: fn(&str) -> bool) -> Vec<String> {
     let sections = help.split("\n\n").filter_map(|paragraph| paragraph.split_once('\n'));
-    let wanted = sections.filter(|(heading, _)| heading.to_lowercase().ends_with(suffix));
+    let wanted = sections.filter(|(heading, _)| is_wanted(heading));
     entries(wanted.flat_map(|(_, body)| body.lines()))
 }
 
@@ -200,14 +202,28 @@ fn split(line: &str) -> (&str, &str) {
 }
 
 /// Values to try on a flag that has no usable default.
-const SAMPLE_VALUES: [&str; 9] =
-    ["1", "1s", "2125-01-01T00:00:00Z", "a=b", "127.0.0.1:1", "0:bank", "4096:8", "1/2", "1:all:0"];
+const SAMPLE_VALUES: [&str; 13] = [
+    "1",
+    "1s",
+    "2125-01-01T00:00:00Z",
+    "a=b",
+    "127.0.0.1:1",
+    "0:bank",
+    "4096:8",
+    "1/2",
+    "1:all:0",
+    "1d",
+    "1=a",
+    "raft",
+    "a",
+];
 /// Commands that lack a required argument, and together read every variable.
-const VARIABLE_PROBES: [&str; 6] = [
+const VARIABLE_PROBES: [&str; 7] = [
     "chronon endpoint set",
     "chronon format",
     "chronon kv set",
     "chronon log verify",
     "chronon publish",
     "chronon serve",
+    "chronon source redis",
 ];

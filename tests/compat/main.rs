@@ -15,6 +15,7 @@ mod folder;
 mod interfaces;
 mod keys;
 mod node_outputs;
+mod openapi;
 mod outputs;
 mod programs;
 mod protobuf;
@@ -29,9 +30,6 @@ use libtest_mimic::{Arguments, Trial};
 
 use programs::{Programs, Release};
 
-/// The releases to stay compatible with. Each has a folder of the same name.
-const RELEASES: [&str; 1] = ["729db8d"];
-
 fn main() -> ExitCode {
     if env::var_os(programs::AS_SIMULATOR).is_some() {
         return chronon_sim::cli::main();
@@ -39,7 +37,9 @@ fn main() -> ExitCode {
     if let [_, mode, binaries, revision] = &env::args().collect::<Vec<_>>()[..]
         && mode == "--record"
     {
-        interfaces::record(&Programs::released(Path::new(binaries)), &Release::new(revision));
+        let release = Release::ALL.into_iter().find(|release| release.revision() == revision);
+        let release = release.unwrap_or_else(|| panic!("add {revision} to `Release` in programs.rs"));
+        interfaces::record(&Programs::released(Path::new(binaries)), release);
         return ExitCode::SUCCESS;
     }
     let mut trials = Vec::new();
@@ -49,13 +49,19 @@ fn main() -> ExitCode {
     for (name, test) in commands::TESTS {
         trials.push(trial(format!("commands::{name}"), test));
     }
+    for (name, test) in openapi::TESTS {
+        trials.push(trial(format!("openapi::{name}"), test));
+    }
+    for (name, test) in interfaces::TESTS {
+        trials.push(trial(format!("interfaces::{name}"), test));
+    }
     let is_full = env::var_os("CHRONON_FULL").is_some_and(|value| value == "1");
-    for revision in RELEASES {
-        let tests = stored::TESTS.into_iter().chain(simulator_files::TESTS).chain(interfaces::TESTS);
-        let long_tests = interfaces::LONG_TESTS.map(|test| (test, !is_full));
-        for ((name, test), is_ignored) in tests.map(|test| (test, false)).chain(long_tests) {
-            let run = move || test(&Release::new(revision));
-            trials.push(trial(format!("{revision}::{name}"), run).with_ignored_flag(is_ignored));
+    for (name, test) in interfaces::LONG_TESTS {
+        trials.push(trial(format!("interfaces::{name}"), test).with_ignored_flag(!is_full));
+    }
+    for release in Release::ALL {
+        for (name, test) in stored::tests(release).into_iter().chain(simulator_files::TESTS) {
+            trials.push(trial(format!("{}::{name}", release.revision()), move || test(release)));
         }
     }
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()

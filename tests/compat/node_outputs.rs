@@ -1,5 +1,5 @@
-//! Runs commands against a real cluster and records JSON keys, metrics, HTTP routes and gRPC
-//! services.
+//! Runs commands against a real cluster and records JSON keys, metrics, HTTP routes, the OpenAPI
+//! document and gRPC services.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -15,7 +15,7 @@ use crate::folder::Folder;
 use crate::interfaces::Lines;
 use crate::outputs::Shapes;
 use crate::programs::{Client, Programs, TIMEOUT, stderr, text, wait_until};
-use crate::protobuf;
+use crate::{openapi, protobuf};
 
 struct Tour<'a> {
     client: Client<'a>,
@@ -23,7 +23,7 @@ struct Tour<'a> {
 }
 
 /// Returns the lines of each file. Gauges are sampled late, so it waits for `expected_metrics`.
-pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'static str, Lines); 4] {
+pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'static str, Lines); 5] {
     let folder = Folder::new("compat-tour");
     let mut cluster = LocalCluster::at(&programs.chronon, folder.path(), 3).unwrap().founded_with(1);
     let mut shapes = Shapes::default();
@@ -32,6 +32,7 @@ pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'sta
         let format = format!("chronon -o json format --archive=1024:100 {flags}");
         shapes.note("format", &programs.run(&format, &folder));
     }
+    cluster.add_serve_flags(0, ["--http-api", "--kafka=127.0.0.1:0", "--udp=127.0.0.1:0"]);
     cluster.start(0).unwrap();
     let requests = cluster.addresses()[0];
     wait_until("the node is ready", || client::status(requests, TIMEOUT).is_ok_and(|report| report.ready));
@@ -43,19 +44,36 @@ pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'sta
     tour.deliveries();
     tour.schedules();
     tour.endpoints(http);
+    tour.webhooks(http);
+    tour.partitions();
+    tour.files(&folder);
+    tour.access();
+    let operations = openapi::list(&serde_json::from_str(&request(http, "GET /openapi.json").1).unwrap());
     let metrics = metrics(http, expected_metrics);
     let routes = ROUTES.iter().map(|route| format!("{route} {}", request(http, route).0)).collect();
     tour.status(http);
+    tour.ask("health", "");
+    tour.ask("dev clock", "");
     tour.removals();
     let services = protobuf::observe(cluster.grpc_address(0));
 
     cluster.start_all().unwrap();
     tour.client = Client::new(programs, &folder, &cluster);
     tour.membership(&cluster);
+    cluster.kill(1);
+    cluster.kill(2);
+    tour.client = Client::new(programs, &folder, &cluster);
+    tour.placement();
     cluster.kill(0);
     tour.ask("log verify", "node-1");
     tour.ask("log dump", "node-1");
-    [("json", tour.shapes.0), ("metrics", metrics), ("routes", routes), ("protobuf", services)]
+    [
+        ("json", tour.shapes.0),
+        ("metrics", metrics),
+        ("routes", routes),
+        ("openapi", operations),
+        ("protobuf", services),
+    ]
 }
 
 impl Tour<'_> {
@@ -175,11 +193,67 @@ impl Tour<'_> {
         self.ask("effect endpoint list", "");
     }
 
+    fn webhooks(&mut self, http: SocketAddr) {
+        self.ask("endpoint secret", "");
+        self.ask("endpoint set", &format!("hooks other http://{http}/health --header=X-Key:secret"));
+        self.ask("endpoint pause", "hooks other");
+        self.ask("endpoint resume", "hooks other");
+        self.ask("event show", "hooks posted");
+        self.ask("webhook", &format!("http://{http}/health text --id=single --in=1h"));
+        self.ask(
+            "webhook --every=1h",
+            &format!("http://{http}/health text --id=hourly --count=2 --jitter=1m"),
+        );
+    }
+
+    fn partitions(&mut self) {
+        self.ask("topic split", "jobs");
+        self.ask("topic layout", "jobs");
+        self.ask("consumers kafka list", "");
+    }
+
+    fn files(&mut self, folder: &Folder) {
+        fs::write(folder.path().join("rows.jsonl"), r#"{"id": "row", "payload": "text", "in": "1h"}"#)
+            .unwrap();
+        self.ask("publish --file=rows.jsonl", "jobs");
+        self.ask("publish --replace", "jobs other --id=row --in=2h");
+        self.ask("tls init", "");
+        self.ask("tls issue", "--client=shop");
+        self.ask("context set", "saved");
+        self.ask("context use", "saved");
+        self.ask("context list", "");
+        self.ask("context delete", "saved");
+    }
+
+    fn access(&mut self) {
+        self.ask("identity set", "shop --publish=orders --requests=100");
+        self.ask("identity list", "");
+        let token = self.ask("token create", "shop --expires=1h");
+        self.ask("token list", "");
+        self.ask("token revoke", text(&token["id"]));
+        self.ask("identity delete", "shop");
+        self.ask("auth jwt", "--off");
+        self.ask("auth status", "");
+        self.ask("auth enable", "");
+        self.shapes.note("topic list without a token", &self.client.output("topic list"));
+        let admin = self.ask("auth recover", "");
+        self.ask("auth disable", &format!("--token={}", text(&admin["token"])));
+    }
+
     fn status(&mut self, http: SocketAddr) {
         self.ask("status", "");
         self.ask("cluster status", "");
-        self.shapes
-            .note_keys("GET /status: ", &serde_json::from_str(&request(http, "GET /status").1).unwrap());
+        for route in ["GET /status", "GET /health/ready", "GET /health/deep"] {
+            self.shapes
+                .note_keys(&format!("{route}: "), &serde_json::from_str(&request(http, route).1).unwrap());
+        }
+    }
+
+    fn placement(&mut self) {
+        self.ask("cluster placement", "--replicas=1 --replicas-per-node=8");
+        self.ask("cluster plan", "--groups");
+        self.ask("cluster drain", "1 --cancel");
+        self.ask("cluster decommission", "2");
     }
 
     fn removals(&mut self) {
@@ -220,7 +294,7 @@ fn series(line: &str) -> Vec<String> {
     let Some((name, rest)) = line.split_once('{') else { return Vec::new() };
     let labels = rest.split('}').next().unwrap().split(',').filter_map(|label| label.split_once('='));
     let noted = |(key, value): (&str, &str)| match key {
-        "reason" | "result" | "status" | "what" => format!("{name}{{{key}={value}}}"),
+        "protocol" | "reason" | "result" | "status" | "what" => format!("{name}{{{key}={value}}}"),
         _ => format!("{name}{{{key}}}"),
     };
     labels.map(noted).collect()
@@ -230,13 +304,25 @@ fn series(line: &str) -> Vec<String> {
 fn request(address: SocketAddr, route: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    stream.write_all(format!("{route} HTTP/1.0\r\ncontent-length: 0\r\n\r\n").as_bytes()).unwrap();
+    stream
+        .write_all(format!("{route} HTTP/1.0\r\nhost: {address}\r\ncontent-length: 0\r\n\r\n").as_bytes())
+        .unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head.split(' ').nth(1).unwrap().to_owned(), body.to_owned())
 }
 
-/// A server does not list its routes: add the new ones before recording a release.
-const ROUTES: [&str; 6] =
-    ["GET /health", "POST /health", "GET /livez", "GET /readyz", "GET /status", "GET /metrics"];
+/// The routes that the OpenAPI document lacks: add the new ones before recording a release.
+const ROUTES: [&str; 10] = [
+    "GET /health",
+    "POST /health",
+    "GET /livez",
+    "GET /readyz",
+    "GET /status",
+    "GET /metrics",
+    "GET /health/ready",
+    "GET /health/deep",
+    "GET /openapi.json",
+    "GET /",
+];

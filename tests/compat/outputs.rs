@@ -42,9 +42,8 @@ impl Shapes {
     }
 }
 
-pub fn of_simulator(programs: &Programs, release: &Release) -> Lines {
+pub fn of_simulator(programs: &Programs, releases: &[Release]) -> Lines {
     let folder = Folder::new("compat-simulator");
-    release.unpack("simulator", &folder);
     let history = |read| {
         format!(
             "{{\"process\":1,\"type\":\"invoke\",\"f\":\"read\"}}\n\
@@ -65,13 +64,17 @@ pub fn of_simulator(programs: &Programs, release: &Release) -> Lines {
         "explain stalls.toml",
         "shrink stalls.toml -o shrunk.toml",
         "swarm --start 5 --seeds 1",
-        "merge swarm/1",
-        "merge swarm/failed --known sim/known.toml",
+        "example",
         "exhaust --requests 1 --crashes 1",
         "check good.jsonl --model cas-register",
         "check bad.jsonl --model cas-register",
     ];
-    shapes(programs, &folder, "chronon-sim --json", &commands)
+    let mut lines = shapes(programs, &folder, "chronon-sim --json", &commands);
+    for release in releases {
+        let merges = ["merge swarm/1", "merge swarm/failed --known sim/known.toml"];
+        lines.extend(shapes(programs, &release.unpack("simulator", "keys"), "chronon-sim --json", &merges));
+    }
+    lines
 }
 
 pub fn of_benchmarks(programs: &Programs) -> Lines {
@@ -96,7 +99,8 @@ fn shapes(programs: &Programs, folder: &Folder, program: &str, commands: &[&str]
 }
 
 /// Objects whose keys depend on what happened in a simulated run.
-const COUNTS: [&str; 6] = [".attempts", ".compared", ".fates", ".spared", "summary.faults", "tally.faults"];
+const COUNTS: [&str; 7] =
+    [".attempts", ".compared", ".compared_share", ".fates", ".spared", "summary.faults", "tally.faults"];
 
 /// A scenario that fails because it leaves the cluster no time to recover.
 const STALLS: &str = r#"

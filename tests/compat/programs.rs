@@ -16,25 +16,42 @@ pub const AS_SIMULATOR: &str = "COMPAT_AS_SIMULATOR";
 /// The timeout of every wait. It is generous because other tests share the machine.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A named test of a release's data or interfaces.
-pub type ReleaseTest = (&'static str, fn(&Release));
+/// A named test of a release's data.
+pub type ReleaseTest = (&'static str, fn(Release));
 
-/// The folder of a release.
-pub struct Release(PathBuf);
+/// A release to stay compatible with.
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Release {
+    V0_1,
+    V0_2,
+}
 
 impl Release {
-    pub fn new(revision: &str) -> Self {
-        Self(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat").join(revision))
+    pub const ALL: [Self; 2] = [Self::V0_1, Self::V0_2];
+
+    /// Returns the commit, which also names the release's folder.
+    pub fn revision(self) -> &'static str {
+        match self {
+            Self::V0_1 => "729db8d",
+            Self::V0_2 => "4845303",
+        }
     }
 
-    pub fn interface(&self, name: &str) -> PathBuf {
-        self.0.join(format!("interfaces/{name}.txt"))
+    pub fn interface(self, name: &str) -> PathBuf {
+        self.file(&format!("interfaces/{name}.txt"))
     }
 
-    pub fn unpack(&self, fixture: &str, into: &Folder) {
-        let archive = self.0.join(format!("data/{fixture}.tar.xz"));
+    /// Unpacks a fixture into a new folder. `purpose` keeps the folders of concurrent tests apart.
+    pub fn unpack(self, fixture: &str, purpose: &str) -> Folder {
+        let into = Folder::new(&format!("compat-{}-{fixture}-{purpose}", self.revision()));
+        let archive = self.file(&format!("data/{fixture}.tar.xz"));
         let status = Command::new("tar").arg("-xmJf").arg(&archive).arg("-C").arg(into.path()).status();
         assert!(status.unwrap().success(), "GNU tar and xz cannot unpack {}", archive.display());
+        into
+    }
+
+    fn file(self, name: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat").join(self.revision()).join(name)
     }
 }
 
@@ -65,6 +82,8 @@ impl Programs {
         for (name, _) in env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"CHRONON_")) {
             command.env_remove(name);
         }
+        // The contexts that the user has saved must not apply.
+        command.env("CHRONON_CONTEXTS", "contexts.toml");
         command.env(AS_SIMULATOR, "1").stdin(Stdio::null()).args(words);
         command
     }
@@ -75,11 +94,13 @@ impl Programs {
 }
 
 /// Runs `chronon -o json` against a cluster.
+#[derive(Clone)]
 pub struct Client<'a> {
     programs: &'a Programs,
     folder: &'a Folder,
     nodes: String,
     servers: String,
+    token: Option<String>,
 }
 
 impl<'a> Client<'a> {
@@ -88,13 +109,18 @@ impl<'a> Client<'a> {
         let nodes: Vec<_> = running().map(|index| cluster.addresses()[index].to_string()).collect();
         let servers: Vec<_> =
             running().map(|index| format!("http://{}", cluster.grpc_address(index))).collect();
-        Self { programs, folder, nodes: nodes.join(","), servers: servers.join(",") }
+        Self { programs, folder, nodes: nodes.join(","), servers: servers.join(","), token: None }
+    }
+
+    pub fn with_token(&self, token: &str) -> Self {
+        Self { token: Some(token.to_owned()), ..self.clone() }
     }
 
     pub fn output(&self, arguments: &str) -> Output {
         let mut command = self.programs.command(&format!("chronon -o json {arguments}"));
         command.env("CHRONON_NODES", &self.nodes).env("CHRONON_SERVER", &self.servers);
         command.env("CHRONON_TIMEOUT", "60").env("CHRONON_WAIT", "60s");
+        command.envs(self.token.iter().map(|token| ("CHRONON_TOKEN", token)));
         command.current_dir(self.folder.path()).output().unwrap()
     }
 

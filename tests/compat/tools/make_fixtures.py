@@ -1,110 +1,152 @@
 """Has the binaries of a release write the stored-data fixtures that tests/compat opens.
 
-    make_fixtures.py BIN_DIR REVISION
+    make_fixtures.py BIN_DIR REVISION [FIXTURE...]
 
 BIN_DIR holds `chronon` and `chronon-sim`, built from the commit REVISION. The fixtures go to
-tests/compat/REVISION/data. Needs git, GNU tar and cp, xz, faketime, and 3 GB of temporary space.
+tests/compat/REVISION/data. Needs git, GNU tar and cp, xz, faketime, the packages of
+tests/kafka/requirements.txt, and 3 GB of temporary space.
 
 The nodes run with their clocks set back to January 2025. Every lease and back-off in the fixtures
 is therefore over, and every other deadline lies a century ahead, whichever day the tests run on.
-tests/compat/contents.rs states what is written here: change the two together.
+tests/compat/contents/ states what is written here: change the two together.
 """
 
 import argparse
+import json
+import secrets
 import shutil
 import signal
 import subprocess
 import tempfile
 import time
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
-from nodes import REPOSITORY, Cluster, export, wait_until
+import kafka_state
+from nodes import REPOSITORY, WRITTEN_AT, Cluster, clock_set_to, export, wait_until
 
-WRITTEN_AT = datetime(2025, 1, 1, tzinfo=UTC)
 CENTURY = "36500d"
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 FILLER_BYTES = 4_000_000
+FILLER_EVENTS = 20
+# The URL of a scheduled webhook cannot be changed, so the tests listen on this port.
+WEBHOOK_PORT = 11_999
+# A seed that violates an invariant in the release. Each release needs its own.
+FAILING_SEED = 3_640_000_015
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("bin_dir", type=Path)
     parser.add_argument("revision")
+    parser.add_argument("fixtures", nargs="*")
     arguments = parser.parse_args()
     binaries = arguments.bin_dir.resolve()
     out = REPOSITORY / "tests/compat" / arguments.revision / "data"
+    writers: dict[str, Callable[[], None]] = {
+        "one-node": lambda: write_one_node(binaries / "chronon", out),
+        "raft": lambda: write_raft(binaries / "chronon", out),
+        "placement": lambda: write_placement(binaries / "chronon", out),
+        "simulator": lambda: write_simulator_files(binaries / "chronon-sim", arguments.revision, out),
+    }
+    if unknown := set(arguments.fixtures).difference(writers):
+        parser.error(f"unknown fixture {', '.join(unknown)}; choose from {', '.join(writers)}")
     out.mkdir(parents=True, exist_ok=True)
-    write_simulator_files(binaries / "chronon-sim", arguments.revision, out)
-    write_one_node(binaries / "chronon", out)
-    write_three_nodes(binaries / "chronon", out)
+    out.with_name("interfaces").mkdir(exist_ok=True)
+    for name, write in writers.items():
+        if name in arguments.fixtures or not arguments.fixtures:
+            write()
 
 
 def write_one_node(program: Path, out: Path) -> None:
-    """Writes the backup, and the directory of a node that was killed."""
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        Cluster(program, Path(folder), 1, clock_set_back()) as cluster,
-    ):
-        start(cluster, "1")
+    """Writes both kinds of backup, the Kafka APIs, and the directory of a node that was killed."""
+    with new_cluster(program, 1, "--voters=1") as cluster:
+        folder = cluster.folder
+        apis = sorted(kafka_state.api_versions(cluster))
+        (out.parent / "interfaces/kafka.txt").write_text("\n".join(apis) + "\n")
         fill(cluster)
+        (folder / "key").write_text(secrets.token_hex(32))
         cluster.ask("cluster", "backup", f"{folder}/backup")
-        cluster.stop(1, signal.SIGKILL)
-        pack(cluster.folder, ["backup"], out / "backup.tar.xz")
-        pack(cluster.folder, ["node-1"], out / "one-node.tar.xz")
+        cluster.ask("cluster", "backup", f"{folder}/encrypted", f"--key-file={folder}/key")
+        pack(folder, ["backup", "encrypted", "key"], out / "backup.tar.xz")
+        stop_and_pack(cluster, signal.SIGKILL, out / "one-node.tar.xz")
 
 
-def write_three_nodes(program: Path, out: Path) -> None:
-    """Writes the directories of three nodes that removed a fourth voter and shut down cleanly."""
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        Cluster(program, Path(folder), 3, clock_set_back()) as cluster,
-    ):
-        start(cluster, "1,2,3,4")
+def write_raft(program: Path, out: Path) -> None:
+    """Writes the directories of three Raft nodes that removed a fourth voter and shut down cleanly."""
+    with new_cluster(program, 3, "--voters=1,2,3,4", "--consensus=raft") as cluster:
         cluster.ask("cluster", "remove", "4")
         fill(cluster)
-        cluster.wait_converged()
-        for node in cluster.nodes:
-            cluster.stop(node, signal.SIGTERM)
-        pack(cluster.folder, ["node-1", "node-2", "node-3"], out / "three-nodes.tar.xz")
+        stop_and_pack(cluster, signal.SIGTERM, out / "raft.tar.xz")
 
 
-def clock_set_back() -> dict[str, str]:
-    command = ["faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD"]
-    return {
-        "LD_PRELOAD": subprocess.check_output(command, text=True).strip(),
-        "FAKETIME": f"{WRITTEN_AT.timestamp() - time.time():+.0f}",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-    }
+def write_placement(program: Path, out: Path) -> None:
+    """Writes the directories of three killed nodes that each hold only some of the groups."""
+    with new_cluster(program, 3, "--voters=1,2,3") as cluster:
+        settings = ["--replicas=2", "--replicas-per-node=6", "--replace-after=2h", "--move-rate=32MiB"]
+        cluster.ask("cluster", "placement", *settings, "--zone=1=a,2=b,3=c")
+        cluster.ask("topic", "create", "ledger", "--partitions=1", "--dedicated", "--consensus=raft")
+        publish(cluster, "ledger", "entry", "--at=2125-01-01T00:00:00Z")
+        wait_until("placement has settled", lambda: cluster.ask("cluster", "plan")["settled"])
+        fill(cluster)
+        stop_and_pack(cluster, signal.SIGKILL, out / "placement.tar.xz")
 
 
-def start(cluster: Cluster, voters: str) -> None:
-    cluster.format(f"--voters={voters}", "--archive=4096:1000")
+@contextmanager
+def new_cluster(program: Path, size: int, *format_flags: str) -> Iterator[Cluster]:
+    env = clock_set_to(WRITTEN_AT) | {"CHRONON_WEBHOOKS": f"http://127.0.0.1:{WEBHOOK_PORT}/"}
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        Cluster(program, Path(folder), size, env, "kafka") as cluster,
+    ):
+        # Small chunks give an archive of many files. In the longer run of a cluster, they would be
+        # compacted again and again, and each compaction leads to a snapshot.
+        cluster.format(*format_flags, f"--archive={4096 if size == 1 else 262_144}:1000")
+        cluster.start_all()
+        yield cluster
+
+
+def stop_and_pack(cluster: Cluster, how: signal.Signals, archive: Path) -> None:
+    cluster.wait_converged()
     for node in cluster.nodes:
-        cluster.start(node, cluster.client)
-    cluster.wait_ready()
+        cluster.stop(node, how)
+    pack(cluster.folder, [*(f"node-{node}" for node in cluster.nodes), "tokens.json"], archive)
 
 
 def fill(cluster: Cluster) -> None:
     """Writes every kind of state twice: once into snapshots, once into the journal behind them."""
     write_state(cluster, "snapshot", first_account=1)
+    tokens = write_tokens(cluster, "snapshot")
     force_snapshots(cluster)
     saved = saved_ops(cluster)
     write_state(cluster, "journal", first_account=3)
-    if saved_ops(cluster) != saved:
-        raise SystemExit("a late snapshot covers state that belongs in the journal alone; run again")
+    tokens |= write_tokens(cluster, "journal")
+    if (latest := saved_ops(cluster)) != saved:
+        raise SystemExit(f"late snapshots cover the journal's state: ops {saved} became {latest}; run again")
+    tokens["admin"] = cluster.ask("auth", "enable")
+    cluster.client_env["CHRONON_TOKEN"] = tokens["admin"]["token"]
+    (cluster.folder / "tokens.json").write_text(json.dumps(tokens))
 
 
 def force_snapshots(cluster: Cluster) -> None:
     """Grows the journal until every replica has a snapshot. Zeros take no room in the fixture."""
     cluster.wait_converged()
     applied = [group["applied"] for report in cluster.reports() for group in report["groups"]]
-    cluster.ask("topic", "create", "filler", "--partitions=1")
     while any(saved < op for saved, op in zip(saved_ops(cluster), applied, strict=True)):
-        cluster.ask("publish", "filler", "-", stdin=bytes(FILLER_BYTES))
-    cluster.ask("topic", "delete", "filler", "--confirm=filler")
-    # Replicas follow each other's snapshots after a delay.
-    time.sleep(15)
+        cluster.ask("topic", "create", "filler", f"--partitions={len(cluster.nodes)}")
+        for _ in range(FILLER_EVENTS):
+            cluster.ask("publish", "filler", "-", stdin=bytes(FILLER_BYTES))
+        cluster.ask("topic", "delete", "filler", "--confirm=filler")
+        wait_until("the snapshots have ended", lambda: takes_no_snapshot(cluster))
+
+
+def takes_no_snapshot(cluster: Cluster) -> bool:
+    """An idle node shortens its journal after 10 s, and its peers follow 10 s later."""
+    earlier = saved_ops(cluster)
+    time.sleep(25)
+    return saved_ops(cluster) == earlier
 
 
 def saved_ops(cluster: Cluster) -> list[int]:
@@ -124,6 +166,10 @@ def write_state(cluster: Cluster, part: str, first_account: int) -> None:
     write_groups(cluster, f"{part}-keyed")
     write_schedules(cluster, f"{part}-reports")
     write_endpoints(cluster, part)
+    write_webhooks(cluster, part)
+    write_bounded_schedule(cluster, f"{part}-trials")
+    write_split(cluster, f"{part}-split")
+    kafka_state.write(cluster, part)
     create_topic(cluster, f"{part}-deleted")
     cluster.ask("topic", "delete", f"{part}-deleted", f"--confirm={part}-deleted")
 
@@ -227,6 +273,61 @@ def write_endpoints(cluster: Cluster, part: str) -> None:
     )
 
 
+def write_webhooks(cluster: Cluster, part: str) -> None:
+    """Schedules a single and a recurring webhook, and pauses an endpoint. Each has a custom header."""
+    url = f"http://127.0.0.1:{WEBHOOK_PORT}/{part}"
+    timings = {
+        "single": ["--at=2125-01-01T00:00:00Z"],
+        "daily": ["--every=1d", "--start=2125-01-01T00:00:00Z"],
+    }
+    for name, timing in timings.items():
+        flags = [f"--id={part}-{name}", f"--header=X-Key: key of {name}", *timing]
+        cluster.ask("webhook", f"{url}/{name}", f"payload of {name}", *flags)
+    topic = f"{part}-headers"
+    create_topic(cluster, topic)
+    cluster.ask("endpoint", "set", topic, "shop", f"{url}/held", "--header=X-Key: key of held")
+    cluster.ask("endpoint", "pause", topic, "shop")
+    publish(cluster, topic, "held")
+
+
+def write_bounded_schedule(cluster: Cluster, topic: str) -> None:
+    create_topic(cluster, topic)
+    bounds = ["--start=2125-01-01T00:00:00Z", "--end=2126-01-01T00:00:00Z", "--count=2"]
+    publish(
+        cluster,
+        topic,
+        "nudge",
+        "--cron=0 9 * * *",
+        *bounds,
+        "--jitter=10m",
+        "--catch-up=latest",
+        "--grace=5m",
+    )
+
+
+def write_split(cluster: Cluster, topic: str) -> None:
+    """Publishes before and after a split that moves keys, and gives more partitions than groups."""
+    create_topic(cluster, topic, partitions=2)
+    cluster.ask("consumers", "create", topic, "readers")
+    for number in range(8):
+        if number == 4:
+            cluster.ask("topic", "split", topic, "--move-keys")
+        publish(cluster, topic, f"e{number}", f"--key=k{number % 4}")
+
+
+def write_tokens(cluster: Cluster, part: str) -> dict[str, Any]:
+    """Creates an identity, and returns a token of it in each state."""
+    identity = f"{part}-shop"
+    rights = [f"--publish={part}-order*", f"--read={part}-log", "--requests=1000", "--connections=50"]
+    cluster.ask("identity", "set", identity, *rights, "--jwt")
+    tokens = {
+        f"{part}-{state}": cluster.ask("token", "create", identity, f"--expires={lifetime}")
+        for state, lifetime in {"valid": CENTURY, "revoked": CENTURY, "expired": "1d"}.items()
+    }
+    cluster.ask("token", "revoke", tokens[f"{part}-revoked"]["id"])
+    return tokens
+
+
 def create_topic(cluster: Cluster, topic: str, partitions: int = 1) -> None:
     cluster.ask("topic", "create", topic, f"--partitions={partitions}", f"--dedup-window={CENTURY}")
 
@@ -242,13 +343,15 @@ def write_simulator_files(program: Path, revision: str, out: Path) -> None:
         export(revision, folder, "scenarios", "seeds", "sim/known.toml")
         (folder / "saved").mkdir()
         commands = [f"replay {seed} --save saved/{seed}.toml" for seed in (3, 5)]
-        commands += [f"swarm --seeds 6 --shard {shard}/2 --out swarm/{shard}" for shard in (1, 2)]
+        commands += [f"swarm --start 4 --seeds 2 --shard {shard}/2 --out swarm/{shard}" for shard in (1, 2)]
         for command in commands:
             subprocess.run([str(program), *command.split()], cwd=folder, check=True, capture_output=True)
-        # The result of a failure. This seed stalls at 729db8d; a later release needs another one.
-        failing = "swarm --start 7002555 --seeds 1 --out swarm/failed"
-        if subprocess.run([str(program), *failing.split()], cwd=folder, check=False).returncode != 11:
-            raise SystemExit(f"`chronon-sim {failing}` did not end with status 11; name a seed that stalls")
+        failing = f"swarm --start {FAILING_SEED} --seeds 1 --out swarm/failed"
+        if subprocess.run([str(program), *failing.split()], cwd=folder, check=False).returncode not in (
+            10,
+            11,
+        ):
+            raise SystemExit(f"`chronon-sim {failing}` found no failure; change FAILING_SEED")
         pack(folder, ["saved", "scenarios", "seeds", "sim", "swarm"], out / "simulator.tar.xz")
 
 

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
@@ -19,6 +20,8 @@ WAIT_SECONDS_MAX = 120
 # Below the range of ephemeral ports, so that a restarting node finds its ports free.
 PORTS = range(12_000, 20_000)
 LISTENERS = ("requests", "peers-listen", "http", "grpc")
+# The time on the clocks of the nodes that write fixtures.
+WRITTEN_AT = datetime(2025, 1, 1, tzinfo=UTC)
 
 
 class Failure(Exception):
@@ -28,16 +31,19 @@ class Failure(Exception):
 class Cluster:
     """Nodes 1 to `size` under `folder`. Leaving the `with` block kills those that still run."""
 
-    def __init__(self, client: Path, folder: Path, size: int, env: Mapping[str, str]) -> None:
+    def __init__(
+        self, client: Path, folder: Path, size: int, env: Mapping[str, str], *more_listeners: str
+    ) -> None:
         self.client = client
         self.folder = folder
         self.nodes = range(1, size + 1)
         inherited = {k: v for k, v in os.environ.items() if not k.startswith("CHRONON_")}
         self.env = inherited | dict(env)
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        ports = iter(free_ports(len(LISTENERS) * size))
+        listeners = LISTENERS + more_listeners
+        ports = iter(free_ports(len(listeners) * size))
         self.addresses = {
-            node: {name: f"127.0.0.1:{next(ports)}" for name in LISTENERS} for node in self.nodes
+            node: {name: f"127.0.0.1:{next(ports)}" for name in listeners} for node in self.nodes
         }
         self.client_env = self.env | {
             "CHRONON_NODES": ",".join(of["requests"] for of in self.addresses.values()),
@@ -72,6 +78,12 @@ class Cluster:
         command = [str(program), "serve", *self.identity(node), *listeners, f"--peers={peers}"]
         with (self.folder / f"node-{node}.log").open("ab") as log:
             self.processes[node] = subprocess.Popen(command, env=self.env, stdout=log, stderr=log)
+
+    def start_all(self) -> None:
+        """Starts every node with the client's binary, and waits until all are ready."""
+        for node in self.nodes:
+            self.start(node, self.client)
+        self.wait_ready()
 
     def stop(self, node: int, how: signal.Signals) -> int:
         """Signals a node and returns its exit status."""
@@ -135,6 +147,16 @@ def wait_until(what: str, holds: Callable[[], bool]) -> None:
         if time.monotonic() > deadline:
             raise Failure(f"not within {WAIT_SECONDS_MAX} s: {what}")
         time.sleep(0.2)
+
+
+def clock_set_to(moment: datetime) -> dict[str, str]:
+    """Returns the variables under which a process's wall clock runs on from `moment`."""
+    command = ["faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD"]
+    return {
+        "LD_PRELOAD": subprocess.check_output(command, text=True).strip(),
+        "FAKETIME": f"{moment.timestamp() - time.time():+.0f}",
+        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+    }
 
 
 def free_ports(count: int) -> list[int]:

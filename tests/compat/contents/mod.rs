@@ -6,6 +6,9 @@
 //! The fixtures were written in January 2025. Their leases and backoffs have expired, and their
 //! other deadlines are in the next century, so no assertion depends on today's date.
 
+pub mod access;
+mod since_0_2;
+
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::sync::mpsc;
@@ -16,7 +19,7 @@ use jiff::Timestamp;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::programs::{Client, TIMEOUT, assert_has, text, wait_until};
+use crate::programs::{Client, Release, TIMEOUT, assert_has, text, wait_until};
 
 /// Name prefixes of the two copies of the state: one in snapshots, one in the journal after them.
 pub const PARTS: [&str; 2] = ["snapshot", "journal"];
@@ -62,25 +65,42 @@ pub fn use_applications(client: &Client) {
     }
 }
 
-pub fn check_topics(client: &Client, source: Source) {
-    let kinds = ["copies", "hooks", "jobs", "keyed", "orders", "reports", "source"];
-    let topics = ["journal", "snapshot"].map(|part| kinds.map(|kind| format!("{part}-{kind}")));
-    assert_eq!(client.ask("topic list"), json!(topics.concat()));
+/// Returns the sorted names of the topics that every fixture of a release has.
+pub fn topics(release: Release) -> Vec<String> {
+    let mut kinds = vec!["copies", "hooks", "jobs", "keyed", "orders", "reports", "source"];
+    let mut topics = Vec::new();
+    if release >= Release::V0_2 {
+        kinds.extend(since_0_2::TOPIC_KINDS);
+        topics.push(since_0_2::WEBHOOK_TOPIC.to_owned());
+    }
+    topics.extend(kinds.iter().flat_map(|kind| PARTS.map(|part| format!("{part}-{kind}"))));
+    topics.sort();
+    topics
+}
+
+pub fn check_topics(client: &Client, release: Release, source: Source) {
+    assert_eq!(client.ask("topic list"), json!(topics(release)));
     for part in PARTS {
         check_events(client, &format!("{part}-orders"));
         check_dead_letters(client, &format!("{part}-jobs"), source);
         check_groups(client, &format!("{part}-keyed"));
         check_schedules(client, &format!("{part}-reports"));
         check_endpoints(client, part);
+        if release >= Release::V0_2 {
+            since_0_2::check_topics(client, part, source);
+        }
     }
 }
 
-pub fn use_topics(client: &Client, part: &str, source: Source) {
+pub fn use_topics(client: &Client, release: Release, part: &str, source: Source) {
     use_events(client, &format!("{part}-orders"));
     use_deliveries(client, &format!("{part}-jobs"), source);
     use_groups(client, &format!("{part}-keyed"));
     use_schedules(client, &format!("{part}-reports"));
     use_endpoints(client, part);
+    if release >= Release::V0_2 {
+        since_0_2::use_topics(client, part);
+    }
 }
 
 fn check_events(client: &Client, topic: &str) {
@@ -219,14 +239,20 @@ fn use_endpoints(client: &Client, part: &str) {
     let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
     client.ask(&format!("endpoint set {part}-hooks billing http://{}/in", receiver.local_addr().unwrap()));
     client.ask(&format!("topic resume {part}-hooks"));
-    let (sender, posts) = mpsc::channel();
-    thread::spawn(move || sender.send(receive(&receiver)));
-    let (head, body) = posts.recv_timeout(TIMEOUT).expect("the waiting event is posted");
+    let (head, body) = next_post(&receiver);
     assert_eq!(body, "payload of unposted");
     let signed = format!("{}.{}.{body}", header(&head, "webhook-id"), header(&head, "webhook-timestamp"));
     let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64_STANDARD.decode(SECRET).unwrap());
     let signature = BASE64_STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
     assert_eq!(header(&head, "webhook-signature"), format!("v1,{signature}"));
+}
+
+/// Runs [`receive`] with a time limit.
+fn next_post(listener: &TcpListener) -> (String, String) {
+    let listener = listener.try_clone().unwrap();
+    let (sender, posts) = mpsc::channel();
+    thread::spawn(move || sender.send(receive(&listener)));
+    posts.recv_timeout(TIMEOUT).expect("the waiting event is posted")
 }
 
 /// Answers one HTTP request, and returns its head and body.
