@@ -74,7 +74,7 @@ class Edits(SharedNodeTest):
 
 class Backlogs(unittest.TestCase):
     def test_all_schedules_of_one_instant_fire(self):
-        count = 20_000 if os.environ.get("CHRONON_FULL") else 400
+        count = int(os.environ.get("SCHEDULES", "400"))
         api = Node(self.addCleanup).api
         api.put("/v1/topics/t", {"partitions": 1 + count // 800})
         declare_many(api, "t", count, {"cron": daily_in_12_hours(), "catch_up": "skip", "grace": "5s"})

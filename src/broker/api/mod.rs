@@ -252,7 +252,7 @@ calls! {
     EndKafkaTransaction -> Verdict<()>,
     ListPrepared -> Vec<PreparedTransaction>,
 
-    GetSchedule -> (Schedule, NewEvent),
+    GetSchedule -> (Schedule, Box<NewEvent>),
     UpdateSchedule -> Schedule,
 }
 

@@ -36,6 +36,14 @@ pub struct UpdateSchedule {
     /// It replaces all pairs but the content type.
     pub meta: Option<Vec<(String, String)>>,
     pub ttl_ms: Option<u64>,
+    /// Boxed, because every request is as large as the largest.
+    pub options: Box<OptionChanges>,
+}
+
+/// The [`ScheduleOptions`] that an update gives.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct OptionChanges {
     pub start_ms: Option<i64>,
     pub end_ms: Option<i64>,
     pub count: Option<u32>,

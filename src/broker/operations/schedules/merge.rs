@@ -35,14 +35,14 @@ pub(super) fn merged(stored: &Definition, change: &UpdateSchedule) -> SetSchedul
     event.expires = change.ttl_ms.map(Expires::After).or(event.expires);
 
     let before = stored.terms.options;
-    let catch_up = change.catch_up.unwrap_or(before.catch_up);
+    let catch_up = change.options.catch_up.unwrap_or(before.catch_up);
     let options = ScheduleOptions {
-        start_ms: change.start_ms.or(before.start_ms),
-        end_ms: change.end_ms.or(before.end_ms),
-        count: change.count.or(before.count),
-        jitter_ms: change.jitter_ms.unwrap_or(before.jitter_ms),
+        start_ms: change.options.start_ms.or(before.start_ms),
+        end_ms: change.options.end_ms.or(before.end_ms),
+        count: change.options.count.or(before.count),
+        jitter_ms: change.options.jitter_ms.unwrap_or(before.jitter_ms),
         catch_up,
-        grace_ms: change.grace_ms.or(before.grace_ms.filter(|_| catch_up != CatchUp::All)),
+        grace_ms: change.options.grace_ms.or(before.grace_ms.filter(|_| catch_up != CatchUp::All)),
     };
     SetSchedule {
         topic: change.topic.clone(),

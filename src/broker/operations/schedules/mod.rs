@@ -51,10 +51,10 @@ pub(crate) fn update(cx: &mut Context<'_>, change: &UpdateSchedule) -> Step<Sche
 pub(crate) fn get(
     cx: &mut Context<'_>,
     GetSchedule { topic, name }: &GetSchedule,
-) -> Step<(Schedule, NewEvent)> {
+) -> Step<(Schedule, Box<NewEvent>)> {
     let (partition, view) = existing(cx, topic, name)?;
     let template = recurrence::without_terms(cx.event(partition.group, view.made)?);
-    Ok((describe(cx, &partition, &view)?, template))
+    Ok((describe(cx, &partition, &view)?, Box::new(template)))
 }
 
 /// Validates a user's declaration, and returns its rule.

@@ -14,7 +14,7 @@ use anyhow::{Context as _, bail, ensure};
 use redis::{Cmd, ConnectionAddr, IntoConnectionInfo as _, Parser, RedisConnectionInfo, ServerError, Value};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::output::warn;
+use chronon_client::events::public_authorities;
 use chronon_wire::tls;
 
 pub(super) struct Server {
@@ -165,16 +165,7 @@ fn is_at_client_limit(error: &ServerError) -> bool {
 
 /// Returns the CAs of a file, or else the public ones and the system's.
 fn authorities(file: Option<&Path>) -> anyhow::Result<RootCertStore> {
-    if let Some(file) = file {
-        return Ok(tls::authorities(file)?);
-    }
-    let mut trusted = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    let system = rustls_native_certs::load_native_certs();
-    for error in &system.errors {
-        warn(format_args!("cannot read some of the system's CA certificates: {error}"));
-    }
-    trusted.add_parsable_certificates(system.certs);
-    Ok(trusted)
+    Ok(file.map(tls::authorities).transpose()?.unwrap_or_else(public_authorities))
 }
 
 /// Repeats a read that a signal has interrupted, which the parser would take for a failure.

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::times::{Calendar, Span, Time, Timing, is_zero, long, span_ms};
 use crate::http::api::problem::Problem;
-use chronon_broker::api::{self, ScheduleOptions, UpdateSchedule};
+use chronon_broker::api::{self, OptionChanges, ScheduleOptions, UpdateSchedule};
 
 /// The fields of a request that make an event repeat.
 pub(crate) struct Recurrence<'a> {
@@ -72,12 +72,14 @@ impl Recurrence<'_> {
             cron: self.cron.map(str::to_owned),
             zone: self.zone.map(str::to_owned),
             every_ms: self.every.map(|every| self.every_ms(every, calendar)).transpose()?,
-            start_ms,
-            end_ms,
-            count,
-            jitter_ms: self.jitter.map(|_| jitter_ms),
-            catch_up: self.catch_up.map(|_| catch_up),
-            grace_ms,
+            options: Box::new(OptionChanges {
+                start_ms,
+                end_ms,
+                count,
+                jitter_ms: self.jitter.map(|_| jitter_ms),
+                catch_up: self.catch_up.map(|_| catch_up),
+                grace_ms,
+            }),
             ..UpdateSchedule::default()
         })
     }
