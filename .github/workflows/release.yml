@@ -1,4 +1,4 @@
-# Publishes a GitHub release for a tag such as v0.1.0. Each archive holds both binaries, their man
+# Publishes a GitHub release for a tag such as v0.3.0. Each archive holds both binaries, their man
 # pages, shell completions and the licences.
 name: release
 
