@@ -60,7 +60,14 @@ fn assert_kept(found: &[(&str, Lines)]) {
     for (name, lines) in found {
         gone.extend(missing(&read(name), lines).iter().map(|line| format!("{name}.txt: {line}")));
     }
+    gone.retain(|line| !is_corrected(line));
     assert!(gone.is_empty(), "a release has these, and this build does not:\n{}", gone.join("\n"));
+}
+
+/// Returns true for a wrong statement of a release. Version 0.2.0 described the body of a stream as one
+/// JSON object, so generated clients failed to read it. The streams themselves are unchanged.
+fn is_corrected(line: &str) -> bool {
+    line.starts_with("openapi.txt: ") && line.contains(" 200 text/event-stream")
 }
 
 /// Returns the recorded lines that no longer hold. A line `SUBJECT requires (a, b)` also holds if the

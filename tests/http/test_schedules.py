@@ -115,7 +115,7 @@ class Backlogs(unittest.TestCase):
         api = Node(self.addCleanup).api
         changes = {"rule": {"cron": "0 0 29 2 *"}, "jitter": {"jitter": "0s"}}
         for topic in changes:
-            declare_many(api, topic, 5, {"cron": daily_in_12_hours(), "catch_up": "skip", "jitter": "20h"})
+            declare_many(api, topic, 5, {"cron": daily_in_12_hours(), "catch_up": "skip", "jitter": "10h"})
         api.post("/v1/dev/clock", {"advance": "13h"})
         for topic, change in changes.items():
             for number in range(5):
