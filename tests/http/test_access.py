@@ -40,6 +40,7 @@ ROWS = {
     "listSchedules": ("not read", None),
     "getSchedule": ("not read", None),
     "setSchedule": ("not manage", {"every": "1h"}),
+    "updateSchedule": ("not manage", {"every": "1h"}),
     "deleteSchedule": ("not manage", None),
     "pauseSchedule": ("not manage", None),
     "resumeSchedule": ("not manage", None),

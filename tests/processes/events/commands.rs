@@ -209,7 +209,9 @@ fn a_backup_of_three_nodes_is_restored_to_one_and_delivers_nothing_twice() {
     assert_eq!(run(&to, 0, &quickly).unwrap()[0].as_array().unwrap().len(), 0, "it pauses");
     run(&to, 0, &["topic", "resume", "jobs"]).unwrap();
     let held = run(&to, 0, &claim).unwrap()[0].as_array().unwrap().clone();
-    let ids: Vec<&str> = held.iter().map(|held| held["id"].as_str().unwrap()).collect();
+    let mut ids: Vec<&str> = held.iter().map(|held| held["id"].as_str().unwrap()).collect();
+    // The two are in different partitions, so they have no order.
+    ids.sort_unstable();
     assert_eq!(ids, ["open", "resting"], "{held:?}");
 }
 

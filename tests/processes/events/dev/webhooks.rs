@@ -40,7 +40,7 @@ fn a_webhook_needs_no_setup_and_its_attempts_are_shown() {
     assert!(
         node.error(&format!("webhook http://{}/", forbidden.local_addr().unwrap())).contains("`webhooks`")
     );
-    assert!(node.error(&format!("webhook {}/a/../b", receiver.url)).contains("dot segment"));
+    assert!(node.error(&format!("webhook {}/a/../b", receiver.url)).contains("`.` or `..`"));
     assert!(node.error(&format!("webhook {} --header Host:a", receiver.url)).contains("set by Chronon"));
     assert!(!node.text("topic list").contains("127.0.0.2"));
 }
