@@ -32,6 +32,10 @@ pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> 
             config.limits.posts = config.limits.posts.max(4);
         }
     }
+    // Dedicated topics have up to two partitions, and ChronosDB's ids allow only one for each events group.
+    if setup.placement.as_ref().is_some_and(|placement| placement.dedicated) {
+        config.policy.numbers_from_zero &= config.groups_of("events").len() > 1;
+    }
     (config.timeouts.access_refresh, config.timeouts.access_age_max) = (ACCESS_REFRESH, ACCESS_AGE_MAX);
     if !setup.kafka.is_empty() {
         // ChronosDB's partition ids allow neither more partitions than groups nor growth.
