@@ -82,7 +82,11 @@ impl Breaker {
     /// Returns the way to choose among first attempts. Bad events often come in a run, so after
     /// failures the next event is taken from elsewhere.
     pub(super) fn pick(&self, kind: Kind) -> Pick {
-        if self.holds(kind) {
+        let is_first_probe = self.gates.get(&kind).is_some_and(|gate| gate.backoff == BACKOFF_MIN);
+        if is_first_probe && kind != Kind::Retry {
+            // Older bad events may have opened the circuit again while a run of good ones was passing.
+            Pick::Newest
+        } else if self.holds(kind) {
             Pick::Sample
         } else if self.witnesses.len() > 1 {
             Pick::Newest
