@@ -2,7 +2,7 @@
 """Measures publishes to Chronon, NATS JetStream and Redis Streams on this machine.
 
 Every server runs on loopback ports that are chosen here, with its data in a temporary directory.
-The systems take turns in each round, and the table has the medians. See docs/benchmarks.md.
+The systems take turns in each round, and the table has the medians. See docs/reference/benchmarks.md.
 """
 
 import argparse

@@ -93,5 +93,5 @@ jobs:
         run: |
           sha256sum chronon-*.tar.gz > SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "Chronon $GITHUB_REF_NAME" \
-            --notes "Each archive includes CHANGELOG.md. See docs/install.md for platforms and installation." \
+            --notes "Each archive includes CHANGELOG.md. See docs/start/install.md for platforms and installation." \
             chronon-*.tar.gz SHA256SUMS

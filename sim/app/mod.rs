@@ -1,6 +1,6 @@
 //! Simulates an [`Application`], given only a command generator and an invariant.
 //!
-//! `docs/applications.md` has a complete program.
+//! `docs/libraries/applications.md` has a complete program.
 
 #[cfg(test)]
 mod tests;

@@ -107,5 +107,5 @@ fn a_broken_invariant_names_its_event_and_the_timeline_has_the_earlier_ones() {
 #[test]
 fn the_manual_quotes_the_wallet_example() {
     let (_, program) = include_str!("../../examples/wallet.rs").split_once("\n\n").expect("a header");
-    assert!(include_str!("../../docs/applications.md").contains(program));
+    assert!(include_str!("../../docs/libraries/applications.md").contains(program));
 }

@@ -1,6 +1,6 @@
 //! Recurring schedules of simulated users, and synthetic time zones that change during a run.
 //!
-//! [`Cron::fires_at`] follows `docs/cron.md` and shares no code with the broker, so an oracle can
+//! [`Cron::fires_at`] follows `docs/guides/cron.md` and shares no code with the broker, so an oracle can
 //! compare the two.
 
 /// A daily cron rule in a simulated time zone.

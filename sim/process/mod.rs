@@ -3,7 +3,7 @@
 //! Implement [`Process`], and call [`main`] to give your program the commands `swarm`, `replay`,
 //! `shrink` and `explain`. [`Testbed`] runs the same simulations from a test. The simulator checks
 //! linearizability, panics, progress after healing, determinism and your own [`Invariant`]s.
-//! `docs/process.md` is the guide.
+//! `docs/simulator/your-protocol.md` is the guide.
 //!
 //! ```text
 //! seed or file -> scenario -> world -> trace, history -> verdict -> shrink, explain, page

@@ -26,7 +26,7 @@
 //! `[[fork]]` takes all random draws after `at` from another `branch` of the seed. A forked run is
 //! saved that way.
 //!
-//! [`keys()`] and `chronon-sim list --keys` describe every key; see also `docs/scenarios.md`.
+//! [`keys()`] and `chronon-sim list --keys` describe every key; see also `docs/simulator/scenarios.md`.
 //! Errors give the file, line and column, the offending value and the allowed values.
 
 pub(crate) mod aliases;

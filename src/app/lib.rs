@@ -1,8 +1,8 @@
 //! A replicated application as one pure function over serde types.
 //!
 //! Implement [`Application`]. `chronon_sim::app` simulates it, and [`Replicated`] turns it into the
-//! [`ChrApplication`](chronon_core::kernel::ChrApplication) that a node serves. `docs/applications.md`
-//! has a complete program.
+//! [`ChrApplication`](chronon_core::kernel::ChrApplication) that a node serves.
+//! `docs/libraries/applications.md` has a complete program.
 //!
 //! Each event copies the state and each snapshot encodes it at once, so this suits states of up to
 //! a few megabytes. For larger ones, for schemas, or to learn the outcome of a side effect,

@@ -1,5 +1,5 @@
 //! The Kafka front end of a node. It translates Kafka's wire protocol to calls of the broker, which
-//! decides everything. `docs/kafka.md` is its manual.
+//! decides everything. `docs/clients/kafka.md` is its manual.
 //!
 //! | Module | Purpose |
 //! |---|---|

@@ -2,7 +2,7 @@
 //! text of `--version`.
 //!
 //! Every flag, variable and key of `chronon` and `chronon-sim` that takes a time or a span is read
-//! here. No function reads a clock. `docs/times.md` lists the accepted forms.
+//! here. No function reads a clock. `docs/reference/time-syntax.md` lists the accepted forms.
 
 mod escape;
 #[doc(hidden)]

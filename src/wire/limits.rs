@@ -1,4 +1,4 @@
-//! Size and count limits of the gRPC interface. `docs/limits.md` lists them for users.
+//! Size and count limits of the gRPC interface. `docs/reference/limits.md` lists them for users.
 
 use chronon_core::events::NewEvent;
 

@@ -1,4 +1,4 @@
-//! Golden vectors for docs/encoding.md. The bytes were derived from that page, so they check any
+//! Golden vectors for docs/internals/formats.md. The bytes were derived from that page, so they check any
 //! implementation of `chronon_core::codec` against it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

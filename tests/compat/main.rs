@@ -1,5 +1,5 @@
 //! Tests both compatibility promises: stored data opens, and interfaces keep working. See
-//! docs/compatibility.md.
+//! docs/reference/stability.md.
 //!
 //! Besides running the tests, this binary has two modes:
 //!

@@ -152,16 +152,16 @@ class Commands(unittest.TestCase):
         self.run_page("README.md", DEFAULT_PORTS)
 
     def test_getting_started(self) -> None:
-        self.run_page("docs/getting-started.md", (*DEFAULT_PORTS, RECEIVER_PORT))
+        self.run_page("docs/start/first-event.md", (*DEFAULT_PORTS, RECEIVER_PORT))
 
     def test_getting_started_cluster(self) -> None:
-        self.run_page("docs/getting-started-cluster.md", CLUSTER_PORTS)
+        self.run_page("docs/start/first-cluster.md", CLUSTER_PORTS)
 
     def test_placement(self) -> None:
         self.run_page("docs/operations/placement.md", (*CLUSTER_PORTS, 8084, 9004, 9104, 9204))
 
     def test_security(self) -> None:
-        self.run_page("docs/security.md", CLUSTER_PORTS)
+        self.run_page("docs/operations/access-control.md", CLUSTER_PORTS)
 
     def run_page(self, name: str, ports: tuple[int, ...]) -> None:
         steps = steps_of((ROOT / name).read_text())

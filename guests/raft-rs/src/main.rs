@@ -1,4 +1,4 @@
-//! Runs raft-rs 0.7, unmodified, in Chronon's simulator. See `docs/process.md`.
+//! Runs raft-rs 0.7, unmodified, in Chronon's simulator. See `docs/simulator/your-protocol.md`.
 
 mod invariants;
 mod node;

@@ -1,4 +1,4 @@
-//! Reads histories in the formats that other tools write. `docs/histories.md` describes them.
+//! Reads histories in the formats that other tools write. `docs/simulator/check-a-history.md` describes them.
 //!
 //! ```text
 //! bytes -> encoding -> json | edn | text_log -> Record -> events -> pairs -> pairing -> History

@@ -1,4 +1,4 @@
-//! The register of `docs/process.md`: its bug is found, shrunk and explained.
+//! The register of `docs/simulator/your-protocol.md`: its bug is found, shrunk and explained.
 
 use std::cell::Cell;
 
@@ -10,7 +10,7 @@ use crate::process::explain::Explanation;
 fn the_guide_shows_the_example_which_has_under_100_lines() {
     let example = include_str!("../examples/register.rs");
     assert!(example.lines().count() < 100);
-    assert!(include_str!("../../../docs/process.md").contains(example));
+    assert!(include_str!("../../../docs/simulator/your-protocol.md").contains(example));
 }
 
 #[test]

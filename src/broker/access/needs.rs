@@ -1,4 +1,4 @@
-//! The rights that each call needs. `docs/security.md` has the same table for users.
+//! The rights that each call needs. `docs/operations/access-control.md` has the same table for users.
 
 use std::fmt;
 

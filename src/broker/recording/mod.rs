@@ -13,7 +13,8 @@
 //! prefix of a file is a valid recording.
 //!
 //! Inputs and effects use the derived encodings of their types, which may differ between builds.
-//! The framing and [`Origin`] change only with the format version. See `docs/recording.md`.
+//! The framing and [`Origin`] change only with the format version.
+//! See `docs/simulator/replay-a-recording.md`.
 
 mod batch;
 mod decoder;

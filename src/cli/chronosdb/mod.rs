@@ -1,7 +1,7 @@
 //! Accepts ChronosDB's command line, as in `chronon -node-id=node-1 -data-dir=./data`.
 //!
 //! This module translates it into the settings of `serve --chronosdb`. Every flag and variable is
-//! honoured, causes a warning, or is refused; docs/chronosdb.md lists which.
+//! honoured, causes a warning, or is refused; docs/clients/from-chronosdb.md lists which.
 
 mod flags;
 mod plan;

@@ -68,7 +68,7 @@ fn no_flag_is_ignored_silently() {
             other => panic!("{name}: {other:?}"),
         }
         assert!(
-            include_str!("../../../docs/chronosdb.md").contains(&format!("`{name}`")),
+            include_str!("../../../docs/clients/from-chronosdb.md").contains(&format!("`{name}`")),
             "{name} is undocumented"
         );
     }

@@ -47,7 +47,8 @@ pub(super) fn check(groups: &[GroupInit], partitions: Option<u32>, is_alone: boo
     if count > 1 && !is_for_chronosdb(first.cluster) {
         tracing::warn!(
             "this cluster was not formatted for ChronosDB and hashes keys differently: the Go client's PartitionForKey \
-             does not predict an event's partition; subscribe to partition -1 (see docs/chronosdb.md)"
+             does not predict an event's partition; subscribe to partition -1 \
+             (see docs/clients/from-chronosdb.md)"
         );
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The engine's methods for reclaiming disk space. See docs/disk-space.md.
+//! The engine's methods for reclaiming disk space. See docs/internals/storage.md.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

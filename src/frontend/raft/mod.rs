@@ -8,7 +8,7 @@
 //! deliver(answer) <- peer <- response - service <- open_calls <------ send(answer)
 //! ```
 //!
-//! Like any network, the transport may lose, repeat or delay a message. See `docs/raft-service.md`.
+//! Like any network, the transport may lose, repeat or delay a message. See `docs/operations/consensus.md`.
 
 mod callers;
 mod convert;

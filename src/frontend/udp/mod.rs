@@ -1,5 +1,5 @@
 //! The UDP listener. Each datagram becomes one call of the broker, which decides about rights and
-//! quotas. `docs/import.md` is its manual.
+//! quotas. `docs/guides/import.md` is its manual.
 //!
 //! * Each datagram is counted once, as accepted or as dropped.
 //! * Only a committed event gets a reply, and the reply is shorter than its datagram.

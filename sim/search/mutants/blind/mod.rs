@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The baseline records which sites each seed and scenario reaches. Runs are deterministic, so only
-//! those can find the mutant. See `docs/mutants.md`.
+//! those can find the mutant. See `docs/internals/mutants.md`.
 
 mod campaign;
 mod draw;

@@ -1,4 +1,4 @@
-//! Decides when an archive is compacted, and up to where. See docs/disk-space.md.
+//! Decides when an archive is compacted, and up to where. See docs/internals/storage.md.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Encodes an event's topic, ids and meta as the HTTP headers of a webhook request; see
-//! `docs/webhooks.md`.
+//! `docs/guides/webhooks.md`.
 //!
 //! Every name and value is printable ASCII, and percent-decoding restores the text exactly. Text
 //! that survives a header and decodes to itself is sent as it is.

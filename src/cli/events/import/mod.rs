@@ -6,7 +6,7 @@
 //! ```
 //!
 //! An import holds one row and one batch at a time. Every event has an id from its input, so the
-//! cluster stores it once however often the import runs. `docs/import.md` is the manual.
+//! cluster stores it once however often the import runs. `docs/guides/import.md` is the manual.
 
 mod batch;
 mod csv;

@@ -7,7 +7,7 @@
 //! * After a restart only the newest chunk's end is known. The other ends are read from chunk
 //!   heads.
 //!
-//! See docs/disk-space.md.
+//! See docs/internals/storage.md.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

@@ -1,6 +1,6 @@
 //! Reclaims the disk space of unreferenced archive chunks, spare files and outdated snapshots.
 //!
-//! See docs/disk-space.md.
+//! See docs/internals/storage.md.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

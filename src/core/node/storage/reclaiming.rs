@@ -1,4 +1,4 @@
-//! Returns disk space that no group refers to. See docs/disk-space.md.
+//! Returns disk space that no group refers to. See docs/internals/storage.md.
 
 use alloc::vec::Vec;
 

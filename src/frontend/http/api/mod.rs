@@ -1,5 +1,5 @@
 //! The JSON API under `/v1`. Each handler decodes its request, calls the broker and encodes the
-//! reply. `docs/http.md` is its manual.
+//! reply. `docs/clients/http.md` is its manual.
 //!
 //! ```text
 //! is it on? -> origin -> route -> drain state -> credential -> host -> body -> handler

@@ -1,4 +1,4 @@
-//! Native transactions. `docs/transactions.md` is their manual.
+//! Native transactions. `docs/guides/transactions.md` is their manual.
 
 pub(crate) mod metadata;
 mod named;

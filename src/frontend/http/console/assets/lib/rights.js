@@ -1,4 +1,5 @@
-// Mirrors the rights of docs/security.md, to explain a refusal before it happens. The node decides.
+// Mirrors the rights of docs/operations/access-control.md, to explain a refusal before it happens.
+// The node decides.
 
 import { me } from "./session.js";
 

@@ -1,4 +1,4 @@
-// The labels and colours of states. docs/fates.md defines the states of events.
+// The labels and colours of states. docs/concepts/event-states.md defines the states of events.
 
 import { badge } from "./blocks.js";
 
