@@ -4,6 +4,7 @@
 //! fault. So the snapshot is correct at exactly the events at which the world checks it.
 
 use bytes::Bytes;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use chronon_core::types::{GroupInit, NodeId};
 
@@ -92,7 +93,7 @@ pub(crate) fn failing() -> (Simulation<Forgetful, Counts>, WorldConfig) {
     config.plan = (0..10).map(pause).collect();
     let crash = FaultKind::Crash { node: NodeId::new(3), down_ns: 700 * MILLISECOND };
     config.plan.push(Fault { at: WorldTime::from_nanos(4_345_678_901), what: crash });
-    config.plan.sort_by_key(|fault| fault.at);
+    config.plan.order_by_key(|fault| fault.at);
     config.fork(Fork { at: WorldTime::from_nanos(SECOND), branch: 1 }, Ahead::Planned);
     (Simulation::new(Forgetful, Counts), config)
 }

@@ -1,13 +1,14 @@
 //! One broker process. It tracks the broker's calls and posts as a driver does, and checks the
 //! promises that concern a single process.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use chronon_broker::api::{CallId, Claimed, Item, Publish, Request, Response, WhenFull, event_bytes};
 use chronon_broker::config::Config;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_broker::{Broker, NoEventGroups};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
@@ -25,14 +26,14 @@ pub(crate) struct Host {
     /// The time of the earliest timeout on the agenda.
     pub timer: Option<WorldTime>,
     /// The bytes of each call that the driver has not returned.
-    unwritten: BTreeMap<CallId, usize>,
+    unwritten: SortedMap<CallId, usize>,
     responses_max: usize,
     window: usize,
     /// The bytes of each publish that the broker has neither refused nor answered.
-    publishes: BTreeMap<CallId, usize>,
+    publishes: SortedMap<CallId, usize>,
     publish_bytes_max: usize,
     /// The group of each post in flight, and a lower bound on its size.
-    posts: BTreeMap<PostId, (String, usize)>,
+    posts: SortedMap<PostId, (String, usize)>,
     posts_max: usize,
     /// One endpoint's part of the budget for posts.
     post_bytes_max: usize,
@@ -59,12 +60,12 @@ impl Host {
             posts_max: config.limits.posts,
             post_bytes_max: config.buffers.posts / 8,
             publish_bytes_max: config.buffers.publishes,
-            publishes: BTreeMap::new(),
+            publishes: SortedMap::new(),
             broker: Broker::new(config, entropy)?,
             held: Vec::new(),
             timer: None,
-            unwritten: BTreeMap::new(),
-            posts: BTreeMap::new(),
+            unwritten: SortedMap::new(),
+            posts: SortedMap::new(),
             hook: tuning::hook(setup),
             posted_at: VecDeque::new(),
             is_draining: false,

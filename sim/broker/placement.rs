@@ -1,10 +1,10 @@
 //! The oracles for placement. They execute the catalog's log to learn the groups and the operator's
 //! settings, and judge the controller by the memberships that replicas enter and the replicas on disks.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronon_core::builtin::{Builtin, BuiltinState};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::Executor;
 use chronon_core::node::{GroupStatus, Role};
 use chronon_core::placement::{Map, MapQuery, MapView, NodeState, Usage};
@@ -21,9 +21,9 @@ pub(crate) struct PlacementHistory {
     catalog: (GroupId, Executor<Builtin>),
     map: Arc<Map>,
     /// The memberships of each group that is not retired, by epoch.
-    groups: BTreeMap<GroupId, Vec<Membership>>,
-    retired: BTreeSet<GroupId>,
-    replicas: BTreeMap<(NodeId, GroupId), Replicas>,
+    groups: SortedMap<GroupId, Vec<Membership>>,
+    retired: SortedSet<GroupId>,
+    replicas: SortedMap<(NodeId, GroupId), Replicas>,
     /// The new groups, until the world takes them.
     pub founded: Vec<(GroupInit, Protocol)>,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Stored {
     /// The groups that its manifest lists.
     pub listed: Vec<GroupId>,
     /// The groups that have archive files.
-    pub archived: BTreeSet<GroupId>,
+    pub archived: SortedSet<GroupId>,
 }
 
 impl PlacementHistory {
@@ -53,8 +53,8 @@ impl PlacementHistory {
             catalog: (catalog.group, Executor::new(Builtin, catalog.clone())),
             map: Arc::default(),
             groups: groups.map(|init| (init.group, vec![Membership::founding(init)])).collect(),
-            retired: BTreeSet::new(),
-            replicas: BTreeMap::new(),
+            retired: SortedSet::new(),
+            replicas: SortedMap::new(),
             founded: Vec::new(),
         }
     }
@@ -153,7 +153,7 @@ impl PlacementHistory {
     pub(crate) fn owed(
         &self,
         setup: &PlacementSetup,
-        disks: &BTreeMap<NodeId, Stored>,
+        disks: &SortedMap<NodeId, Stored>,
         findings: &mut Findings,
     ) {
         let map = &self.map;
@@ -171,7 +171,7 @@ impl PlacementHistory {
             });
         }
         let load = |node| self.latest().filter(|(_, of)| of.is_member(node)).count();
-        let loads: BTreeMap<NodeId, usize> = map.active_nodes().map(|node| (node, load(node))).collect();
+        let loads: SortedMap<NodeId, usize> = map.active_nodes().map(|node| (node, load(node))).collect();
         self.check_groups(setup, &loads, findings);
         for (node, load) in &loads {
             let mut mates = loads.iter().filter(|(other, _)| setup.zone_of(**other) == setup.zone_of(*node));
@@ -207,7 +207,12 @@ impl PlacementHistory {
     }
 
     /// Checks the number of groups and the voters of each. `loads` counts the replicas of active nodes.
-    fn check_groups(&self, setup: &PlacementSetup, loads: &BTreeMap<NodeId, usize>, findings: &mut Findings) {
+    fn check_groups(
+        &self,
+        setup: &PlacementSetup,
+        loads: &SortedMap<NodeId, usize>,
+        findings: &mut Findings,
+    ) {
         let replicas = self.map.settings.unwrap_or_default().replicas as usize;
         let with_room: Vec<_> =
             loads.iter().filter(|(_, load)| **load < NODE_REPLICAS_MAX).map(|(node, _)| *node).collect();
@@ -216,7 +221,7 @@ impl PlacementHistory {
             format!("expected at least {wanted} groups, but there are {count}")
         });
         let zones =
-            |nodes: &[NodeId]| nodes.iter().map(|node| setup.zone_of(*node)).collect::<BTreeSet<_>>().len();
+            |nodes: &[NodeId]| nodes.iter().map(|node| setup.zone_of(*node)).collect::<SortedSet<_>>().len();
         let least = replicas.min(zones(&with_room));
         for (group, Membership { voters, learners, .. }) in self.latest() {
             let is_placed = voters.len() == replicas && voters.iter().all(|voter| loads.contains_key(voter));

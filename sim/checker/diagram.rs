@@ -1,8 +1,9 @@
 //! Draws a linearizability violation as text: one lane per process, with operations as intervals on
 //! a shared time axis.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
+
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 
 use super::history::{End, History, Operation};
 use super::named::Violation;
@@ -26,12 +27,12 @@ pub fn picture(history: &History, violation: &Violation, colours: bool) -> Strin
     };
     let mut places: Vec<u64> = evidence.operations.iter().map(|index| operation(*index).invoked).collect();
     places.extend(evidence.operations.iter().filter_map(|index| end(*index)));
-    places.sort_unstable();
+    places.order();
     let width = (AXIS / places.len().max(1)).clamp(2, 8);
     let column = |place: u64| places.partition_point(|other| *other < place) * width;
     let right = places.len() * width;
 
-    let mut lanes: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
+    let mut lanes: SortedMap<u64, Vec<usize>> = SortedMap::new();
     for &index in &evidence.operations {
         lanes.entry(operation(index).process).or_default().push(index);
     }

@@ -9,7 +9,7 @@
 //! * all operations on a family of values ([`Model::family`]);
 //! * everything before some point, if the state at that point is treated as unknown ([`Tail`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 
 use super::display::Shown;
 use super::model::{Model, Timed, Wants};
@@ -41,7 +41,7 @@ pub fn of_few<M: Model>(model: &M, operations: &[Timed<M::Op>], few: Vec<usize>)
     let effect = &|op: &M::Op| Effect::of(model, op);
     let mut shrink = Shrink { model, operations, effect, end: u64::MAX, since: None, work: 0, found: None };
     let mut kept = few;
-    kept.sort_unstable();
+    kept.order();
     kept.dedup();
     let (failed, _) = shrink.run(&kept)?;
     shrink.end = operations[failed].returned.unwrap_or(u64::MAX);
@@ -74,7 +74,7 @@ pub fn of_search<M: Model>(
 fn of_tail<M: Model>(model: &M, operations: &[Timed<M::Op>], kept: &[usize], end: u64) -> Option<Evidence> {
     let mut ends: Vec<u64> = kept.iter().filter_map(|index| operations[*index].returned).collect();
     ends.retain(|at| *at <= end);
-    ends.sort_unstable();
+    ends.order();
     let (tail, effect) = (Tail(model), &|op: &M::Op| Effect::of(model, op));
     for length in TAILS.into_iter().filter(|length| *length < ends.len()) {
         let begin = ends[ends.len() - 1 - length];
@@ -152,7 +152,7 @@ impl<M: Model> Shrink<'_, M> {
     fn unwanted(&self, kept: &[usize]) -> Vec<Vec<usize>> {
         let effects = kept.iter().map(|index| (self.effect)(&self.operations[*index].op));
         let effects: Vec<Effect> = effects.collect();
-        let mut wanted = BTreeSet::new();
+        let mut wanted = SortedSet::new();
         for effect in &effects {
             match effect.wants {
                 Wants::Nothing => {}
@@ -172,12 +172,12 @@ impl<M: Model> Shrink<'_, M> {
         if kept.iter().any(|index| tied(index).is_none()) {
             return Vec::new();
         }
-        let mut parent: BTreeMap<u32, u32> = BTreeMap::new();
+        let mut parent: SortedMap<u32, u32> = SortedMap::new();
         for [one, other] in kept.iter().filter_map(tied) {
             let (one, other) = (root(&parent, one), root(&parent, other));
             parent.insert(one.max(other), one.min(other));
         }
-        let mut families: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
+        let mut families: SortedMap<u32, Vec<usize>> = SortedMap::new();
         for &index in kept {
             if let Some([value, _]) = tied(&index) {
                 families.entry(root(&parent, value)).or_default().push(index);
@@ -195,7 +195,7 @@ impl<M: Model> Shrink<'_, M> {
             while at < groups.len() && self.work < WORK_MAX {
                 let end = (at + size).min(groups.len());
                 let mut dropped: Vec<usize> = groups[at..end].iter().flatten().copied().collect();
-                dropped.sort_unstable();
+                dropped.order();
                 let fewer: Vec<usize> =
                     kept.iter().copied().filter(|index| dropped.binary_search(index).is_err()).collect();
                 if fewer.len() < kept.len() && self.still_fails(&fewer) {
@@ -240,7 +240,7 @@ impl<M: Model> Shrink<'_, M> {
     }
 }
 
-fn root(parent: &BTreeMap<u32, u32>, value: u32) -> u32 {
+fn root(parent: &SortedMap<u32, u32>, value: u32) -> u32 {
     let mut value = value;
     while let Some(up) = parent.get(&value).filter(|up| **up != value) {
         value = *up;

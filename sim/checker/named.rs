@@ -1,7 +1,7 @@
 //! Checks a [`History`] against a built-in model chosen by name, by translating its operations for
 //! that model.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::evidence::Evidence;
 use super::history::{End, History, Operation};
@@ -115,7 +115,7 @@ fn by_key<M: Model>(
     mut values: Numbers,
     read: impl Fn(&Operation, &mut Numbers) -> ReadOp<M::Op>,
 ) -> Result<Verdict, CheckError> {
-    let mut keys: BTreeMap<&Value, Object<M::Op>> = BTreeMap::new();
+    let mut keys: SortedMap<&Value, Object<M::Op>> = SortedMap::new();
     for (index, operation) in history.operations().iter().enumerate() {
         let Operation { process, f, .. } = operation;
         let op = read(operation, &mut values).map_err(|Wrong { part, what }| CheckError::Operation {
@@ -170,13 +170,13 @@ struct Numbers {
     first: u32,
     /// The value with the number [`UNSET`], which a register holds at first.
     initial: Value,
-    numbers: BTreeMap<Value, u32>,
+    numbers: SortedMap<Value, u32>,
 }
 
 impl Default for Numbers {
     /// Starts at 1, because the initial value is 0.
     fn default() -> Self {
-        Self { first: 1, initial: Value::Null, numbers: BTreeMap::new() }
+        Self { first: 1, initial: Value::Null, numbers: SortedMap::new() }
     }
 }
 

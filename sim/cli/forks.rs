@@ -1,7 +1,6 @@
 //! `chronon-sim replay SEED|FILE --fork-at STEP --forks K`: runs many forks of one run.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::ChrApplication;
 
 use super::subject::{SubjectArgs, fork_past_end};
@@ -38,7 +37,7 @@ where
 
 /// Prints the number of failed forks and the first fork of each cause.
 fn print_causes(name: &str, step: u64, records: &[Record]) {
-    let mut causes: BTreeMap<CauseKey, Vec<&Record>> = BTreeMap::new();
+    let mut causes: SortedMap<CauseKey, Vec<&Record>> = SortedMap::new();
     for record in records {
         if let Some(key) = record.key() {
             causes.entry(key).or_default().push(record);

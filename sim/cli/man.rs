@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use chronon_core::collections::sorted::Order as _;
 use clap::Command;
 use clap_mangen::Man;
 
@@ -30,6 +31,6 @@ fn write_all(root: Command, dir: &Path) -> io::Result<Vec<PathBuf>> {
         files.push(Man::new(command.clone()).generate_to(dir)?);
         pending.extend(command.get_subcommands());
     }
-    files.sort();
+    files.order();
     Ok(files)
 }

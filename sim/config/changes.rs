@@ -1,5 +1,6 @@
 //! Queries and validation for the membership changes of a configuration.
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId};
 
 use super::WorldConfig;
@@ -14,7 +15,7 @@ impl WorldConfig {
             _ => None,
         });
         let mut hosts: Vec<NodeId> = init.voters.iter().copied().chain(joining).collect();
-        hosts.sort_unstable();
+        hosts.order();
         hosts.dedup();
         hosts
     }

@@ -51,14 +51,15 @@ const CONSENSUS: u64 = 110;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+
+    use chronon_core::collections::sorted::SortedSet;
 
     use super::{Protocol, Setup};
 
     #[test]
     fn seeds_run_vsr_raft_or_both_and_some_have_a_threshold() {
         let setups = (0..60).map(|seed| Setup::of_seed(seed, &["bank"]));
-        let drawn: BTreeSet<_> =
+        let drawn: SortedSet<_> =
             setups.map(|setup| (setup.common_consensus(), setup.snapshot_threshold.is_some())).collect();
         let (vsr, raft) = (Some(Protocol::Vsr), Some(Protocol::Raft));
         assert_eq!(drawn, [(vsr, false), (raft, false), (raft, true), (None, false), (None, true)].into());

@@ -1,5 +1,7 @@
 //! Forks in a configuration: points after which a run follows another branch of its seed.
 
+use chronon_core::collections::sorted::Order as _;
+
 use super::kafka::suits_kafka;
 use super::staged::draw_staged;
 use super::{Fork, Setup, WorldConfig};
@@ -66,7 +68,7 @@ impl WorldConfig {
             // A disk loss that the operator answers with a membership change happens in every
             // branch.
             later.extend(self.plan.iter().filter(|fault| fault.what.loses_a_disk()).cloned());
-            later.sort_by_key(|fault| fault.at);
+            later.order_by_key(|fault| fault.at);
         }
         later.retain(|fault| fault.at > fork.at);
         // Faults that have begun are identified by their index, so they stay in place.

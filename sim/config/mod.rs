@@ -17,6 +17,7 @@ mod staged;
 use std::ops::Range;
 
 use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::engine::EngineConfig;
 use chronon_core::node::{Limits, NodeConfig, Timeouts, flush_bytes_least};
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, Nanos, NodeId};
@@ -350,7 +351,7 @@ impl WorldConfig {
                 changes.extend(draw_replacement(&mut replacement, init, of, (at, faults_ns)));
             }
         }
-        changes.sort_by_key(|change| change.at);
+        changes.order_by_key(|change| change.at);
         for init in &mut groups {
             let about = [ARCHIVE, u64::from(init.group.get())];
             init.archive = draw_archive(&mut randomness.draw(Purpose::Config, 0, &about));
@@ -392,7 +393,7 @@ impl WorldConfig {
         kinds.iter().for_each(|kind| config.forget_unused(kind));
         config.plan = config.plan_of_branch(0);
         config.plan.extend(loss);
-        config.plan.sort_by_key(|fault| fault.at);
+        config.plan.order_by_key(|fault| fault.at);
         config.protocol = draw_protocol(&config.plan);
         config
     }
@@ -426,7 +427,7 @@ fn draw_group(draw: &mut Draw, cluster: ClusterId, group: u32, nodes: u32, kinds
     if draw.below(4) == 0 {
         draw.shuffle(&mut voters);
         voters.truncate(draw.between(1, u64::from(nodes)) as usize);
-        voters.sort_unstable();
+        voters.order();
     }
     // With a limit of six, seven clients evict each other constantly. Fewer clients evict only
     // abandoned sessions.

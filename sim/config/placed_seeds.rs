@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
 use super::brokers::keeps_data;
@@ -67,7 +68,7 @@ impl Setup {
             staged.iter_mut().for_each(|fault| fault.at = fault.at.after(GROWTH_NS));
         }
         draw_departures(&mut draw, world, &mut placement);
-        placement.steps.sort_by_key(|(at, _)| *at);
+        placement.steps.order_by_key(|(at, _)| *at);
         world.plan.retain(|fault| {
             keeps_data(&fault.what) || placement.keeps_copies() && !fault.what.loses_a_disk()
         });

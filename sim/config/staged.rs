@@ -1,5 +1,6 @@
 //! Draws the staged faults of a seed.
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::MembershipChange;
 
 use super::WorldConfig;
@@ -36,7 +37,7 @@ pub(super) fn draw_staged(randomness: &Randomness, world: &WorldConfig) -> Vec<S
             faults.push(StagedFault { at, what: aimed_at(moment, &mut draw) });
         }
     }
-    faults.sort_by_key(|fault| fault.at);
+    faults.order_by_key(|fault| fault.at);
     faults
 }
 

@@ -4,8 +4,7 @@
 //! fencing token. It may be slow, be down, lose its reply, or apply a side effect and then report a
 //! failure.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::{Attempt, AttemptResult, FencingToken, SideEffectId};
 use chronon_core::types::{Blob, GroupId, Nanos};
 
@@ -103,13 +102,13 @@ pub(crate) struct Sinks {
     model: SinkModel,
     long_reply_ppm: u32,
     randomness: Randomness,
-    done: BTreeSet<SideEffectId>,
-    tokens: BTreeMap<GroupId, FencingToken>,
+    done: SortedSet<SideEffectId>,
+    tokens: SortedMap<GroupId, FencingToken>,
 }
 
 impl Sinks {
     pub(crate) fn new(model: SinkModel, long_reply_ppm: u32, randomness: Randomness) -> Self {
-        Self { model, long_reply_ppm, randomness, done: BTreeSet::new(), tokens: BTreeMap::new() }
+        Self { model, long_reply_ppm, randomness, done: SortedSet::new(), tokens: SortedMap::new() }
     }
 
     /// Takes all further draws from `randomness`.

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::node::AdminOp;
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId};
 
@@ -94,7 +95,7 @@ pub(crate) fn draw_changes(
 ) -> Vec<Change> {
     let mut membership = Membership::founding(init);
     let mut times: Vec<u64> = (0..draw.between(1, 6)).map(|_| draw.between(3 * SECOND, until_ns)).collect();
-    times.sort_unstable();
+    times.order();
     let mut changes = Vec::new();
     for at in times {
         let what = if changes_members && draw.below(4) > 0 {

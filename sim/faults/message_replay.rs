@@ -5,8 +5,9 @@
 //! message may arrive many views later, when it is long out of date. Only links that a planned
 //! fault will affect store anything.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use chronon_core::collections::sorted::SortedMap;
 
 use crate::env::net::{Endpoint, MessageKind};
 use crate::faults::plan::{Fault, FaultKind};
@@ -15,7 +16,7 @@ use crate::random::{Key, Purpose, Randomness};
 /// The stored messages of all links. `T` is a message in flight.
 #[derive(Clone, Debug)]
 pub struct Echoes<T> {
-    links: BTreeMap<(Endpoint, Endpoint), Link<T>>,
+    links: SortedMap<(Endpoint, Endpoint), Link<T>>,
     echoed: u64,
 }
 
@@ -28,12 +29,12 @@ struct Link<T> {
     left: u32,
     /// The stored messages by kind, so that frequent kinds do not displace rare ones. Each message
     /// draws its own slot, so adding or removing a message changes only one slot.
-    kept: Arc<BTreeMap<MessageKind, [Option<T>; SLOTS]>>,
+    kept: Arc<SortedMap<MessageKind, [Option<T>; SLOTS]>>,
 }
 
 impl<T> Default for Echoes<T> {
     fn default() -> Self {
-        Self { links: BTreeMap::new(), echoed: 0 }
+        Self { links: SortedMap::new(), echoed: 0 }
     }
 }
 
@@ -59,7 +60,7 @@ impl<T: Clone> Echoes<T> {
     /// Replaces the future faults with `faults`, and keeps the messages that they will replay.
     /// Returns false, with nothing changed, if one of their links has not been storing messages.
     pub(crate) fn replan<'a>(&mut self, faults: impl Iterator<Item = &'a Fault>) -> bool {
-        let mut future: BTreeMap<(Endpoint, Endpoint), u32> = BTreeMap::new();
+        let mut future: SortedMap<(Endpoint, Endpoint), u32> = SortedMap::new();
         for fault in faults {
             let FaultKind::Echo { links, .. } = &fault.what else { continue };
             links.iter().for_each(|link| *future.entry(*link).or_default() += 1);

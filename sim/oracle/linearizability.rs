@@ -7,13 +7,14 @@
 //! It also checks `ReadAsOf`: every query, stale or not, returns the state as of the op that it
 //! reports.
 
+use std::collections::HashMap;
 use std::collections::hash_map::DefaultHasher;
-use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasherDefault, Hash};
 
 use bytes::Bytes;
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::codec;
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::demos::bank::{BankAnswer, BankCommand, BankError};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::kernel::{Command, Outcome};
@@ -32,13 +33,13 @@ pub(super) struct History {
     kind: Kind,
     /// A counter that orders invocations and replies in real time.
     events: u64,
-    operations: BTreeMap<u64, Asked>,
+    operations: SortedMap<u64, Asked>,
     /// The operation of each command, by client, session and request number.
-    by_command: BTreeMap<(u128, u64, u64), u64>,
+    by_command: SortedMap<(u128, u64, u64), u64>,
     /// Operations in the order of the committed log, each with its op.
     order: Vec<(Op, u64)>,
     /// Queries, under numbers that no operation uses.
-    reads: BTreeMap<u64, Read>,
+    reads: SortedMap<u64, Read>,
     pub compared: u64,
     /// Number of queries compared with the state as of their op.
     pub read_as_of: u64,
@@ -75,7 +76,7 @@ struct Object<O> {
     timed: Vec<Timed<O>>,
     numbers: Vec<u64>,
     /// Queries that may return old state, by number.
-    stale: BTreeMap<u64, O>,
+    stale: SortedMap<u64, O>,
 }
 
 impl History {
@@ -87,14 +88,14 @@ impl History {
             "register" => Kind::Register,
             _ => return None,
         };
-        let (by_command, order) = (BTreeMap::new(), Vec::new());
+        let (by_command, order) = (SortedMap::new(), Vec::new());
         Some(Self {
             kind,
             events: 0,
-            operations: BTreeMap::new(),
+            operations: SortedMap::new(),
             by_command,
             order,
-            reads: BTreeMap::new(),
+            reads: SortedMap::new(),
             compared: 0,
             read_as_of: 0,
             given_up: 0,
@@ -151,7 +152,7 @@ impl History {
         };
         let mut order = self.order.clone();
         order.extend(self.reads.iter().filter_map(place));
-        order.sort_by_key(|(op, number)| (*op, self.reads.get(number).map(|read| read.invoked)));
+        order.order_by_key(|(op, number)| (*op, self.reads.get(number).map(|read| read.invoked)));
         order.into_iter().map(|(_, number)| number).collect()
     }
 
@@ -178,7 +179,7 @@ impl History {
 
     fn check_registers(&self) -> Vec<Verdicts> {
         let mut values = Numbers::default();
-        let mut keys: BTreeMap<Blob, Object<RegisterOp>> = BTreeMap::new();
+        let mut keys: SortedMap<Blob, Object<RegisterOp>> = SortedMap::new();
         for (number, asked) in &self.operations {
             if let Some((key, op)) = asked.register_op(&mut values) {
                 keys.entry(key).or_default().put(*number, asked.timed(op));
@@ -373,7 +374,7 @@ fn decode_error(error: &Blob) -> Option<BankError> {
 
 impl<O> Default for Object<O> {
     fn default() -> Self {
-        Self { timed: Vec::new(), numbers: Vec::new(), stale: BTreeMap::new() }
+        Self { timed: Vec::new(), numbers: Vec::new(), stale: SortedMap::new() }
     }
 }
 

@@ -1,8 +1,7 @@
 //! Oracles that need no model of the log: `OnePrimary`, `AckedSurvives`, `SameReply`, `Bounded`,
 //! `FailStop` and `FullDiskPrefix`.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::Outcome;
 use chronon_core::node::{Answer, Effect, GroupStatus, HaltReason, Input, Limits, Message, Role};
@@ -19,7 +18,7 @@ use crate::time::WorldTime;
 pub struct OnePrimary {
     /// The primary of each view of each group. Old views are retained, because a late claim to one
     /// is a violation too.
-    leaders: SmallMap<GroupId, BTreeMap<View, NodeId>>,
+    leaders: SmallMap<GroupId, SortedMap<View, NodeId>>,
     compared: u64,
 }
 

@@ -1,6 +1,6 @@
 //! Explains a run: its timeline, the steps that led to its failure, and the parts that it needs.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::scenario::Scenario;
 use super::testbed::Testbed;
@@ -19,7 +19,7 @@ pub(super) fn timeline(scenario: &Scenario, report: &Report) -> Vec<(u64, String
         let is_evidence = report.failure.as_ref().is_some_and(|failure| failure.requests.contains(id));
         is_evidence || (is_small && scenario.requests.iter().any(|request| request.id == *id))
     };
-    let (mut lines, mut roles) = (Vec::new(), BTreeMap::new());
+    let (mut lines, mut roles) = (Vec::new(), SortedMap::new());
     for step in &report.steps {
         let is_told = match &step.event {
             Event::Fault(_) | Event::Healed => true,

@@ -1,7 +1,6 @@
 //! Draws a guest's run as the HTML report.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use serde_json::{Value, json};
 
 use super::explain::timeline;
@@ -19,7 +18,7 @@ pub(super) fn page(name: &str, replay: &str, scenario: &Scenario, report: &Repor
         sketch: Sketch::default(),
         nodes: scenario.nodes as u32,
         clients: Vec::new(),
-        lanes: BTreeMap::new(),
+        lanes: SortedMap::new(),
     };
     for (index, step) in report.steps.iter().enumerate() {
         painter.sketch.is_skipping = index < left_out;
@@ -77,7 +76,7 @@ struct Painter {
     /// The request that each client lane shows at present. A request takes the first free lane.
     clients: Vec<Option<u64>>,
     /// The lane of each request.
-    lanes: BTreeMap<u64, u32>,
+    lanes: SortedMap<u64, u32>,
 }
 
 impl Painter {

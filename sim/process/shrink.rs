@@ -10,6 +10,8 @@
 
 use std::ops::Range;
 
+use chronon_core::collections::sorted::Order as _;
+
 use super::scenario::{Action, Fault, Scenario};
 use super::verdict::Failure;
 use crate::time::MILLISECOND;
@@ -104,7 +106,7 @@ impl Shrinker<'_> {
         let Some(size) = self.sizes.iter().copied().filter(|size| *size < nodes).max() else { return };
         for first in 0..nodes {
             let mut kept: Vec<u64> = (first..first + size).map(|index| index % nodes + 1).collect();
-            kept.sort_unstable();
+            kept.order();
             if self.attempt(seeds, |scenario| keep_nodes(scenario, &kept)) {
                 return;
             }

@@ -5,6 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use chronon_broker::recording::{Decoder, EXTENSION, Origin, Record};
+use chronon_core::collections::sorted::Order as _;
 
 use crate::units::plural;
 
@@ -46,7 +47,7 @@ impl Recording {
             }
         }
         let key = |file: &RecordingFile| (file.origin.started, file.origin.node, file.origin.machine);
-        files.sort_by_key(key);
+        files.order_by_key(key);
         for (one, other) in files.iter().zip(files.iter().skip(1)) {
             let both = format!("{} and {}", one.path.display(), other.path.display());
             if one.origin.cluster != other.origin.cluster {
@@ -110,7 +111,7 @@ fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     }
     let mut paths = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == EXTENSION));
-    paths.sort();
+    paths.order();
     if paths.is_empty() {
         let message = format!("it has no *.{EXTENSION} files; give the directory of `serve --record`");
         return Err(io::Error::other(message));

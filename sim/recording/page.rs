@@ -1,7 +1,9 @@
 //! Draws a recording as the HTML report: a lane for each node and each broker, on one time axis.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_broker::io::{self as broker, NodeRequest, RequestId};
 use chronon_broker::recording::{Ending, Machine};
 use chronon_core::kernel::ChrApplication;
@@ -26,11 +28,11 @@ pub(crate) fn page<A: ChrApplication>(
 ) -> String {
     let of = |machine| {
         let files = recording.files.iter().filter(move |file| file.origin.machine == machine);
-        files.map(|file| file.origin.node).collect::<BTreeSet<NodeId>>()
+        files.map(|file| file.origin.node).collect::<SortedSet<NodeId>>()
     };
     let (recorded, brokers) = (of(Machine::Node), of(Machine::Broker));
     let peers = report.files.iter().flat_map(|file| &file.peers);
-    let nodes: BTreeSet<NodeId> = recorded.iter().chain(&brokers).chain(peers).copied().collect();
+    let nodes: SortedSet<NodeId> = recorded.iter().chain(&brokers).chain(peers).copied().collect();
     let node_lanes = nodes.iter().map(|node| (Machine::Node, *node));
     let lanes: Vec<_> = node_lanes.chain(brokers.iter().map(|node| (Machine::Broker, *node))).collect();
     let left_out = report.steps().saturating_sub(STEPS_MAX);
@@ -80,9 +82,9 @@ fn groups(report: &Report) -> Vec<Value> {
     let replicas = || report.files.iter().flat_map(|file| &file.groups);
     let inits = || report.files.iter().flat_map(|file| &file.group_inits);
     let ids = replicas().map(|(status, _)| status.group).chain(inits().map(|init| init.group));
-    let mut ids = Vec::from_iter(ids.collect::<BTreeSet<GroupId>>());
+    let mut ids = Vec::from_iter(ids.collect::<SortedSet<GroupId>>());
     let longest = replicas().max_by_key(|(status, _)| status.head).map(|(status, _)| status.group);
-    ids.sort_by_key(|id| Some(*id) != longest);
+    ids.order_by_key(|id| Some(*id) != longest);
     let describe = |id: &GroupId| {
         let kind = inits().find(|init| init.group == *id).map_or("application", |init| &init.kind);
         let protocol = replicas().find_map(|(status, protocol)| protocol.filter(|_| status.group == *id));
@@ -95,7 +97,7 @@ fn groups(report: &Report) -> Vec<Value> {
 struct Painter<'a> {
     sketch: ClusterSketch,
     report: &'a Report,
-    lanes: BTreeMap<(Machine, NodeId), u32>,
+    lanes: SortedMap<(Machine, NodeId), u32>,
     steps_to_skip: u64,
     /// The unanswered commands of each broker's lane.
     commands: BTreeMap<(u32, RequestId), CommandId>,

@@ -1,11 +1,11 @@
 //! Replays one file, step by step.
 
-use std::collections::BTreeSet;
 use std::panic::{self, AssertUnwindSafe};
 
 use chronon_broker::Broker;
 use chronon_broker::io::Input as BrokerIo;
 use chronon_broker::recording::{BrokerInput, EffectDigest, Ending, Machine, NodeInput, Record};
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::{ChrApplication, Guard};
 use chronon_core::node::{GroupStatus, Input, Node, NodeStatus};
 use chronon_core::types::{GroupInit, NodeId, Now, Protocol};
@@ -30,7 +30,7 @@ pub(crate) struct FileReport {
     /// The groups of the broker's configuration.
     pub(crate) group_inits: Vec<GroupInit>,
     /// The senders of the node's messages.
-    pub(crate) peers: BTreeSet<NodeId>,
+    pub(crate) peers: SortedSet<NodeId>,
     /// The recorded version of the time zone table, if the broker has loaded a zone.
     pub(crate) zone_table: Option<String>,
 }

@@ -1,7 +1,6 @@
 //! Replays all files of a recording in the order of their wall clocks, up to the first failure.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{Now, Wall};
 
@@ -41,7 +40,7 @@ pub(crate) fn replay<A: ChrApplication>(
     let mut report = Report { files, failure: None, end_ns: 0 };
     let since_epoch = |wall: Wall| wall.as_nanos().saturating_sub(recording.epoch_ns());
     // The next input of each open file, by time and file. A file is opened when its start is due.
-    let mut open: BTreeMap<(u64, usize), Pending<'_, A>> = BTreeMap::new();
+    let mut open: SortedMap<(u64, usize), Pending<'_, A>> = SortedMap::new();
     let mut unopened = recording.files.iter().enumerate().peekable();
     while report.failure.is_none() {
         let next_at = open.first_key_value().map_or(u64::MAX, |((at, _), _)| *at);

@@ -1,6 +1,6 @@
 //! Describes faults for the explanation and the HTML report.
 
-use std::collections::BTreeSet;
+use chronon_core::collections::sorted::SortedSet;
 
 use crate::config::WorldConfig;
 use crate::env::net::Endpoint;
@@ -11,7 +11,7 @@ use crate::units::show_span;
 /// Returns the fault's trace text, or a sentence if the fault isolates exactly one node.
 pub(super) fn describe(fault: &FaultKind, config: &WorldConfig) -> String {
     let FaultKind::Cut { links, for_ns } = fault else { return fault.to_string() };
-    let cut: BTreeSet<(Endpoint, Endpoint)> = links.iter().copied().collect();
+    let cut: SortedSet<(Endpoint, Endpoint)> = links.iter().copied().collect();
     let nodes: Vec<Endpoint> = config.nodes.iter().copied().map(Endpoint::Node).collect();
     let clients = config.client_ids().into_iter().map(Endpoint::Client);
     let everyone: Vec<Endpoint> = nodes.iter().copied().chain(clients).collect();

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::GroupId;
 use toml::Spanned;
 
@@ -85,7 +86,7 @@ impl BrokerShape {
             publishes
                 .push(TimedPublish { at: WorldTime::from_nanos(at.get_ref().0), delay_ns: span(*delay) });
         }
-        publishes.sort_by_key(|publish| publish.at);
+        publishes.order_by_key(|publish| publish.at);
         let schedule = |ScheduleShape { cron, zone }: &ScheduleShape| {
             let zone = zone.map_or(SimZone::Utc, |zone| zone.0);
             Cron::parse(cron.get_ref(), zone).map_err(|what| Located::at(cron.span(), what))

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::ops::Range;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{GroupId, NodeId};
 use toml::Spanned;
 
@@ -287,7 +288,7 @@ impl FaultScope {
                 return Err(Located::at(at.span(), what.to_owned()));
             }
         };
-        links.sort_unstable();
+        links.order();
         links.dedup();
         Ok(links)
     }

@@ -52,6 +52,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, PLACED_NODES_MAX, Protocol};
 use toml::Spanned;
 
@@ -139,8 +140,8 @@ impl Scenario {
         let groups = config.groups.iter().map(|init| init.group).collect();
         let scope = FaultScope { nodes, groups, clients: config.client_ids(), length_ns: config.faults_ns };
         file.fault.iter().try_for_each(|fault| scope.add_faults(fault, &mut config))?;
-        config.plan.sort_by_key(|fault| fault.at);
-        config.staged.sort_by_key(|fault| fault.at);
+        config.plan.order_by_key(|fault| fault.at);
+        config.staged.order_by_key(|fault| fault.at);
         config.changes = changes(&file.change, &scope, &config.groups)?;
         file.placement.iter().try_for_each(|placement| placement.apply(&scope, &mut config))?;
         config.forks = forks(&file.fork)?;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::placement::Settings;
 use chronon_core::types::{NODE_REPLICAS_MAX, VOTERS_MAX};
 use toml::Spanned;
@@ -66,7 +67,7 @@ impl PlacementShape {
             writers: self.writers.map_or(0, Number::get),
             steps: self.steps.iter().map(|step| step.read(scope)).collect::<Result<Vec<_>, _>>()?.concat(),
         };
-        placement.steps.sort_by_key(|(at, _)| *at);
+        placement.steps.order_by_key(|(at, _)| *at);
         let problem = match &mut config.broker {
             None => "it needs a [broker] table",
             Some(broker) if broker.remove_node => "use a step with `decommission` in place of `remove_node`",

@@ -5,6 +5,7 @@
 
 use std::fmt::{self, Write};
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 
 use super::aliases::current_name;
@@ -408,10 +409,10 @@ fn links_of(links: &[(Endpoint, Endpoint)]) -> String {
     }
     // Try both directions: `to` holds the first endpoint's peers, and all others are on its side.
     from.retain(|end| !to.contains(end));
-    to.sort_unstable();
+    to.order();
     let mut both = one_way(&from, &to);
     both.extend(one_way(&to, &from));
-    both.sort_unstable();
+    both.order();
     if !links.is_empty() && both == links {
         return sides(&from, &to);
     }

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
 
 use crate::config::{Ahead, Setup, WorldConfig};
@@ -118,7 +119,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         .into_iter()
         .flatten()
         .collect();
-        reports.sort_by_key(|report| report.future.map(|future| future.branch));
+        reports.order_by_key(|report| report.future.map(|future| future.branch));
         Ok(reports)
     }
 }

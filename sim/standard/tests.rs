@@ -3,10 +3,10 @@
 //! The tests find the settings in the `Debug` text of their types, so a new field fails them until
 //! some seed varies it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::EventsCommand;
 
 use super::{StandardWorkload, simulation};
@@ -20,7 +20,7 @@ use crate::workload::{Asking, Workload, variant_name};
 
 /// The values that each field has had, by its path.
 #[derive(Default)]
-struct Values(BTreeMap<String, BTreeSet<String>>);
+struct Values(SortedMap<String, SortedSet<String>>);
 
 impl Values {
     fn note(&mut self, root: &str, value: &impl Debug) {
@@ -135,7 +135,7 @@ fn event_commands() -> Vec<EventsCommand> {
 #[test]
 fn event_clients_send_every_command_and_vary_every_option() {
     let commands = event_commands();
-    let sent: BTreeSet<String> = commands.iter().map(|command| variant_name(command).to_string()).collect();
+    let sent: SortedSet<String> = commands.iter().map(|command| variant_name(command).to_string()).collect();
     // A variant's tag, followed by enough zeros, decodes as that variant.
     let of_tag = |tag| (0..256).find_map(|zeros| codec::decode(&[&[tag][..], &vec![0; zeros]].concat()).ok());
     let all = (0..64).filter_map(of_tag).map(|command: EventsCommand| variant_name(&command).to_string());

@@ -1,10 +1,11 @@
 //! Extends the event workload with schema 2 commands and status queries, in runs that activate that
 //! schema.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
     EventName, EventsAnswer, EventsCommand, EventsQuery, ExtendedCommand, FateQuery, NewEvent, Published,
 };
@@ -26,9 +27,9 @@ pub(super) struct FateClients {
     /// The dead-letter limit of the run's topics, if it is lower than usual.
     dead_max: Option<u32>,
     /// The groups that have accepted a schema 2 command.
-    active: BTreeSet<GroupId>,
+    active: SortedSet<GroupId>,
     /// The latest accepted events of each topic, so that some commands name events that exist.
-    recent: BTreeMap<(GroupId, String), VecDeque<(EventName, u64)>>,
+    recent: SortedMap<(GroupId, String), VecDeque<(EventName, u64)>>,
 }
 
 impl FateClients {

@@ -1,7 +1,6 @@
 //! A simulated consumer group member: tracks its deliveries and decides how to settle them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Deliveries, Disposition, GrantId, Settlement};
 use chronon_core::types::Nanos;
 
@@ -11,11 +10,11 @@ use crate::random::Draw;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known {
     /// The offset and attempt number of each open delivery.
-    pub(super) open: BTreeMap<GrantId, (u64, u32)>,
+    pub(super) open: SortedMap<GrantId, (u64, u32)>,
     /// The open deliveries that are known to have reached the topic that they are forwarded to.
-    pub(super) arrived: BTreeSet<GrantId>,
+    pub(super) arrived: SortedSet<GrantId>,
     /// Finished deliveries. The member sometimes settles one anyway, late or twice.
-    over: BTreeMap<GrantId, u32>,
+    over: SortedMap<GrantId, u32>,
     pub(super) is_attached: bool,
 }
 

@@ -39,13 +39,13 @@ mod member;
 #[cfg(test)]
 pub(crate) mod scripted;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView, KINDS};
 use chronon_core::catalog::{CatalogCommand, CatalogQuery, Endpoint, Topic};
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
@@ -197,9 +197,9 @@ impl Asking {
 #[derive(Clone, Debug, Default)]
 pub struct BuiltinWorkload {
     /// The last value seen in each register, so that some swaps succeed.
-    heard: BTreeMap<(GroupId, Blob), Option<Blob>>,
+    heard: SortedMap<(GroupId, Blob), Option<Blob>>,
     /// Letters that were accepted.
-    letters: BTreeMap<GroupId, Vec<SideEffectId>>,
+    letters: SortedMap<GroupId, Vec<SideEffectId>>,
     events: FateClients,
     /// True if commands may be so long that the journal writes them without copying.
     has_long_values: bool,

@@ -145,6 +145,8 @@ const SLOT_MASK: u32 = (1 << SLOT_BITS) - 1;
 
 #[cfg(test)]
 mod tests {
+    use chronon_core::collections::sorted::Order as _;
+
     use super::Agenda;
     use crate::time::WorldTime;
 
@@ -175,7 +177,7 @@ mod tests {
             agenda.put(WorldTime::from_nanos(at), item);
         }
         let mut since: Vec<i32> = agenda.items_since(put).copied().collect();
-        since.sort_unstable();
+        since.order();
         assert_eq!(since, [5, 6]);
         agenda.retain(0, |item| ![2, 5].contains(item));
         agenda.retain(put, |item| ![1, 6].contains(item));

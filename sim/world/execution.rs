@@ -18,10 +18,9 @@
 //! States are compared by their snapshots. Large states are compared less often, to bound the cost
 //! per event.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use chronon_core::codec::{self, wire};
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, EventPlace, Executor, Halt, QueryContext, Schema,
     SideEffect,
@@ -45,13 +44,13 @@ pub(super) struct Execution<A: ChrApplication> {
     /// The last op that was scanned for skip entries.
     looked_to: Op,
     /// The ops of entries that admin requests created.
-    ordered: BTreeSet<Op>,
+    ordered: SortedSet<Op>,
     /// The memberships that the log creates.
     memberships: Vec<Membership>,
     /// Number of admin replies checked.
     told: u64,
     /// The events at which a replica halted and the reference execution halts too.
-    halts: BTreeSet<EventPlace>,
+    halts: SortedSet<EventPlace>,
     /// Number of halted replica statuses checked.
     halted: u64,
     /// Number of replica digests checked.
@@ -119,7 +118,7 @@ impl<A: ChrApplication> Execution<A> {
         let executor =
             Executor::new(DoubleApply { application, invariant, words }, init.clone()).guarded(GUARD);
         let digests = vec![executor.digest()];
-        let (ordered, halts) = (BTreeSet::new(), BTreeSet::new());
+        let (ordered, halts) = (SortedSet::new(), SortedSet::new());
         let (looked_to, memberships) = (Op::GENESIS, Vec::new());
         Self {
             executor,

@@ -84,6 +84,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 #[cfg(test)]
 mod tests {
 
+    use chronon_core::collections::sorted::Order as _;
+
     use crate::config::{Ahead, Setup};
     use crate::oracle;
     use crate::random::Randomness;
@@ -131,7 +133,7 @@ mod tests {
             let mut unforked = moment;
             unforked.run();
             hashes.push(unforked.trace_hash());
-            hashes.sort_unstable();
+            hashes.order();
             hashes.dedup();
             assert_eq!(hashes.len(), 3, "seed {seed}: the forks must differ");
         }

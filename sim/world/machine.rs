@@ -1,8 +1,7 @@
 //! A simulated machine: a disk and clocks that persist across the restarts of its node process.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
@@ -33,10 +32,10 @@ pub(super) struct Machine<A: ChrApplication> {
     write_limit: Option<WriteLimit>,
     pub(super) clock: SimClock,
     /// The numbers of the corrupt flushes.
-    pub(super) rotted: BTreeSet<u64>,
+    pub(super) rotted: SortedSet<u64>,
     /// The disk image from before each reused segment was reset. A lost write leaves these old
     /// bytes in place.
-    pub(super) before_reuse: BTreeMap<FileId, DiskImage>,
+    pub(super) before_reuse: SortedMap<FileId, DiskImage>,
     /// The deadline that the process reported after its last step.
     due: Option<WorldTime>,
     /// The times of the machine's timeouts on the agenda, earliest last. They survive a crash.
@@ -63,11 +62,11 @@ pub(super) struct Machine<A: ChrApplication> {
     /// boot never gets two.
     misread_boot: u64,
     /// The corrupt copies of the manifest, counted from 0.
-    pub(super) corrupt_copies: BTreeSet<u64>,
+    pub(super) corrupt_copies: SortedSet<u64>,
     /// The group and last op of each corrupted snapshot.
-    pub(super) corrupt_snapshots: BTreeSet<(GroupId, Op)>,
+    pub(super) corrupt_snapshots: SortedSet<(GroupId, Op)>,
     /// The corrupt archive chunks that have not been rewritten.
-    pub(super) corrupt_chunks: BTreeSet<(GroupId, u64)>,
+    pub(super) corrupt_chunks: SortedSet<(GroupId, u64)>,
     /// The downtime to apply, once a disk operation other than a read has failed for this process.
     failed: Option<u64>,
     /// The disk image that the next crash leaves. If `None`, the crash draws one at random.
@@ -126,8 +125,8 @@ impl<A: ChrApplication> Machine<A> {
             disk: SimDisk::new(node.get(), config.disk, randomness),
             write_limit: config.disk_writes_max.map(WriteLimit::new),
             clock,
-            rotted: BTreeSet::new(),
-            before_reuse: BTreeMap::new(),
+            rotted: SortedSet::new(),
+            before_reuse: SortedMap::new(),
             due: None,
             timeouts: Vec::new(),
             stalled_until: WorldTime::ZERO,
@@ -141,9 +140,9 @@ impl<A: ChrApplication> Machine<A> {
             misreads_in: None,
             triggered_fault: None,
             misread_boot: 0,
-            corrupt_copies: BTreeSet::new(),
-            corrupt_snapshots: BTreeSet::new(),
-            corrupt_chunks: BTreeSet::new(),
+            corrupt_copies: SortedSet::new(),
+            corrupt_snapshots: SortedSet::new(),
+            corrupt_chunks: SortedSet::new(),
             failed: None,
             leaves: None,
             marks: MarkCounts::default(),

@@ -29,11 +29,11 @@ mod settle;
 mod sinks;
 mod workers;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::engine::{DiskOpId, FormatError, Identity, format_with};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Effects, GroupStatus, Message, Reply, Request, Route};
@@ -117,7 +117,7 @@ pub struct World<A: ChrApplication, W> {
     losses: Losses,
     staging: Staging,
     /// The plan indexes of the faults that are armed and wait for their trigger.
-    awaited: BTreeSet<usize>,
+    awaited: SortedSet<usize>,
     deviations: Vec<Deviation>,
     /// Finished changes that had no effect.
     idle_changes: Vec<IdleChange>,
@@ -308,7 +308,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             views: vec![View::new(0); groups],
             losses: Losses::default(),
             staging: Staging::default(),
-            awaited: BTreeSet::new(),
+            awaited: SortedSet::new(),
             deviations: Vec::new(),
             idle_changes: Vec::new(),
             stall: None,

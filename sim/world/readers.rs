@@ -2,9 +2,8 @@
 //!
 //! Readers poll periodically during the run. At the end they query every replica until it answers.
 
-use std::collections::BTreeMap;
-
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{At, LogLookup, LookupResult};
 use chronon_core::kernel::{ChrApplication, DeadQuery};
 use chronon_core::node::{About, Freshness, Input, Phase, Query, QueryAnswer, Route};
@@ -19,11 +18,11 @@ use crate::workload::Workload;
 /// The pending requests of all readers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readers {
-    asked: BTreeMap<NodeId, u64>,
+    asked: SortedMap<NodeId, u64>,
     /// Pending queries for the state or for dead letters.
-    open: BTreeMap<(NodeId, Route), (GroupId, About)>,
+    open: SortedMap<(NodeId, Route), (GroupId, About)>,
     /// The final reads, which must all be answered before the run ends.
-    last: BTreeMap<(NodeId, Route), (GroupId, Reading)>,
+    last: SortedMap<(NodeId, Route), (GroupId, Reading)>,
 }
 
 /// The subject of a read.

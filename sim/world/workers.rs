@@ -8,8 +8,7 @@
 //! poll -> a node grants -> the sink executes -> the worker reports -> recorded, or a stale lease
 //! ```
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::{Attempt, AttemptResult, ChrApplication, Held};
 use chronon_core::node::{Input, Route, Work, WorkAnswer, WorkerRequest};
 use chronon_core::types::{GroupId, Nanos};
@@ -25,8 +24,8 @@ use crate::workload::variant_name;
 /// The pending requests of all workers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Workers {
-    asked: BTreeMap<GroupId, u64>,
-    open: BTreeMap<u64, (GroupId, Asked)>,
+    asked: SortedMap<GroupId, u64>,
+    open: SortedMap<u64, (GroupId, Asked)>,
 }
 
 #[derive(Clone, Debug)]

@@ -4,10 +4,9 @@
 //! A change takes effect at some moment between the officer's first attempt and its confirmation.
 //! After that, a broker may use its older copy for the stated time.
 
-use std::collections::BTreeMap;
-
 use chronon_broker::api::{CallId, Credential, Refused, Request, Response};
 use chronon_core::catalog::access::{Action, Right, TokenId};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::Hash;
 
 use super::super::names::{self, TENANT_TOPICS};
@@ -22,11 +21,11 @@ pub(crate) struct Access {
     is_wanted: bool,
     /// The time at which the officer's `EnableAccess` was confirmed.
     enabled_ms: Option<i64>,
-    grants: BTreeMap<Hash, Grant>,
+    grants: SortedMap<Hash, Grant>,
     /// The start and the token of each open call.
-    calls: BTreeMap<CallId, (i64, Option<Hash>)>,
+    calls: SortedMap<CallId, (i64, Option<Hash>)>,
     /// The topic of each partition that has delivered an event.
-    partitions: BTreeMap<i32, String>,
+    partitions: SortedMap<i32, String>,
     /// The largest error of a broker's wall clock so far.
     skew_ms: i64,
 }

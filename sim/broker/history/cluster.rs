@@ -1,8 +1,7 @@
 //! Checks the leader balancer and the removal of a node against the actual state of the cluster.
 
-use std::collections::BTreeMap;
-
 use chronon_broker::api::{Refused, Request, Response};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::NodeId;
 
 use super::super::tuning;
@@ -13,7 +12,7 @@ use crate::time::{SECOND, WorldTime};
 /// The members and primaries of the brokers' groups.
 pub(crate) struct Placement {
     /// The number of groups that each member of any group leads.
-    pub led: BTreeMap<NodeId, usize>,
+    pub led: SortedMap<NodeId, usize>,
     /// False if a node has lost its disk. The balancer then waits for an operator.
     pub is_whole: bool,
 }

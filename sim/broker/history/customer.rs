@@ -1,12 +1,11 @@
 //! Checks the customer's webhooks, their recorded attempts, and its schedules with options.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_broker::api::{
     CatchUp, Delivered, Fate, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, WebhookTiming,
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventStatus, EventsCommand};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, GroupId};
@@ -21,17 +20,17 @@ use crate::time::MILLISECOND;
 #[derive(Clone, Default)]
 pub(crate) struct Customer {
     is_present: bool,
-    webhooks: BTreeMap<String, Webhook>,
+    webhooks: SortedMap<String, Webhook>,
     /// By topic and name.
-    schedules: BTreeMap<(String, String), Schedule>,
+    schedules: SortedMap<(String, String), Schedule>,
     /// The times of each group's log entries.
-    entries: BTreeSet<(GroupId, i64)>,
+    entries: SortedSet<(GroupId, i64)>,
     /// The sequence numbers of the finished webhooks that compaction was told to remove.
-    evicted: BTreeSet<u64>,
+    evicted: SortedSet<u64>,
     /// The finished webhooks whose fates had no history.
-    without_history: BTreeSet<String>,
+    without_history: SortedSet<String>,
     /// The topic and message id of each delivery key.
-    keys: BTreeMap<String, (String, String)>,
+    keys: SortedMap<String, (String, String)>,
     is_fixed_posted: bool,
     healed_ms: i64,
 }
@@ -55,7 +54,7 @@ struct Schedule {
     /// True if it was declared after its end.
     is_refused: bool,
     /// The due time and the time of acceptance of each instant that has occurred.
-    occurred: BTreeMap<i64, (i64, i64)>,
+    occurred: SortedMap<i64, (i64, i64)>,
 }
 
 impl Customer {
@@ -129,7 +128,7 @@ impl Customer {
                 self.webhooks.entry(call.id.clone()).or_insert_with(new);
             }
             Request::SetSchedule(call) => {
-                let (every_ms, options, occurred) = (call.every_ms as i64, call.options, BTreeMap::new());
+                let (every_ms, options, occurred) = (call.every_ms as i64, call.options, SortedMap::new());
                 let new = Schedule { every_ms, options, first_ms: None, is_refused: false, occurred };
                 self.schedules.entry((call.topic.clone(), call.name.clone())).or_insert(new);
             }

@@ -1,8 +1,7 @@
 //! Checks deliveries against the settlements of their consumers, in any topic.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_broker::api::{Claimed, Delivered, Membership, Refused, Request, Response, Settle};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Disposition, Settled};
 use chronon_core::types::Op;
 
@@ -13,11 +12,11 @@ use crate::time::WorldTime;
 #[derive(Clone, Default)]
 pub(super) struct Deliveries {
     /// The event of each delivery.
-    labels: BTreeMap<Slot, String>,
+    labels: SortedMap<Slot, String>,
     /// The attempt and grant of each confirmed acknowledgement.
-    acknowledged: BTreeMap<Slot, (u32, Op)>,
+    acknowledged: SortedMap<Slot, (u32, Op)>,
     /// The deliveries that a consumer has asked to dead-letter.
-    terminated: BTreeSet<Slot>,
+    terminated: SortedSet<Slot>,
 }
 
 /// A partition, a consumer group and a position in the ready sequence.

@@ -1,8 +1,7 @@
 //! The steps of each event from its publish to its acknowledgements, for the HTML report.
 
-use std::collections::BTreeMap;
-
 use chronon_broker::io::PostOutcome;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{GroupId, Op};
 
 use crate::time::WorldTime;
@@ -11,7 +10,7 @@ use crate::time::WorldTime;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journeys {
     pub all: Vec<Journey>,
-    indexes: BTreeMap<String, usize>,
+    indexes: SortedMap<String, usize>,
 }
 
 /// The steps of one event, as its users saw them.

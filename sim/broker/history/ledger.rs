@@ -1,10 +1,10 @@
 //! A model of the auditor's topic. The auditor makes one call at a time, and gives the topic up after a
 //! call with an unknown outcome, so every reply must equal the model's.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use chronon_broker::api::{Backfill, Claimed, Item, Receipt, Refused, Request, Response, StoredEvent};
+use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::events::{Disposition, Due, EventStatus, NewEvent, Published, Rule, Settled};
 
 use super::super::names::{HOUR_MS, NEVER_MS};
@@ -21,16 +21,16 @@ pub(crate) struct Ledger {
 #[derive(Clone, Default)]
 struct Topic {
     /// The status of each event in the audited consumer group, by id.
-    statuses: BTreeMap<String, EventStatus>,
+    statuses: SortedMap<String, EventStatus>,
     /// The reason for each event's last failure.
-    reasons: BTreeMap<String, String>,
+    reasons: SortedMap<String, String>,
     /// The event at each partition and position.
-    slots: BTreeMap<(i32, u64), String>,
+    slots: SortedMap<(i32, u64), String>,
     /// The ids on the earlier pages of the current listing.
     listed: Vec<String>,
     is_idle_group_deleted: bool,
     schedules: Vec<(String, Rule)>,
-    backfilled_hours: BTreeSet<i64>,
+    backfilled_hours: SortedSet<i64>,
 }
 
 impl Ledger {
@@ -243,7 +243,7 @@ impl Topic {
         self.listed.extend(rows.into_iter().map(|row| call.id(&row.event)));
         if next.is_empty() {
             let mut listed = std::mem::take(&mut self.listed);
-            listed.sort();
+            listed.order();
             call.expect(&format!("the {status:?} events"), self.ids(status), listed);
         }
     }

@@ -1,8 +1,7 @@
 //! The end of each group's log. Its timestamp is the cluster's time, which `TimeBounded` checks.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::CONTINUITY_SCHEMA;
 use chronon_core::kernel::Schema;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op};
@@ -13,11 +12,11 @@ use crate::time::MILLISECOND;
 /// The last committed op of each of the brokers' groups, and its time in milliseconds.
 #[derive(Clone)]
 pub(super) struct LogTimes {
-    ends: BTreeMap<GroupId, (Op, i64)>,
+    ends: SortedMap<GroupId, (Op, i64)>,
     /// The groups of events that have not activated schema 2.
-    inactive: BTreeSet<GroupId>,
+    inactive: SortedSet<GroupId>,
     /// The groups that have activated schema 3.
-    continuous: BTreeSet<GroupId>,
+    continuous: SortedSet<GroupId>,
 }
 
 impl LogTimes {
@@ -25,7 +24,7 @@ impl LogTimes {
         Self {
             ends: groups.iter().map(|group| (*group, (Op::GENESIS, 0))).collect(),
             inactive: groups.iter().copied().filter(|group| *group != catalog).collect(),
-            continuous: BTreeSet::new(),
+            continuous: SortedSet::new(),
         }
     }
 
@@ -61,7 +60,7 @@ impl LogTimes {
         self.ends.values().map(|(_, ms)| *ms).max().unwrap_or_default()
     }
 
-    pub(super) fn ops(&self) -> BTreeMap<GroupId, Op> {
+    pub(super) fn ops(&self) -> SortedMap<GroupId, Op> {
         self.ends.iter().map(|(group, (op, _))| (*group, *op)).collect()
     }
 

@@ -1,9 +1,8 @@
 //! Follows each event of [`ORDERS`] through its publishes, edits, deliveries and reported fates.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_broker::api::{CallId, Delivered, Fate, Receipt, Refused, Request, Response};
 use chronon_broker::io::Post;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Due, EventName, EventStatus, NewEvent, Published, Refusal};
 use chronon_core::types::GroupId;
 
@@ -22,11 +21,11 @@ pub(super) struct Orders {
     groups: Vec<(&'static str, &'static str)>,
     /// The events by label. That is the message id, followed by `+` for a replacement, or by `'` for a
     /// second event of the id, which is never due.
-    sent: BTreeMap<String, Sent>,
+    sent: SortedMap<String, Sent>,
     /// The partition of each routing key.
-    partitions: BTreeMap<String, i32>,
+    partitions: SortedMap<String, i32>,
     /// The event of each idempotency key.
-    labels_by_key: BTreeMap<String, String>,
+    labels_by_key: SortedMap<String, String>,
     last_call: CallId,
 }
 
@@ -45,11 +44,11 @@ struct Sent {
     /// The pause of the topic during which it was first published, if any.
     pause: Option<u64>,
     /// Its partition and offset, by topic.
-    places: BTreeMap<String, (i32, u64)>,
+    places: SortedMap<String, (i32, u64)>,
     /// The last call before it first arrived anywhere.
     arrived_after: Option<CallId>,
     /// The topics and consumer groups that have read it.
-    readers: BTreeSet<(String, String)>,
+    readers: SortedSet<(String, String)>,
     key: Option<String>,
 }
 
@@ -74,9 +73,9 @@ impl Orders {
         let groups = names::served_groups(setup).filter(|(topic, _)| *topic != TICKS);
         Self {
             groups: groups.chain(setup.webhook.then_some((ORDERS, HOOK_GROUP))).collect(),
-            sent: BTreeMap::new(),
-            partitions: BTreeMap::new(),
-            labels_by_key: BTreeMap::new(),
+            sent: SortedMap::new(),
+            partitions: SortedMap::new(),
+            labels_by_key: SortedMap::new(),
             last_call: CallId(0),
         }
     }
@@ -427,9 +426,9 @@ impl Sent {
             is_cancel_asked: false,
             is_replaced: false,
             pause,
-            places: BTreeMap::new(),
+            places: SortedMap::new(),
             arrived_after: None,
-            readers: BTreeSet::new(),
+            readers: SortedSet::new(),
             key: None,
         }
     }
@@ -463,7 +462,7 @@ impl Sent {
 }
 
 fn check_batch_order(receipts: &[Result<Receipt, String>], findings: &mut Findings) {
-    let mut last = BTreeMap::new();
+    let mut last = SortedMap::new();
     for Receipt { partition_id, published, .. } in receipts.iter().flatten() {
         if let Published::Accepted { offset, .. } = published
             && let Some(before) = last.insert(partition_id, offset)

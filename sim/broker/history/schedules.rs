@@ -1,9 +1,9 @@
 //! Checks the occurrences of recurring schedules against an independent evaluation of their rules.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use chronon_broker::api::{Backfill, Delivered, PauseSchedule, Refused, Request, Response};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::GroupId;
 
 use super::super::names;
@@ -13,7 +13,7 @@ use crate::config::{BrokerSetup, Cron};
 
 #[derive(Clone)]
 pub(super) struct Schedules {
-    by_name: BTreeMap<String, Schedule>,
+    by_name: SortedMap<String, Schedule>,
     /// The wall time at which the fault phase ended, in milliseconds.
     healed_ms: Option<i64>,
 }
@@ -32,7 +32,7 @@ struct Schedule {
     /// The group of its partition, once a delivery has shown it.
     group: Option<GroupId>,
     /// The partition and offset of each instant that has occurred.
-    occurred: BTreeMap<i64, (i32, u64)>,
+    occurred: SortedMap<i64, (i32, u64)>,
 }
 
 impl Schedules {
@@ -44,7 +44,7 @@ impl Schedules {
             is_pause_in_doubt: false,
             backfilled: None,
             group: None,
-            occurred: BTreeMap::new(),
+            occurred: SortedMap::new(),
         };
         let all = setup.schedules.iter().enumerate().map(|(index, cron)| (names::schedule(index), of(cron)));
         Self { by_name: all.collect(), healed_ms: None }

@@ -1,8 +1,7 @@
 //! Checks that partitions keep their groups, and that each split takes effect once and is finished.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_broker::api::{Partition, Refused, Request, Response, TopicState};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::types::GroupId;
 
 use super::super::names::VAULT;
@@ -11,13 +10,13 @@ use super::findings::Findings;
 #[derive(Clone, Default)]
 pub(crate) struct Splits {
     /// The group of each partition that a user has seen.
-    groups: BTreeMap<i32, GroupId>,
-    topics: BTreeMap<String, Growth>,
+    groups: SortedMap<i32, GroupId>,
+    topics: SortedMap<String, Growth>,
     is_calling: bool,
     /// True from a call until a later description of all topics shows no pending split.
     is_unsettled: bool,
     /// The confirmed children of each topic when the open description began, unless a call overlaps it.
-    describing: Option<BTreeMap<String, usize>>,
+    describing: Option<SortedMap<String, usize>>,
 }
 
 #[derive(Clone, Default)]
@@ -25,8 +24,8 @@ struct Growth {
     /// The number of children that calls have asked for, without their repetitions.
     asked: usize,
     /// The partition count and the parents of each call that is safe to repeat.
-    repeatable: BTreeSet<(u32, Vec<i32>)>,
-    confirmed: BTreeSet<i32>,
+    repeatable: SortedSet<(u32, Vec<i32>)>,
+    confirmed: SortedSet<i32>,
 }
 
 impl Splits {
@@ -100,7 +99,7 @@ impl Splits {
         });
     }
 
-    fn check_count(&self, state: &TopicState, confirmed: &BTreeMap<String, usize>, findings: &mut Findings) {
+    fn check_count(&self, state: &TopicState, confirmed: &SortedMap<String, usize>, findings: &mut Findings) {
         let (name, children) = (&state.topic.name, state.topic.layout.splits.len());
         let (least, most) =
             (confirmed.get(name).copied().unwrap_or(0), self.topics.get(name).map_or(0, |of| of.asked));

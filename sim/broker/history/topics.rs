@@ -1,11 +1,10 @@
 //! Checks pauses, and the operator's view of topics, partitions and consumer groups.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_broker::api::{
     PauseGroup, PauseTopic, Refused, Request, Response, TopicState, WEBHOOK_TOPIC_PREFIX, topic_of,
 };
 use chronon_broker::report::GroupSurvey;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::types::{GroupId, Op};
 
 use super::super::names::{self, HOOK_GROUP, MIRROR, ORDERS};
@@ -21,14 +20,14 @@ pub(super) struct Topics {
     /// Requests to resume [`ORDERS`] that have not succeeded. Each may still take effect.
     resumes_in_doubt: u64,
     /// The ends of the logs when a broker paused the webhook, while it is certainly paused.
-    hook_paused_at: Option<BTreeMap<GroupId, Op>>,
+    hook_paused_at: Option<SortedMap<GroupId, Op>>,
     /// True once the operator has asked to resume the webhook, which may overtake a later pause.
     is_hook_resumed: bool,
     is_healed: bool,
     /// The operator's last view of all topics after the fault phase.
     audit: Option<Vec<TopicState>>,
     /// The topics that have a partition, in the last survey of any broker.
-    surveyed: BTreeSet<String>,
+    surveyed: SortedSet<String>,
     has_survey: bool,
 }
 

@@ -3,9 +3,8 @@
 //!
 //! [`VAULT`]: super::super::names::VAULT
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_broker::api::{BackedUpEvent, BackupRecord, Item, Refused, Request, Response, StoredEvent};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Due, Expires, NewEvent};
 
 use super::super::names::NEVER_MS;
@@ -16,16 +15,16 @@ use crate::config::BrokerSetup;
 #[derive(Clone, Default)]
 pub(super) struct Vault {
     is_used: bool,
-    events: BTreeMap<String, Kept>,
+    events: SortedMap<String, Kept>,
     /// The records of the confirmed calls that configure the topic.
     settings: Vec<BackupRecord>,
     /// The events when the current read began.
-    start: BTreeMap<String, Kept>,
+    start: SortedMap<String, Kept>,
     listed: Vec<StoredEvent>,
     /// The backup that was restored.
     restored: Option<Vec<BackupRecord>>,
     /// The times of the entries that were committed during the last restore.
-    restore_times: BTreeSet<i64>,
+    restore_times: SortedSet<i64>,
     is_restoring: bool,
     is_restore_checked: bool,
     is_compacted: bool,
@@ -83,7 +82,7 @@ impl Vault {
                 self.moves_expiries = logs.are_partitions_activated();
                 self.kept(&call.event.message_id).change = Some(Change::Move(call.due));
             }
-            Request::Restore(_) => (self.is_restoring, self.restore_times) = (true, BTreeSet::new()),
+            Request::Restore(_) => (self.is_restoring, self.restore_times) = (true, SortedSet::new()),
             Request::ListScheduled(call) if !call.page.is_empty() => {}
             Request::Backup(_) | Request::Replay(_) | Request::ListScheduled(_) => {
                 (self.start, self.listed) = (self.events.clone(), Vec::new());
@@ -177,7 +176,7 @@ impl Vault {
         }
         let Some(restored) = &self.restored else { return };
         let (before, after) = (content(restored), content(records));
-        let difference = before.symmetric_difference(&after).next();
+        let difference = before.difference(&after).chain(after.difference(&before)).min();
         findings.check("RestoreEqualsBackup", difference.is_none(), || {
             format!(
                 "expected a restored topic to equal its backup, but only one has {}",
@@ -222,7 +221,7 @@ impl Vault {
         is_required: impl Fn(&Kept) -> bool,
         findings: &mut Findings,
     ) {
-        let (start, mut ids) = (&self.start, BTreeSet::new());
+        let (start, mut ids) = (&self.start, SortedSet::new());
         for (event, due_ms) in shown {
             let id = &event.name.message_id;
             let is_changed = start.get(id).is_some_and(|before| before.is_changed);
@@ -257,12 +256,12 @@ fn events_of(records: &[BackupRecord]) -> Vec<&BackedUpEvent> {
         BackupRecord::Event(of) => Some(((of.partition_id, of.offset), of)),
         _ => None,
     });
-    let last = events.collect::<BTreeMap<_, _>>().into_values();
+    let last = events.collect::<SortedMap<_, _>>().into_values();
     last.filter(|of| is_published(&of.event) && of.expires_ms.is_none_or(|ms| ms >= NEVER_MS)).collect()
 }
 
 /// Describes everything in a backup that a restore must keep.
-fn content(records: &[BackupRecord]) -> BTreeSet<String> {
+fn content(records: &[BackupRecord]) -> SortedSet<String> {
     let events = events_of(records).into_iter().map(|of| {
         let BackedUpEvent { event, due_ms, expires_ms, ttl_ms, endings, .. } = of;
         format!("{:?}", (&event.name, due_ms, expires_ms, ttl_ms, endings))

@@ -1,10 +1,9 @@
 //! The connections between users and brokers: it numbers calls, picks their nodes, and shows them to
 //! the history.
 
-use std::collections::BTreeMap;
-
 use chronon_broker::api::{CallId, Credential, Item, Request};
 use chronon_broker::io::Input;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::super::history::History;
 use super::super::names;
@@ -52,7 +51,7 @@ pub(super) struct OpenCall {
 /// All open calls.
 #[derive(Clone, Default)]
 pub(super) struct Calls {
-    pub open: BTreeMap<CallId, OpenCall>,
+    pub open: SortedMap<CallId, OpenCall>,
     /// The inputs for the brokers, each with the index of its machine.
     pub outbox: Vec<(usize, Input)>,
     /// The machines whose nodes are outside the cluster.

@@ -7,6 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use chronon_core::collections::sorted::Order as _;
+
 use super::record::{DEPTH_MAX, EVENT_BYTES_MAX, Flaw, Member, NOT_AN_INTEGER, Record, Sink, excerpt};
 use crate::checker::value::Value;
 
@@ -168,7 +170,7 @@ impl<'a> Parser<'a> {
         self.offset += 1;
         if self.rest().starts_with('{') {
             let mut items = self.items(depth)?;
-            items.sort();
+            items.order();
             return Ok(Value::List(items));
         }
         if self.rest().starts_with('"') {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chronon_core::collections::sorted::Order as _;
+
 use super::record::{EVENTS_MAX, Flaw, Locator, Member, Record, excerpt};
 use crate::checker::history::{Event, EventKind, ReadError, Spot};
 use crate::checker::value::Value;
@@ -120,7 +122,7 @@ impl<'a> Events<'a> {
         let mut spot = Spot { line, f: first, value: first };
         let offset = |name| record.members.get(name).map(|member| member.offset);
         let mut members = [(offset("f"), &mut spot.f), (offset("value"), &mut spot.value)];
-        members.sort_by_key(|(offset, _)| *offset);
+        members.order_by_key(|(offset, _)| *offset);
         for (offset, column) in members {
             let found = offset.map(|offset| self.locator.locate(offset));
             *column = found.filter(|(other, _)| *other == line).map_or(first, |(_, column)| column);

@@ -18,7 +18,7 @@
 //! Unanswered dequeues take the values that no other dequeue took, oldest first, since an older
 //! value must leave no later.
 
-use std::collections::{BTreeMap, BTreeSet};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use super::operations::QueueOp;
 use crate::checker::model::{Quick, Timed};
@@ -81,7 +81,7 @@ struct Passages {
 
 impl Passages {
     fn read(operations: &[Timed<QueueOp>]) -> Self {
-        let mut by_value: BTreeMap<u32, (Vec<Effect>, Vec<Effect>)> = BTreeMap::new();
+        let mut by_value: SortedMap<u32, (Vec<Effect>, Vec<Effect>)> = SortedMap::new();
         let (mut empties, mut takers) = (Vec::new(), Vec::new());
         for (index, timed) in operations.iter().enumerate() {
             let effect = Effect { index, begin: timed.invoked, end: timed.returned.unwrap_or(u64::MAX) };
@@ -171,12 +171,12 @@ impl Passages {
 
     /// Extends a conflict with the unanswered dequeues that could resolve it.
     fn with_takers(&self, passages: &[Passage], few: Vec<usize>) -> Vec<usize> {
-        let takers: BTreeSet<usize> = self.takers.iter().map(|taker| taker.index).collect();
+        let takers: SortedSet<usize> = self.takers.iter().map(|taker| taker.index).collect();
         let taken = |passage: &&Passage| passage.leave.is_some_and(|leave| takers.contains(&leave.index));
         // A value with a known dequeue cannot have been taken by an unanswered one.
         let may_be_taken =
             |passage: &&Passage| taken(passage) || (passage.leave.is_none() && !takers.is_empty());
-        let open: BTreeSet<usize> =
+        let open: SortedSet<usize> =
             passages.iter().filter(may_be_taken).map(|passage| passage.enter.index).collect();
         if few.iter().all(|index| !open.contains(index)) {
             return few;

@@ -25,7 +25,7 @@
 //! looks for such an instant in the order of the blocks. If it finds none, the general search
 //! decides.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::{SortedMap};
 
 use super::operations::{Held, RegisterOp, UNSET};
 use super::register_layout::{Block, Gaps, Layout, Stop};
@@ -51,13 +51,13 @@ struct Cluster {
 
 struct Zones<'a> {
     operations: &'a [Timed<RegisterOp>],
-    clusters: BTreeMap<Held, Cluster>,
+    clusters: SortedMap<Held, Cluster>,
 }
 
 impl<'a> Zones<'a> {
     fn read(operations: &'a [Timed<RegisterOp>]) -> Result<Self, Stop> {
-        let mut zones = Self { operations, clusters: BTreeMap::new() };
-        let mut writers: BTreeMap<Held, usize> = BTreeMap::new();
+        let mut zones = Self { operations, clusters: SortedMap::new() };
+        let mut writers: SortedMap<Held, usize> = SortedMap::new();
         for (index, timed) in operations.iter().enumerate() {
             if let RegisterOp::Write(value) | RegisterOp::Swap(_, value) = timed.op
                 && (value == UNSET || writers.insert(value, index).is_some())

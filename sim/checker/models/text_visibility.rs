@@ -5,7 +5,7 @@
 //! *unobservable*. The observed strings then fix the order of appends, and all unobserved orders
 //! collapse into one. The reduction is exact: equal states give equal results for equal operations.
 
-use std::collections::{BTreeMap, BTreeSet};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use super::operations::TextOp;
 use crate::checker::display::Shown;
@@ -44,8 +44,8 @@ pub struct ObservedText<'a> {
 impl<'a> ObservedText<'a> {
     /// Builds the model for `operations`, and translates them.
     pub fn of(operations: &'a [Timed<TextOp>]) -> (Self, Vec<Timed<ObservedOp>>) {
-        let mut texts = BTreeSet::new();
-        let mut words = BTreeSet::new();
+        let mut texts = SortedSet::new();
+        let mut words = SortedSet::new();
         for timed in operations {
             match &timed.op {
                 TextOp::Get(text) => drop(texts.insert(text.as_str())),
@@ -118,9 +118,10 @@ impl<'a> ObservedText<'a> {
 
 /// Returns, for each word, the words that directly follow it in one of `texts`.
 fn followers(texts: &[&str], words: &[&str]) -> Vec<Vec<usize>> {
-    let numbers: BTreeMap<&str, usize> = words.iter().copied().zip(0..).collect();
-    let lengths: BTreeSet<usize> = words.iter().map(|word| word.len()).filter(|length| *length > 0).collect();
-    let mut followers = vec![BTreeSet::new(); words.len()];
+    let numbers: SortedMap<&str, usize> = words.iter().copied().zip(0..).collect();
+    let lengths: SortedSet<usize> =
+        words.iter().map(|word| word.len()).filter(|length| *length > 0).collect();
+    let mut followers = vec![SortedSet::new(); words.len()];
     for text in texts {
         // The words that end at each position. Positions are cleared as the scan passes them.
         let mut ends: Vec<Vec<usize>> = vec![Vec::new(); text.len() + 1];

@@ -1,7 +1,7 @@
 //! Stores the candidates of the linearizability search (its frontier): the partial linearizations,
 //! called configurations, that no other candidate makes redundant.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::bits::Bits;
 
@@ -83,7 +83,7 @@ impl Used {
 /// Configurations by state. None dominates another.
 #[derive(Clone, Debug)]
 pub struct Frontier<S> {
-    by_state: BTreeMap<S, Vec<Marks>>,
+    by_state: SortedMap<S, Vec<Marks>>,
     count: usize,
     rough: bool,
 }
@@ -92,7 +92,7 @@ impl<S: Clone + Ord> Frontier<S> {
     /// Creates an empty frontier. A rough one treats all kinds of lost operations as equal, and so
     /// retains fewer configurations.
     pub fn empty(rough: bool) -> Self {
-        Self { by_state: BTreeMap::new(), count: 0, rough }
+        Self { by_state: SortedMap::new(), count: 0, rough }
     }
 
     /// Returns the number of configurations.

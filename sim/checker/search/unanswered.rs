@@ -3,7 +3,7 @@
 //! Two equal lost operations are interchangeable once both have been invoked. The search therefore
 //! counts how many of a kind took effect, and never tracks which.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use crate::checker::model::{Model, Timed, Wants};
 
@@ -56,7 +56,7 @@ pub fn events<M: Model>(model: &M, operations: &[Timed<M::Op>], uses: &LastUses)
 /// For each effect, the last response of an operation that may depend on it.
 #[derive(Debug)]
 pub struct LastUses {
-    of_value: BTreeMap<u32, u64>,
+    of_value: SortedMap<u32, u64>,
     of_anything: u64,
     of_any_value: u64,
 }
@@ -64,7 +64,7 @@ pub struct LastUses {
 impl LastUses {
     /// Computes the table for `operations`.
     pub fn new<M: Model>(model: &M, operations: &[Timed<M::Op>]) -> Self {
-        let mut uses = Self { of_value: BTreeMap::new(), of_anything: 0, of_any_value: 0 };
+        let mut uses = Self { of_value: SortedMap::new(), of_anything: 0, of_any_value: 0 };
         for timed in operations {
             // An unanswered operation may observe the state at any later time.
             let end = timed.returned.unwrap_or(u64::MAX);
@@ -100,14 +100,14 @@ impl LastUses {
 /// The distinct unanswered operations, numbered in order of appearance.
 #[derive(Debug)]
 pub struct Kinds<'a, O> {
-    by_op: BTreeMap<&'a O, u32>,
+    by_op: SortedMap<&'a O, u32>,
     all: Vec<&'a O>,
 }
 
 impl<'a, O: Ord> Kinds<'a, O> {
     /// Collects the kinds in `operations`.
     pub fn new(operations: &'a [Timed<O>]) -> Self {
-        let mut by_op = BTreeMap::new();
+        let mut by_op = SortedMap::new();
         let mut all = Vec::new();
         for timed in operations.iter().filter(|timed| timed.returned.is_none()) {
             by_op.entry(&timed.op).or_insert_with(|| {

@@ -4,7 +4,6 @@
 //! The nodes' inputs are recorded and then replayed without the simulated world. Times are thread
 //! CPU times, so other processes do not count.
 
-use std::collections::BTreeMap;
 use std::hint::black_box;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::codec::{decode, encode};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::{Effect, Input, Node};
 use chronon_core::types::{NodeId, Now};
 
@@ -82,7 +82,7 @@ fn world(
 /// Feeds the recorded inputs to new nodes and returns the CPU time that they take.
 fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, String> {
     let randomness = Randomness::new(config.seed, 0);
-    let mut nodes: BTreeMap<NodeId, Node<Standard, MarkCounts>> = BTreeMap::new();
+    let mut nodes: SortedMap<NodeId, Node<Standard, MarkCounts>> = SortedMap::new();
     let mut effects = Vec::new();
     let began = processor_time();
     for Recorded { node, boot, step } in recorded {

@@ -5,6 +5,7 @@ mod blind;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::Protocol;
 use clap::Args;
 
@@ -90,7 +91,7 @@ pub(super) fn run(args: &MutantsArgs, json: bool) -> Result<u8, String> {
         mutants.retain(|mutant| !args.names.is_empty() || mutant.consensus.unwrap_or_default() == protocol);
         mutants.iter_mut().for_each(|mutant| mutant.consensus = Some(protocol));
     }
-    mutants.sort_by_key(|mutant| mutant.equivalent.is_some());
+    mutants.order_by_key(|mutant| mutant.equivalent.is_some());
     let tree = Tree::copy(&root, &root.join(WORK))?;
     let (mut results, known) = open(args, &tree)?;
     let stop = interrupt::flag()?;

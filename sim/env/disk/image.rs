@@ -8,11 +8,11 @@
 //! and the written blocks. Most flushes are short, so blocks are stored without their trailing
 //! zeros, and an all-zero block takes no memory.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{BLOCK_BYTES, FileId};
 
 use super::buffers::ReadBuffer;
@@ -26,7 +26,7 @@ const CHUNK_BLOCKS: usize = 64;
 /// The contents of a disk. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct DiskImage {
-    files: BTreeMap<FileId, Arc<File>>,
+    files: SortedMap<FileId, Arc<File>>,
 }
 
 #[derive(Clone, Debug)]
@@ -118,7 +118,7 @@ impl DiskImage {
 
     /// Deletes all files in the range.
     pub(super) fn remove_all(&mut self, files: RangeInclusive<FileId>) {
-        self.files.extract_if(files, |_, _| true).for_each(drop);
+        self.files.retain(|file, _| !files.contains(file));
     }
 
     /// Returns true if a write of `bytes` bytes at `offset` is block-aligned and lies within

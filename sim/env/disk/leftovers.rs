@@ -121,8 +121,8 @@ impl Leftovers {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
+    use chronon_core::collections::sorted::SortedSet;
     use chronon_core::engine::{BLOCK_BYTES, DiskOp, DiskOpId, FileId};
 
     use super::SimDisk;
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn each_block_holds_its_old_contents_or_those_of_one_write() {
         let left = disk(Randomness::new(1, 0)).leftovers();
-        let disks: BTreeSet<Vec<u8>> = (0..left.count()).map(|number| fills(&left.disk(number))).collect();
+        let disks: SortedSet<Vec<u8>> = (0..left.count()).map(|number| fills(&left.disk(number))).collect();
         let expected = [[0, 0, 0], [0, 2, 0], [0, 3, 0], [1, 0, 0], [1, 2, 0], [1, 3, 0]];
         assert_eq!(disks, expected.map(Vec::from).into());
         assert_eq!(left.count(), 6, "zeros over zeros make no difference, nor does the same block twice");
@@ -171,8 +171,8 @@ mod tests {
     #[test]
     fn every_random_crash_outcome_is_among_the_enumerated_ones() {
         let left = disk(Randomness::new(1, 0)).leftovers();
-        let disks: BTreeSet<Vec<u8>> = (0..left.count()).map(|number| fills(&left.disk(number))).collect();
-        let mut drawn = BTreeSet::new();
+        let disks: SortedSet<Vec<u8>> = (0..left.count()).map(|number| fills(&left.disk(number))).collect();
+        let mut drawn = SortedSet::new();
         for seed in 0..400 {
             let mut disk = disk(Randomness::new(seed, 0));
             disk.crash();

@@ -18,11 +18,11 @@ mod image;
 mod leftovers;
 mod limit;
 
-use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::engine::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::types::Blob;
 
@@ -98,7 +98,7 @@ pub struct SimDisk {
     /// The cache: writes that no barrier covers yet, in order of completion.
     unbarriered: Vec<Write>,
     /// Blocks that cannot be read.
-    unreadable: BTreeSet<(FileId, u64)>,
+    unreadable: SortedSet<(FileId, u64)>,
     /// The limit on the total size of all files, in bytes.
     capacity: Option<u64>,
 }
@@ -130,7 +130,7 @@ impl SimDisk {
             serial: 0,
             pending: Vec::new(),
             unbarriered: Vec::new(),
-            unreadable: BTreeSet::new(),
+            unreadable: SortedSet::new(),
             capacity: None,
         }
     }
@@ -402,7 +402,7 @@ impl SimDisk {
     /// a later barrier makes durable. Returns the contents that the next process reads.
     pub(crate) fn abandon_operations(&mut self) -> DiskImage {
         let mut writes = self.interrupt();
-        writes.sort_by_key(|write| write.serial);
+        writes.order_by_key(|write| write.serial);
         writes.retain(|write| {
             self.durable.takes(write.file, write.offset, write.data.as_slice().len())
                 && self.crash_draw(&[write.serial, ORDER]).below(8) > 0
@@ -421,7 +421,7 @@ impl SimDisk {
         let mut writes = std::mem::take(&mut self.unbarriered);
         writes.extend(self.interrupt());
         let survival = self.survival();
-        writes.sort_by_key(|write| self.crash_draw(&[write.serial, ORDER]).word());
+        writes.order_by_key(|write| self.crash_draw(&[write.serial, ORDER]).word());
         for write in &writes {
             self.leave_units(write, survival);
         }

@@ -1,6 +1,7 @@
 //! Generates the fault plan of a seed.
 
 use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
 use super::{Aim, Damage, Fault, FaultKind, Misread};
@@ -45,7 +46,7 @@ pub fn draw_plan(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     draw_laggards(randomness, shape, &mut plan);
     draw_lost_disk(randomness, shape, &mut plan);
     draw_upgrade(randomness, shape, &mut plan);
-    plan.sort_by_key(|fault| fault.at);
+    plan.order_by_key(|fault| fault.at);
     plan
 }
 
@@ -115,7 +116,7 @@ fn cut_off(node: NodeId, shape: PlanShape, for_ns: u64) -> FaultKind {
     let nodes = (1..=u64::from(shape.nodes)).map(NodeId::new).filter(|other| *other != node);
     let both = |other| [(node, other), (other, node)].map(|(a, b)| (Endpoint::Node(a), Endpoint::Node(b)));
     let mut links: Vec<_> = nodes.flat_map(both).collect();
-    links.sort_unstable();
+    links.order();
     FaultKind::Cut { links, for_ns }
 }
 
@@ -396,7 +397,7 @@ fn partition(draw: &mut Draw, shape: PlanShape) -> FaultKind {
             }
         }
     }
-    links.sort_unstable();
+    links.order();
     FaultKind::Cut { links, for_ns: draw.tailed(900 * MILLISECOND) }
 }
 
@@ -514,8 +515,8 @@ fn endpoints(shape: PlanShape) -> impl Iterator<Item = Endpoint> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
+    use chronon_core::collections::sorted::{Order as _, SortedMap};
     use chronon_core::types::NodeId;
 
     use super::{Endpoint, FaultKind, PlanShape, draw_plan, draw_rotations};
@@ -526,11 +527,11 @@ mod tests {
 
     #[test]
     fn each_kind_exists_in_about_half_of_all_seeds() {
-        let mut seeds: BTreeMap<&str, u32> = BTreeMap::new();
+        let mut seeds: SortedMap<&str, u32> = SortedMap::new();
         for seed in 0..400 {
             let mut words: Vec<_> =
                 draw_plan(&Randomness::new(seed, 0), SHAPE).iter().map(|fault| fault.what.word()).collect();
-            words.sort_unstable();
+            words.order();
             words.dedup();
             for word in words {
                 *seeds.entry(word).or_default() += 1;

@@ -4,8 +4,7 @@
 //! After a replica asks for a later view or a pre-vote, its heartbeats must not say that it
 //! leads the old one. Such heartbeats would keep the backups from changing views.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::{Effect, Message};
 use chronon_core::types::{GroupId, NodeId, View};
 
@@ -18,7 +17,7 @@ use crate::time::WorldTime;
 pub struct AbdicateQuiet {
     /// The last view that each replica claimed to lead, and true if it has since given that view
     /// up.
-    led: BTreeMap<(NodeId, GroupId), (View, bool)>,
+    led: SortedMap<(NodeId, GroupId), (View, bool)>,
     compared: u64,
 }
 

@@ -6,8 +6,7 @@
 //! The oracle records an acknowledgement when it reaches any node, and keeps each voter's highest
 //! op. It therefore counts at least as many acknowledgements as a correct primary does.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{GroupInit, NodeId};
 
 use crate::oracle::storage::shadow::Broken;
@@ -18,7 +17,7 @@ pub(in crate::oracle) struct Acks {
     nodes: Vec<NodeId>,
     voters: Vec<NodeId>,
     /// The highest op that each node acknowledged in each view, in the order of `nodes`.
-    heard: BTreeMap<u64, Vec<u64>>,
+    heard: SortedMap<u64, Vec<u64>>,
     /// The latest view whose acknowledgements were dropped.
     forgotten: Option<u64>,
     /// Number of commits checked.
@@ -30,7 +29,7 @@ impl Acks {
         Self {
             nodes: nodes.to_vec(),
             voters: init.voters.clone(),
-            heard: BTreeMap::new(),
+            heard: SortedMap::new(),
             forgotten: None,
             compared: 0,
         }

@@ -6,8 +6,9 @@
 //! majority of the group's clocks. After a clock jumps, the oracle ignores the jump until it has
 //! lasted for `Timeouts::clock_leap`.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::{AdminOp, AdminRequest, Effect, Input, Message};
 use chronon_core::types::{
     Entry, GroupId, GroupInit, Hash, Membership, MembershipChange, Nanos, NodeId, Now, Op, Protocol,
@@ -36,12 +37,12 @@ pub struct ClusterTime {
     accepted: SmallMap<NodeId, AcceptedOffset>,
     clocks: SmallMap<NodeId, Offsets>,
     /// The timestamp of each entry, by hash.
-    stamps: BTreeMap<(GroupId, Hash), u64>,
+    stamps: SortedMap<(GroupId, Hash), u64>,
     /// The timestamp of the last committed entry.
     committed: SmallMap<GroupId, u64>,
     protocols: Protocols,
     /// The last op of each replica before the current step.
-    heads: BTreeMap<(NodeId, GroupId), Op>,
+    heads: SortedMap<(NodeId, GroupId), Op>,
     monotone: u64,
     bounded: u64,
 }

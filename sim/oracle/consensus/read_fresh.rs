@@ -1,8 +1,7 @@
 //! Checks that a linearizable query reflects everything that was committed before it began
 //! (`ReadFresh`, invariant 35).
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::{Answer, Freshness};
 use chronon_core::types::{GroupId, Op};
 
@@ -16,7 +15,7 @@ pub struct ReadFresh {
     /// The highest op that was applied anywhere, or returned to a client or reader.
     told: SmallMap<GroupId, Op>,
     /// The lowest op that each pending query must reflect.
-    open: BTreeMap<u64, Op>,
+    open: SortedMap<u64, Op>,
     compared: u64,
 }
 

@@ -4,8 +4,9 @@
 //! A read without such a confirmation is stale only if another primary commits at that very time.
 //! This oracle finds the missing confirmation in every run, and needs no such coincidence.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::consensus::VsrMessage;
 use chronon_core::node::{AdminOp, AdminRequest, Effect, Freshness, Input, Message};
 use chronon_core::types::{GroupId, MembershipChange, NodeId, View};
@@ -19,7 +20,7 @@ use crate::time::WorldTime;
 pub(in crate::oracle) struct ReadConfirmed {
     groups: SmallMap<GroupId, GroupModel>,
     /// The time and the epoch at which each pending query began.
-    open: BTreeMap<u64, (u64, usize)>,
+    open: SortedMap<u64, (u64, usize)>,
     /// Number of linearizable queries so far. It serves as the clock.
     asked: u64,
     compared: u64,
@@ -32,7 +33,7 @@ struct GroupModel {
     /// The latest confirmation rounds, each with the time at which it began.
     rounds: VecDeque<((View, u64), u64)>,
     /// For each epoch and node, the start of the latest round that the node confirmed.
-    confirmed: BTreeMap<(usize, NodeId), u64>,
+    confirmed: SortedMap<(usize, NodeId), u64>,
     /// True once a forced reconfiguration was requested, after which one voter may answer alone.
     is_forced: bool,
 }

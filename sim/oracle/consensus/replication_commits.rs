@@ -6,8 +6,7 @@
 //! that this primary sent in its view. A sole voter sends nothing, so its entry is taken from its
 //! disk. A Raft leader's log is the hash chain below the entries of its term.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{Entry, EntryHeader, EntryKind, GroupInit, Hash, NodeId, Protocol, View};
 
 use super::acks::VIEWS_KEPT;
@@ -23,11 +22,11 @@ pub(in crate::oracle) struct Group {
     /// Indexed by op, starting at op 1.
     committed: Vec<Committed>,
     /// Uncommitted entries that some node has sent or written.
-    seen: BTreeMap<(u64, Hash), Seen>,
+    seen: SortedMap<(u64, Hash), Seen>,
     /// The logs that the primaries of the latest views sent, by view.
-    logs: BTreeMap<u64, BTreeMap<u64, Hash>>,
+    logs: SortedMap<u64, SortedMap<u64, Hash>>,
     /// The nodes whose DoViewChange reached the primary, by view.
-    left: BTreeMap<u64, Voters>,
+    left: SortedMap<u64, Voters>,
     /// The highest view that has started.
     started: u64,
     /// The first view of the current epoch.
@@ -35,7 +34,7 @@ pub(in crate::oracle) struct Group {
     /// The voter that continues alone after a forced reconfiguration. See [`Group::is_lone`].
     survivor: Option<NodeId>,
     /// Under Raft, the leader of each term. Under VSR the view determines it.
-    leaders: Option<BTreeMap<u64, NodeId>>,
+    leaders: Option<SortedMap<u64, NodeId>>,
     pub compared: Compared,
 }
 
@@ -119,14 +118,14 @@ impl Group {
             voters: places(nodes, &init.voters),
             genesis: init.genesis_under(protocol).hash(),
             committed: Vec::new(),
-            seen: BTreeMap::new(),
-            logs: BTreeMap::new(),
-            left: BTreeMap::new(),
+            seen: SortedMap::new(),
+            logs: SortedMap::new(),
+            left: SortedMap::new(),
             // The first view, 1 + g mod N, starts without a view change.
             started: 1 + u64::from(init.group.get()) % init.voters.len() as u64,
             entered: 0,
             survivor: None,
-            leaders: (protocol == Protocol::Raft).then(BTreeMap::new),
+            leaders: (protocol == Protocol::Raft).then(SortedMap::new),
             compared: Compared::default(),
         }
     }
@@ -279,7 +278,7 @@ impl Group {
     /// depends on a removed copy.
     pub(in crate::oracle) fn cut(&mut self, node: NodeId, above: u64) -> Result<(), Broken> {
         let Some(place) = self.place(node) else { return Ok(()) };
-        let cut = self.seen.range_mut((above.saturating_add(1), Hash::ZERO)..);
+        let cut = self.seen.iter_mut_from(&(above.saturating_add(1), Hash::ZERO));
         cut.for_each(|(_, seen)| seen.holders.remove(place));
         self.compared.no_committed_truncate += 1;
         let first = usize::try_from(above).unwrap_or(usize::MAX);

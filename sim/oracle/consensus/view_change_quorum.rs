@@ -7,8 +7,7 @@
 //! The oracle counts a StartViewChange when it is sent, so it counts at least as many as any
 //! replica has received. The replica that enters the view counts without a message.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::types::{GroupInit, NodeId, View};
 
 use crate::oracle::storage::shadow::Broken;
@@ -17,12 +16,12 @@ use crate::oracle::storage::shadow::Broken;
 #[derive(Clone, Debug)]
 pub(in crate::oracle) struct ViewChangeRequests {
     /// The highest view for which each voter has sent StartViewChange.
-    requested: BTreeMap<NodeId, u64>,
+    requested: SortedMap<NodeId, u64>,
     /// The target of the leadership transfer that an operator requested from each node.
-    asked: BTreeMap<NodeId, NodeId>,
+    asked: SortedMap<NodeId, NodeId>,
     /// The nodes that are draining.
-    leaving: BTreeSet<NodeId>,
-    handed_over: BTreeSet<u64>,
+    leaving: SortedSet<NodeId>,
+    handed_over: SortedSet<u64>,
     /// The highest view that any replica has reported.
     highest: u64,
     /// Number of view changes checked.
@@ -31,10 +30,10 @@ pub(in crate::oracle) struct ViewChangeRequests {
 
 impl ViewChangeRequests {
     pub(in crate::oracle) fn new(init: &GroupInit) -> Self {
-        let requested: BTreeMap<NodeId, u64> = init.voters.iter().map(|voter| (*voter, 0)).collect();
+        let requested: SortedMap<NodeId, u64> = init.voters.iter().map(|voter| (*voter, 0)).collect();
         // The first view, 1 + g mod N, starts without a view change.
         let highest = 1 + u64::from(init.group.get()) % requested.len() as u64;
-        let (asked, leaving, handed_over) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        let (asked, leaving, handed_over) = (SortedMap::new(), SortedSet::new(), SortedSet::new());
         Self { requested, asked, leaving, handed_over, highest, compared: 0 }
     }
 

@@ -7,8 +7,7 @@
 //! has not seen. The model therefore remembers the refusal, and reports it when the event later
 //! proves to have had no other attempt at that time.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Delivery, DeliveryState, Disposition, GrantId, GroupOptions, MemberId, Settlement,
 };
@@ -21,7 +20,7 @@ use super::times::Times;
 /// The last attempts of each event in one consumer group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Attempts {
-    events: BTreeMap<u64, Recent>,
+    events: SortedMap<u64, Recent>,
     limits: Option<Limits>,
 }
 

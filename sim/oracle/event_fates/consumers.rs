@@ -1,7 +1,6 @@
 //! A reference model of one consumer group: its members, their deliveries and their settlements.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
     Deliveries, Delivery, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode,
     Settled, Settlement,
@@ -21,27 +20,27 @@ use super::times::Times;
 pub(super) struct Consumers {
     pub is_ordered: bool,
     attempts_max: Option<u32>,
-    members: BTreeMap<MemberId, Member>,
+    members: SortedMap<MemberId, Member>,
     /// The latest grant of each event that a member received, with the member and the attempt
     /// number.
-    granted: BTreeMap<u64, (GrantId, MemberId, u32)>,
+    granted: SortedMap<u64, (GrantId, MemberId, u32)>,
     /// Attempts that a member has settled.
-    ended: BTreeSet<(u64, u32)>,
+    ended: SortedSet<(u64, u32)>,
     /// Attempts that were released before they began. The next delivery reuses the attempt number.
-    unbegun: BTreeSet<(u64, u32)>,
+    unbegun: SortedSet<(u64, u32)>,
     /// The latest attempt of each event that a member released explicitly, with the op of the
     /// release.
-    released: BTreeMap<u64, (Op, u32)>,
+    released: SortedMap<u64, (Op, u32)>,
     /// The same for attempts that a detach released.
-    left: BTreeMap<u64, (Op, u32)>,
-    acked: BTreeSet<u64>,
+    left: SortedMap<u64, (Op, u32)>,
+    acked: SortedSet<u64>,
     /// Events that the group had finished before they were backed up.
-    had: BTreeSet<u64>,
+    had: SortedSet<u64>,
     /// Dead letters that an operator redrove or discarded. The model does not follow them further.
-    revived: BTreeSet<u64>,
+    revived: SortedSet<u64>,
     /// Events that are finished without an acknowledgement: dead letters dropped because there were
     /// too many.
-    dropped: BTreeSet<u64>,
+    dropped: SortedSet<u64>,
     /// Number of such events from before the last seek.
     dropped_before: u64,
     pauses: Pauses,
@@ -570,10 +569,10 @@ impl Consumers {
 /// waiting. `keys` is sorted by key, then by ready sequence.
 pub(super) fn check_keys(
     group: &str,
-    keys: &BTreeMap<(&str, u64), &DeliveryState>,
+    keys: &SortedMap<(&str, u64), &DeliveryState>,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
-    let mut waiting: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut waiting: SortedMap<&str, u64> = SortedMap::new();
     for ((key, seq), state) in keys {
         compared.key_order += 1;
         if is_in_progress(state)

@@ -1,7 +1,6 @@
 //! Checks that the parent of a split passes on exactly the events whose keys it has given away.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsAnswer, EventsCommand, ExtendedCommand, KeyHalf, NewEvent, Published};
 use chronon_core::types::Hash;
 
@@ -11,7 +10,7 @@ use super::topic::{Topic, ordering_key};
 
 /// Checks the results of a command against its topic's fences, before the model records them.
 pub(super) fn check(
-    topics: &BTreeMap<String, Topic>,
+    topics: &SortedMap<String, Topic>,
     (command, answer): (&EventsCommand, &EventsAnswer),
     extended: Option<&ExtendedCommand>,
     now: u64,

@@ -27,10 +27,11 @@ mod tests;
 mod times;
 mod topic;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::events::{ALARMS_MAX, Events, EventsQuery, EventsState, EventsView, KeptFrom};
 use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
@@ -53,9 +54,9 @@ use steps::{Step, Steps};
 /// Oracle that checks the life cycle of events against a reference model.
 #[derive(Clone, Default)]
 pub struct EventFates {
-    groups: BTreeMap<GroupId, Ledger>,
+    groups: SortedMap<GroupId, Ledger>,
     /// Pending queries.
-    asked: BTreeMap<u64, BuiltinQuery>,
+    asked: SortedMap<u64, BuiltinQuery>,
     compared: Compared,
 }
 
@@ -92,7 +93,7 @@ pub(crate) struct Compared {
     pub retention: u64,
     pub credits_used: u64,
     pub polls: u64,
-    fates: BTreeMap<EventFate, u64>,
+    fates: SortedMap<EventFate, u64>,
 }
 
 impl Compared {
@@ -112,9 +113,9 @@ struct Ledger {
     /// The outcomes of each request, with their ops. A request can have several: a retry after its
     /// session was evicted is rejected or registers the client again, and the client may still
     /// receive the first reply later.
-    outcomes: BTreeMap<(ClientId, RequestNumber), Vec<(Op, Outcome)>>,
+    outcomes: SortedMap<(ClientId, RequestNumber), Vec<(Op, Outcome)>>,
     /// The last op of each archive chunk.
-    chunks: BTreeMap<u64, u64>,
+    chunks: SortedMap<u64, u64>,
     rests: u32,
 }
 

@@ -3,10 +3,9 @@
 //!
 //! Periodic audits compare the model with the states that the application reports.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::Declaration;
 use chronon_core::events::{
     Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
@@ -31,17 +30,17 @@ use crate::workload::variant_name;
 /// The model of all topics in one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
-    topics: BTreeMap<String, Topic>,
+    topics: SortedMap<String, Topic>,
     /// The topics of the Kafka users. The model does not know `LogCommand`, so it has only their names.
-    pub logs: BTreeSet<String>,
+    pub logs: SortedSet<String>,
     plans: Plans,
-    histories: BTreeMap<String, History>,
+    histories: SortedMap<String, History>,
     /// True once the log has activated schema 2.
     tracks_fates: bool,
     /// The id of the last deleted topic of each name, and true if the name is in use again.
-    closed: BTreeMap<String, (u32, bool)>,
+    closed: SortedMap<String, (u32, bool)>,
     /// Consensus time, by op.
-    times: BTreeMap<Op, u64>,
+    times: SortedMap<Op, u64>,
     now: u64,
     op: Op,
     /// Time up to which all timers have fired.

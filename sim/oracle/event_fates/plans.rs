@@ -4,8 +4,7 @@
 //! Occurrences are published ahead of time in batches, called plans. This reference model tracks
 //! the time up to which each schedule has occurrences, and when it must request the next batch.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::internal::Declaration;
 use chronon_core::events::{EventsAnswer, EventsCommand, ExtendedAnswer, NewEvent, Published, RecurringView};
 use chronon_core::types::Op;
@@ -16,7 +15,7 @@ use super::fate::EventFate;
 
 /// All schedules, by topic and name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Plans(BTreeMap<(String, String), Schedule>);
+pub(super) struct Plans(SortedMap<(String, String), Schedule>);
 
 #[derive(Clone, Debug)]
 struct Schedule {
@@ -26,7 +25,7 @@ struct Schedule {
     /// Time from which the schedule needs a new plan, in nanoseconds.
     wants_from: u64,
     /// The due time of each occurrence in nanoseconds, by offset.
-    planned: BTreeMap<u64, u64>,
+    planned: SortedMap<u64, u64>,
 }
 
 impl Plans {
@@ -50,7 +49,7 @@ impl Plans {
                     until_ms: 0,
                     is_paused: false,
                     wants_from: 0,
-                    planned: BTreeMap::new(),
+                    planned: SortedMap::new(),
                 });
                 // A redundant pause or resume changes nothing. The revision alone does not show
                 // this, because one entry may change a schedule twice.
@@ -64,7 +63,7 @@ impl Plans {
                     until_ms: *until_ms,
                     is_paused,
                     wants_from: now,
-                    planned: BTreeMap::new(),
+                    planned: SortedMap::new(),
                 };
                 Ok(())
             }
@@ -209,7 +208,7 @@ fn half_of(events: &[NewEvent], published: &[Published], until_ms: i64) -> u64 {
             Published::Duplicate { .. } | Published::Refused(_) => None,
         })
         .collect();
-    dues.sort_unstable();
+    dues.order();
     let half = dues.get(dues.len() / 2).copied().unwrap_or(until_ms);
     nanos(half)
 }

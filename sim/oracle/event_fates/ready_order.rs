@@ -1,15 +1,15 @@
 //! Computes the position at which each event becomes ready, from the commands and wake-ups in the
 //! log alone (`FireOnce`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 /// The expected ready sequence of one topic.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadyOrder {
     /// The due times and offsets of the scheduled events.
-    scheduled: BTreeSet<(u64, u64)>,
+    scheduled: SortedSet<(u64, u64)>,
     /// The due time of each scheduled event, by offset.
-    due: BTreeMap<u64, u64>,
+    due: SortedMap<u64, u64>,
     next_seq: u64,
     /// The positions and offsets that `take_new` has not returned yet.
     new: Vec<(u64, u64)>,

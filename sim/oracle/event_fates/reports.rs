@@ -5,8 +5,7 @@
 //! It reads from the state under test only an event's position in the ready sequence, which
 //! `FireOnce` checks.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
     ATTEMPTS_KEPT, AttemptOutcome, Disposition, EventName, EventState, EventStatus, EventsAnswer,
     EventsCommand, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published,
@@ -20,10 +19,10 @@ use super::topic::{Topic, nanos};
 /// The history of one topic.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
-    events: BTreeMap<u64, Event>,
-    offsets: BTreeMap<EventName, BTreeSet<u64>>,
+    events: SortedMap<u64, Event>,
+    offsets: SortedMap<EventName, SortedSet<u64>>,
     /// By ready sequence, then by consumer group.
-    deliveries: BTreeMap<u64, BTreeMap<String, Delivery>>,
+    deliveries: SortedMap<u64, SortedMap<String, Delivery>>,
 }
 
 #[derive(Clone, Debug)]
@@ -34,7 +33,7 @@ struct Event {
     /// False for an event of schema 1, which recorded too little to be checked.
     is_tracked: bool,
     /// The statuses that a backup gave it, by consumer group. `None` is a dead letter.
-    restored: BTreeMap<String, Option<EventStatus>>,
+    restored: SortedMap<String, Option<EventStatus>>,
 }
 
 /// The actions of consumers and operators on one event in one consumer group, across seeks and
@@ -60,7 +59,7 @@ impl History {
             if let Published::Accepted { offset, due_ms } = result {
                 let due = nanos(*due_ms);
                 // Endings apply only to an event that is ready at once.
-                let restored = if due <= now { restored } else { BTreeMap::new() };
+                let restored = if due <= now { restored } else { SortedMap::new() };
                 self.events.insert(
                     *offset,
                     Event { accepted_at: now, due, is_cancelled: false, is_tracked, restored },
@@ -71,12 +70,15 @@ impl History {
         match (command, answer) {
             (EventsCommand::Publish { events, .. }, EventsAnswer::Published(results))
             | (EventsCommand::Occur { events, .. }, EventsAnswer::Occurred { published: results, .. }) => {
-                events.iter().zip(results).for_each(|(event, result)| accept(event, result, BTreeMap::new()));
+                events
+                    .iter()
+                    .zip(results)
+                    .for_each(|(event, result)| accept(event, result, SortedMap::new()));
             }
             (EventsCommand::Forward { events, .. }, EventsAnswer::Forwarded(results)) => {
                 let results =
                     events.iter().zip(results).filter_map(|(sent, result)| Some((sent, result.as_ref()?)));
-                results.for_each(|(sent, result)| accept(&sent.event, result, BTreeMap::new()));
+                results.for_each(|(sent, result)| accept(&sent.event, result, SortedMap::new()));
             }
             (EventsCommand::Restore { events, .. }, EventsAnswer::Published(results)) => {
                 for (item, (restored, result)) in events.iter().zip(results).enumerate() {

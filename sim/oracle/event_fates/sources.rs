@@ -1,7 +1,6 @@
 //! Checks that each event is forwarded from one topic to another exactly once (`ForwardedOnce`).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{GrantId, Published, Source};
 use chronon_core::types::Op;
 
@@ -12,15 +11,15 @@ use super::fate::EventFate;
 
 /// The forwarded events that have arrived, by source partition and consumer group.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sources(BTreeMap<(u32, String), Arrived>);
+pub(super) struct Sources(SortedMap<(u32, String), Arrived>);
 
 #[derive(Clone, Debug, Default)]
 struct Arrived {
     /// Positions in the source's ready sequence.
-    seqs: BTreeSet<u64>,
+    seqs: SortedSet<u64>,
     /// The grant op of each event's last rejected delivery. Earlier deliveries of that event are
     /// finished.
-    refused: BTreeMap<u64, Op>,
+    refused: SortedMap<u64, Op>,
     /// The progress that the source has reported.
     said: Claims,
 }

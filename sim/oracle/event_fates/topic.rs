@@ -1,7 +1,6 @@
 //! A reference model of one topic: its events, their last observed states, and its consumer groups.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
     Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, Expires, KeyHalf, MemberId,
     NameHash, NewEvent, PartitionView, PastName, Published, Stored, TopicConfig,
@@ -22,35 +21,35 @@ use super::times::Times;
 pub(super) struct Topic {
     pub(super) config: TopicConfig,
     pub(super) accepted: u64,
-    pub(super) names: BTreeMap<EventName, Known>,
+    pub(super) names: SortedMap<EventName, Known>,
     /// Message ids restored from a backup without their events, each with its offset and acceptance
     /// time.
-    past: BTreeMap<NameHash, (u64, u64)>,
+    past: SortedMap<NameHash, (u64, u64)>,
     /// Number of offsets assigned to those ids.
     remembered: u64,
     /// Message ids published with `allow_duplicate`. The model does not track which event owns such
     /// an id.
-    pub(super) unsure: BTreeSet<EventName>,
+    pub(super) unsure: SortedSet<EventName>,
     /// Offsets by ready sequence position. `seqs` is the inverse.
-    pub(super) ready: BTreeMap<u64, u64>,
-    pub(super) seqs: BTreeMap<u64, u64>,
+    pub(super) ready: SortedMap<u64, u64>,
+    pub(super) seqs: SortedMap<u64, u64>,
     pub(super) order: ReadyOrder,
-    pub(super) due: BTreeMap<u64, u64>,
+    pub(super) due: SortedMap<u64, u64>,
     /// Events that were not yet due when they were accepted or last rescheduled.
-    pub(super) waited: BTreeSet<u64>,
-    pub(super) cancelled: BTreeSet<u64>,
+    pub(super) waited: SortedSet<u64>,
+    pub(super) cancelled: SortedSet<u64>,
     /// The expiry time of each event that has one.
-    pub(super) expires: BTreeMap<u64, u64>,
+    pub(super) expires: SortedMap<u64, u64>,
     /// The log position of each published event.
-    pub(super) stored: BTreeMap<u64, Stored>,
+    pub(super) stored: SortedMap<u64, Stored>,
     /// The new log position of each ready event that compaction relocated, by ready sequence
     /// position.
-    pub(super) carried: BTreeMap<u64, Stored>,
+    pub(super) carried: SortedMap<u64, Stored>,
     /// The consumer groups that had finished each restored event, until the event is seen ready.
-    pub(super) endings: BTreeMap<u64, Vec<Ending>>,
+    pub(super) endings: SortedMap<u64, Vec<Ending>>,
     /// The ready sequence position below which an operator has deleted events.
     pub(super) deleted_below: u64,
-    pub(super) groups: BTreeMap<String, Consumers>,
+    pub(super) groups: SortedMap<String, Consumers>,
     pub(super) pauses: Pauses,
     pub(super) sources: Sources,
     pub(super) crowding: Crowding,
@@ -65,7 +64,7 @@ pub(super) struct Known {
     pub(super) accepted_at: u64,
     pub(super) key: String,
     pub(super) state: Option<EventState>,
-    pub(super) seen: BTreeMap<String, DeliveryState>,
+    pub(super) seen: SortedMap<String, DeliveryState>,
 }
 
 impl Topic {
@@ -135,7 +134,7 @@ impl Topic {
                     accepted_at: now,
                     key: ordering_key(event).to_owned(),
                     state: None,
-                    seen: BTreeMap::new(),
+                    seen: SortedMap::new(),
                 };
                 self.names.insert(event.name.clone(), known);
                 Ok(())
@@ -219,7 +218,7 @@ impl Topic {
         &mut self,
         (group, member): (&str, MemberId),
         open: &Deliveries,
-        (times, at): (&BTreeMap<Op, u64>, Times),
+        (times, at): (&SortedMap<Op, u64>, Times),
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         for delivery in &open.deliveries {
@@ -535,7 +534,7 @@ impl Topic {
     /// Checks each consumer group's open deliveries against its floor, credits and key order.
     pub(super) fn check_groups(
         &self,
-        names: &BTreeMap<EventName, Known>,
+        names: &SortedMap<EventName, Known>,
         partition: &PartitionView,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
@@ -543,9 +542,9 @@ impl Topic {
             let Some(group) = self.groups.get(&view.name) else { continue };
             group.check_view(view, compared)?;
             group.check_counts(view, compared)?;
-            let mut open: BTreeMap<MemberId, u32> = BTreeMap::new();
+            let mut open: SortedMap<MemberId, u32> = SortedMap::new();
             // Sorted by key, then by ready sequence.
-            let mut keys: BTreeMap<(&str, u64), &DeliveryState> = BTreeMap::new();
+            let mut keys: SortedMap<(&str, u64), &DeliveryState> = SortedMap::new();
             for known in names.values() {
                 let Some(EventState::Ready { seq }) = known.state else { continue };
                 let Some(state) = known.seen.get(&view.name) else { continue };

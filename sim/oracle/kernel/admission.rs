@@ -2,9 +2,8 @@
 //! prepares those that it admits (`QueueMoves`), and answers waiting queries neither early nor late
 //! (`QueryTimely`).
 
-use std::collections::BTreeMap;
-
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::consensus::VsrMessage;
 use chronon_core::kernel::{Attempt, Place, Report};
 use chronon_core::node::{
@@ -50,7 +49,7 @@ struct Pending {
 #[derive(Clone, Debug, Default)]
 struct Admitted {
     /// The last unanswered request of each client, with the head of the log at its admission.
-    last: BTreeMap<ClientId, (RequestNumber, Op)>,
+    last: SortedMap<ClientId, (RequestNumber, Op)>,
     /// An upper bound on the length of the queue: admissions minus replies.
     unanswered: u64,
     /// The head of the log at the last admission. The queue is not empty while that is the head.
@@ -58,7 +57,7 @@ struct Admitted {
     /// The first timeout at which the primary could have prepared an entry after that head.
     idle_since: Option<u64>,
     /// The size of each side effect that the primary has started, until the log has a result for it.
-    started: BTreeMap<Place, u64>,
+    started: SortedMap<Place, u64>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -8,9 +8,8 @@
 //! The oracle computes every deadline from the inputs of the primary and its monotonic clock. A
 //! deadline takes effect no earlier than it is due, and no later than the next timeout after that.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::{Attempt, AttemptDone, AttemptResult, Held, Place, Report, Retry};
 use chronon_core::node::{Effect, GroupStatus, Input, Limits, Phase, Role, Work, WorkAnswer, WorkerRequest};
 use chronon_core::types::{Blob, Entry, EntryKind, GroupId, Nanos, NodeId, Op};
@@ -46,14 +45,14 @@ struct GroupModel {
     /// The last op of the log that has been processed.
     known: Op,
     /// The attempts that have no report in the log yet, by fencing token.
-    running: BTreeMap<(u64, Place), Running>,
-    policies: BTreeMap<Place, Policy>,
+    running: SortedMap<(u64, Place), Running>,
+    policies: SortedMap<Place, Policy>,
     /// The primary whose reports the log holds last, and its token.
     reporter: Option<(NodeId, u64)>,
     /// Its failed attempts that it has not applied yet, each with its op and its backoff.
     unapplied: Vec<(Place, Op, u64)>,
     /// The times on its clock by which it must retry.
-    retries: BTreeSet<(u64, Place)>,
+    retries: SortedSet<(u64, Place)>,
 }
 
 #[derive(Clone, Debug)]

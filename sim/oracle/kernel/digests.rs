@@ -1,8 +1,7 @@
 //! Records the state digests that a group's replicas report, so that they can be compared at each
 //! applied op.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::Hash;
 
 /// The first digest reported for each op.
@@ -12,7 +11,7 @@ pub(in crate::oracle) struct Digests {
     dense: Vec<Option<Hash>>,
     /// Digests of ops that were not known to be committed. These op numbers can be arbitrarily
     /// large.
-    ahead: BTreeMap<u64, Hash>,
+    ahead: SortedMap<u64, Hash>,
 }
 
 impl Digests {

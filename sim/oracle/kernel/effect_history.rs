@@ -6,9 +6,8 @@
 //!                        |--------> discarded or dropped: final
 //! ```
 
-use std::collections::BTreeMap;
-
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::{
     AttemptResult, DEAD_BYTES_MAX, DEAD_MAX, Place, Report, SideEffect, SideEffectId,
 };
@@ -19,9 +18,9 @@ use chronon_core::types::{Entry, EntryKind, Op};
 pub(in crate::oracle) struct EffectHistories {
     /// The last op of the log that has been processed.
     known: Op,
-    histories: BTreeMap<SideEffectId, EffectHistory>,
+    histories: SortedMap<SideEffectId, EffectHistory>,
     /// The dead letters and their sizes in bytes, by the op at which they were dead-lettered.
-    dead: BTreeMap<(Op, Place), (SideEffectId, u64)>,
+    dead: SortedMap<(Op, Place), (SideEffectId, u64)>,
     dead_bytes: u64,
 }
 
@@ -32,7 +31,7 @@ struct EffectHistory {
     bytes: u64,
     transitions: Vec<(Op, Transition)>,
     /// The results that the log has recorded, by attempt number.
-    reports: BTreeMap<u32, AttemptResult>,
+    reports: SortedMap<u32, AttemptResult>,
 }
 
 /// A state change of a side effect.
@@ -56,7 +55,7 @@ impl EffectHistories {
             attempts_max,
             bytes,
             transitions: Vec::new(),
-            reports: BTreeMap::new(),
+            reports: SortedMap::new(),
         });
     }
 

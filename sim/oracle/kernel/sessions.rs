@@ -5,8 +5,9 @@
 //! A retried command may be in the log more than once. The log determines the single op at which it
 //! is executed. Every reply must name that op and carry the same outcome.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::Outcome;
 use chronon_core::node::{Answer, Reply};
 use chronon_core::types::GroupInit;
@@ -19,10 +20,10 @@ use crate::oracle::summary;
 #[derive(Clone, Debug)]
 pub(in crate::oracle) struct Sessions {
     sessions_max: usize,
-    open: BTreeMap<u128, Session>,
+    open: SortedMap<u128, Session>,
     /// The open sessions, ordered by last use.
-    by_use: BTreeSet<(u64, usize, u128)>,
-    clients: BTreeMap<u128, Asked>,
+    by_use: SortedSet<(u64, usize, u128)>,
+    clients: SortedMap<u128, Asked>,
     pub compared: Compared,
 }
 
@@ -75,9 +76,9 @@ impl Sessions {
     pub(in crate::oracle) fn new(init: &GroupInit) -> Self {
         Self {
             sessions_max: init.sessions_max as usize,
-            open: BTreeMap::new(),
-            by_use: BTreeSet::new(),
-            clients: BTreeMap::new(),
+            open: SortedMap::new(),
+            by_use: SortedSet::new(),
+            clients: SortedMap::new(),
             compared: Compared::default(),
         }
     }

@@ -7,11 +7,10 @@
 //! The oracle covers every application that emits side effects. For the `post` demo it also checks
 //! that each letter has a unique body that a client submitted.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
 use chronon_core::kernel::{
     Attempt, AttemptResult, DeadPage, DeadRow, FencingToken, Outcome, Place, Report, SideEffectId,
@@ -29,11 +28,11 @@ use crate::time::WorldTime;
 /// Oracle that checks the execution, fencing and dead-lettering of side effects.
 #[derive(Clone, Debug, Default)]
 pub struct SideEffects {
-    groups: BTreeMap<GroupId, GroupModel>,
+    groups: SortedMap<GroupId, GroupModel>,
     limits: Limits,
-    boots: BTreeMap<NodeId, u64>,
+    boots: SortedMap<NodeId, u64>,
     /// Pending queries for the status of a letter.
-    asked: BTreeMap<u64, SideEffectId>,
+    asked: SortedMap<u64, SideEffectId>,
     compared: Compared,
 }
 
@@ -56,20 +55,20 @@ struct GroupModel {
     init: GroupInit,
     is_post: bool,
     /// The bodies that clients have submitted to a `post` group.
-    bodies: BTreeSet<Bytes>,
+    bodies: SortedSet<Bytes>,
     /// Letters that were acknowledged to their clients.
-    acknowledged: BTreeSet<SideEffectId>,
+    acknowledged: SortedSet<SideEffectId>,
     /// The process that uses each fencing token.
-    holders: BTreeMap<FencingToken, (NodeId, u64)>,
-    letters: BTreeMap<SideEffectId, Seen>,
-    by_body: BTreeMap<Bytes, SideEffectId>,
+    holders: SortedMap<FencingToken, (NodeId, u64)>,
+    letters: SortedMap<SideEffectId, Seen>,
+    by_body: SortedMap<Bytes, SideEffectId>,
     histories: EffectHistories,
     /// The attempts granted to workers.
-    granted: BTreeSet<(Place, u32, FencingToken)>,
+    granted: SortedSet<(Place, u32, FencingToken)>,
     /// The highest token that a sink has accepted.
     accepted: FencingToken,
     /// Number of times that each side effect took effect, under any key.
-    took_effect: BTreeMap<Place, u64>,
+    took_effect: SortedMap<Place, u64>,
 }
 
 /// Observations of one side effect.
@@ -219,15 +218,15 @@ impl GroupModel {
         Self {
             init: init.clone(),
             is_post: init.kind == "post",
-            bodies: BTreeSet::new(),
-            acknowledged: BTreeSet::new(),
-            holders: BTreeMap::new(),
-            letters: BTreeMap::new(),
-            by_body: BTreeMap::new(),
+            bodies: SortedSet::new(),
+            acknowledged: SortedSet::new(),
+            holders: SortedMap::new(),
+            letters: SortedMap::new(),
+            by_body: SortedMap::new(),
             histories: EffectHistories::default(),
-            granted: BTreeSet::new(),
+            granted: SortedSet::new(),
             accepted: FencingToken(0),
-            took_effect: BTreeMap::new(),
+            took_effect: SortedMap::new(),
         }
     }
 
@@ -424,7 +423,8 @@ impl GroupModel {
         if !self.histories.is_known(op) {
             return Ok(());
         }
-        let mut shown: BTreeMap<SideEffectId, &DeadRow> = page.rows.iter().map(|row| (row.id, row)).collect();
+        let mut shown: SortedMap<SideEffectId, &DeadRow> =
+            page.rows.iter().map(|row| (row.id, row)).collect();
         let mut count = 0;
         for (id, since, report) in self.histories.dead(op) {
             count += 1;

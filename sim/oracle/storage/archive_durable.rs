@@ -4,8 +4,9 @@
 //! Only chunks written by the running process are checked. A node may skip chunks that a peer no
 //! longer retains.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap};
 
+use chronon_core::collections::sorted::{SortedMap};
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::node::{Input, Message};
 use chronon_core::types::{GroupId, NodeId};
@@ -18,9 +19,9 @@ use crate::time::WorldTime;
 #[derive(Clone, Debug, Default)]
 pub struct ArchiveDurable {
     /// The archives of the running processes.
-    archives: BTreeMap<(NodeId, GroupId), Archive>,
+    archives: SortedMap<(NodeId, GroupId), Archive>,
     /// The group and number of each chunk that is being written.
-    puts: BTreeMap<(NodeId, DiskOpId), (GroupId, u64)>,
+    puts: SortedMap<(NodeId, DiskOpId), (GroupId, u64)>,
     compared: u64,
 }
 

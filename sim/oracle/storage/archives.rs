@@ -6,8 +6,7 @@
 //!   only if the archive has reached its chunk limit, or if the application keeps no history and
 //!   needs only later entries.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{At, DiskOp, FileId, LogLookup, LookupResult, archived_bytes};
 use chronon_core::node::{Effect, Input, Route};
 use chronon_core::types::{Archiving, Blob, CommitIndex, Entry, GroupId, Hash, NodeId, Op};
@@ -19,13 +18,13 @@ use crate::time::WorldTime;
 /// Oracle that checks archive chunks and log lookups against the committed log.
 #[derive(Clone, Debug, Default)]
 pub struct Archives {
-    archiving: BTreeMap<GroupId, Option<Archiving>>,
+    archiving: SortedMap<GroupId, Option<Archiving>>,
     /// Each chunk as it was first written.
-    chunks: BTreeMap<(GroupId, u64), Seen>,
-    logs: BTreeMap<GroupId, Log>,
+    chunks: SortedMap<(GroupId, u64), Seen>,
+    logs: SortedMap<GroupId, Log>,
     /// Pending lookups, each with the op that the node had applied when it began.
-    looks: BTreeMap<(NodeId, Route), Look>,
-    applied: BTreeMap<(NodeId, GroupId), u64>,
+    looks: SortedMap<(NodeId, Route), Look>,
+    applied: SortedMap<(NodeId, GroupId), u64>,
     written: u64,
     found: u64,
 }
@@ -45,7 +44,7 @@ struct Log {
     commit: u64,
     /// The committed log needs no entry below this op. Zero if the application keeps its history.
     needed: u64,
-    entries: BTreeMap<u64, (Hash, u64)>,
+    entries: SortedMap<u64, (Hash, u64)>,
 }
 
 #[derive(Clone, Copy, Debug)]

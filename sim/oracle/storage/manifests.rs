@@ -5,8 +5,7 @@
 //! opened. A manifest counts as durable once its writer has read it back and does not then write it
 //! elsewhere. After that no older manifest may be used, however many copies are corrupted.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, DiskOutcome, FileId};
 use chronon_core::types::{Blob, NodeId};
 
@@ -17,7 +16,7 @@ use crate::time::WorldTime;
 /// Oracle that checks that a node never boots from an outdated manifest.
 #[derive(Clone, Debug, Default)]
 pub struct ManifestFresh {
-    disks: BTreeMap<NodeId, Manifests>,
+    disks: SortedMap<NodeId, Manifests>,
     compared: u64,
 }
 

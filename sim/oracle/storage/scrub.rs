@@ -5,10 +5,10 @@
 //!
 //! Corruption found at boot is repaired from peers. `FaultySilent` and `Heals` check that case.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::types::{GroupId, NodeId};
 
@@ -19,16 +19,16 @@ use crate::time::{SECOND, WorldTime};
 /// Oracle that checks that a node repairs the journal corruption that it detects while running.
 #[derive(Clone, Debug, Default)]
 pub struct RotRepaired {
-    nodes: BTreeMap<NodeId, Disk>,
+    nodes: SortedMap<NodeId, Disk>,
     /// The last op in each replica's current snapshot, and the last op in its log.
-    logs: BTreeMap<(NodeId, GroupId), (u64, u64)>,
+    logs: SortedMap<(NodeId, GroupId), (u64, u64)>,
     compared: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
     /// Segment reads in flight.
-    reads: BTreeMap<DiskOpId, (FileId, Range<u64>)>,
+    reads: SortedMap<DiskOpId, (FileId, Range<u64>)>,
     corrupt: Vec<CorruptEntry>,
 }
 

@@ -13,11 +13,12 @@
 //!   headers begin there.
 //! * Ordinals only increase, which `OrdinalWins` (invariant 35b) depends on.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::panic::Location;
 
 use bytes::Bytes;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::types::{GroupId, Hash, NodeId, Protocols};
 
@@ -56,14 +57,14 @@ pub(in crate::oracle) struct DiskShadow {
     /// Barriers in flight, each with the value of `submitted` at its submission.
     barriers: Vec<(DiskOpId, u64)>,
     /// Segment writes in flight. `has_failed` is true once one has failed.
-    writes: BTreeSet<DiskOpId>,
+    writes: SortedSet<DiskOpId>,
     has_failed: bool,
     /// Flushes that are not durable yet, in the order of their numbers.
     pending: VecDeque<Pending>,
     /// The current generation of each segment file, and the end of its last write.
-    ends: BTreeMap<FileId, (u64, u64)>,
+    ends: SortedMap<FileId, (u64, u64)>,
     /// The end of the last durable flush in each segment file.
-    durable_ends: BTreeMap<FileId, u64>,
+    durable_ends: SortedMap<FileId, u64>,
     /// Number and hash of the last flush written, durable or not. `None` after a boot until the
     /// first flush.
     last: Option<(u64, Hash)>,

@@ -7,8 +7,7 @@
 //! * `SnapshotAgree` (invariant 24): all snapshots of a group at one op are identical, because a
 //!   transfer may take chunks from any peer.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::node::Phase;
 use chronon_core::types::{GroupId, NodeId, Op};
@@ -22,14 +21,14 @@ use crate::time::WorldTime;
 #[derive(Clone, Debug, Default)]
 pub struct SnapshotAtomic {
     /// The snapshots that a fault has ever corrupted, by node.
-    corrupt: BTreeSet<(NodeId, GroupId, Op)>,
+    corrupt: SortedSet<(NodeId, GroupId, Op)>,
     /// True for each node whose current process has not yet reported what it read at boot.
     starting: SmallMap<NodeId, bool>,
     /// The highest op that each replica's snapshot has covered.
-    saved: BTreeMap<(NodeId, GroupId), Op>,
+    saved: SortedMap<(NodeId, GroupId), Op>,
     compared: u64,
     /// The hash of each snapshot, and the first node that wrote it.
-    written: BTreeMap<(GroupId, Op), ([u8; 32], NodeId)>,
+    written: SortedMap<(GroupId, Op), ([u8; 32], NodeId)>,
     written_again: u64,
 }
 

@@ -10,8 +10,7 @@
 //!   node had applied. The chunks come from the completed disk operations.
 //! * It does not report a full disk, unless an allocation failed during that time.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::node::{GroupStatus, NodeStatus};
 use chronon_core::types::{GroupId, NodeId, Op};
@@ -31,16 +30,16 @@ const SAMPLE_EVERY_NS: u64 = SECOND;
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle) struct SpaceReturned {
     /// The first needed op of each group, by the op from which that holds.
-    needed: BTreeMap<(GroupId, Op), Op>,
-    disks: BTreeMap<NodeId, Disk>,
+    needed: SortedMap<(GroupId, Op), Op>,
+    disks: SortedMap<NodeId, Disk>,
     compared: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
     /// The last op of each chunk that the disk holds.
-    chunks: BTreeMap<(GroupId, u64), u64>,
-    in_flight: BTreeMap<DiskOpId, (WorldTime, Change)>,
+    chunks: SortedMap<(GroupId, u64), u64>,
+    in_flight: SortedMap<DiskOpId, (WorldTime, Change)>,
     stepped_at: WorldTime,
     sampled_at: WorldTime,
     /// The last disturbance or failed allocation.

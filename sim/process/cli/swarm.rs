@@ -1,11 +1,11 @@
 //! The `swarm` command: runs many seeds in parallel, and groups their failures.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use chronon_core::collections::sorted::SortedMap;
 use clap::Args;
 use serde_json::json;
 
@@ -46,7 +46,7 @@ struct Summary {
     steps: u64,
     answered: u64,
     /// The failures by exit status, kind and site.
-    failures: BTreeMap<(u8, &'static str, String), Group>,
+    failures: SortedMap<(u8, &'static str, String), Group>,
 }
 
 /// The failures of one kind.

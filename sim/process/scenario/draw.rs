@@ -3,6 +3,8 @@
 //! Each kind of fault is on in about half of the seeds (swarm testing; Groce et al., 2012), so that
 //! no kind hides the bugs of another.
 
+use chronon_core::collections::sorted::Order as _;
+
 use super::fault::{Action, Fault};
 use super::{Profile, Request, Scenario};
 use crate::env::net::NetModel;
@@ -46,7 +48,7 @@ impl Scenario {
             scenario.draw_faults(action, &mut named(Purpose::Plan, action.word()));
         }
         scenario.tie_repeats(&mut randomness.draw(Purpose::Echo, 0, &[]));
-        scenario.faults.sort_by_key(|fault| fault.at_ns);
+        scenario.faults.order_by_key(|fault| fault.at_ns);
         scenario.draw_requests(profile, randomness);
         scenario
     }
@@ -84,7 +86,7 @@ impl Scenario {
         };
         nodes.truncate(count as usize);
         if !action.is_on_link() {
-            nodes.sort_unstable();
+            nodes.order();
         }
         let action = match action {
             Action::Loss { .. } => Action::Loss { percent: *draw.pick(&[10, 30, 70]) },
@@ -129,7 +131,7 @@ impl Scenario {
             let burst = 0..draw.between(1, burst_max);
             times.extend(burst.map(|_| (first + draw.below(burst_ticks)) * TICK_NS));
         }
-        times.sort_unstable();
+        times.order();
         for (id, at_ns) in (1..).zip(times) {
             let node = draw.between(1, self.nodes);
             let call = (profile.call)(id, &mut randomness.draw(Purpose::Workload, id, &[]));

@@ -3,7 +3,7 @@
 //! Requests and replies take no time, which makes each operation's interval as short as possible
 //! and the check as strict as possible. Each request is a process of its own in the history.
 
-use std::collections::{BTreeMap, BTreeSet};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use crate::checker::{self, EventKind, History, Limits, Value, Verdict, Violation};
 use crate::process::io::Call;
@@ -14,11 +14,11 @@ use crate::run::{INVARIANT_BROKE, WRONG_USAGE};
 #[derive(Default)]
 pub(super) struct Clients {
     history: History,
-    requests: BTreeMap<u64, Progress>,
+    requests: SortedMap<u64, Progress>,
     /// The calls of the healing phase by name, and the last refusal or timeout of each. A name is
     /// in `served` once a node has executed such a call.
-    probed: BTreeMap<String, String>,
-    served: BTreeSet<String>,
+    probed: SortedMap<String, String>,
+    served: SortedSet<String>,
     /// The step of each successful reply, in order.
     successes: Vec<usize>,
 }

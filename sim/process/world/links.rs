@@ -1,7 +1,6 @@
 //! The links between a guest's nodes: a [`SimNet`], and the old messages that faults repeat.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::NodeId;
 
 use crate::env::net::{Endpoint, MessageKind, SimNet, Subject};
@@ -14,9 +13,9 @@ pub(super) struct Links<M> {
     net: SimNet,
     nodes: u64,
     /// The messages sent so far, in order, on each link that a fault will repeat.
-    past: BTreeMap<(u64, u64), Vec<(Sent, M)>>,
+    past: SortedMap<(u64, u64), Vec<(Sent, M)>>,
     /// The percentages of the active loss faults of each link.
-    losses: BTreeMap<(u64, u64), u32>,
+    losses: SortedMap<(u64, u64), u32>,
 }
 
 impl<M: Clone> Links<M> {
@@ -26,7 +25,7 @@ impl<M: Clone> Links<M> {
             net: SimNet::new(scenario.nodes as usize, 0, scenario.net, randomness),
             nodes: scenario.nodes,
             past: repeats.map(|fault| (link_of(fault), Vec::new())).collect(),
-            losses: BTreeMap::new(),
+            losses: SortedMap::new(),
         }
     }
 

@@ -9,8 +9,9 @@ mod faults;
 mod links;
 mod nodes;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::DiskOpId;
 
 use super::guest::{Invariant, Process};
@@ -33,7 +34,7 @@ struct World<'a, P: Process> {
     detail: Detail,
     randomness: Randomness,
     now: WorldTime,
-    agenda: BTreeMap<Slot, Due<P::Message>>,
+    agenda: SortedMap<Slot, Due<P::Message>>,
     scheduled: u64,
     machines: Vec<Machine<P>>,
     links: Links<P::Message>,
@@ -147,7 +148,7 @@ impl<'a, P: Process> World<'a, P> {
             detail,
             randomness,
             now: WorldTime::ZERO,
-            agenda: BTreeMap::new(),
+            agenda: SortedMap::new(),
             scheduled: 0,
             machines: (1..=scenario.nodes).map(machine).collect(),
             links: Links::new(scenario, randomness),

@@ -5,11 +5,11 @@ mod needs;
 mod no_return;
 mod story;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupId, Protocol};
 
@@ -168,7 +168,7 @@ pub(crate) fn story_of(config: &Setup, told: impl IntoIterator<Item = Told>, rep
     let mut story = plan_story(config, report);
     story.extend(told);
     // The sort is stable, so a fault comes before its consequences.
-    story.sort_by_key(|told| told.at);
+    story.order_by_key(|told| told.at);
     story
 }
 
@@ -227,7 +227,7 @@ fn plan_story(config: &Setup, report: &Report) -> Vec<Told> {
     for fault in config.staged.iter().filter(|fault| fault.at <= end) {
         story.push(planned(fault.at, None, format!("fault: {}", fault.what)));
     }
-    let deviations: BTreeMap<usize, &Deviation> =
+    let deviations: SortedMap<usize, &Deviation> =
         report.deviations.iter().map(|deviation| (deviation.place, deviation)).collect();
     for (place, fault) in config.plan.iter().enumerate().filter(|(_, fault)| fault.at <= end) {
         if let Some(deviation) = deviations.get(&place) {

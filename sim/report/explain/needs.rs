@@ -4,6 +4,7 @@ use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
 
 use crate::config::Setup;
@@ -78,7 +79,7 @@ where
             .flat_map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
             .collect()
     });
-    judged.sort_by_key(|(index, _)| *index);
+    judged.order_by_key(|(index, _)| *index);
     judged.into_iter().map(|(_, part)| part).collect()
 }
 

@@ -1,9 +1,9 @@
 //! A passive oracle that records the timeline of a run: crashes, role changes and acknowledged
 //! requests.
 
-use std::collections::BTreeMap;
 use std::sync::mpsc;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::node::{Answer, Effect, GroupStatus, Message, Role, Route};
 use chronon_core::types::{GroupId, NodeId, Op, Protocol, Protocols, View};
@@ -33,14 +33,14 @@ pub struct Told {
 #[derive(Clone, Debug)]
 pub(crate) struct Narrator {
     listener: mpsc::Sender<Told>,
-    replicas: BTreeMap<(GroupId, NodeId), GroupStatus>,
+    replicas: SortedMap<(GroupId, NodeId), GroupStatus>,
     /// For each group, the number of requests acknowledged since its last line, and their highest
     /// op.
-    acknowledged: BTreeMap<GroupId, (u64, Op)>,
+    acknowledged: SortedMap<GroupId, (u64, Op)>,
     protocols: Protocols,
     words: Words,
     /// The last term in which each replica's vote was reported.
-    voted: BTreeMap<(GroupId, NodeId), View>,
+    voted: SortedMap<(GroupId, NodeId), View>,
 }
 
 impl Narrator {
@@ -48,10 +48,10 @@ impl Narrator {
         Self {
             listener,
             words,
-            replicas: BTreeMap::new(),
-            acknowledged: BTreeMap::new(),
+            replicas: SortedMap::new(),
+            acknowledged: SortedMap::new(),
             protocols: Protocols::default(),
-            voted: BTreeMap::new(),
+            voted: SortedMap::new(),
         }
     }
 

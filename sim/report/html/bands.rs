@@ -1,8 +1,7 @@
 //! The time intervals that the HTML report draws as bands: replica roles, downtime, unsynced writes
 //! and pending client operations.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::engine::{DiskOp, DiskOpId};
 use chronon_core::node::{GroupStatus, Phase, Role};
 
@@ -73,10 +72,10 @@ impl BandKind {
 pub(super) struct Bands {
     pub(super) over: Vec<Band>,
     /// Unfinished bands by lane and group. Group zero holds the state of the whole process.
-    open: BTreeMap<(u32, u32), Band>,
-    disks: BTreeMap<u32, Written>,
+    open: SortedMap<(u32, u32), Band>,
+    disks: SortedMap<u32, Written>,
     /// Pending client operations, by number.
-    operations: BTreeMap<u64, Band>,
+    operations: SortedMap<u64, Band>,
 }
 
 /// The writes of one disk that no completed barrier covers.
@@ -177,7 +176,7 @@ impl Bands {
         self.over.extend(open.chain(operations).map(|band| Band { until: at, ..band }));
         let lanes: Vec<u32> = self.disks.keys().copied().collect();
         lanes.into_iter().for_each(|lane| self.end_written(at, lane, BandKind::Volatile));
-        self.over.sort_by_key(|band| (band.lane, band.from, band.until));
+        self.over.order_by_key(|band| (band.lane, band.from, band.until));
     }
 
     pub(super) fn enter_state(&mut self, at: u64, place: (u32, u32), what: BandKind, view: u64) {

@@ -1,7 +1,6 @@
 //! Builds the data of the HTML report: JSON metadata and numeric columns.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::types::{GroupId, NodeId};
 use serde_json::{Value, json};
 
@@ -50,7 +49,7 @@ impl Facts<'_> {
         });
         let end = report.simulated.as_nanos();
         let spared = report.deviations.iter().filter(|deviation| deviation.is_spared);
-        let spared: BTreeSet<usize> = spared.map(|deviation| deviation.place).collect();
+        let spared: SortedSet<usize> = spared.map(|deviation| deviation.place).collect();
         let faults = config.plan.iter().enumerate().filter(|(_, fault)| fault.at <= report.simulated);
         // Skipped faults appear only in the timeline.
         let faults = faults.filter(|(place, _)| !spared.contains(place));
@@ -135,7 +134,7 @@ impl Facts<'_> {
     /// Returns the first time at which a replica leaves a view that has had a primary.
     fn first_view_change(&self) -> Option<u64> {
         let bands = &self.record.bands.over;
-        let mut first_views: BTreeMap<u32, u64> = BTreeMap::new();
+        let mut first_views: SortedMap<u32, u64> = SortedMap::new();
         for band in bands.iter().filter(|band| band.what == BandKind::Primary) {
             let first = first_views.entry(band.group).or_insert(band.view);
             *first = band.view.min(*first);

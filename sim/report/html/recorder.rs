@@ -1,8 +1,9 @@
 //! A passive oracle that records the steps, messages and intervals for the HTML report.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::consensus::VsrMessage;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::engine::{DiskOp, DiskOpId};
@@ -32,10 +33,10 @@ pub(super) struct Record {
     /// Number of node steps still to skip. Only roles and crashes are recorded for them.
     steps_to_skip: u64,
     /// The latest status of each replica during the skipped steps, by lane and group.
-    known: BTreeMap<(u32, GroupId), GroupStatus>,
+    known: SortedMap<(u32, GroupId), GroupStatus>,
     /// Pending disk operations by lane and id: the step kind of the completion, and the operation's
     /// text.
-    disk_ops: BTreeMap<(u32, DiskOpId), (&'static str, String)>,
+    disk_ops: SortedMap<(u32, DiskOpId), (&'static str, String)>,
     /// The distinct entries seen at each group and op, in order of appearance.
     versions: HashMap<(u32, u64), Vec<Hash>>,
     /// The lane of the node that is in the middle of a step.
@@ -52,7 +53,7 @@ impl Recorder {
     pub(super) fn new(config: &WorldConfig, steps_to_skip: u64, words: Words) -> Self {
         let (nodes, clients) = (config.nodes.clone(), config.client_ids());
         let (tape, bands) = (Tape::default(), Bands::default());
-        let (known, disk_ops) = (BTreeMap::new(), BTreeMap::new());
+        let (known, disk_ops) = (SortedMap::new(), SortedMap::new());
         let (versions, stepping) = (HashMap::new(), None);
         let record =
             Record { nodes, clients, tape, bands, steps_to_skip, known, disk_ops, versions, stepping, words };
@@ -298,7 +299,7 @@ impl Record {
             | VsrMessage::ViewConfirmed { .. }
             | VsrMessage::HandOver { .. } => [(0, None); 2],
         };
-        ends.sort_by_key(|(op, _)| *op);
+        ends.order_by_key(|(op, _)| *op);
         let [(first, _), (last, hash)] = ends;
         let version = hash.map_or(0, |hash| self.version((group.get(), last), hash));
         About { group: group.get(), ops: [first, last], version }

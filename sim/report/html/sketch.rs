@@ -5,9 +5,10 @@
 
 mod cluster;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::Hash;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::DiskOpId;
 use serde_json::{Value, json};
 
@@ -30,7 +31,7 @@ pub(crate) struct Sketch {
     tape: Tape,
     bands: Bands,
     /// The syncs in flight on each lane, oldest first.
-    syncs: BTreeMap<u32, VecDeque<DiskOpId>>,
+    syncs: SortedMap<u32, VecDeque<DiskOpId>>,
     sync_count: u64,
 }
 

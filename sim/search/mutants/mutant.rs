@@ -19,10 +19,10 @@
 //! replace = "its replacement"
 //! ```
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::types::Protocol;
 use serde::Deserialize;
 use toml::Spanned;
@@ -98,7 +98,7 @@ impl Mutant {
     pub fn load_all(root: &Path, names: &[String]) -> Result<Vec<Self>, String> {
         let paths = files_in(&root.join(FOLDER))?;
         let all = paths.iter().map(|path| Self::load(path)).collect::<Result<Vec<_>, _>>()?;
-        let mut by_name = BTreeMap::new();
+        let mut by_name = SortedMap::new();
         for mutant in &all {
             for name in mutant.names() {
                 if let Some(other) = by_name.insert(name, mutant) {
@@ -161,7 +161,7 @@ impl Mutant {
     pub fn planted(&self, root: &Path) -> Result<Vec<(String, String)>, String> {
         let planted = || -> Result<Vec<(String, String)>, Located> {
             let mut files: Vec<&str> = self.edits.iter().map(|edit| edit.file.get_ref().as_str()).collect();
-            files.sort_unstable();
+            files.order();
             files.dedup();
             files.into_iter().map(|file| Ok((file.to_owned(), self.planted_in(root, file)?))).collect()
         };
@@ -188,7 +188,7 @@ impl Mutant {
             };
             places.push((at, edit));
         }
-        places.sort_by_key(|(at, _)| *at);
+        places.order_by_key(|(at, _)| *at);
         let (source, mut result, mut end) = (text.unwrap_or_default(), String::new(), 0);
         for (at, edit) in places {
             if at < end {
@@ -214,7 +214,7 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
             paths.extend(toml_files(&path)?);
         }
     }
-    paths.sort_by(|a, b| (a.file_name(), a).cmp(&(b.file_name(), b)));
+    paths.order_by(|a, b| (a.file_name(), a).cmp(&(b.file_name(), b)));
     Ok(paths)
 }
 

@@ -10,9 +10,10 @@
 //! A mutant that changes anything other than function bodies in the core or the broker is built
 //! separately.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+
+use chronon_core::collections::sorted::SortedMap;
 
 use super::functions::{Body, Functions, Kind};
 use super::mutant::Mutant;
@@ -22,7 +23,7 @@ use crate::run::WRONG_USAGE;
 pub(super) const MUTANT_VARIABLE: &str = "CHRONON_MUTANT";
 
 /// File contents by path in the source tree.
-pub(super) type Texts = BTreeMap<String, String>;
+pub(super) type Texts = SortedMap<String, String>;
 
 /// The source with several mutants compiled in.
 #[derive(Debug, Default)]
@@ -45,7 +46,7 @@ impl Schemata {
     /// Combines the tree at `root` with those `mutants` that can be selected at run time.
     pub(super) fn of(root: &Path, mutants: &[Mutant]) -> Result<Self, String> {
         let mut schemata = Self::default();
-        let mut files = BTreeMap::<String, Vec<Variant>>::new();
+        let mut files = SortedMap::<String, Vec<Variant>>::new();
         let mut numbers = Vec::new();
         for mutant in mutants {
             let Some(changed) = variants(root, mutant, schemata.names.len()) else { continue };

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::Order as _;
+
 use super::verdict::{Exposed, Outcome, ShrunkRun, Smallest, Verdict};
 use crate::run::{ALL_HELD, INVARIANT_BROKE, NOTHING_COMPARED};
 
@@ -114,7 +116,7 @@ impl Score {
         };
         let mut runs: Vec<ShrunkRun> = self.verdicts.iter().filter_map(run).collect();
         let faults = median(runs.iter().map(|run| run.faults.after).collect());
-        runs.sort_by(|a, b| a.wall_secs.total_cmp(&b.wall_secs));
+        runs.order_by(|a, b| a.wall_secs.total_cmp(&b.wall_secs));
         Shrunk { runs: runs.len(), faults, secs: runs.get(runs.len() / 2).map(|run| run.wall_secs) }
     }
 }
@@ -140,7 +142,7 @@ struct Shrunk {
 }
 
 fn median(mut numbers: Vec<u64>) -> Option<u64> {
-    numbers.sort_unstable();
+    numbers.order();
     numbers.get(numbers.len() / 2).copied()
 }
 

@@ -3,13 +3,14 @@
 //! The copy has no symbolic links, so an edit can never reach the original. A link that resolves
 //! inside the tree is copied as its target's content. Other links are skipped.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::AtomicBool;
+
+use chronon_core::collections::sorted::SortedMap;
 
 use super::process::{Ended, Running};
 use super::schemata::Texts;
@@ -41,7 +42,7 @@ impl Profile {
 }
 
 /// File contents by path in the source tree.
-type Files = BTreeMap<PathBuf, Vec<u8>>;
+type Files = SortedMap<PathBuf, Vec<u8>>;
 
 impl Tree {
     /// Synchronizes the copy in `work` with the tree at `root`, except for `target` and `.git`

@@ -1,5 +1,7 @@
 //! Generators of smaller runs for the shrinker to try. Each returns its smallest candidate first.
 
+use chronon_core::collections::sorted::Order as _;
+
 use crate::config::{Asks, BrokerSetup, ClientModel, Setup};
 use crate::faults::staged::Staged;
 use crate::scenario::quiet_config;
@@ -250,7 +252,7 @@ fn sooner(config: &Setup, place: usize, by: u64) -> Setup {
     for fault in changed.staged.iter_mut().filter(|fault| fault.at >= config.plan[place].at) {
         fault.at = WorldTime::from_nanos(fault.at.as_nanos() - by);
     }
-    changed.staged.sort_by_key(|fault| fault.at);
+    changed.staged.order_by_key(|fault| fault.at);
     let last = last_start(&changed);
     end_by(&mut changed, config.faults_ns.saturating_sub(by).max(last + 1));
     changed

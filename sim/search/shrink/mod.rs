@@ -22,6 +22,7 @@ mod weaken;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
 
 use crate::config::{Setup, WorldConfig};
@@ -266,7 +267,7 @@ impl Search<'_> {
 fn latest_first(config: &Setup) -> impl Iterator<Item = usize> + use<> {
     let starts = config.plan.iter().map(|fault| fault.at).chain(config.staged.iter().map(|fault| fault.at));
     let mut faults: Vec<(WorldTime, usize)> = starts.zip(0..).collect();
-    faults.sort_unstable();
+    faults.order();
     faults.into_iter().rev().map(|(_, place)| place)
 }
 

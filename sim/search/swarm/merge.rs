@@ -1,8 +1,9 @@
 //! Merges the results of several swarms, such as the shards of one.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
+
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use super::ranges::Ranges;
 use super::record::{Record, program};
@@ -66,8 +67,8 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
         return Err(ResultsError::Missing { dir: dir.as_ref().to_owned() });
     }
     let mut summary = Summary::default();
-    let mut results: BTreeMap<_, (&Record, &Path)> = BTreeMap::new();
-    let mut twice = BTreeSet::new();
+    let mut results: SortedMap<_, (&Record, &Path)> = SortedMap::new();
+    let mut twice = SortedSet::new();
     for past in &pasts {
         for record in &past.records {
             let (first, path) = *results
@@ -86,7 +87,7 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
             }
         }
     }
-    let covered = Ranges::of(results.keys().map(|(seed, ..)| *seed).collect::<BTreeSet<_>>());
+    let covered = Ranges::of(results.keys().map(|(seed, ..)| *seed).collect::<SortedSet<_>>());
     let gaps = span(&pasts).map_or_else(Ranges::default, |(first, last)| covered.gaps(first, last));
     let parts = pasts
         .iter()
@@ -174,11 +175,11 @@ impl Merged {
 
     /// Returns the shards, as `I/N`, that the headers imply but that have no results.
     fn shards_missing(&self) -> Vec<String> {
-        let mut shards: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
+        let mut shards: SortedMap<u64, SortedSet<u64>> = SortedMap::new();
         for shard in self.parts.iter().filter_map(|part| part.header.shard) {
             shards.entry(shard.of).or_default().insert(shard.index);
         }
-        let missing = |(of, there): (&u64, &BTreeSet<u64>)| -> Vec<String> {
+        let missing = |(of, there): (&u64, &SortedSet<u64>)| -> Vec<String> {
             let missing = (1..=*of).filter(|index| !there.contains(index));
             missing.take(SHARDS_SHOWN_MAX).map(|index| format!("{index}/{of}")).collect()
         };

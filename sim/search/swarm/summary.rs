@@ -1,7 +1,8 @@
 //! Statistics of many runs, and their failures grouped by cause.
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Write};
+
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 
 use super::record::Record;
 use super::record::is_custom;
@@ -16,7 +17,7 @@ use crate::units::plural;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Summary {
     runs: u64,
-    failures: BTreeMap<CauseKey, Failures>,
+    failures: SortedMap<CauseKey, Failures>,
     simulated_ns: Vec<u64>,
     simulated_sum_ns: u128,
     committed: Vec<u64>,
@@ -27,7 +28,7 @@ pub struct Summary {
     tally: Tally,
     counts: Counts,
     /// Number of runs in which each invariant compared something.
-    comparing: BTreeMap<String, u64>,
+    comparing: SortedMap<String, u64>,
     marks: MarkTally,
     /// A description of the planned shards or seeds that have no results.
     pub(super) missing: Option<String>,
@@ -39,7 +40,7 @@ pub(super) struct Failures {
     count: u64,
     /// The lowest failing seeds, each with its message and replay command. They do not depend on
     /// the order of the runs.
-    first: BTreeMap<u64, (String, String)>,
+    first: SortedMap<u64, (String, String)>,
 }
 
 impl Summary {
@@ -116,7 +117,7 @@ impl Summary {
     /// Returns each invariant with the share of runs in which it compared something, lowest first.
     fn shares(&self) -> Vec<(&str, f64)> {
         let mut comparing: Vec<_> = self.comparing.iter().collect();
-        comparing.sort_by_key(|(_, runs)| **runs);
+        comparing.order_by_key(|(_, runs)| **runs);
         comparing.into_iter().map(|(name, runs)| (name.as_str(), *runs as f64 / self.runs as f64)).collect()
     }
 
@@ -129,7 +130,7 @@ impl Summary {
     /// Returns the causes by descending severity, and then by descending frequency.
     pub(super) fn causes(&self) -> Vec<(&CauseKey, &Failures)> {
         let mut causes: Vec<_> = self.failures.iter().collect();
-        causes.sort_by_key(|(key, failures)| (gravity(key.exit), u64::MAX - failures.count));
+        causes.order_by_key(|(key, failures)| (gravity(key.exit), u64::MAX - failures.count));
         causes
     }
 
@@ -323,7 +324,7 @@ fn listed<'a>(counts: impl Iterator<Item = (&'a str, u64)>) -> String {
 /// Returns the minimum, median and maximum.
 fn spread_of(values: &[u64]) -> [u64; 3] {
     let mut sorted = values.to_vec();
-    sorted.sort_unstable();
+    sorted.order();
     match (sorted.first(), sorted.last()) {
         (Some(first), Some(last)) => [*first, sorted[sorted.len() / 2], *last],
         _ => [0; 3],

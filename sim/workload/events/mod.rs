@@ -10,8 +10,9 @@ mod extremes;
 mod publishing;
 mod replies;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{EventsCommand, EventsQuery, GrantId, KeptFrom, MemberId};
 use chronon_core::types::{GroupId, Op};
 
@@ -26,24 +27,24 @@ pub(super) struct EventClients {
     model: EventsModel,
     limits: TopicModel,
     unusual_ppm: u32,
-    members: BTreeMap<(GroupId, MemberId), Known>,
+    members: SortedMap<(GroupId, MemberId), Known>,
     /// Number of events generated per group, so that most message ids are new.
-    published: BTreeMap<GroupId, u64>,
+    published: SortedMap<GroupId, u64>,
     /// The latest due time of an immediate event in each group, in milliseconds. It estimates the
     /// group's time.
-    heard_ms: BTreeMap<GroupId, i64>,
+    heard_ms: SortedMap<GroupId, i64>,
     /// The revision of each topic's recurring schedule, and the end of its plan.
-    recurring: BTreeMap<(GroupId, String), (Op, i64)>,
+    recurring: SortedMap<(GroupId, String), (Op, i64)>,
     /// The last known id, revision and pause state of each topic. A deleted topic has revision 0.
-    topics: BTreeMap<(GroupId, String), (u32, u64, bool)>,
+    topics: SortedMap<(GroupId, String), (u32, u64, bool)>,
     /// The consumer groups known to be paused.
-    paused: BTreeSet<(GroupId, String, String)>,
+    paused: SortedSet<(GroupId, String, String)>,
     /// The last reported progress of each topic's forwarding group.
-    in_hand: BTreeMap<(GroupId, String), GrantId>,
+    in_hand: SortedMap<(GroupId, String), GrantId>,
     /// The due times and offsets of each topic's latest accepted events.
-    accepted: BTreeMap<(GroupId, String), VecDeque<(i64, u64)>>,
+    accepted: SortedMap<(GroupId, String), VecDeque<(i64, u64)>>,
     /// The ready sequence positions of each consumer group's dead letters.
-    dead: BTreeMap<(GroupId, String, String), BTreeSet<u64>>,
+    dead: SortedMap<(GroupId, String, String), SortedSet<u64>>,
 }
 
 impl EventClients {

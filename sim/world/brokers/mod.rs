@@ -8,9 +8,8 @@ mod placement;
 mod requests;
 mod step;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_broker::io::{Input, NodeRequest};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Role;
 use chronon_core::types::{Entry, GroupId, GroupInit, NodeId};
@@ -41,7 +40,7 @@ pub(super) struct Brokers {
     users: Users,
     placed: Option<PlacementHistory>,
     /// The routes of the commands and remote queries that have reached a node.
-    commands: BTreeSet<u64>,
+    commands: SortedSet<u64>,
     outage: Option<Outage>,
     draws: u64,
     is_stopped: bool,
@@ -82,7 +81,7 @@ impl Brokers {
             boots: vec![0; nodes.len()],
             placed: setup.placement.is_some().then(|| PlacementHistory::new(catalog, own)),
             users,
-            commands: BTreeSet::new(),
+            commands: SortedSet::new(),
             outage: None,
             draws: 0,
             is_stopped: false,
@@ -249,7 +248,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn placement(&self) -> Placement {
-        let mut led = BTreeMap::new();
+        let mut led = SortedMap::new();
 
         for init in self.config.groups.iter().filter(|init| self.is_of_brokers(init.group)) {
             for node in self.members(init) {

@@ -2,6 +2,7 @@
 //! copy.
 
 use bytes::Bytes;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupId, NodeId};
@@ -37,7 +38,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 data.filter(|data| !without_zeros(data).is_empty()).map(|data| (group, number, data)),
             );
         }
-        files.sort_by_key(|(group, number, _)| (std::cmp::Reverse(*number), *group));
+        files.order_by_key(|(group, number, _)| (std::cmp::Reverse(*number), *group));
         let eligible =
             |(group, number, data): &&(GroupId, u64, Bytes)| self.may_lose(node, (*group, *number), data);
         let (mut chosen, mut count) = (None, 0);

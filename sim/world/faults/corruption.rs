@@ -17,11 +17,11 @@
 //! snapshots and archives.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupId, Hash, Membership, MembershipChange, NodeId, Op, Quorums};
@@ -55,10 +55,10 @@ pub(in crate::world) struct Named {
 pub(in crate::world) fn named_flushes(
     disk: &DiskImage,
     beyond: bool,
-    rotted: &BTreeSet<u64>,
+    rotted: &SortedSet<u64>,
     is_expendable: impl Fn(&Record) -> bool,
 ) -> Vec<Named> {
-    let mut flushes: BTreeMap<u64, LocatedFlush> = BTreeMap::new();
+    let mut flushes: SortedMap<u64, LocatedFlush> = SortedMap::new();
     for flush in journal::on_disk(disk) {
         // A flush number is reused after recovery abandons a torn tail.
         let known = flushes.get(&flush.number);
@@ -334,7 +334,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return Injection::Skipped(NO_CORRUPTION_AFTER_DISK_LOSS.to_owned());
         }
         let (machine, beyond) = (self.machine(node), self.config.beyond_budget);
-        let whole: OnceCell<BTreeMap<NodeId, BTreeSet<Hash>>> = OnceCell::new();
+        let whole: OnceCell<SortedMap<NodeId, SortedSet<Hash>>> = OnceCell::new();
         let is_entry_expendable = |group: GroupId, entry: &EntryRecord| {
             let op = Op::new(entry.op);
             match self.lasting_membership(group).filter(|of| of.at <= op) {
@@ -383,7 +383,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Returns the hashes of the intact entries on each disk.
-    fn intact_entries(&self) -> BTreeMap<NodeId, BTreeSet<Hash>> {
+    fn intact_entries(&self) -> SortedMap<NodeId, SortedSet<Hash>> {
         let on = |machine: &Machine<A>| {
             let flushes = journal::on_disk(machine.disk.durable()).into_iter();
             let flushes = flushes.filter(|flush| !machine.rotted.contains(&flush.number));
@@ -404,7 +404,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// reconfiguration is planned.
     fn others_have(
         &self,
-        whole: &BTreeMap<NodeId, BTreeSet<Hash>>,
+        whole: &SortedMap<NodeId, SortedSet<Hash>>,
         (group, entry): (GroupId, Hash),
         node: NodeId,
     ) -> bool {

@@ -1,8 +1,7 @@
 //! Enumerates every survivable corruption of one disk while all other disks are intact, for the
 //! exhaustive search.
 
-use std::collections::BTreeSet;
-
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::ChrApplication;
 
 use super::corruption::{COPIES, Spot, Target, copy_of_manifest, named_flushes};
@@ -35,7 +34,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             // No other node has this hard state. Its two copies are in different blocks.
             let is_expendable =
                 |record: &Record| how.leaves_a_block() || !matches!(record.kind, RecordKind::HardState(_));
-            let flushes = named_flushes(disk, false, &BTreeSet::new(), is_expendable);
+            let flushes = named_flushes(disk, false, &SortedSet::new(), is_expendable);
             let flushes = flushes.into_iter().filter_map(|flush| flush.eligible.ok());
             let copies = (0..2 * COPIES).filter_map(|copy| copy_of_manifest(disk, copy));
             for target in flushes.chain(copies) {

@@ -4,6 +4,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use chronon_core::codec;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
 
 use crate::env::disk::{DiskImage, Leftovers};
@@ -80,7 +81,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             hasher.finish()
         };
         let mut others: Vec<u64> = (0..self.machines.len()).filter(|other| *other != place).map(of).collect();
-        others.sort_unstable();
+        others.order();
         let mut hasher = DefaultHasher::new();
         (of(place), others).hash(&mut hasher);
         self.sessions.iter().for_each(|session| session.standing().hash(&mut hasher));

@@ -7,8 +7,7 @@
 //! By default a run loses at most one disk, and only if a quorum remains. A scenario may allow
 //! more; the rule about peers then applies to those that still have their disks.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{Inspection, ReadFile, Witnessed, inspect};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupInit, NodeId, Quorums};
@@ -25,15 +24,15 @@ use crate::world::World;
 #[derive(Clone, Default)]
 pub(in crate::world) struct Losses {
     /// The disk image at the start of each rollback fault, by the fault's index in the plan.
-    images: BTreeMap<usize, Image>,
-    pub(in crate::world) lost: BTreeSet<NodeId>,
+    images: SortedMap<usize, Image>,
+    pub(in crate::world) lost: SortedSet<NodeId>,
 }
 
 /// A disk image, and its corrupt copies of the manifest.
 #[derive(Clone, Default)]
 struct Image {
     disk: DiskImage,
-    corrupt_copies: BTreeSet<u64>,
+    corrupt_copies: SortedSet<u64>,
 }
 
 /// Returns the last boot and the last flush on a disk, or `None` if no process has booted from it.

@@ -1,5 +1,6 @@
 //! Replaces the roles in a fault with the nodes that hold them when the fault begins.
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node;
 use chronon_core::types::NodeId;
@@ -27,7 +28,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.resolve_roles(what.nodes_mut())?;
         if let Some(links) = what.links_mut() {
             links.retain(|(from, to)| from != to);
-            links.sort_unstable();
+            links.order();
             links.dedup();
             if links.is_empty() {
                 return Err("both ends of its links are the same node".to_owned());

@@ -4,10 +4,10 @@
 //! The author of a scenario must be told, or would believe that the cluster survived a fault that
 //! never happened.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::ChrApplication;
 
 use crate::faults::plan::{Fault, FaultKind};
@@ -89,7 +89,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Records the faults that the end of the fault phase cuts short.
     pub(in crate::world) fn note_faults_cut_short(&mut self) {
         let config = Arc::clone(&self.config);
-        let told: BTreeSet<usize> = self.deviations.iter().map(|deviation| deviation.place).collect();
+        let told: SortedSet<usize> = self.deviations.iter().map(|deviation| deviation.place).collect();
         for (place, fault) in config.plan.iter().enumerate() {
             let until = fault.what.clone().span_mut().map(|span| fault.at.after(*span));
             let is_cut_short = until.is_some_and(|until| until > self.now);

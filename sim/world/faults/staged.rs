@@ -1,9 +1,9 @@
 //! Injects staged faults: arms them, watches the nodes' effects for their moments, and strikes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::DiskOp;
 use chronon_core::kernel::ChrApplication;
@@ -29,7 +29,7 @@ pub(in crate::world) struct Staging {
     /// The reruns that are recording.
     reruns: Vec<Recording>,
     /// The faults of the plan that named a role and have begun, by their index in the plan.
-    pub(super) resolved: Arc<BTreeMap<usize, FaultKind>>,
+    pub(super) resolved: Arc<SortedMap<usize, FaultKind>>,
 }
 
 #[derive(Clone, Copy, Debug)]

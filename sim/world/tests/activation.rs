@@ -1,10 +1,9 @@
 //! Tests that a schema is activated at the same op on every replica, including those that lag or
 //! restore a snapshot.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema,
 };
@@ -76,7 +75,7 @@ impl ChrApplication for Counter {
 /// A workload that increments the counter, and records the groups that counted by tens.
 #[derive(Clone, Default)]
 struct Counting {
-    by_tens: BTreeSet<GroupId>,
+    by_tens: SortedSet<GroupId>,
 }
 
 impl Workload<Counter> for Counting {

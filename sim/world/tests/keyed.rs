@@ -3,8 +3,7 @@
 //!
 //! Each run is split into two halves that share no group, so the unrelated parties are known.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{Hash, NodeId};
 use proptest::prelude::*;
 
@@ -18,7 +17,7 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::world::World;
 
 /// Returns each party's trace hash at the end of the fault phase.
-fn parts(config: &WorldConfig) -> BTreeMap<Entity, Hash> {
+fn parts(config: &WorldConfig) -> SortedMap<Entity, Hash> {
     let end = WorldTime::from_nanos(config.faults_ns);
     let mut world = World::new(config.clone(), Standard, StandardWorkload::default(), oracle::all(), false)
         .expect("the cluster configuration is valid");
@@ -68,7 +67,7 @@ fn halves(seed: u64) -> WorldConfig {
 const FASTER: u64 = 12;
 
 /// Returns the parties in the even half whose traces changed.
-fn disturbed(before: &BTreeMap<Entity, Hash>, after: &BTreeMap<Entity, Hash>) -> Vec<Entity> {
+fn disturbed(before: &SortedMap<Entity, Hash>, after: &SortedMap<Entity, Hash>) -> Vec<Entity> {
     let even = before.iter().filter(|(entity, _)| match entity {
         Entity::World => false,
         Entity::Node(node) => !is_odd(Endpoint::Node(*node)),
@@ -78,7 +77,7 @@ fn disturbed(before: &BTreeMap<Entity, Hash>, after: &BTreeMap<Entity, Hash>) ->
 }
 
 /// Returns true if the trace of any node or client changed.
-fn noticed(before: &BTreeMap<Entity, Hash>, after: &BTreeMap<Entity, Hash>) -> bool {
+fn noticed(before: &SortedMap<Entity, Hash>, after: &SortedMap<Entity, Hash>) -> bool {
     before
         .iter()
         .any(|(entity, was)| *entity != Entity::World && after.get(entity).is_some_and(|is| is != was))

@@ -1,8 +1,8 @@
 //! Tests of flush pacing on disks with and without a limit on writes a second.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, DiskOpId, FileId};
 use chronon_core::node::Input;
 use chronon_core::types::NodeId;
@@ -19,7 +19,7 @@ struct Timeline {
     requests: Vec<WorldTime>,
     /// The start and end of each completed write to a journal.
     writes: Vec<(WorldTime, WorldTime)>,
-    in_flight: BTreeMap<(NodeId, DiskOpId), WorldTime>,
+    in_flight: SortedMap<(NodeId, DiskOpId), WorldTime>,
 }
 
 #[derive(Clone, Default)]

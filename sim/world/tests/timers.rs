@@ -1,10 +1,9 @@
 //! Tests with applications that use timers: a correct one passes, and each planted bug violates a
 //! named invariant.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Retry, Schema, SideEffect, SideEffectId,
 };
@@ -40,10 +39,10 @@ enum Bug {
 
 #[derive(Clone, Default)]
 struct Wound {
-    clocks: BTreeMap<u64, Clock>,
+    clocks: SortedMap<u64, Clock>,
     /// Indexes of the due times and the pending side effects, both derived from `clocks`.
-    due: BTreeSet<(Timestamp, u64)>,
-    waits: BTreeMap<SideEffectId, u64>,
+    due: SortedSet<(Timestamp, u64)>,
+    waits: SortedMap<SideEffectId, u64>,
 }
 
 /// The strike time, the side effect if emitted, and true once that has ended.
@@ -142,7 +141,7 @@ impl Clocks {
 /// A workload that sets clocks at most this many milliseconds ahead, and checks that each strikes
 /// once.
 #[derive(Clone)]
-struct Listener(u64, BTreeSet<(GroupId, Blob)>);
+struct Listener(u64, SortedSet<(GroupId, Blob)>);
 
 impl Workload<Clocks> for Listener {
     fn kinds(&self) -> &[&'static str] {
@@ -174,7 +173,7 @@ impl Workload<Clocks> for Listener {
 fn broken(bug: Bug) -> (&'static str, String) {
     let mut config = quiet_config(&nodes_up_to(3), &["clocks"]);
     (config.faults_ns, config.heal_ns) = (5 * SECOND, 10 * SECOND);
-    match Simulation::new(Clocks(bug), Listener(3000, BTreeSet::new())).run(config, None).cause {
+    match Simulation::new(Clocks(bug), Listener(3000, SortedSet::new())).run(config, None).cause {
         Some(Cause::World(Failure::Violation(violation))) => (violation.invariant, violation.what),
         other => panic!("{other:?}"),
     }
@@ -183,7 +182,7 @@ fn broken(bug: Bug) -> (&'static str, String) {
 /// Timers are still pending after the clients finish, and fire during the final checks.
 #[test]
 fn final_checks_run_on_quiescent_replicas() {
-    let simulation = Simulation::new(Clocks(Bug::None), Listener(30_000, BTreeSet::new()));
+    let simulation = Simulation::new(Clocks(Bug::None), Listener(30_000, SortedSet::new()));
     for seed in 1..=12 {
         let report = simulation.run(simulation.config_of_seed(seed), None);
         assert_eq!(report.cause, None, "seed {seed}");

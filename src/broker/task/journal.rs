@@ -57,6 +57,8 @@ pub(super) enum Entry {
     Looping(Arc<dyn Any + Send + Sync>),
 }
 
+type Round<'a, S, T> = dyn FnMut(&mut Context<'_>, &mut S, &mut Vec<T>) -> Step<Next> + 'a;
+
 #[derive(Clone)]
 struct Loop<S, T> {
     /// The state at the start of the current round.
@@ -174,6 +176,12 @@ impl<'a> Context<'a> {
         state: S,
         mut round: impl FnMut(&mut Context<'_>, &mut S, &mut Vec<T>) -> Step<Next>,
     ) -> Step<(S, Arc<Vec<T>>)> {
+        self.run_rounds(state, &mut round)
+    }
+
+    /// The body of [`Self::collect`], compiled once for each pair of types and not for each loop.
+    #[inline(never)]
+    fn run_rounds<S: Value, T: Value>(&mut self, state: S, round: &mut Round<'_, S, T>) -> Step<(S, Arc<Vec<T>>)> {
         if let Some(result) = self.replay::<Result<_, Refused>>()? {
             return Ok(result?);
         }
@@ -237,6 +245,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the journal's next result, if an earlier run has got that far.
+    #[inline(never)]
     fn replay<T: Value>(&mut self) -> Step<Option<T>> {
         if self.wait.is_waiting {
             return Err(Stop::Waiting);
@@ -251,6 +260,7 @@ impl<'a> Context<'a> {
         if self.position < self.journal.len() { self.journal.pop() } else { None }
     }
 
+    #[inline(never)]
     fn record<T: Value>(&mut self, value: T) -> T {
         assert_eq!(self.position, self.journal.len(), "{DIVERGED}");
         self.journal.push(Entry::Done(Arc::new(value.clone())));

@@ -72,8 +72,13 @@ impl<T> Tasks<T> {
             assert_eq!(result.is_none(), cx.is_waiting(), "a task must pass `Stop::Waiting` on");
             result.map(&end)
         };
+        self.start(shared, Arc::new(function))
+    }
+
+    #[inline(never)]
+    fn start(&mut self, shared: &mut Shared, function: Function<T>) -> TaskId {
         let waiter = Waiter { owner: self.owner, task: shared.scheduler.number(), turn: 0 };
-        let task = Task { function: Arc::new(function), journal: Journal::new(), wait: Wait::new(waiter) };
+        let task = Task { function, journal: Journal::new(), wait: Wait::new(waiter) };
         self.running.insert(TaskId(waiter.task), task);
         shared.scheduler.wake(waiter, Outcome::Woken);
         TaskId(waiter.task)

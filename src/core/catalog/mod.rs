@@ -270,7 +270,9 @@ impl ChrApplication for Catalog {
     fn snapshot(&self, state: &CatalogState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
         let after = from.get::<Key>();
         let last = if let Some(Key::Coordinator(key)) = &after { Some(key) } else { None };
-        let coordinator = state
+        // Through `dyn`, the nested iterators are instantiated once.
+        let mut write = |rows: &mut dyn Iterator<Item = (Key, Row)>| write_rows(rows, out);
+        let mut coordinator = state
             .coordinator
             .rows_after(last)
             .map(|(key, row)| (Key::Coordinator(key), Row::Coordinator(row)));
@@ -278,7 +280,7 @@ impl ChrApplication for Catalog {
             None => (Some(Bound::Unbounded), None),
             Some(Key::Topic(name)) => (Some(Bound::Excluded(name)), None),
             Some(Key::Access(key)) => (None, Some(key)),
-            Some(Key::Placement | Key::Coordinator(_)) => return write_rows(coordinator, out),
+            Some(Key::Placement | Key::Coordinator(_)) => return write(&mut coordinator),
         };
         // No topic has the empty name.
         let first = after.is_none().then(|| (Key::Topic(String::new()), Row::LastNumber(state.last_number)));
@@ -294,7 +296,7 @@ impl ChrApplication for Catalog {
             state.access.rows_after(access_after).map(|(key, row)| (Key::Access(key), Row::Access(row)));
         let placement = Some(&state.placement).into_iter().filter(|map| map.version > 0);
         let placement = placement.map(|map| (Key::Placement, Row::Placement(map.clone())));
-        write_rows(first.into_iter().chain(topics).chain(access).chain(placement).chain(coordinator), out)
+        write(&mut first.into_iter().chain(topics).chain(access).chain(placement).chain(coordinator))
     }
 
     /// Allows the commands that an operator needs to free space, or to end somebody's access.

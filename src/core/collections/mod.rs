@@ -5,6 +5,8 @@ mod chunked_deque;
 mod interval_set;
 mod persistent_map;
 mod radix_map;
+#[doc(hidden)]
+pub mod sorted;
 #[cfg(test)]
 mod tests;
 mod walk;

@@ -13,14 +13,13 @@
 //! taken. The result is the narrowest interval on which the most clocks agree. If those clocks are
 //! not a majority, the time is unknown.
 
-use alloc::collections::BTreeMap;
-
+use crate::collections::sorted::SortedMap;
 use crate::types::{Monotonic, Nanos, NodeId, Now, Timestamp, VOTERS_MAX, Wall};
 
 /// The best recent sample of each peer's wall clock.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterClock {
-    samples: BTreeMap<NodeId, ClockSample>,
+    samples: SortedMap<NodeId, ClockSample>,
 }
 
 /// A sample of a peer's wall clock. At `taken`, that clock showed between `wall` and

@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::collections::sorted::Order as _;
 use crate::engine::archive::{ArchiveMeta, ChunkHead, ChunkName, archive_file, meta_of, open};
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
 use crate::engine::journal::findings::RecordName;
@@ -377,11 +378,11 @@ impl<'a> Live<'a> {
         let snapshots = self.manifest.body.snapshots.iter();
         let snapshots = snapshots.filter(|meta| Target::Snapshot(meta.group) >= place.target);
         let mut snapshots: Vec<&SnapshotMeta> = snapshots.collect();
-        snapshots.sort_by_key(|meta| meta.group);
+        snapshots.order_by_key(|meta| meta.group);
         let piece = |meta: &&SnapshotMeta| piece_of(meta, at(Target::Snapshot(meta.group)));
         let mut archives: Vec<&ArchiveMeta> = self.manifest.body.archives.iter().collect();
         archives.retain(|meta| Target::Archive(meta.group) >= place.target);
-        archives.sort_by_key(|meta| meta.group);
+        archives.order_by_key(|meta| meta.group);
         let sealed = |meta: &&ArchiveMeta| {
             let at = at(Target::Archive(meta.group));
             let name =

@@ -16,6 +16,7 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -113,8 +114,11 @@ pub(super) fn read(state: &mut EventsState, slice: &[u8]) -> Result<(), EventsEr
     rows.into_iter().try_for_each(|row| take(state, row)).ok_or(EventsError::Malformed)
 }
 
-/// Returns the rows after `after`. No iterator is boxed, so that bulk iteration compiles to one
-/// loop for each map.
+/// Consecutive rows of one kind. Sections are boxed, because the compiler instantiates an inner
+/// iterator again for each way through the `chain`s and `flat_map`s around it.
+type Section<'a> = Box<dyn Iterator<Item = ((u32, RowKey), Row)> + 'a>;
+
+/// Returns the rows after `after`.
 fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item = ((u32, RowKey), Row)> {
     let (number, place) = after.unwrap_or((NO_PARTITION, RowKey::Head));
     let from = if let RowKey::Closed(id) = place { Bound::Excluded(id) } else { Bound::Unbounded };
@@ -126,20 +130,16 @@ fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item
         (number == NO_PARTITION && last.is_none()).then(|| state.closed.range((from, Bound::Unbounded)));
     let closed = closed.into_iter().flatten();
     let closed = closed.map(|(id, op)| ((NO_PARTITION, RowKey::Closed(*id)), Row::Closed(*id, *op)));
-    let begun = state.partitions.get(&number).into_iter();
-    let begun = begun.flat_map(move |partition| rows_of(partition, place));
+    let begun = state.partitions.get(&number).map(|partition| sections_of(partition, place));
     let later = state.partitions.range(Bound::Excluded(&number));
     let schema =
         (after.is_none() && state.tracks_fates).then_some(((NO_PARTITION, RowKey::Head), Row::TracksFates));
-    schema
-        .into_iter()
-        .chain(closed)
-        .chain(transactions)
-        .chain(begun)
-        .chain(later.flat_map(|(_, partition)| all_rows_of(partition)))
+    let mut sections: Vec<Section<'_>> = vec![Box::new(schema.into_iter()), Box::new(closed), Box::new(transactions)];
+    sections.extend(begun.unwrap_or_default());
+    sections.into_iter().chain(later.flat_map(|(_, partition)| all_sections_of(partition))).flatten()
 }
 
-fn all_rows_of(partition: &Partition) -> impl Iterator<Item = ((u32, RowKey), Row)> {
+fn all_sections_of(partition: &Partition) -> Vec<Section<'_>> {
     let Partition { number, name, id, closes, config, next_offset, backlog, retain_at, .. } = partition;
     let head = Row::Partition(Box::new(Head {
         number: *number,
@@ -151,11 +151,13 @@ fn all_rows_of(partition: &Partition) -> impl Iterator<Item = ((u32, RowKey), Ro
         id: *id,
         closes: *closes,
     }));
-    core::iter::once(((*number, RowKey::Head), head)).chain(rows_of(partition, RowKey::Head))
+    let mut sections = sections_of(partition, RowKey::Head);
+    sections.insert(0, Box::new(core::iter::once(((*number, RowKey::Head), head))));
+    sections
 }
 
 /// Returns the rows of a partition after `after`.
-fn rows_of(partition: &Partition, after: RowKey) -> impl Iterator<Item = ((u32, RowKey), Row)> {
+fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     let number = partition.number;
     let in_names = after < RowKey::Scheduled(Slot::FIRST);
     let last_name = if let RowKey::Name(name) = after { Some(name) } else { None };
@@ -197,9 +199,8 @@ fn rows_of(partition: &Partition, after: RowKey) -> impl Iterator<Item = ((u32, 
         );
         core::iter::once(head).chain(rows_of_group(number, *group, known, GroupRowKey::Head))
     });
-    let ready = recurring.chain(ready).chain(sources);
-    let names = rows_of_fates(partition, after).map(move |(place, row)| ((number, place), row)).chain(names);
-    names.chain(scheduled).chain(expires).chain(ready).chain(begun).chain(later)
+    let fates = rows_of_fates(partition, after).map(move |(place, row)| ((number, place), row));
+    vec![Box::new(fates), Box::new(names), Box::new(scheduled), Box::new(expires), Box::new(recurring), Box::new(ready), Box::new(sources), Box::new(begun), Box::new(later)]
 }
 
 /// Returns the rows that schema 2 adds to a partition, after `after`.

@@ -13,12 +13,12 @@
 //! Leases are not replicated. The next primary grants new ones under a higher fencing token and
 //! rejects workers that present the old token.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::kernel::authority::FencingToken;
 use crate::kernel::outbox::Outbox;
 use crate::kernel::side_effect::{AttemptResult, Place, Report};
@@ -56,8 +56,8 @@ pub struct Caller {
 #[derive(Clone, Debug, Default)]
 pub(in crate::kernel) struct Leases {
     /// Unclaimed side effects by queue, ordered by the time at which they become claimable.
-    offered: BTreeMap<String, BTreeSet<(Monotonic, Place)>>,
-    leased: BTreeMap<Place, Lease>,
+    offered: SortedMap<String, SortedSet<(Monotonic, Place)>>,
+    leased: SortedMap<Place, Lease>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -7,7 +7,6 @@
 //! still holds every pending side effect, so the next primary retries it with the same idempotency
 //! key and a higher token.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,6 +15,7 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::kernel::authority::FencingToken;
 use crate::kernel::leases::{Caller, Held, LEASE_MAX, LEASE_MIN, Leases};
 use crate::kernel::outbox::{Intent, Outbox};
@@ -94,8 +94,8 @@ pub struct SideEffectManager {
     /// The last op scanned. Side effects of later ops are not scheduled yet.
     seen: Op,
     /// Side effects that wait for a push attempt, ordered by the earliest start time.
-    backing_off: BTreeSet<(Monotonic, Place)>,
-    in_flight: BTreeMap<Place, InFlight>,
+    backing_off: SortedSet<(Monotonic, Place)>,
+    in_flight: SortedMap<Place, InFlight>,
     leases: Leases,
     /// Pending replies to workers that reported a result.
     replies: Vec<(Caller, Recorded)>,

@@ -3,11 +3,11 @@
 //! A replica stops before the manifest forgets it, and starts after the manifest lists it. After a
 //! crash in between, the node recovers the groups of one assignment or of the other.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
 use super::{AdminOp, AdminRequest, Answer, Effects, HaltReason, Lifecycle, Node, Running};
+use crate::collections::sorted::{Order as _, SortedMap, SortedSet};
 use crate::engine::{Engine, RecoveredLog};
 use crate::kernel::ChrApplication;
 use crate::types::{Assignment, Epoch, GroupId, Marks, MembershipChange, NodeId};
@@ -66,7 +66,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             let mut groups = self.engine.formatted();
             groups.retain(|group| !assignment.adopted.contains(&group.init.group));
             groups.extend(assignment.groups.iter().cloned());
-            groups.sort_by_key(|group| group.init.group);
+            groups.order_by_key(|group| group.init.group);
             running.stop_groups(|id| groups.iter().all(|group| group.init.group != id), effects);
             running.storing = Some(wanted);
             self.engine.assign(wanted, groups);
@@ -79,7 +79,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     fn start_stored_groups(&mut self, effects: &mut Effects) {
         for held in self.engine.held() {
             if self.protocol(held.init.group).is_none() {
-                match self.recover_group(held.init, None, RecoveredLog::default(), BTreeMap::new()) {
+                match self.recover_group(held.init, None, RecoveredLog::default(), SortedMap::new()) {
                     Ok(group) => self.add_group(group, effects),
                     Err(what) => return self.halt(HaltReason::Storage { what }, effects),
                 }
@@ -95,7 +95,7 @@ impl<A: ChrApplication> Running<A> {
         let Some(assignment) = &self.assignment else { return };
         let members = self.groups.iter().flat_map(|group| group.replica.membership().members());
         let others = self.waiting.values().flat_map(|waiting| &waiting.members).chain(&assignment.peers);
-        let peers: BTreeSet<NodeId> = members.chain(others.copied()).filter(|peer| *peer != me).collect();
+        let peers: SortedSet<NodeId> = members.chain(others.copied()).filter(|peer| *peer != me).collect();
         for peer in &peers {
             if !self.heartbeats.is_peer(*peer) {
                 self.heartbeats.add_peer(*peer, engine.witnessed(*peer));

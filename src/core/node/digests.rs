@@ -7,10 +7,10 @@
 //! checkpoint for the last entry of each recent second of consensus time. These are the same ops on
 //! every replica, and in an idle group the newest is the head.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::SortedMap;
 use crate::types::{GroupId, Hash, Monotonic, Nanos, NodeId, Op, Quorums, Timestamp, usize_of};
 
 /// A message with the sender's recent digests of one group.
@@ -46,16 +46,16 @@ pub(in crate::node) struct Comparison {
     /// The second of consensus time of the newest own checkpoint. `None` if that checkpoint comes
     /// from a snapshot.
     second: Option<u64>,
-    reported: BTreeMap<NodeId, Vec<Checkpoint>>,
+    reported: SortedMap<NodeId, Vec<Checkpoint>>,
     /// Voters whose digests differ, each with the op at which the difference was first seen.
-    differing: BTreeMap<NodeId, Op>,
+    differing: SortedMap<NodeId, Op>,
     asked_at: Monotonic,
 }
 
 impl Comparison {
     /// Creates the state for a replica that continues from `start`.
     pub(in crate::node) fn new(start: Checkpoint) -> Self {
-        let (reported, differing) = (BTreeMap::new(), BTreeMap::new());
+        let (reported, differing) = (SortedMap::new(), SortedMap::new());
         Self { own: Vec::from([start]), second: None, reported, differing, asked_at: Monotonic::default() }
     }
 

@@ -34,6 +34,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::SortedMap;
 use crate::consensus::{ClockSample, ClusterClock, Trust};
 use crate::engine::Witnessed;
 use crate::kernel::Schema;
@@ -119,7 +120,7 @@ pub(in crate::node) struct Heartbeats {
     /// The highest sequence number sent to any removed peer. A peer that is added again would
     /// ignore lower numbers.
     removed_peers_sequence: u64,
-    pairs: BTreeMap<NodeId, Pair>,
+    pairs: SortedMap<NodeId, Pair>,
     heard: BTreeMap<NodeId, Monotonic>,
     clock: ClusterClock,
 }
@@ -131,7 +132,7 @@ struct Pair {
     /// The group states in unacknowledged heartbeats, by sequence number, oldest first.
     unacknowledged: VecDeque<(u64, Vec<GroupBeat>)>,
     /// The group states that the peer has acknowledged.
-    known: BTreeMap<GroupId, GroupBeat>,
+    known: SortedMap<GroupId, GroupBeat>,
     /// The peer's latest boot heard, with the last durable flush that it reported.
     heard: Witnessed,
     heard_sequence: u64,

@@ -28,7 +28,6 @@ pub mod versions;
 mod work;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::num::NonZeroU64;
@@ -53,6 +52,7 @@ pub use transfer::chunk::{ChunkGone, RequestChunk};
 pub use transfer::snapshot::RequestSnapshot;
 use transfer::snapshot::Transfer;
 
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::Beat;
 pub use crate::consensus::{Discard, Limits, Timeouts};
 use crate::consensus::{SteadyClock, StepContext, VsrMessage};
@@ -110,7 +110,7 @@ struct Running<A: ChrApplication> {
     /// The groups, ascending by id.
     groups: Vec<Group<A>>,
     /// Groups whose snapshot is lost. They do not participate until a peer has supplied one.
-    waiting: BTreeMap<GroupId, Waiting>,
+    waiting: SortedMap<GroupId, Waiting>,
     /// The snapshot that is being written.
     writing: Option<WritingSnapshot<A>>,
     /// The snapshot that is being fetched.
@@ -124,9 +124,9 @@ struct Running<A: ChrApplication> {
     fetches: usize,
     /// For each group, the peer that sent the last chunk. It is asked first for the next, since
     /// each unresponsive peer costs a timeout.
-    chunk_senders: BTreeMap<GroupId, NodeId>,
+    chunk_senders: SortedMap<GroupId, NodeId>,
     /// Chunks that no peer could supply, each with the end of its backoff.
-    chunk_backoffs: BTreeMap<(GroupId, u64), Monotonic>,
+    chunk_backoffs: SortedMap<(GroupId, u64), Monotonic>,
     /// True while the last fetched chunk is being written. The next fetch waits for that write.
     is_storing_fetched: bool,
     /// The last corrupt chunk that was requested.
@@ -150,12 +150,12 @@ struct Waiting {
     init: GroupInit,
     /// The nodes that may have the snapshot: the bootstrap voters and the members found in the
     /// journal.
-    members: BTreeSet<NodeId>,
+    members: SortedSet<NodeId>,
     log: RecoveredLog,
     /// The op that the lost snapshot covered.
     at_least: Op,
     /// The peers' latest heartbeats for this group, kept because they are not repeated.
-    heartbeats: BTreeMap<NodeId, Beat>,
+    heartbeats: SortedMap<NodeId, Beat>,
 }
 
 impl<A: ChrApplication> Node<A> {

@@ -10,6 +10,7 @@ use super::layout::Layout;
 use super::map::{GROUPS_MAX, GroupEntry, Map, Members, Move, NodeEntry, NodeState, Settings, Usage};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, CodecError};
+use crate::collections::sorted::Order as _;
 use crate::types::{
     ADDRESS_BYTES_MAX, Epoch, GroupId, GroupInit, LEARNERS_MAX, NODE_REPLICAS_MAX, Nanos, NodeId,
     PLACED_NODES_MAX, Protocol, VOTERS_MAX, u64_of, usize_of,
@@ -195,7 +196,7 @@ impl Map {
         let excess = self.groups.len().saturating_sub(self.groups_wanted());
         let mut empty = self.empty_groups(partitions);
         // Retiring a group on an inactive node saves a move.
-        empty.sort_by_key(|id| self.groups[id].holders.keys().all(|node| self.is_active(*node)));
+        empty.order_by_key(|id| self.groups[id].holders.keys().all(|node| self.is_active(*node)));
         empty.truncate(excess);
         empty
     }

@@ -1,22 +1,22 @@
 //! The voters of every group as they will be after the moves in progress, and the choice of nodes
 //! for new replicas.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::map::{Map, Move};
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::types::{GroupId, NODE_REPLICAS_MAX, NodeId};
 
 /// A projection of the map on which further moves are tried.
 pub(super) struct Layout<'a> {
     map: &'a Map,
-    voters: BTreeMap<GroupId, Vec<NodeId>>,
-    held: BTreeMap<NodeId, BTreeSet<GroupId>>,
+    voters: SortedMap<GroupId, Vec<NodeId>>,
+    held: SortedMap<NodeId, SortedSet<GroupId>>,
 }
 
 impl<'a> Layout<'a> {
     pub(super) fn of(map: &'a Map) -> Self {
-        let mut layout = Self { map, voters: BTreeMap::new(), held: BTreeMap::new() };
+        let mut layout = Self { map, voters: SortedMap::new(), held: SortedMap::new() };
         for (id, group) in &map.groups {
             group.members.voters.iter().for_each(|voter| layout.add(*id, *voter));
         }
@@ -70,7 +70,7 @@ impl<'a> Layout<'a> {
     }
 
     pub(super) fn load(&self, node: NodeId) -> usize {
-        self.held.get(&node).map_or(0, BTreeSet::len)
+        self.held.get(&node).map_or(0, SortedSet::len)
     }
 
     /// Counts the voters of `group` in the zone of `node`, other than `without`.

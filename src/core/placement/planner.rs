@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use super::layout::{Layout, rank};
 use super::map::{Map, Move, NodeState, Reason};
+use crate::collections::sorted::Order as _;
 use crate::types::{GroupId, NodeId};
 
 /// The facts outside the map that a plan depends on.
@@ -117,7 +118,7 @@ impl Planner<'_> {
         let nodes = self.map.active_nodes().filter(|node| self.is_alive(*node));
         let mut nodes: Vec<_> =
             nodes.map(|node| (self.layout.load(node), self.partitions_on(node), node)).collect();
-        nodes.sort_unstable();
+        nodes.order();
         for &(load, has, to) in nodes.iter().filter(|(.., node)| self.targets.contains(node)) {
             for &(_, source_has, from) in nodes.iter().rev().take_while(|(fuller, ..)| *fuller >= load + 2) {
                 let may_move = |group: &GroupId| {

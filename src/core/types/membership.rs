@@ -11,6 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::Order as _;
 use crate::types::{Epoch, GroupInit, NodeId, Op, VOTERS_MAX, View, u64_of, usize_of};
 
 /// Maximum number of learners in a group.
@@ -186,7 +187,7 @@ impl Membership {
                 put(&mut next.learners, *node);
                 next.former.retain(|former| former != node);
                 next.addresses.push((*node, address.clone()));
-                next.addresses.sort();
+                next.addresses.order();
             }
             MembershipChange::Promote { node } => {
                 self.take_learner(*node, &mut next)?;
@@ -293,7 +294,7 @@ impl Membership {
 
 fn put(nodes: &mut Vec<NodeId>, node: NodeId) {
     nodes.push(node);
-    nodes.sort_unstable();
+    nodes.order();
 }
 
 #[cfg(test)]

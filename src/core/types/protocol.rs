@@ -6,6 +6,7 @@ use core::fmt;
 use core::str::FromStr;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::Order as _;
 use crate::types::GroupId;
 
 /// A consensus protocol. A group keeps the one that it was bootstrapped with.
@@ -73,7 +74,7 @@ impl Protocols {
         self.others.retain(|(id, _)| *id != group);
         if protocol != Protocol::Vsr {
             self.others.push((group, protocol));
-            self.others.sort_unstable();
+            self.others.order();
         }
     }
 

@@ -1,6 +1,6 @@
 //! Checks that key compaction removes only obsolete records, and in the end all of them.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::super::super::names::TABLE;
 use super::super::findings::Findings;
@@ -28,7 +28,7 @@ pub(super) fn check_removal(
 }
 
 pub(super) fn owed(log: &Log, records: &Records, findings: &mut Findings) {
-    let mut keys = BTreeMap::<_, Vec<&Sent>>::new();
+    let mut keys = SortedMap::<_, Vec<&Sent>>::new();
     for sent in records.sent.iter().filter(|sent| sent.topic == TABLE && records.may_appear(sent.write)) {
         keys.entry(&sent.key).or_default().push(sent);
     }

@@ -1,8 +1,7 @@
 //! Checks generations, assignments, committed offsets, and the fencing of zombies and late requests.
 
-use std::collections::BTreeMap;
-
 use chronon_broker::api::{CommitOffsets, EndKafkaTransaction, Request, Response};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{KafkaGroup, MemberRef, ProducerEpoch, TopicPartition};
 
 use super::super::findings::Findings;
@@ -11,21 +10,21 @@ use super::timeline::{Moment, Rising, Span};
 
 #[derive(Clone, Default)]
 pub(crate) struct Coordinator {
-    groups: BTreeMap<String, Group>,
+    groups: SortedMap<String, Group>,
     /// By producer id.
-    producers: BTreeMap<i64, Producer>,
+    producers: SortedMap<i64, Producer>,
 }
 
 #[derive(Clone, Default)]
 struct Group {
     generation: Rising<i32>,
     /// The instance id or member id that has each partition, by generation and position.
-    owners: BTreeMap<(i32, u8), String>,
+    owners: SortedMap<(i32, u8), String>,
     /// By member id.
-    statics: BTreeMap<String, Static>,
+    statics: SortedMap<String, Static>,
     commits: Vec<Commit>,
     /// The highest offset that is known to have been committed.
-    reached: BTreeMap<TopicPartition, u64>,
+    reached: SortedMap<TopicPartition, u64>,
 }
 
 #[derive(Clone)]

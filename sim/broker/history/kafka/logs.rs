@@ -1,9 +1,9 @@
 //! The contents and bounds of each partition, as far as replies have shown them.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use chronon_broker::api::{SoughtOffset, TruncateLog};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::types::GroupId;
 
@@ -17,7 +17,7 @@ use crate::config::BrokerSetup;
 /// The partitions that a description has listed.
 #[derive(Clone)]
 pub(crate) struct Logs {
-    all: BTreeMap<TopicPartition, Log>,
+    all: SortedMap<TopicPartition, Log>,
     pub tuning: LogTuning,
 }
 
@@ -27,9 +27,9 @@ pub(super) struct Log {
     pub start: Rising<u64>,
     pub end: Rising<u64>,
     /// By offset: the record's number, its timestamp, and the moment at which a fetch first left it out.
-    pub numbers: BTreeMap<u64, usize>,
-    pub timestamps: BTreeMap<u64, i64>,
-    pub holes: BTreeMap<u64, Moment>,
+    pub numbers: SortedMap<u64, usize>,
+    pub timestamps: SortedMap<u64, i64>,
+    pub holes: SortedMap<u64, Moment>,
     /// The highest start that anybody has asked for.
     pub truncated: u64,
     pub searches: Vec<Search>,
@@ -48,7 +48,7 @@ pub(super) struct Search {
 
 impl Logs {
     pub(super) fn new(setup: &BrokerSetup) -> Self {
-        Self { all: BTreeMap::new(), tuning: tuning::logs(setup) }
+        Self { all: SortedMap::new(), tuning: tuning::logs(setup) }
     }
 
     /// Returns the partitions of the topics whose names start with `prefix`.

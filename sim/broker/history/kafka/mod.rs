@@ -13,9 +13,8 @@ mod records;
 mod tests;
 mod timeline;
 
-use std::collections::BTreeMap;
-
 use chronon_broker::api::{CallId, Refused, Request, Response};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
 
 use super::super::names::{INPUT, MEMBERS, TABLE, TRANSFORMERS, WORKERS};
@@ -37,7 +36,7 @@ pub(crate) struct Kafka {
     pub is_audited: bool,
     users: Vec<KafkaUser>,
     now: Moment,
-    began: BTreeMap<CallId, Moment>,
+    began: SortedMap<CallId, Moment>,
     /// The deliveries that the workers have not settled, in the last description of their topic.
     unsettled: u64,
 }
@@ -51,7 +50,7 @@ impl Kafka {
             is_audited: false,
             users: setup.kafka.clone(),
             now: 0,
-            began: BTreeMap::new(),
+            began: SortedMap::new(),
             unsettled: 0,
         }
     }

@@ -1,8 +1,7 @@
 //! Every record that a user has sent, and its *write*: the batch or transaction that is all or nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronon_broker::records::{self, DELAY_HEADER, DUE_HEADER, ID_HEADER, Record, split_batch};
+use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::coordinator::{ProducerEpoch, TopicPartition};
 use chronon_core::events::Due;
 use chronon_core::types::Blob;
@@ -16,9 +15,9 @@ pub(crate) struct Records {
     pub sent: Vec<Sent>,
     writes: Vec<Write>,
     /// The record that has appeared for each message id of a partition.
-    ids: BTreeMap<(Option<TopicPartition>, u64), usize>,
+    ids: SortedMap<(Option<TopicPartition>, u64), usize>,
     /// The record that has appeared for each [`Sent::source`].
-    outputs: BTreeMap<(&'static str, usize), usize>,
+    outputs: SortedMap<(&'static str, usize), usize>,
 }
 
 /// A record or a native event.
@@ -217,12 +216,12 @@ impl Records {
     fn check_order(&self, findings: &mut Findings) {
         let mut placed: Vec<_> =
             self.sent.iter().enumerate().filter(|(_, of)| of.offset.is_some() && of.due.is_none()).collect();
-        placed.sort_by_key(|&(_, of)| (&of.topic, of.position, of.offset));
-        let mut edges = BTreeSet::new();
+        placed.order_by_key(|&(_, of)| (&of.topic, of.position, of.offset));
+        let mut edges = SortedSet::new();
         for log in
             placed.chunk_by(|(_, one), (_, next)| (&one.topic, one.position) == (&next.topic, next.position))
         {
-            let mut last = BTreeMap::new();
+            let mut last = SortedMap::new();
             for (number, producer) in log.iter().filter_map(|(number, of)| Some((*number, of.producer?))) {
                 let before = last.insert(producer.0, number);
                 findings.check("ProducerOrder", before < Some(number), || {

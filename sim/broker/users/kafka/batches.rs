@@ -1,8 +1,7 @@
 //! Draws records, shows them to the history, and packs them into a producer's batches.
 
-use std::collections::BTreeMap;
-
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{ProducerEpoch, TopicPartition};
 use chronon_core::events::{Due, ProducerSequence};
 
@@ -15,12 +14,12 @@ use super::super::calls::Turn;
 pub(super) struct Sender {
     pub producer: ProducerEpoch,
     is_transactional: bool,
-    sequences: BTreeMap<TopicPartition, i32>,
+    sequences: SortedMap<TopicPartition, i32>,
 }
 
 impl Sender {
     pub(super) fn new(producer: ProducerEpoch, is_transactional: bool) -> Self {
-        Self { producer, is_transactional, sequences: BTreeMap::new() }
+        Self { producer, is_transactional, sequences: SortedMap::new() }
     }
 
     /// Returns the next batch for a partition, with one record for each of the `sources`.

@@ -13,9 +13,8 @@ mod session;
 mod transactor;
 mod worker;
 
-use std::collections::BTreeMap;
-
 use chronon_broker::api::{CallId, Refused, Response};
+use chronon_core::collections::sorted::SortedMap;
 
 use super::super::names::{INPUT, MEMBERS, TABLE, TRANSFORMERS, WINDOW};
 use super::calls::Turn;
@@ -33,7 +32,7 @@ use worker::Worker;
 pub(super) struct KafkaUsers {
     clients: Vec<Client>,
     /// The users who start once the topics exist, by their numbers.
-    waiting: BTreeMap<usize, KafkaUser>,
+    waiting: SortedMap<usize, KafkaUser>,
     late_ppm: u32,
     has_auditor: bool,
 }

@@ -1,11 +1,11 @@
 //! Readers without a group: one during the faults, and the auditor, who reads everything after them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronon_broker::api::{
     DescribeTopics, Fetch, FetchFrom, ListOffset, LogError, Request, Response, SoughtOffset,
 };
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
 
 use super::super::super::history::kafka::{batches_of, number_of};
@@ -16,7 +16,7 @@ use crate::config::KAFKA_TOPICS;
 
 /// The next offset to read in each partition.
 #[derive(Clone, Default)]
-pub(super) struct Positions(pub BTreeMap<TopicPartition, i64>);
+pub(super) struct Positions(pub SortedMap<TopicPartition, i64>);
 
 #[derive(Clone, Default)]
 pub(super) struct Reader(Positions);

@@ -1,11 +1,12 @@
 //! A transactional producer. With a [`Member`] it makes one output of each input; otherwise it writes at
 //! random. Like Kafka's clients, it raises its epoch to abort while a request is unanswered.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use chronon_broker::api::{
     AddToTransaction, EndKafkaTransaction, InitProducer, LogError, Produce, Request, Response, StageOffsets,
 };
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::CoordinatorError::Fenced;
 use chronon_core::coordinator::{Link, ProducerEpoch};
 use chronon_core::events::AppendError::{OldEpoch, TransactionOver};
@@ -81,7 +82,7 @@ impl Transactor {
         let (id, producer, link) = (|| self.id.clone(), sender.producer, Link::default());
         let (write, all) =
             (turn.history.kafka.records.begin(true), turn.history.kafka.logs.partitions(topics));
-        let mut shares = BTreeMap::<_, Vec<_>>::new();
+        let mut shares = SortedMap::<_, Vec<_>>::new();
         sources
             .into_iter()
             .for_each(|source| shares.entry(turn.draw.pick(&all).clone()).or_default().push(source));

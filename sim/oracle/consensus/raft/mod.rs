@@ -9,8 +9,7 @@ mod commits;
 mod elections;
 mod truncation;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::consensus::VsrMessage;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::node::{GroupStatus, Role};
@@ -28,13 +27,13 @@ pub(in crate::oracle) struct RaftModel {
     /// Indexed by epoch.
     memberships: Vec<Membership>,
     /// The term of every entry.
-    terms: BTreeMap<Hash, View>,
+    terms: SortedMap<Hash, View>,
     /// The op of the first entry of each term.
-    first_ops: BTreeMap<View, u64>,
+    first_ops: SortedMap<View, u64>,
     /// The terms that some replica has been in.
-    entered: BTreeSet<View>,
+    entered: SortedSet<View>,
     /// The candidate that each voter chose in each term.
-    votes: BTreeMap<(View, NodeId), NodeId>,
+    votes: SortedMap<(View, NodeId), NodeId>,
     replicas: SmallMap<NodeId, Replica>,
     compared: Counts,
 }
@@ -44,7 +43,7 @@ pub(in crate::oracle) struct RaftModel {
 struct Replica {
     process: Process,
     /// The highest op in each term up to which its log may be known to equal the leader's.
-    matched: BTreeMap<View, Op>,
+    matched: SortedMap<View, Op>,
     /// The latest term in which each candidate asked for its vote. The candidate's log end is kept
     /// while the own log has not changed since the first request.
     requests: SmallMap<NodeId, (View, Option<LogEnd>)>,
@@ -70,7 +69,7 @@ struct Process {
     /// The last op that it acknowledged in its current term.
     acknowledged: Op,
     /// The entries that it lacked when a winner asked for them.
-    lacked: BTreeSet<(View, Hash)>,
+    lacked: SortedSet<(View, Hash)>,
 }
 
 /// The term and the op of a log's last entry. The greater pair is the more up-to-date log.
@@ -90,10 +89,10 @@ impl RaftModel {
     pub(in crate::oracle) fn new(init: &GroupInit) -> Self {
         Self {
             memberships: vec![Membership::founding(init)],
-            terms: BTreeMap::from([(init.genesis_under(Protocol::Raft).hash(), View::default())]),
-            first_ops: BTreeMap::new(),
-            entered: BTreeSet::new(),
-            votes: BTreeMap::new(),
+            terms: SortedMap::from([(init.genesis_under(Protocol::Raft).hash(), View::default())]),
+            first_ops: SortedMap::new(),
+            entered: SortedSet::new(),
+            votes: SortedMap::new(),
             replicas: SmallMap::default(),
             compared: Counts::default(),
         }

@@ -1,8 +1,7 @@
 //! Checks that every truncation has a reason (rules 3, 4, 9 and 10): `CutOnlyAtConflict`, and
 //! Raft's form of `NackSound`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::types::{Hash, NodeId, Op, View};
 
 use super::{Process, RaftModel};
@@ -12,13 +11,13 @@ use crate::oracle::storage::shadow::{Broken, DurableLog};
 /// The durable entries of a replica above its snapshot, and its reasons to remove any.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Journal {
-    entries: BTreeMap<u64, Hash>,
+    entries: SortedMap<u64, Hash>,
     /// The entries that it was sent for ops that it held uncommitted.
-    rivals: BTreeMap<u64, BTreeSet<Hash>>,
+    rivals: SortedMap<u64, SortedSet<Hash>>,
     /// The ops of the snapshots that it was sent.
-    snapshots: BTreeSet<u64>,
+    snapshots: SortedSet<u64>,
     /// The voters that told it in a term that they lack an entry.
-    absent: BTreeMap<(Hash, View), BTreeSet<NodeId>>,
+    absent: SortedMap<(Hash, View), SortedSet<NodeId>>,
     saved: u64,
 }
 

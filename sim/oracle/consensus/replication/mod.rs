@@ -15,8 +15,7 @@
 
 mod messages;
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::consensus::VsrMessage;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::node::{
@@ -68,7 +67,7 @@ struct GroupModel {
     /// `None` under VSR.
     raft: Option<RaftModel>,
     /// The op of the entry that added each member that joined after bootstrap.
-    members_since: BTreeMap<NodeId, u64>,
+    members_since: SortedMap<NodeId, u64>,
     history: Option<History>,
     said: SmallMap<NodeId, SentMessages>,
     digests: Digests,
@@ -433,7 +432,7 @@ impl Oracle for Replication {
                         (Group::new(init, nodes, protocol), History::new(init), Digests::default());
                     let requests = ViewChangeRequests::new(init);
                     let acks = Acks::new(init, nodes);
-                    let members_since = BTreeMap::new();
+                    let members_since = SortedMap::new();
                     let model = GroupModel {
                         group,
                         sessions,

@@ -1,7 +1,6 @@
 //! An exact model of one consumer group: its options, leases, ack deadlines, backoffs and attempts.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, EventsQuery, GrantId, GroupChange,
     GroupOptions, GroupView, MemberId, Mode, Settled, Settlement, Start,
@@ -17,9 +16,9 @@ use crate::oracle::event_fates::broken::Broken;
 pub(super) struct Group {
     options: GroupOptions,
     is_paused: bool,
-    members: BTreeMap<MemberId, Member>,
+    members: SortedMap<MemberId, Member>,
     /// The events that the group has not finished, and its dead letters, by sequence number.
-    stages: BTreeMap<u64, Stage>,
+    stages: SortedMap<u64, Stage>,
     /// The events from this sequence number on are new to the model. `None` if the model must
     /// adopt the reported states.
     fresh_from: Option<u64>,
@@ -55,7 +54,7 @@ enum Stage {
 /// Applies a command to the consumer group that it names. `before` is the state in which it ran, if
 /// that is known.
 pub(super) fn command(
-    groups: &mut BTreeMap<String, Group>,
+    groups: &mut SortedMap<String, Group>,
     said: &Said,
     before: Option<&Picture>,
     step: &Step<'_>,
@@ -99,8 +98,8 @@ impl Group {
         Self {
             options: options.clone(),
             is_paused: false,
-            members: BTreeMap::new(),
-            stages: BTreeMap::new(),
+            members: SortedMap::new(),
+            stages: SortedMap::new(),
             fresh_from: before.map(|before| before.first_from(options.start)),
             is_placed: true,
             refused: Vec::new(),
@@ -396,7 +395,7 @@ impl Group {
     fn check_losses(
         &self,
         (name, letters): (&str, usize),
-        (dropped, gone): (Option<u64>, &BTreeMap<u64, Stage>),
+        (dropped, gone): (Option<u64>, &SortedMap<u64, Stage>),
         change: &Change<'_>,
     ) -> Result<(), Broken> {
         let is_dead = |stage: &Stage| matches!(stage, Stage::Dead { .. });

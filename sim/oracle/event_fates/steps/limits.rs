@@ -1,7 +1,6 @@
 //! Checks a topic's limits from both sides: refusals, retention and the eviction of message ids.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Due, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, KEY_BYTES_MAX, KeptView,
     MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent, PastName, Published, Refusal, TopicConfig,
@@ -18,9 +17,9 @@ use crate::time::MILLISECOND;
 #[derive(Clone, Default)]
 pub(super) struct Limits {
     /// The accepted events, by offset.
-    events: BTreeMap<u64, Accepted>,
+    events: SortedMap<u64, Accepted>,
     /// The refusals of forwarded events, by source and position. A repeated forward gets the same one.
-    refused_forwards: BTreeMap<(u32, String, u64), Refusal>,
+    refused_forwards: SortedMap<(u32, String, u64), Refusal>,
 }
 
 #[derive(Clone)]

@@ -9,10 +9,9 @@ mod limits;
 mod picture;
 pub(super) mod ranges;
 
-use std::collections::BTreeMap;
-
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedCommand, TopicConfig,
 };
@@ -33,9 +32,9 @@ type Said = (EventsCommand, Result<EventsAnswer, EventsError>);
 /// The step-by-step model of all topics in one partition.
 #[derive(Clone, Default)]
 pub(super) struct Steps {
-    topics: BTreeMap<String, Topic>,
+    topics: SortedMap<String, Topic>,
     /// The commands of the current entry, by topic.
-    said: BTreeMap<String, Vec<Said>>,
+    said: SortedMap<String, Vec<Said>>,
     /// True once an entry had more timers than it may fire. The model cannot tell which did.
     is_blind: bool,
 }
@@ -44,7 +43,7 @@ pub(super) struct Steps {
 struct Topic {
     id: u32,
     config: TopicConfig,
-    groups: BTreeMap<String, Group>,
+    groups: SortedMap<String, Group>,
     limits: Limits,
     before: Option<Picture>,
 }
@@ -150,7 +149,7 @@ impl Topic {
         {
             let what = format!(
                 "expected topic {name} to have the consumer groups {:?} and {:?}, but it has {:?} and {:?}",
-                self.groups.keys(),
+                Vec::from_iter(self.groups.keys()),
                 self.config,
                 names.collect::<Vec<_>>(),
                 after.view.config

@@ -9,9 +9,8 @@ mod plans;
 mod sources;
 mod steps;
 
-use std::collections::BTreeMap;
-
 use chronon_core::codec;
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::{
     DeadLetter, Deliveries, Delivery, DeliveryState, Disposition, Due, EventName, EventState, EventView,
     EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, GrantId, GroupOptions, GroupView,
@@ -31,7 +30,7 @@ pub(super) struct Script {
     compared: Compared,
     pub(super) ms: u64,
     /// The time at which each event was accepted, by offset.
-    accepted: BTreeMap<u64, u64>,
+    accepted: SortedMap<u64, u64>,
 }
 
 impl Script {
@@ -42,7 +41,7 @@ impl Script {
             model: Model::default(),
             compared: Compared::default(),
             ms: 1000,
-            accepted: BTreeMap::new(),
+            accepted: SortedMap::new(),
         };
         let config = TopicConfig { revision: 1, dedup_window: Nanos::from_secs(1), ..TopicConfig::default() };
         assert_eq!(
@@ -204,7 +203,7 @@ impl<'a> Seen<'a> {
             EventState::Scheduled | EventState::Settled | EventState::Cancelled => None,
         });
         let mut kept: Vec<KeptView> = kept.collect();
-        kept.sort_by_key(|row| row.seq);
+        kept.order_by_key(|row| row.seq);
         Self {
             events,
             next_seq,

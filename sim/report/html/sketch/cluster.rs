@@ -1,9 +1,10 @@
 //! Draws Chronon nodes that ran outside the simulator, with the recorder of simulated runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap};
 use std::fmt::Display;
 use std::hash::Hash;
 
+use chronon_core::collections::sorted::{SortedMap};
 use chronon_core::node::{Effect, GroupStatus, Input, Message, NodeStatus};
 use chronon_core::types::{GroupId, NodeId, Now};
 use serde_json::{Value, json};
@@ -29,7 +30,7 @@ pub(crate) struct ClusterSketch {
     replicas: BTreeMap<(u32, GroupId), GroupStatus>,
     has_node_steps: bool,
     /// The number of unanswered requests of each lane and group.
-    waiting: BTreeMap<(u32, u32), usize>,
+    waiting: SortedMap<(u32, u32), usize>,
 }
 
 /// Formats a value in trace notation, with long hashes and payloads cut.
@@ -48,7 +49,7 @@ impl ClusterSketch {
         // The recorder reads only the nodes and the clients of a configuration.
         let config = WorldConfig { nodes, asking: Vec::new(), ..WorldConfig::of_seed(0, &["register"]) };
         let (recorder, replicas, waiting) =
-            (Recorder::new(&config, 0, Words::none()), BTreeMap::new(), BTreeMap::new());
+            (Recorder::new(&config, 0, Words::none()), SortedMap::new(), SortedMap::new());
         Self { is_skipping: false, recorder, replicas, has_node_steps: false, waiting }
     }
 

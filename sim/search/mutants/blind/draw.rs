@@ -1,7 +1,6 @@
 //! Draws sites uniformly at random, and replaces those whose mutants do not compile.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use serde::{Deserialize, Serialize};
 
 use super::sites::Site;
@@ -54,8 +53,8 @@ pub(super) fn draw(sites: &[Site], seed: u64, count: usize, check: Check<'_>) ->
 ///
 /// An error condemns a site only if it is the one unproven site of its function. Other sites of that
 /// function wait for a later check.
-pub(super) fn not_compiling(sites: &[&Site], check: Check<'_>) -> Result<BTreeSet<String>, Ended> {
-    let mut broken = BTreeSet::new();
+pub(super) fn not_compiling(sites: &[&Site], check: Check<'_>) -> Result<SortedSet<String>, Ended> {
+    let mut broken = SortedSet::new();
     let mut unproven = sites.to_vec();
     let mut waiting = Vec::new();
     while !unproven.is_empty() || !waiting.is_empty() {
@@ -64,7 +63,7 @@ pub(super) fn not_compiling(sites: &[&Site], check: Check<'_>) -> Result<BTreeSe
             continue;
         };
         let places: Vec<(&str, usize)> = errors.lines().filter_map(place_of_error).collect();
-        let mut suspects = BTreeMap::<_, Vec<&Site>>::new();
+        let mut suspects = SortedMap::<_, Vec<&Site>>::new();
         unproven.retain(|site| {
             let has_error =
                 places.iter().any(|(file, line)| *file == site.file && site.function.contains(line));

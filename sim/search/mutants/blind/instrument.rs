@@ -11,9 +11,10 @@
 //! are preserved, because failures and compiler errors report them.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+
+use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 
 use super::sites::{Operator, Site};
 use crate::run::WRONG_USAGE;
@@ -28,8 +29,8 @@ pub(super) const REACHED: &str = "reached mutant ";
 /// Returns the files of the tree at `root` that change when `sites` are compiled in.
 pub(super) fn instrumented(root: &Path, sites: &[&Site]) -> Result<Texts, String> {
     let roots = CRATES.map(|folder| format!("{folder}lib.rs"));
-    let files: BTreeSet<&String> = sites.iter().map(|site| &site.file).chain(&roots).collect();
-    let mut texts = BTreeMap::new();
+    let files: SortedSet<&String> = sites.iter().map(|site| &site.file).chain(&roots).collect();
+    let mut texts = SortedMap::new();
     for file in files {
         let source = fs::read_to_string(root.join(file)).map_err(|error| format!("{file}: {error}"))?;
         let own = sites.iter().copied().enumerate().filter(|(_, site)| site.file == *file);
@@ -44,7 +45,7 @@ pub(super) fn instrumented(root: &Path, sites: &[&Site]) -> Result<Texts, String
 
 /// Wraps each site, given with its index. Sites may be nested.
 fn rewrite(source: &str, mut sites: Vec<(usize, &Site)>) -> String {
-    sites.sort_by_key(|(_, site)| (site.place.start, Reverse(site.place.end), site.operator));
+    sites.order_by_key(|(_, site)| (site.place.start, Reverse(site.place.end), site.operator));
     let (mut opening, mut closing) = (Vec::new(), Vec::new());
     for (index, site) in sites {
         let mutated = format!("crate::mutated({index})");
@@ -64,7 +65,7 @@ fn rewrite(source: &str, mut sites: Vec<(usize, &Site)>) -> String {
     }
     // The sort is stable: at one offset, inner sites close first and outer sites open first.
     let mut edits: Vec<_> = closing.into_iter().rev().chain(opening).collect();
-    edits.sort_by_key(|(replaced, _)| replaced.start);
+    edits.order_by_key(|(replaced, _)| replaced.start);
     let (mut text, mut copied) = (String::new(), 0);
     for (replaced, replacement) in edits {
         text.extend([&source[copied..replaced.start], &replacement]);

@@ -1,6 +1,5 @@
 //! Runs one seed or scenario in a child process, with limits on processor time and memory.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
 use std::os::unix::process::ExitStatusExt;
@@ -8,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::AtomicBool;
 
+use chronon_core::collections::sorted::SortedMap;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +72,7 @@ impl Runner<'_> {
     pub(super) fn baseline(&self, subject: Subject) -> Result<Baseline, Ended> {
         let Output { records, errors, failure } =
             self.run(&subject, (REACH_VARIABLE, "1"), BASELINE_SECS_MAX)?;
-        let mut reached = BTreeMap::new();
+        let mut reached = SortedMap::new();
         for index in errors.lines().filter_map(|line| line.strip_prefix(REACHED)) {
             let index =
                 index.parse().map_err(|_| Ended::Failed(format!("`{index}` is not a site's index")))?;

@@ -1,11 +1,11 @@
 //! Tests of the sites, the draw and the runs, on small trees and with scripts as simulators.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
 
+use chronon_core::collections::sorted::SortedSet;
 use tempfile::TempDir;
 
 use super::draw::draw;
@@ -90,7 +90,7 @@ fn a_draw_is_a_function_of_its_seed_and_favours_no_site() {
     let drawn = |seed, count| draw(&sites, seed, count, &mut |_| Ok(None)).expect("a draw").mutants;
     assert_eq!(drawn(1, 4), drawn(1, 10)[..4]);
     assert_ne!(drawn(1, 10), drawn(2, 10));
-    assert_eq!(BTreeSet::from_iter(drawn(1, 10)).len(), 10);
+    assert_eq!(SortedSet::from_iter(drawn(1, 10)).len(), 10);
     let firsts: Vec<String> = (0..1000).flat_map(|seed| drawn(seed, 1)).collect();
     for site in &sites {
         let times = firsts.iter().filter(|name| **name == site.name).count();

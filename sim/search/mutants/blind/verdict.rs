@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::fmt;
 
+use chronon_core::collections::sorted::Order as _;
 use serde::{Deserialize, Serialize};
 
 use super::runner::{Baseline, Failure, Runner, Subject};
@@ -99,7 +100,7 @@ pub(super) fn reaching(baselines: &[Baseline], site: usize) -> Vec<&Baseline> {
     let (seeds, scenarios): (Vec<&Baseline>, Vec<&Baseline>) =
         dense.iter().partition(|run| matches!(run.subject, Subject::Seed(_)));
     let mut short = seeds.clone();
-    short.sort_by_key(|run| run.steps);
+    short.order_by_key(|run| run.steps);
     let mut queues = [short, scenarios, seeds].map(Vec::into_iter);
     let mut order: Vec<&Baseline> = Vec::new();
     while order.len() < dense.len() {

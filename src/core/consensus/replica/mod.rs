@@ -32,7 +32,7 @@ mod repair;
 mod tests;
 mod vsr;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -52,6 +52,7 @@ use reads::{ReadRequests, ReadRounds};
 use vsr::choose::ChosenLog;
 pub use vsr::quorum_tracker::QuorumTracker;
 
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::raft::RaftMessage;
 use crate::consensus::{Discard, DoViewChange, StepContext, VsrMessage};
 use crate::engine::Record;
@@ -81,9 +82,9 @@ pub struct Replica {
     /// For each member, the op up to which it reported holding the entire retained history.
     complete: Vec<Op>,
     /// Members whose last heartbeat reported a gap in their archive.
-    gaps: BTreeSet<usize>,
+    gaps: SortedSet<usize>,
     /// Members that had not yet released the entries that this replica dropped.
-    left_behind: BTreeSet<usize>,
+    left_behind: SortedSet<usize>,
     /// The latest `StartViewChange` from each replica.
     view_change_requests: Vec<ViewChangeRequest>,
     /// The latest heartbeat from a primary. Heartbeats do not repeat their contents, so it is kept
@@ -103,7 +104,7 @@ pub struct Replica {
     ahead: Option<PeerAhead>,
     /// The latest heartbeats from peers in a later epoch. Those peers will not repeat what they
     /// reported about their disks.
-    later_heartbeats: BTreeMap<NodeId, Beat>,
+    later_heartbeats: SortedMap<NodeId, Beat>,
     /// True if this replica has become a voter but does not participate yet.
     waits_to_vote: bool,
     /// The voter that an operator declared lost, during a forced reconfiguration.
@@ -113,7 +114,7 @@ pub struct Replica {
     /// The end of the archive, if the archive needs backfill from there up to the log.
     backfill_after: Option<Op>,
     /// Backfilled entries that do not connect to the log's base yet.
-    backfill: BTreeMap<Op, Entry>,
+    backfill: SortedMap<Op, Entry>,
     read_requests: ReadRequests,
 }
 
@@ -152,7 +153,7 @@ struct Primary {
 #[derive(Clone, Debug)]
 struct Backup {
     /// Prepares that arrived before their predecessors.
-    early: BTreeMap<Op, Entry>,
+    early: SortedMap<Op, Entry>,
     /// The highest op acknowledged in this view.
     acknowledged: Op,
     /// The highest op that the primary is known to have prepared. Under Raft, the op up to which the
@@ -638,7 +639,7 @@ pub struct Beat {
 impl Backup {
     fn new(now: Monotonic) -> Self {
         Self {
-            early: BTreeMap::new(),
+            early: SortedMap::new(),
             acknowledged: Op::GENESIS,
             prepared: Op::GENESIS,
             announced_commit: Op::GENESIS,

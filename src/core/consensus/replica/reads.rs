@@ -17,10 +17,10 @@
 //! would already have a quorum, so this view could not be confirmed. Both sides batch: reads that
 //! arrive while a request or round is in flight share the next one.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::{Replica, Status};
+use crate::collections::sorted::SortedSet;
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{Mark, Monotonic, Op, RaftMark, View, u64_of};
 
@@ -53,7 +53,7 @@ pub(super) struct ReadRounds {
     /// The read index of the round in flight.
     index: Op,
     waiting: Vec<ReadRequest>,
-    confirmed: BTreeSet<usize>,
+    confirmed: SortedSet<usize>,
     /// Requests that arrived after the round started and must wait for the next one.
     late: Vec<ReadRequest>,
 }
@@ -191,7 +191,7 @@ impl Replica {
         }
         read_rounds.round += 1;
         read_rounds.index = commit.max(read_rounds.began_with);
-        read_rounds.confirmed = BTreeSet::from([me]);
+        read_rounds.confirmed = SortedSet::from([me]);
         self.send_confirm_view(ctx);
         self.end_round(ctx);
     }
@@ -295,7 +295,7 @@ impl ReadRounds {
             round: 0,
             index: Op::GENESIS,
             waiting: Vec::new(),
-            confirmed: BTreeSet::new(),
+            confirmed: SortedSet::new(),
             late: Vec::new(),
         }
     }

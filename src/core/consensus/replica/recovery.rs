@@ -9,7 +9,7 @@
 //! | log view < view | resends its `DoViewChange`, or is silent if its log no longer matches that message |
 //! | an epoch has ended, and the next has no hard state | enters the next epoch's first view, and is silent if it would be the primary |
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec;
 
 use super::hard_state::{self, HardState};
@@ -18,6 +18,7 @@ use super::members::Members;
 use super::reads::ReadRequests;
 use super::{Backup, Phase, Primary, Replica, Status, Term, Timers, ViewChange, ViewChangeRequest};
 use crate::codec::{self, CodecError};
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::StepContext;
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{
@@ -94,8 +95,8 @@ impl Replica {
             status: Status::Backup(Backup::new(Monotonic::default())),
             released,
             complete,
-            gaps: BTreeSet::new(),
-            left_behind: BTreeSet::new(),
+            gaps: SortedSet::new(),
+            left_behind: SortedSet::new(),
             log: recovered.log,
             commit,
             applied: snapshot.op(),
@@ -108,12 +109,12 @@ impl Replica {
             helper: None,
             covered_by: None,
             ahead: None,
-            later_heartbeats: BTreeMap::new(),
+            later_heartbeats: SortedMap::new(),
             waits_to_vote: false,
             lost_voter: None,
             hard_state_commit: Op::GENESIS,
             backfill_after: None,
-            backfill: BTreeMap::new(),
+            backfill: SortedMap::new(),
             read_requests: ReadRequests::default(),
             members,
             init,

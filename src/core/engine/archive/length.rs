@@ -1,10 +1,9 @@
 //! Archive retention by length. An archive retains a configured number of chunks, plus any older
 //! ones that the application still refers to.
 
-use alloc::collections::BTreeMap;
-
 use super::{ArchiveMeta, ChunkName};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::SortedMap;
 use crate::types::{GroupId, Op};
 
 /// The excess of an archive that is over its length limit.
@@ -21,9 +20,9 @@ pub struct Overlong {
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct Lengths {
     /// The oldest op that each group's application refers to.
-    needed: BTreeMap<GroupId, Op>,
+    needed: SortedMap<GroupId, Op>,
     /// The last op of each chunk, for the chunks where it is known.
-    ends: BTreeMap<(GroupId, u64), Op>,
+    ends: SortedMap<(GroupId, u64), Op>,
 }
 
 /// Maximum number of chunks dropped per chunk added. It is above 1, so that an excess shrinks.

@@ -18,7 +18,6 @@ mod lookup;
 mod release;
 mod writes;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -36,6 +35,7 @@ use release::Release;
 use writes::{ChunkWrites, WritingChunk};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::engine::EngineEvent;
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
 use crate::types::{Blob, GroupId, Mark, Marks, NodeId, Op};
@@ -70,7 +70,7 @@ notation_struct!("piece" => ChunkPiece { group, number, offset, bytes });
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct ArchiveStore {
     /// The links for each group's next chunk, if known.
-    names: BTreeMap<GroupId, Vec<ChunkName>>,
+    names: SortedMap<GroupId, Vec<ChunkName>>,
     /// Head reads in flight to learn those links.
     heads: Vec<HeadRead>,
     writes: ChunkWrites,
@@ -78,13 +78,13 @@ pub(in crate::engine) struct ArchiveStore {
     /// Reads in flight for peers.
     pieces: Vec<PieceRead>,
     /// Corrupt chunks that must be fetched from a peer.
-    corrupt: BTreeMap<(GroupId, u64), ChunkName>,
+    corrupt: SortedMap<(GroupId, u64), ChunkName>,
     /// The corrupt chunks whose head is unreadable too.
-    headless: BTreeSet<(GroupId, u64)>,
+    headless: SortedSet<(GroupId, u64)>,
     pub lengths: Lengths,
     /// Head reads in flight to learn the last ops of chunks, at most one per group.
     end_reads: Vec<(DiskOpId, GroupId, u64)>,
-    releases: BTreeMap<GroupId, Release>,
+    releases: SortedMap<GroupId, Release>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -1,8 +1,9 @@
 //! The journal's staging queue. Consensus appends records to it, and each flush takes a batch.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use crate::collections::sorted::SortedMap;
 use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::journal::flush::{HEAD_FIXED_BYTES, line_bytes};
 use crate::engine::journal::flush_writer::round_down_to_block;
@@ -18,7 +19,7 @@ pub struct LogWriter {
     next: Ordinal,
     durable: Ordinal,
     /// Each group's commit index, and a flag that is true until a flush has recorded it.
-    commits: BTreeMap<GroupId, (CommitIndex, bool)>,
+    commits: SortedMap<GroupId, (CommitIndex, bool)>,
 }
 
 #[derive(Clone, Debug)]
@@ -34,7 +35,7 @@ struct Staged {
 impl LogWriter {
     /// Creates a writer that continues after `last`. All records up to `last` are durable.
     pub fn after(last: Ordinal) -> Self {
-        let (staged, commits) = (VecDeque::new(), BTreeMap::new());
+        let (staged, commits) = (VecDeque::new(), SortedMap::new());
         Self { staged, staged_bytes: 0, next: last.next(), durable: last, commits }
     }
 
@@ -134,7 +135,7 @@ impl LogWriter {
     /// Returns the commit indexes for a flush of only the oldest `records` staged records. Without them,
     /// a crash during a long backlog would leave more entries above the commit than a hard state can list.
     pub(in crate::engine) fn commits_within(&self, records: usize) -> Vec<(GroupId, CommitIndex)> {
-        let mut newest = BTreeMap::new();
+        let mut newest = SortedMap::new();
         for staged in self.staged.range(..records) {
             newest.extend(staged.commit.map(|commit| (staged.record.group(), commit)));
         }

@@ -4,11 +4,11 @@
 //! A read can return a flipped bit or the wrong block. If the second read of a span differs from
 //! the first, its entire segment is read twice more, and a majority vote decides each block.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
 
+use crate::collections::sorted::SortedSet;
 use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::recovery::log_reader::{Assembled, LogReader, ReadLog};
 use crate::engine::recovery::segment_reads::{ReadSpan, Span};
@@ -23,7 +23,7 @@ pub(in crate::engine) struct ReadVerifier {
     /// The cached reconstruction, cleared when the bytes change.
     assembled: Option<Assembled>,
     /// The verified blocks, by generation and offset.
-    confirmed: BTreeSet<(u64, u64)>,
+    confirmed: SortedSet<(u64, u64)>,
     /// The segments in which a second read differed from the first.
     suspect: Vec<Span>,
     /// The results so far, while those segments are read twice more.
@@ -41,7 +41,7 @@ pub(in crate::engine) enum Next {
 
 impl ReadVerifier {
     pub(in crate::engine) fn new(reader: LogReader, flush_bytes: usize) -> Self {
-        let (assembled, confirmed) = (None, BTreeSet::new());
+        let (assembled, confirmed) = (None, SortedSet::new());
         Self { reader, flush_bytes, assembled, confirmed, suspect: Vec::new(), twice_more: None }
     }
 

@@ -2,11 +2,11 @@
 //!
 //! See docs/internals/storage.md.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::Running;
 use super::changes::Changes;
+use crate::collections::sorted::SortedMap;
 use crate::engine::archive::{ArchiveMeta, Overlong};
 use crate::engine::disk::{DiskOpId, DiskOut, FileId};
 use crate::engine::snapshot::file::SnapshotMeta;
@@ -26,7 +26,7 @@ const SNAPSHOT_SLOTS_MORE: usize = 3;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reclaiming {
     /// Bytes that each archive has dropped since its group's last snapshot.
-    dropped_bytes: BTreeMap<GroupId, u64>,
+    dropped_bytes: SortedMap<GroupId, u64>,
     /// The chunk that was removed last, while the disk may hold removed chunks for reuse.
     removed: Option<FileId>,
     /// True once the orphaned files of earlier boots were truncated.

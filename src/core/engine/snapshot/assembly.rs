@@ -1,11 +1,11 @@
 //! Joins and hashes the chunks of an incoming snapshot as they arrive, so that no step has to
 //! process all of them.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::collections::sorted::SortedMap;
 use crate::engine::snapshot::file::SnapshotName;
 use crate::types::{Hasher, u64_of, usize_of};
 
@@ -17,7 +17,7 @@ pub(super) struct Assembly {
     joined: u32,
     hasher: Hasher,
     /// The payloads after a missing one.
-    ahead: BTreeMap<u32, Bytes>,
+    ahead: SortedMap<u32, Bytes>,
 }
 
 impl Assembly {

@@ -1,10 +1,10 @@
 //! The work that a consensus group still has to do, for a broker that moves the clock forward.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::SortedSet;
 use crate::events::EventsState;
 use crate::events::agenda::Alarm;
 use crate::events::partition::Partition;
@@ -50,7 +50,7 @@ impl EventsState {
             let partition = self.partition_of(topic)?;
             Some((partition.number, partition.group_named(group).ok()?))
         };
-        let ignored: BTreeSet<(u32, u32)> = ignored.iter().filter_map(numbers).collect();
+        let ignored: SortedSet<(u32, u32)> = ignored.iter().filter_map(numbers).collect();
         let concerns_event = |alarm: Alarm| match alarm {
             Alarm::LeaseExpired { .. } => false,
             Alarm::Unsettled { topic, group, .. } | Alarm::BackoffEnded { topic, group, .. } => {

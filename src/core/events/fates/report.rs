@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use super::status::delivery_status;
 use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, Statuses};
+use crate::collections::sorted::Order as _;
 use crate::events::EventsState;
 use crate::events::api::view::{EventsQuery, EventsView};
 use crate::events::ids::{Fate, Named};
@@ -91,7 +92,7 @@ impl Partition {
         let holder = self.ids.get(name).into_iter();
         let mut found: Vec<&Named> = holder.chain(duplicates.scheduled(tag).take(EVENTS_MAX + 1)).collect();
         found.extend(duplicates.of(tag).take(EVENTS_MAX + 1).filter(|named| !is_scheduled(named)));
-        found.sort_by_key(|named| (!is_scheduled(named), core::cmp::Reverse(named.offset)));
+        found.order_by_key(|named| (!is_scheduled(named), core::cmp::Reverse(named.offset)));
         let slots = self.ids.keyed.of(NameHash::new("", &event.message_id).tag()).take(EVENTS_MAX);
         let others = slots.filter_map(|slot| self.schedule.get(slot)).filter(|record| record.name != tag);
         NamedEvents {

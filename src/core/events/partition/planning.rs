@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::collections::sorted::Order as _;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::{EventsAnswer, Published};
 use crate::events::api::command::{NewEvent, Rule, Stored};
@@ -150,7 +151,7 @@ impl Partition {
             }
             published.push(result);
         }
-        dues.sort_unstable();
+        dues.order();
         // Asking for the next plan halfway leaves the planner enough time. A rule with no more
         // occurrences never asks again.
         let half = dues.get(dues.len() / 2).copied().unwrap_or(plan.until_ms);

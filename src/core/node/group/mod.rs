@@ -8,11 +8,11 @@ mod queue;
 pub(super) mod state_reads;
 mod work;
 
-use alloc::collections::{BTreeMap, btree_map};
 use alloc::vec::Vec;
 
 use queue::Queue;
 
+use crate::collections::sorted::SortedMap;
 use crate::consensus::{Beat, Replica};
 use crate::consensus::{Discard, Limits, StepContext};
 use crate::engine::Engine;
@@ -41,12 +41,12 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     pub replica: Replica,
     /// `Some` until a quorum has recorded this node's boot. It buffers the peers' heartbeats for
     /// this group, because they are not repeated.
-    buffered_heartbeats: Option<BTreeMap<NodeId, Beat>>,
+    buffered_heartbeats: Option<SortedMap<NodeId, Beat>>,
     executor: Executor<A>,
     /// Requests that are not in an entry yet.
     queue: Queue,
     /// The number and reply route of each client's queued or prepared request.
-    waiting: BTreeMap<ClientId, (RequestNumber, Route)>,
+    waiting: SortedMap<ClientId, (RequestNumber, Route)>,
     /// The op of the wake-up entry that is prepared but not yet applied.
     waking: Option<Op>,
     led: bool,
@@ -68,7 +68,7 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     pub side_effects: SideEffectManager,
     /// Reusable buffer for the side effect attempts to start.
     attempts: Vec<Attempt>,
-    discards: BTreeMap<Discard, u64>,
+    discards: SortedMap<Discard, u64>,
     executed: Vec<Executed>,
     /// The reason the group is halted, if it is.
     halted: Option<Halt>,
@@ -91,7 +91,7 @@ impl<A: ChrApplication> Group<A> {
     pub(in crate::node) fn new(
         replica: Replica,
         executor: Executor<A>,
-        heartbeats: BTreeMap<NodeId, Beat>,
+        heartbeats: SortedMap<NodeId, Beat>,
     ) -> Self {
         Self {
             replica,
@@ -99,7 +99,7 @@ impl<A: ChrApplication> Group<A> {
             comparison: Comparison::new(checkpoint(&executor)),
             executor,
             queue: Queue::default(),
-            waiting: BTreeMap::new(),
+            waiting: SortedMap::new(),
             waking: None,
             led: false,
             holds_floor_since: None,
@@ -112,7 +112,7 @@ impl<A: ChrApplication> Group<A> {
             queries: Queries::default(),
             side_effects: SideEffectManager::default(),
             attempts: Vec::new(),
-            discards: BTreeMap::new(),
+            discards: SortedMap::new(),
             executed: Vec::new(),
             halted: None,
             state_reads: None,
@@ -486,10 +486,9 @@ impl<A: ChrApplication> Group<A> {
 
     fn answer(&mut self, done: Executed, effects: &mut Effects) {
         let Executed { client, number, op, outcome } = done;
-        if let btree_map::Entry::Occupied(waiting) = self.waiting.entry(client)
-            && waiting.get().0 == number
+        if self.waiting.get(&client).is_some_and(|(awaited, _)| *awaited == number)
+            && let Some((_, route)) = self.waiting.remove(&client)
         {
-            let (_, route) = waiting.remove();
             let reply = self.reply(client, number, Answer::Committed { op, outcome });
             effects.push(Effect::Reply { route, reply });
         }
@@ -565,7 +564,7 @@ impl<A: ChrApplication> Group<A> {
     }
 
     /// Returns the number of dropped messages by reason.
-    pub(in crate::node) fn discards(&self) -> &BTreeMap<Discard, u64> {
+    pub(in crate::node) fn discards(&self) -> &SortedMap<Discard, u64> {
         &self.discards
     }
 }

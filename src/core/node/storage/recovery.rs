@@ -1,13 +1,13 @@
 //! Node recovery: rebuilds each group from the snapshots and journal records found on disk.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::{Beat, Replica};
 use crate::engine::{Opened, RecoveredLog};
 use crate::kernel::{ChrApplication, Executor};
@@ -20,8 +20,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub(in crate::node) fn run(&mut self, mut opened: Opened, effects: &mut Effects) {
         let me = self.config.node;
         let mut groups = Vec::new();
-        let mut waiting = BTreeMap::new();
-        let mut peers = BTreeSet::new();
+        let mut waiting = SortedMap::new();
+        let mut peers = SortedSet::new();
         for init in self.engine.held().into_iter().map(|held| held.init) {
             peers.extend(&init.voters);
             let log = opened.logs.remove(&init.group).unwrap_or_default();
@@ -35,16 +35,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     );
                     return self.halt(HaltReason::Storage { what }, effects);
                 }
-                let members: BTreeSet<NodeId> = init.voters.iter().copied().chain(last.members()).collect();
+                let members: SortedSet<NodeId> = init.voters.iter().copied().chain(last.members()).collect();
                 peers.extend(&members);
                 waiting.insert(
                     init.group,
-                    Waiting { init, members, log, at_least, heartbeats: BTreeMap::new() },
+                    Waiting { init, members, log, at_least, heartbeats: SortedMap::new() },
                 );
                 continue;
             }
             let snapshot = opened.snapshots.remove(&init.group);
-            match self.recover_group(init, snapshot, log, BTreeMap::new()) {
+            match self.recover_group(init, snapshot, log, SortedMap::new()) {
                 Ok(group) => {
                     let membership = group.replica.membership();
                     peers.extend(membership.members().chain(membership.former.iter().copied()));
@@ -65,8 +65,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             last_in_round: None,
             fetch: None,
             fetches: 0,
-            chunk_senders: BTreeMap::new(),
-            chunk_backoffs: BTreeMap::new(),
+            chunk_senders: SortedMap::new(),
+            chunk_backoffs: SortedMap::new(),
             is_storing_fetched: false,
             last_corrupt_chunk: Default::default(),
             heartbeats,
@@ -86,7 +86,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         init: GroupInit,
         snapshot: Option<Bytes>,
         log: RecoveredLog,
-        heartbeats: BTreeMap<NodeId, Beat>,
+        heartbeats: SortedMap<NodeId, Beat>,
     ) -> Result<Group<A>, String> {
         let named = |error: &dyn ToString| format!("group {}: {}", init.group, error.to_string());
         let protocol = self.stored_protocol(&init);

@@ -3,11 +3,11 @@
 //! A peer answers [`RequestChunk`] with a piece of the chunk's file, or with [`ChunkGone`] if it
 //! has dropped the chunk.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::peer_rotation::PeerRotation;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::sorted::SortedMap;
 use crate::engine::BLOCK_BYTES;
 use crate::types::{GroupId, Monotonic, NodeId, u64_of};
 
@@ -54,7 +54,7 @@ pub(in crate::node) struct ChunkFetch {
     /// The group's other members.
     pub peers: PeerRotation,
     /// Peers that have dropped the requested chunk, each with its oldest remaining chunk.
-    pub gone: BTreeMap<NodeId, u64>,
+    pub gone: SortedMap<NodeId, u64>,
     /// Length of the file, known once its header has arrived.
     pub length: Option<u64>,
     pub file: Vec<u8>,
@@ -76,7 +76,7 @@ impl ChunkFetch {
             repairs,
             skips: false,
             peers,
-            gone: BTreeMap::new(),
+            gone: SortedMap::new(),
             length: None,
             file: Vec::new(),
             refusals: 0,

@@ -1,8 +1,7 @@
 //! Standing for election: the pre-vote (thesis, 9.6), then the vote (3.4).
 
-use alloc::collections::{BTreeMap, BTreeSet};
-
 use super::Election;
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::raft::{RaftMessage, Tally, tally};
 use crate::consensus::replica::{Replica, Status};
 use crate::consensus::{Discard, StepContext};
@@ -16,7 +15,7 @@ impl Replica {
             return;
         }
         ctx.marks.hit_raft(RaftMark::PreVoteStarted);
-        self.term.pre_votes = Some(BTreeSet::from([self.members.me()]));
+        self.term.pre_votes = Some(SortedSet::from([self.members.me()]));
         self.request_pre_votes(ctx);
     }
 
@@ -57,7 +56,7 @@ impl Replica {
     /// Enters the next term as a candidate. The requests follow once its own vote is durable.
     pub(in crate::consensus::replica) fn campaign(&mut self, ctx: &mut StepContext<'_>, transfer: bool) {
         self.enter_term(ctx, self.view.next(), Some(self.members.node(self.members.me())));
-        self.status = Status::Election(Election::Candidate { votes: BTreeMap::new(), transfer });
+        self.status = Status::Election(Election::Candidate { votes: SortedMap::new(), transfer });
         self.arm_progress_timer(ctx);
     }
 

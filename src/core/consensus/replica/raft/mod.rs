@@ -14,13 +14,13 @@ mod recovery;
 mod voter;
 mod winner;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use progress::Progress;
 
 use super::{Replica, Status};
+use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::raft::{HardState, RaftMessage};
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::engine::Record;
@@ -37,9 +37,9 @@ pub(super) struct Term {
     /// On a follower, the op up to which its log is known to equal the leader's.
     matched: Op,
     /// The voters that granted the running pre-vote.
-    pre_votes: Option<BTreeSet<usize>>,
+    pre_votes: Option<SortedSet<usize>>,
     /// The latest answer to each member that waits for the term and the vote to be durable.
-    answers: BTreeMap<usize, RaftMessage>,
+    answers: SortedMap<usize, RaftMessage>,
     /// On the leader, the replication state of each member.
     progress: Vec<Progress>,
     /// On the leader, the time since which it has heard no quorum.
@@ -52,13 +52,13 @@ pub(super) enum Election {
     Waiting,
     Candidate {
         /// Empty until the own vote is durable.
-        votes: BTreeMap<usize, bool>,
+        votes: SortedMap<usize, bool>,
         transfer: bool,
     },
     /// Has won, but cannot lead until its corrupt entries are repaired.
     Winner {
         /// The last entry that each voter reported as absent from its log.
-        absent: BTreeMap<usize, Hash>,
+        absent: SortedMap<usize, Hash>,
     },
 }
 

@@ -4,9 +4,8 @@
 //! an entry, it is therefore not committed. Those voters are durably in the winner's term, so no
 //! earlier leader can commit it either.
 
-use alloc::collections::BTreeMap;
-
 use super::Election;
+use crate::collections::sorted::SortedMap;
 use crate::consensus::raft::RaftMessage;
 use crate::consensus::replica::{Replica, Status};
 use crate::consensus::{Discard, StepContext};
@@ -15,7 +14,7 @@ use crate::types::{Hash, Op, RaftMark, u64_of};
 impl Replica {
     pub(super) fn win(&mut self, ctx: &mut StepContext<'_>) {
         ctx.marks.hit_raft(RaftMark::ElectionWon);
-        self.status = Status::Election(Election::Winner { absent: BTreeMap::new() });
+        self.status = Status::Election(Election::Winner { absent: SortedMap::new() });
         self.term.pre_votes = None;
         if self.missing().is_some() {
             ctx.marks.hit_raft(RaftMark::WinnerRepairs);
