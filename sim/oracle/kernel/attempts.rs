@@ -72,6 +72,8 @@ struct Running {
 struct Policy {
     retry: Retry,
     queue: Option<String>,
+    /// The target, without the path if it is a URL.
+    receiver: String,
     /// Number of attempts before the last redrive.
     forgiven: u32,
     /// The backoff after the last failure, and the nodes' clocks when it was committed.
@@ -248,6 +250,7 @@ impl GroupModel {
         let policy = self.policies.entry(place).or_insert_with(|| Policy {
             retry: side_effect.retry(),
             queue: queue.map(str::to_owned),
+            receiver: receiver_of(side_effect.target()),
             forgiven: 0,
             backoff: None,
             due: 0,
@@ -267,6 +270,9 @@ impl GroupModel {
                 }
             }
         }
+        if claim.is_none() && self.is_reporter(step) && step.own.applied == self.known {
+            self.check_turn(step, place, token.0)?;
+        }
         let lasts = claim.map_or(step.context.attempt_ns, |(_, lease)| lease_ns(lease));
         let (node, is_leased, until) = (step.node, claim.is_some(), step.now.saturating_add(lasts));
         let running = Running { node, number, is_leased, until, is_expired: false, result: None };
@@ -277,6 +283,29 @@ impl GroupModel {
             return Err(Violation::new("Bounded", what));
         }
         Ok(())
+    }
+
+    /// Checks that no due retry for a receiver with fewer attempts in flight has to wait for `place`.
+    fn check_turn(&self, step: &Step<'_>, place: Place, token: u64) -> Result<(), Violation> {
+        let receiver = |place: &Place| {
+            self.policies.get(place).filter(|policy| policy.queue.is_none()).map(|policy| &policy.receiver)
+        };
+        let mut loads: SortedMap<&String, usize> = SortedMap::new();
+        let running = self.running.keys().filter(|(holder, _)| *holder == token);
+        for busy in running.filter_map(|(_, place)| receiver(place)) {
+            *loads.entry(busy).or_default() += 1;
+        }
+        let load = |place: &Place| Some(loads.get(receiver(place)?).copied().unwrap_or(0));
+        let mut due = self.retries.iter().take_while(|(due, _)| *due <= step.now);
+        let Some((_, passed)) = due.find(|(_, other)| load(other).is_some() && load(other) < load(&place))
+        else {
+            return Ok(());
+        };
+        let what = format!(
+            "expected the retry of side effect {passed} to get the free slot, but {place} took it, whose \
+             receiver has more attempts in flight"
+        );
+        Err(Violation::new("BackoffHolds", what))
     }
 
     /// Returns the attempt, if `node` started it and it has neither a result nor surely expired.
@@ -467,3 +496,10 @@ pub(super) fn truncated(result: &AttemptResult, limits: &Limits) -> AttemptResul
 const BACKOFF_MIN_NS: u64 = 50 * MILLISECOND;
 const LEASE_NS: (u64, u64) = (100 * MILLISECOND, 3600 * SECOND);
 const CLAIM_MAX: u32 = 16;
+
+fn receiver_of(target: &str) -> String {
+    match target.split_once("://") {
+        Some((scheme, rest)) => format!("{scheme}://{}", rest.split(['/', '?', '#']).next().unwrap_or(rest)),
+        None => target.to_owned(),
+    }
+}

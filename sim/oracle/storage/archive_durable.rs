@@ -4,9 +4,9 @@
 //! Only chunks written by the running process are checked. A node may skip chunks that a peer no
 //! longer retains.
 
-use std::collections::{BTreeMap};
+use std::collections::BTreeMap;
 
-use chronon_core::collections::sorted::{SortedMap};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::node::{Input, Message};
 use chronon_core::types::{GroupId, NodeId};

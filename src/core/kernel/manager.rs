@@ -22,6 +22,7 @@ use crate::kernel::outbox::{Intent, Outbox};
 use crate::kernel::side_effect::{
     AttemptResult, Place, Report, SIDE_EFFECT_ANSWER_BYTES_MAX, SideEffect, SideEffectId,
 };
+use crate::kernel::turns::{Receiver, Turns};
 use crate::types::{Blob, GroupInit, Mark, Marks, Monotonic, Nanos, Op, u64_of, usize_of};
 
 /// One attempt at a side effect, as passed to an executor.
@@ -95,6 +96,7 @@ pub struct SideEffectManager {
     seen: Op,
     /// Side effects that wait for a push attempt, ordered by the earliest start time.
     backing_off: SortedSet<(Monotonic, Place)>,
+    turns: Turns,
     in_flight: SortedMap<Place, InFlight>,
     leases: Leases,
     /// Pending replies to workers that reported a result.
@@ -115,6 +117,7 @@ pub enum Recorded {
 #[derive(Clone, Copy, Debug)]
 struct InFlight {
     number: u32,
+    receiver: Receiver,
     state: State,
 }
 
@@ -158,15 +161,27 @@ impl SideEffectManager {
             && at <= now
         {
             self.backing_off.pop_first();
+            if let Some(intent) = outbox.get(place) {
+                self.turns.push(Receiver::of(intent.side_effect.target()), (at, place));
+            }
+        }
+        while self.has_capacity(pace)
+            && let Some((receiver, (at, place))) = self.turns.pop(|receiver| load(&self.in_flight, receiver))
+        {
+            assert!(at <= now, "only due side effects wait for a slot");
             let Some(intent) = outbox.get(place) else { continue };
             let attempt = Attempt::next(init, place, intent, token);
-            self.in_flight.insert(place, InFlight { number: attempt.number, state: State::Tried(now) });
+            let in_flight = InFlight { number: attempt.number, receiver, state: State::Tried(now) };
+            self.in_flight.insert(place, in_flight);
             attempts.push(attempt);
         }
     }
 
     fn is_idle(&self) -> bool {
-        self.backing_off.is_empty() && self.in_flight.is_empty() && self.leases.is_empty()
+        self.backing_off.is_empty()
+            && self.turns.is_empty()
+            && self.in_flight.is_empty()
+            && self.leases.is_empty()
     }
 
     /// Schedules the side effects that were emitted, failed or redriven since the last call.
@@ -349,6 +364,11 @@ impl SideEffectManager {
         let next = self.backing_off.first().map(|(at, _)| *at).filter(|_| self.has_capacity(pace));
         self.in_flight.values().filter_map(tried).chain(next).chain(self.leases.deadline()).min()
     }
+}
+
+/// Counts a receiver's attempts in flight.
+fn load(in_flight: &SortedMap<Place, InFlight>, receiver: Receiver) -> usize {
+    in_flight.values().filter(|attempt| attempt.receiver == receiver).count()
 }
 
 /// Clamps a lease to the allowed range.

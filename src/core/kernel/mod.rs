@@ -21,6 +21,7 @@ mod snapshot;
 mod snapshot_reader;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 pub use application::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 /// The former name of [`Authority`].
