@@ -34,6 +34,9 @@
 // Lets the tests compile an example as a module.
 #[cfg(test)]
 extern crate self as chronon_sim;
+#[cfg(feature = "unit-tests")]
+#[macro_use]
+extern crate chronon_units;
 
 pub mod app;
 mod broker;
@@ -63,4 +66,6 @@ pub mod workload;
 pub mod world;
 mod world_config_api;
 
+#[cfg(feature = "unit-tests")]
+use chronon_core::UnitTest;
 pub use former_paths::*;

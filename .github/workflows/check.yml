@@ -14,23 +14,26 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
+  # Between them, the jobs name every step of ./check. tests/structure verifies that.
   check:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: lints, steps: format python-lints console-lints clippy rustdoc }
+          - { name: simulator, steps: units doctests scenarios smoke seeds report }
+          - { name: processes, steps: tests real-faults }
+          - { name: protocols, steps: grpc http ingest kafka stored-kafka }
+          - { name: clients, steps: client-lints clients packages console manual }
     steps:
       - uses: actions/checkout@v4
-      - uses: ./.github/actions/rust
-      - uses: actions/cache@v4
+      - uses: ./.github/actions/check
         with:
-          path: |
-            ~/.cargo/bin
-            ~/.cargo/registry
-            target
-          key: check-${{ runner.os }}-${{ hashFiles('Cargo.toml', 'Cargo.lock') }}
-      - run: ./check
-        env:
-          # The fault-injection tests need root, so they run through sudo.
-          CHRONON_SUDO: "1"
+          name: ${{ matrix.name }}
+          arguments: ${{ matrix.steps }}
 
   types:
     name: ${{ matrix.name }}

@@ -18,26 +18,31 @@ env:
   SHARDS: 8
 
 jobs:
+  # The steps that --full adds, and those that it makes longer.
   full-check:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: long-tests, steps: units tests real-faults seeds grpc http ingest kafka }
+          - { name: other-builds, steps: no-features fuzz-targets guest peers-bench semver }
+          - { name: install, steps: install }
+          - { name: swarms, steps: same-trace swarm kafka-swarm }
+          - { name: scenarios, steps: all-scenarios days scale crashes scenario-crashes }
+          - { name: clusters, steps: upgrades growth kafka-kills }
+          - { name: load, steps: instructions gunicorn schedules }
     steps:
       - uses: actions/checkout@v4
         with:
-          # The compatibility tests build the last release from the git history.
+          # The compatibility tests build the releases from the git history.
           fetch-depth: 0
-      - uses: ./.github/actions/rust
-      - name: Cache the tools that ./check installs
-        uses: actions/cache@v4
+      - uses: ./.github/actions/check
         with:
-          path: |
-            ~/.cargo/bin/cargo-nextest
-            ~/.cargo/bin/cargo-semver-checks
-          key: full-check-${{ runner.os }}-${{ hashFiles('Cargo.toml', 'check') }}
-      - run: ./check --full
-        env:
-          # The fault-injection tests need root, so they run through sudo.
-          CHRONON_SUDO: "1"
+          name: ${{ matrix.name }}
+          arguments: --full ${{ matrix.steps }}
 
   # Only results from the same binary can be merged, so all shards share one build.
   build:

@@ -1,11 +1,10 @@
 //! Draws a recording as the HTML report: a lane for each node and each broker, on one time axis.
 
-
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_broker::io::{self as broker, NodeRequest, RequestId};
 use chronon_broker::recording::{Ending, Machine};
+use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Effect, GroupStatus, Input, Role};
 use chronon_core::types::{ClientId, GroupId, NodeId, Protocol, RequestNumber};

@@ -24,6 +24,9 @@
 #![no_std]
 
 extern crate alloc;
+#[cfg(feature = "unit-tests")]
+#[macro_use]
+extern crate chronon_units;
 
 pub mod codec;
 pub mod collections;
@@ -42,3 +45,16 @@ pub mod node;
 pub mod placement;
 
 pub use former_paths::*;
+
+/// A unit test that `chronon-units` has registered.
+#[cfg(feature = "unit-tests")]
+#[doc(hidden)]
+pub struct UnitTest {
+    pub path: &'static str,
+    pub function: fn(),
+    /// Part of the message with which the test must panic.
+    pub expected_panic: Option<&'static str>,
+}
+
+#[cfg(feature = "unit-tests")]
+inventory::collect!(UnitTest);

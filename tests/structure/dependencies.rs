@@ -9,10 +9,11 @@ use std::process::Command;
 use crate::sources::{all_files, crate_folders, is_rust, read, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
-const CRATES: [(&str, &[&str]); 16] = [
+const CRATES: [(&str, &[&str]); 17] = [
     ("core", &[]),
     ("text", &[]),
     ("commit", &[]),
+    ("units", &[]),
     ("app", &["core"]),
     ("sim", &["core", "app", "text", "commit", "status", "broker"]),
     ("status", &["core"]),

@@ -3,6 +3,7 @@
 //! These tests read source files and Cargo's dependency tree. They share one binary, which saves
 //! link time.
 
+mod check;
 mod cycles;
 mod dependencies;
 mod layers;

@@ -25,7 +25,7 @@
 //! looks for such an instant in the order of the blocks. If it finds none, the general search
 //! decides.
 
-use chronon_core::collections::sorted::{SortedMap};
+use chronon_core::collections::sorted::SortedMap;
 
 use super::operations::{Held, RegisterOp, UNSET};
 use super::register_layout::{Block, Gaps, Layout, Stop};

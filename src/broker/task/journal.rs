@@ -181,7 +181,11 @@ impl<'a> Context<'a> {
 
     /// The body of [`Self::collect`], compiled once for each pair of types and not for each loop.
     #[inline(never)]
-    fn run_rounds<S: Value, T: Value>(&mut self, state: S, round: &mut Round<'_, S, T>) -> Step<(S, Arc<Vec<T>>)> {
+    fn run_rounds<S: Value, T: Value>(
+        &mut self,
+        state: S,
+        round: &mut Round<'_, S, T>,
+    ) -> Step<(S, Arc<Vec<T>>)> {
         if let Some(result) = self.replay::<Result<_, Refused>>()? {
             return Ok(result?);
         }

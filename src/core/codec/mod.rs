@@ -19,6 +19,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
+use bincode::enc::write::SizeWriter;
 pub use view::{ByteReader, ByteWriter, Truncated};
 
 /// Re-exports of the serialisation library's derives and traits.
@@ -62,10 +63,14 @@ const CONFIG: Configuration<LittleEndian, Fixint, Limit<BODY_BYTES_MAX>> =
 /// # Panics
 /// If the type's encoder fails, which none in this crate does.
 pub fn encode<T: wire::Encode>(value: &T) -> Vec<u8> {
-    match bincode::encode_to_vec(value, CONFIG) {
-        Ok(bytes) => bytes,
-        Err(error) => panic!("the value cannot be encoded: {error}"),
+    // `bincode::encode_to_vec` does the same, but its own writer would instantiate each encoder again.
+    let mut counter = wire::enc::EncoderImpl::new(SizeWriter::default(), CONFIG);
+    if let Err(error) = value.encode(&mut counter) {
+        panic!("the value cannot be encoded: {error}");
     }
+    let mut bytes = Vec::with_capacity(counter.into_writer().bytes_written);
+    encode_to(value, &mut bytes);
+    bytes
 }
 
 /// Appends the encoding of `value` to `out`.

@@ -134,7 +134,8 @@ fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item
     let later = state.partitions.range(Bound::Excluded(&number));
     let schema =
         (after.is_none() && state.tracks_fates).then_some(((NO_PARTITION, RowKey::Head), Row::TracksFates));
-    let mut sections: Vec<Section<'_>> = vec![Box::new(schema.into_iter()), Box::new(closed), Box::new(transactions)];
+    let mut sections: Vec<Section<'_>> =
+        vec![Box::new(schema.into_iter()), Box::new(closed), Box::new(transactions)];
     sections.extend(begun.unwrap_or_default());
     sections.into_iter().chain(later.flat_map(|(_, partition)| all_sections_of(partition))).flatten()
 }
@@ -200,7 +201,17 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
         core::iter::once(head).chain(rows_of_group(number, *group, known, GroupRowKey::Head))
     });
     let fates = rows_of_fates(partition, after).map(move |(place, row)| ((number, place), row));
-    vec![Box::new(fates), Box::new(names), Box::new(scheduled), Box::new(expires), Box::new(recurring), Box::new(ready), Box::new(sources), Box::new(begun), Box::new(later)]
+    vec![
+        Box::new(fates),
+        Box::new(names),
+        Box::new(scheduled),
+        Box::new(expires),
+        Box::new(recurring),
+        Box::new(ready),
+        Box::new(sources),
+        Box::new(begun),
+        Box::new(later),
+    ]
 }
 
 /// Returns the rows that schema 2 adds to a partition, after `after`.

@@ -1,10 +1,10 @@
 //! Draws Chronon nodes that ran outside the simulator, with the recorder of simulated runs.
 
-use std::collections::{BTreeMap};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::hash::Hash;
 
-use chronon_core::collections::sorted::{SortedMap};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::{Effect, GroupStatus, Input, Message, NodeStatus};
 use chronon_core::types::{GroupId, NodeId, Now};
 use serde_json::{Value, json};

@@ -1,0 +1,163 @@
+# shellcheck shell=bash
+# The steps that `./check --full` adds.
+
+# The commits of the releases: their APIs and their running clusters have to keep working.
+readonly RELEASES=(729db8d 4845303)
+readonly RELEASE_NODE=target/release/chronon
+# Seeds 5 and 13 have a single node. All but 5 encode their messages.
+readonly TRACE_SEEDS=(3 5 13 24 27)
+readonly SEMVER_CHECKS_VERSION=0.51.0
+
+simulator() {
+  target/release/chronon-sim "$@"
+}
+
+require_releases() {
+  local release
+  for release in "${RELEASES[@]}"; do
+    git cat-file -e "$release" || skip "it needs the git history"
+  done
+}
+
+# With --workspace, both programs get the same features and share the core and the broker.
+step_release_sim() {
+  cargo build -q --locked --release --workspace --bin chronon-sim
+}
+
+step_release_node() {
+  cargo build -q --locked --release --workspace --bin chronon
+}
+
+step_no_features() {
+  cargo check -q --locked --no-default-features
+}
+
+# The fuzz workspace has a lock file of its own, and its library runs anywhere.
+step_fuzz_targets() {
+  cargo check -q --manifest-path fuzz/Cargo.toml --locked --all-targets
+  cargo test -q --manifest-path fuzz/Cargo.toml --locked --lib
+}
+
+step_guest() {
+  cargo test -q --manifest-path guests/raft-rs/Cargo.toml --locked
+}
+
+step_peers_bench() {
+  cargo check -q --manifest-path benches/peers/Cargo.toml --locked
+}
+
+# Compares the public API of the core and the simulator with each release. The tool cannot follow the
+# re-exports of `chronon`; tests/compat/*/outside/api.rs covers those.
+step_semver() {
+  local release
+  require_releases
+  PATH=$PATH:$PWD/target/tools/bin
+  has cargo-semver-checks \
+    || cargo install -q --locked --debug --root target/tools cargo-semver-checks --version "$SEMVER_CHECKS_VERSION" \
+    || skip "cargo-semver-checks could not be installed"
+  for release in "${RELEASES[@]}"; do
+    cargo semver-checks --baseline-rev "$release" --release-type minor --default-features -p chronon-core -p chronon-sim
+  done
+}
+
+step_install() {
+  env -u CARGO_TARGET_DIR tests/install.sh
+}
+
+# A seed must give the same trace in debug and release builds.
+step_same_trace() {
+  local seed debug release
+  for seed in "${TRACE_SEEDS[@]}"; do
+    debug=$(trace_of "$SIMULATOR" --json replay "$seed")
+    release=$(trace_of simulator --json replay "$seed")
+    if [ "$debug" != "$release" ]; then
+      echo "seed $seed: trace $debug in debug, $release in release"
+      return 1
+    fi
+  done
+  echo "${#TRACE_SEEDS[@]} seeds replayed in both"
+}
+
+# trace_of COMMAND...: the hash of the trace in the verdict that the command prints.
+trace_of() {
+  local verdict
+  verdict=$("$@")
+  [[ $verdict =~ \"trace\":\"([0-9a-f]+)\" ]] || { echo "no trace in: $verdict" >&2; return 1; }
+  echo "${BASH_REMATCH[1]}"
+}
+
+step_swarm() {
+  simulator swarm --seeds 200 --check-determinism
+}
+
+step_kafka_swarm() {
+  simulator swarm --start "$KAFKA_START" --seeds 200 --check-determinism
+}
+
+step_all_scenarios() {
+  simulator run scenarios
+}
+
+step_days() {
+  simulator run scenarios/days
+}
+
+step_scale() {
+  simulator run --consensus vsr scenarios/scale
+}
+
+step_crashes() {
+  # Three requests are enough for one node to roll and free segments and to write a snapshot.
+  simulator exhaust --requests 3
+  simulator exhaust --nodes 3 --requests 1 --crashes 1
+  simulator exhaust --consensus raft --nodes 3 --requests 1 --crashes 1
+  simulator exhaust --nodes 3 --requests 1 --crashes 1 --corruption
+}
+
+# Each search starts at the part of its scenario that matters.
+step_scenario_crashes() {
+  simulator exhaust scenarios/crashes/concurrent-flushes.toml
+  simulator exhaust scenarios/crashes/snapshot-transfer.toml --from 3.1s --crashes 1
+  simulator exhaust scenarios/crashes/snapshot-received-during-save.toml --from 4.34s --crashes 1
+  simulator exhaust scenarios/crashes/segment-freed-in-view-change.toml --from 6.7s --crashes 1
+  simulator exhaust scenarios/crashes/boot-on-full-disk.toml --from 9s --crashes 1
+  simulator exhaust scenarios/crashes/old-primary-rejoins.toml --from 150ms --crashes 1
+  simulator exhaust scenarios/crashes/segments-freed-during-partition.toml --from 400ms --crashes 1
+  simulator exhaust scenarios/crashes/entry-in-freed-segment.toml --from 1400ms --crashes 1
+  simulator exhaust scenarios/crashes/forced-reconfiguration.toml --from 1490ms --crashes 1
+}
+
+step_upgrades() {
+  local release upgrade=(python3 tests/compat/tools/rolling_upgrade.py "$NODE")
+  require_python
+  require_releases
+  # CHRONON_OLD would put one binary in the place of every release.
+  unset CHRONON_OLD
+  for release in "${RELEASES[@]}"; do "${upgrade[@]}" --from "$release"; done
+  "${upgrade[@]}" --consensus raft
+  "${upgrade[@]}" --placed
+}
+
+step_growth() {
+  suite tests/compat/tools/growth.py "$NODE"
+}
+
+step_kafka_kills() {
+  use_environment kafka-clients
+  python3 tests/kafka/kills.py "$NODE"
+}
+
+step_instructions() {
+  use_environment outside-clients
+  require valgrind
+  python3 benches/instructions.py "$RELEASE_NODE"
+}
+
+step_gunicorn() {
+  use_environment gunicorn
+  suite tests/gunicorn/run.py "$RELEASE_NODE"
+}
+
+step_schedules() {
+  SCHEDULES=20000 suite tests/http/run.py "$RELEASE_NODE" -k one_instant
+}

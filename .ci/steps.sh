@@ -1,0 +1,227 @@
+# shellcheck shell=bash
+# The steps of ./check that run on every change. They build the debug profile only.
+
+# A fixed seed makes a failing property test fail again.
+export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-20261120}"
+# The steps find the programs here.
+export CARGO_TARGET_DIR=$PWD/target
+# Without incremental state and debug information, the code compiles faster and runs faster.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+export CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
+
+readonly NODE=target/debug/chronon
+readonly SIMULATOR=target/debug/chronon-sim
+CORES=$(getconf _NPROCESSORS_ONLN)
+readonly CORES
+readonly SUITE_SECONDS_MAX=900
+# The seeds from here on have Kafka clients and transactions.
+readonly KAFKA_START=0xcafca00000000000
+
+# Every cargo command resolves the same features, so that each crate is compiled once. For that it
+# must also name a test or an example, because dev-dependencies add features.
+readonly WORKSPACE=(--locked --workspace --features 'chronon/real-faults,chronon/unit-tests')
+# The examples of the releases need only their types checked.
+readonly PRODUCT=("${WORKSPACE[@]}" --exclude 'released-examples*')
+# The unit tests of these two are inside their libraries, and `tests/units.rs` runs them.
+readonly TESTS=(--exclude chronon-core --exclude chronon-sim --tests)
+
+step_format() {
+  require_component fmt rustfmt
+  cargo fmt --all --check
+}
+
+step_quick() {
+  require_component clippy clippy
+  unset CARGO_INCREMENTAL CARGO_PROFILE_DEV_DEBUG
+  cargo clippy -q -p chronon-core -p chronon-sim --all-targets -- -D warnings
+  without_long_tests cargo test -q --no-fail-fast -p chronon-core -p chronon-sim --lib
+}
+
+step_build() {
+  cargo build -q --timings "${PRODUCT[@]}" --bins --test units --message-format json-render-diagnostics \
+    | sed -n 's|.*"executable":"\([^"]*/units-[0-9a-f]*\)".*|\1|p' >"$RESULTS/units-binary"
+}
+
+step_build_tests() {
+  cargo build -q --timings "${PRODUCT[@]}" "${TESTS[@]}"
+  if has cargo-nextest; then
+    # With this list, nextest does not wait for the lock that Clippy holds on target/.
+    cargo nextest list --cargo-quiet "${PRODUCT[@]}" "${TESTS[@]}" --list-type binaries-only --message-format json \
+      >"$RESULTS/binaries.json"
+  fi
+}
+
+step_doctests() {
+  cargo test -q --doc "${PRODUCT[@]}"
+}
+
+step_clippy() {
+  use_clippy
+  cargo check -q "${WORKSPACE[@]}" --lib --bins --examples
+  cargo check -q "${PRODUCT[@]}" "${TESTS[@]}"
+}
+
+step_rustdoc() {
+  use_clippy
+  RUSTDOCFLAGS='-D warnings' cargo doc -q --no-deps "${PRODUCT[@]}" --lib --example wallet
+}
+
+# Sets what `cargo clippy -- -Dwarnings` sets, so that `cargo doc` can reuse the checked crates.
+use_clippy() {
+  require_component clippy clippy
+  export RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
+}
+
+step_units() {
+  if has cargo-nextest; then
+    nextest "$CORES" 'binary(=units)'
+  else
+    without_long_tests cargo test -q "${PRODUCT[@]}" --test units
+  fi
+}
+
+step_tests() {
+  if has cargo-nextest; then
+    nextest $((CORES + 2)) 'not binary(=units) and not binary(=real_faults)'
+  else
+    # Cargo cannot leave out a test binary. A runner can.
+    CHRONON_OMIT='units real_faults' with_runner without_long_tests cargo test -q --no-fail-fast "${PRODUCT[@]}" "${TESTS[@]}"
+  fi
+}
+
+step_real_faults() {
+  require_real_faults
+  if has cargo-nextest; then
+    with_runner nextest 1 'binary(=real_faults)'
+  else
+    RUST_TEST_THREADS=1 with_runner without_long_tests cargo test -q "${PRODUCT[@]}" --test real_faults
+  fi
+}
+
+# nextest THREADS FILTER
+nextest() {
+  without_long_tests cargo nextest run --binaries-metadata "$RESULTS/binaries.json" --test-threads "$1" -E "$2" \
+    --no-fail-fast --status-level skip --final-status-level fail
+}
+
+# Runs a test command. Unless the check is --full, it skips the tests in .ci/long-tests.
+without_long_tests() {
+  local name command=("$@" --)
+  if [ -z "${CHRONON_FULL:-}" ]; then
+    while read -r name; do command+=(--skip "$name"); done < <(grep -v '^#' .ci/long-tests)
+  fi
+  "${command[@]}"
+}
+
+with_runner() {
+  local host
+  host=$(rustc --print host-tuple | tr '[:lower:]-' '[:upper:]_')
+  export "CARGO_TARGET_${host}_RUNNER=$PWD/.ci/run-test-binary"
+  "$@"
+}
+
+# The debug build is several times slower, so the longer scenarios are left to --full.
+# So is the second run, under Raft, of those that name no protocol.
+step_scenarios() {
+  grep -rlE --null --include='*.toml' --exclude-dir=crashes --exclude-dir=days \
+    '^length = "([0-9]+ms|1?[0-9]s|20s)"' scenarios \
+    | xargs -0 -n 1 -P "$CORES" "$SIMULATOR" replay
+}
+
+step_seeds() {
+  printf '%s\0' seeds/*.toml | xargs -0 -n 1 -P "$CORES" "$SIMULATOR" replay ${CHRONON_FULL:+--check-determinism}
+}
+
+step_smoke() {
+  # Seeds 1 and 2 are among the longest.
+  "$SIMULATOR" swarm --start 3 --seeds 6 --check-determinism
+  "$SIMULATOR" swarm --start "$KAFKA_START" --seeds 4 --check-determinism
+}
+
+# Runs ruff on all Python but the files that ruff.toml names, and mypy on Python that is not a test.
+# `clients/check` runs mypy on the client package.
+step_python_lints() {
+  use_environment python-lints
+  ruff check .
+  find . \( -name target -o -name '.?*' -o -name tests -o -name clients -o -name node_modules \) -prune \
+    -o -name '*.py' ! -name 'test_*' -exec mypy --strict --cache-dir target/mypy tests/compat/tools {} +
+}
+
+# Works on a copy, so that node_modules stays out of the source tree.
+step_console_lints() {
+  require_node
+  rm -rf target/console
+  cp -R src/frontend/http/console target/console
+  cd target/console || exit
+  npm ci --silent --ignore-scripts
+  npm run --silent lint
+}
+
+step_client_lints() {
+  require_python
+  require_node
+  bounded "$SUITE_SECONDS_MAX" clients/check --prepare
+}
+
+step_clients() {
+  bounded "$SUITE_SECONDS_MAX" clients/check --test "$NODE"
+  tests/compat/tools/clients/interfaces
+}
+
+# suite SCRIPT ARGUMENT...
+suite() {
+  require_python
+  bounded "$SUITE_SECONDS_MAX" python3 "$@"
+}
+
+step_grpc() {
+  use_environment outside-clients
+  suite tests/outside/clients.py "$NODE" proto
+}
+
+step_http() {
+  suite tests/http/run.py "$NODE"
+}
+
+step_ingest() {
+  suite tests/ingest/run.py "$NODE"
+}
+
+step_kafka() {
+  use_environment kafka-clients
+  suite tests/kafka/run.py "$NODE"
+}
+
+step_stored_kafka() {
+  use_environment kafka-clients
+  require faketime
+  suite tests/compat/tools/stored_kafka.py "$NODE"
+}
+
+step_manual() {
+  suite tests/docs/test_pages.py target/debug
+}
+
+step_packages() {
+  suite tests/packages/run.py target/debug
+}
+
+step_console() {
+  use_browser
+  suite tests/browser/console/run.py "$(browser)" "$NODE"
+}
+
+# Opens the reports of a failing run and of a run with brokers. Only a unit test has a run that fails.
+step_report() {
+  use_browser
+  rm -f target/report.html
+  CHRONON_PICTURE=$PWD/target/report.html "$(<"$RESULTS/units-binary")" the_page_names_the_violation >"$LOGS/report-source.log"
+  suite tests/browser/picture.py "$(browser)" "$PWD/target/report.html"
+  "$SIMULATOR" replay scenarios/broker/delayed-event-survives-the-primary.toml --html target/event.html
+  suite tests/browser/event_steps.py "$(browser)" target/event.html
+}
+
+use_browser() {
+  use_environment browser
+  browser || skip "neither Chromium nor Chrome is installed"
+}

@@ -1,0 +1,1 @@
+../src/core/build.rs
