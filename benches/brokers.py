@@ -25,7 +25,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-HOST = "127.0.0.1"
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+
+from children import spawn
+from ports import HOST, reserve_port
+
 PAYLOAD = "7" * 256
 # The events in flight in `chronon bench publish`: single publishes, and 16 batches of 100.
 WINDOWS = (256, 1600)
@@ -140,7 +144,7 @@ def nats(program: str, syncs: bool, options: Options) -> Iterator[Row]:
 def nats_cluster(program: str, syncs: bool, parent: Path) -> Iterator[list[int]]:
     """Runs three servers, and yields their client ports. A server's name is its index."""
     with scratch(parent) as folder, ExitStack() as servers:
-        ports = free_ports(6)
+        ports = [reserve_port() for _ in range(6)]
         routes = ", ".join(f'"nats://{HOST}:{port}"' for port in ports[3:])
         sync = ", sync_interval: always" if syncs else ""
         for index in range(3):
@@ -177,7 +181,7 @@ def redis(options: Options) -> Iterator[Row]:
     system = f"Redis {version}, 1 node, appendfsync always"
     for window in WINDOWS:
         with scratch(options.dir) as folder:
-            [port] = free_ports(1)
+            port = reserve_port()
             command = [
                 "redis-server",
                 "--bind",
@@ -253,7 +257,7 @@ def scratch(parent: Path) -> Iterator[Path]:
 @contextmanager
 def server(command: list[str], log: Path) -> Iterator[None]:
     """Runs a server, and prints the end of its log if the measurement fails."""
-    with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
+    with log.open("w") as output, spawn(command, stdout=output, stderr=output) as process:
         try:
             yield
         except (Failure, OSError):
@@ -261,11 +265,6 @@ def server(command: list[str], log: Path) -> Iterator[None]:
             raise
         finally:
             process.kill()
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as held:
-        return [held.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(count)]
 
 
 def retry(what: str, attempt: Callable[[], T]) -> T:

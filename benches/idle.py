@@ -10,27 +10,19 @@ connected while they are measured. Processor time is read from /proc, so this ne
 import contextlib
 import http.client
 import json
-import os
 import re
-import socket
-import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+
+from launcher import cluster
+
 SIZES = (10, 1_000)
-NODES = (1, 2, 3)
 START_SECONDS_MAX = 60
 # Within a minute of the last write, each node records its peers' flush numbers in its manifest.
 SETTLE_SECONDS = 70
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("CHRONON_")}
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [one.getsockname()[1] for one in sockets]
 
 
 def request(port: int, method: str, path: str, body: object = None) -> str:
@@ -53,18 +45,8 @@ def request(port: int, method: str, path: str, body: object = None) -> str:
 
 def start(stack: contextlib.ExitStack, binary: str, partitions: int) -> list[tuple[int, int]]:
     """Starts and fills a cluster. Returns the process id and the HTTP port of each node."""
-    folder, ports, nodes = stack.enter_context(tempfile.TemporaryDirectory()), free_ports(12), []
-    peers = ",".join(f"{node}=127.0.0.1:{ports[node - 1]}" for node in NODES)
-    for node in NODES:
-        identity = ["--data-dir", f"{folder}/{node}", "--cluster", "idle", "--node", str(node)]
-        command = [binary, "format", *identity, "--voters", "1,2,3"]
-        subprocess.run(command, env=ENVIRONMENT, check=True, stdout=subprocess.DEVNULL)
-        own = dict(zip(("peers-listen", "grpc", "requests", "http"), ports[node - 1 :: 3], strict=True))
-        listen = [f"--{flag}=127.0.0.1:{port}" for flag, port in own.items()]
-        command = [binary, "serve", *identity, "--http-api", "--peers", peers, *listen]
-        process = stack.enter_context(subprocess.Popen(command, env=ENVIRONMENT, stderr=subprocess.DEVNULL))
-        stack.callback(process.kill)
-        nodes.append((process.pid, own["http"]))
+    started = stack.enter_context(cluster(binary, 3, "--http-api"))
+    nodes = [(node.process.pid, node.ports["http"]) for node in started]
     port = nodes[0][1]
     request(port, "PUT", "/v1/topics/t", {"partitions": partitions})
     request(port, "PUT", "/v1/topics/t/groups/g", {})

@@ -8,20 +8,20 @@ It needs valgrind, and the packages grpcio and grpcio-tools.
 """
 
 import argparse
-import http.client
 import json
-import os
 import platform
 import re
-import select
 import shutil
-import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 import grpc  # type: ignore[import-untyped]
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+
+from launcher import ENVIRONMENT, Node
+from waiting import until
 
 BUDGET = Path(__file__).with_name("instructions.json")
 # The fraction by which a count may exceed the budget.
@@ -30,7 +30,7 @@ BATCH = 100
 SHORT_BATCHES, LONG_BATCHES = 10, 60
 PAYLOAD = b"7" * 256
 TOPIC = "bench"
-# The limit for start-up, for each response, and for shutdown.
+# The limit for start-up and for each response.
 TIMEOUT_S = 120
 
 
@@ -61,45 +61,20 @@ def work(address: str, batches: int) -> None:
                 raise Failure("the node refused an acknowledgement")
 
 
-def await_node(node: subprocess.Popen[bytes]) -> str:
-    """Waits until the node is ready, and returns its gRPC address."""
-    assert node.stdout is not None
-    deadline = time.monotonic() + TIMEOUT_S
-    if not select.select([node.stdout], [], [], TIMEOUT_S)[0] or not (line := node.stdout.readline()):
-        raise Failure("the node did not start")
-    addresses = json.loads(line)
-    while time.monotonic() < deadline:
-        probe = http.client.HTTPConnection(addresses["http"], timeout=TIMEOUT_S)
-        probe.request("GET", "/readyz")
-        status = probe.getresponse().status
-        probe.close()
-        if status == 200:
-            return str(addresses["grpc"])
-        time.sleep(0.25)
-    raise Failure(f"the node is not ready after {TIMEOUT_S} s")
-
-
 def count(chronon: Path, batches: int, profile: Path) -> int:
     """Returns the instructions of a node's whole run, in all its threads."""
     environment = {
         name: value
-        for name, value in os.environ.items()
-        if not name.startswith(("CHRONON_", "MIMALLOC_", "OTEL_", "VALGRIND_OPTS"))
+        for name, value in ENVIRONMENT.items()
+        if not name.startswith(("MIMALLOC_", "VALGRIND_OPTS"))
     }
-    with tempfile.TemporaryDirectory() as folder, Path(folder, "log").open("w+") as log:
-        command = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}", str(chronon)]
-        # Valgrind does not model io_uring.
-        command += ["-o", "json", "serve", "--dev", "--disk", "sync", "--data-dir", f"{folder}/data"]
-        command += [f"--{port}=127.0.0.1:0" for port in ("grpc", "http", "requests")]
-        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=log) as node:
-            try:
-                work(await_node(node), batches)
-                node.terminate()
-                node.wait(TIMEOUT_S)
-            except (Failure, OSError, grpc.RpcError, subprocess.TimeoutExpired) as error:
-                raise Failure(f"{error}; the node's log:\n{Path(log.name).read_text()}") from error
-            finally:
-                node.kill()
+    # Valgrind does not model io_uring.
+    with Node(chronon, "--disk=sync", env=environment) as node:
+        node.start(["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={profile}"])
+        # Each probe adds to the count, so they are few.
+        until(node.is_ready, "the node is ready", TIMEOUT_S, pause=0.25)
+        work(node.address("grpc"), batches)
+        node.stop()
     total = re.search(rb"^(?:summary|totals): (\d+)", profile.read_bytes(), re.MULTILINE)
     if total is None:
         raise Failure(f"callgrind wrote no total to {profile}")

@@ -9,18 +9,18 @@ whose peak memory is reported too. The nodes are then asked in turn, and the med
 import contextlib
 import http.client
 import os
-import re
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Iterator
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+
+from launcher import ENVIRONMENT, dev_node
 
 SIZES = (1_000, 1_000_000)
 ROUNDS = 101
-START_SECONDS_MAX = 30
+ANSWER_SECONDS_MAX = 30
 PATHS = (
     "/v1/topics/t/events",
     "/v1/due",
@@ -31,24 +31,6 @@ PATHS = (
 )
 
 
-@contextlib.contextmanager
-def node(binary: str, folder: Path) -> Iterator[dict[str, str]]:
-    """Runs a node, and yields its addresses by the name of the port."""
-    log = folder / "log"
-    ports = [word for flag in ("--http", "--grpc", "--requests") for word in (flag, "127.0.0.1:0")]
-    command = [binary, "serve", "--dev", "--data-dir", str(folder / "data"), *ports]
-    with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
-        try:
-            deadline = time.monotonic() + START_SECONDS_MAX
-            while len(addresses := dict(re.findall(r" (http|grpc)=(\S+)", log.read_text()))) < 2:
-                if process.poll() is not None or time.monotonic() > deadline:
-                    sys.exit(f"the node did not start:\n{log.read_text()}")
-                time.sleep(0.05)
-            yield addresses
-        finally:
-            process.kill()
-
-
 def load(binary: str, grpc: str, file: Path, count: int) -> None:
     """Imports events that are spread over the next year."""
     with file.open("w") as rows:
@@ -56,7 +38,7 @@ def load(binary: str, grpc: str, file: Path, count: int) -> None:
         rows.writelines(f"e{n},{86_400 + n * 7_919 % 31_000_000}s,reminder {n}\n" for n in range(count))
     began = time.monotonic()
     command = [binary, "publish", "t", "--file", str(file), "--server", grpc]
-    _, status, usage = os.wait4(os.posix_spawnp(binary, command, os.environ), 0)
+    _, status, usage = os.wait4(os.posix_spawnp(binary, command, ENVIRONMENT), 0)
     if status != 0:
         sys.exit("the import failed")
     print(f"import of {count:,} rows: {time.monotonic() - began:.1f} s, {usage.ru_maxrss >> 10} MiB at most")
@@ -76,10 +58,9 @@ def main(binary: str) -> None:
     with contextlib.ExitStack() as stack:
         connections = []
         for size in SIZES:
-            folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-            addresses = stack.enter_context(node(binary, folder))
-            load(binary, addresses["grpc"], folder / "rows.csv", size)
-            connections.append(http.client.HTTPConnection(addresses["http"], timeout=START_SECONDS_MAX))
+            node = stack.enter_context(dev_node(binary))
+            load(binary, node.address("grpc"), node.folder / "rows.csv", size)
+            connections.append(http.client.HTTPConnection(node.address("http"), timeout=ANSWER_SECONDS_MAX))
         print(f"{'median ms':28}{SIZES[0]:>10,}{SIZES[1]:>10,}{'ratio':>8}")
         for path in PATHS:
             rounds = [[milliseconds(connection, path) for connection in connections] for _ in range(ROUNDS)]

@@ -4,7 +4,11 @@ usage: event_steps.py CHROMIUM REPORT.html
 """
 
 import sys
+from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+
+import suite
 from chromium import Tab
 
 
@@ -35,4 +39,4 @@ def choose_event(tab, index):
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    suite.single(main, *sys.argv[1:])

@@ -8,9 +8,13 @@ a step says and what its node is after it. It must neither complain nor ask the 
 
 import os
 import sys
-import time
+from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+
+import suite
 from chromium import Tab
+from waiting import until
 
 LANES = "document.getElementById('lanes')"
 STEP = "document.querySelector('#step h2').textContent"
@@ -19,17 +23,14 @@ STEP = "document.querySelector('#step h2').textContent"
 def main(program, page, shots=None):
     for scheme in ("light", "dark"):
         with Tab(program, scheme=scheme) as tab:
-            began = time.monotonic()
             tab.open(page)
-            opens_at_the_failure(tab)
-            opened = time.monotonic() - began
+            suite.test(opens_at_the_failure, tab, name=f"picture.opens_in_{scheme}")
             shoot(tab, shots, f"{scheme}-opened")
             if scheme == "light":
                 for test in (scrubs, zooms, filters, tells_why, tells_of_a_step):
-                    test(tab)
+                    suite.test(test, tab)
                     shoot(tab, shots, test.__name__)
             assert not tab.complaints, tab.complaints
-            print(f"{scheme}: held, opened in {opened:.1f} s")
 
 
 def shoot(tab, shots, name):
@@ -123,8 +124,8 @@ def picture(tab):
 
 
 def changed(tab, before):
-    assert picture(tab) != before, "the picture is as it was"
+    until(lambda: picture(tab) != before, "the picture changes")
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    suite.script(main, *sys.argv[1:])

@@ -6,11 +6,8 @@ Python that has requirements.txt; the client is taken from the source tree.
 
 import argparse
 import json
-import os
 import socket
-import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -24,8 +21,13 @@ import httpx
 HERE = Path(__file__).resolve().parent
 CLIENT = HERE.parents[1] / "clients" / "python"
 sys.path.insert(0, str(CLIENT / "tests"))
+sys.path.append(str(HERE.parent / "support"))
 
-from servers import WAIT_SECONDS_MAX, Receiver, cluster
+import suite
+from children import spawn
+from launcher import ENVIRONMENT, cluster
+from servers import WAIT_SECONDS_MAX, Receiver
+from waiting import slowdown
 
 WORKERS = 4
 REJECT_EVERY = 20
@@ -69,30 +71,33 @@ def main() -> None:
     parser.add_argument("binary", type=Path)
     parser.add_argument("count", type=int, nargs="?", default=10_000)
     parser.add_argument(
-        "--delay-max", type=float, default=5, help="the seconds that a webhook may be late (5)"
+        "--delay-max", type=float, help="the seconds that a webhook may be late (5 on an idle machine)"
     )
     arguments = parser.parse_args()
     if not COUNT_MIN <= arguments.count <= COUNT_MAX:
         parser.error(f"the count {arguments.count} is not between {COUNT_MIN} and {COUNT_MAX}")
-    for name in [name for name in os.environ if name.startswith("CHRONON_")]:
-        del os.environ[name]
-    os.environ["CHRONON_BINARY"] = str(arguments.binary.resolve())
+    suite.single(run, arguments.binary.resolve(), arguments.count, arguments.delay_max)
 
-    with tempfile.TemporaryDirectory() as directory, PickyReceiver() as receiver:
-        os.environ["CHRONON_WEBHOOKS"] = f"{receiver.url}/"
-        with cluster(Path(directory)) as nodes:
-            with gunicorn([node.url for node in nodes.values()], receiver.url) as url:
-                scheduled = schedule(url, arguments.count)
-            deadline = time.monotonic() + WAIT_SECONDS_MAX
-            while len(receiver.posts) < arguments.count and time.monotonic() < deadline:
-                time.sleep(0.1)
-    judge(scheduled, receiver.posts, arguments.delay_max)
+
+def run(binary: Path, count: int, delay_max: float | None) -> None:
+    # The load is read before this test adds its own.
+    delay_max = 5 * slowdown() if delay_max is None else delay_max
+    with (
+        PickyReceiver() as receiver,
+        cluster(binary, 3, "--http-api", f"--webhooks={receiver.url}/") as nodes,
+    ):
+        with gunicorn([f"http://{node.address('http')}" for node in nodes], receiver.url) as url:
+            scheduled = schedule(url, count)
+        deadline = time.monotonic() + WAIT_SECONDS_MAX
+        while len(receiver.posts) < count and time.monotonic() < deadline:
+            time.sleep(0.1)
+    judge(scheduled, receiver.posts, delay_max)
 
 
 @contextmanager
 def gunicorn(node_urls: list[str], receiver_url: str) -> Iterator[str]:
     """Runs the application, and yields its URL."""
-    env = os.environ | {
+    env = ENVIRONMENT | {
         "CHRONON_URL": ",".join(node_urls),
         "RECEIVER_URL": f"{receiver_url}/remind",
         "PYTHONPATH": str(CLIENT / "src"),
@@ -100,7 +105,7 @@ def gunicorn(node_urls: list[str], receiver_url: str) -> Iterator[str]:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         command = [sys.executable, "-B", "-m", "gunicorn", "shop:app", "--preload", f"--workers={WORKERS}"]
         command += [f"--bind=fd://{listener.fileno()}", "--log-level=warning", "--no-control-socket"]
-        with subprocess.Popen(command, cwd=HERE, env=env, pass_fds=[listener.fileno()]) as process:
+        with spawn(command, cwd=HERE, env=env, pass_fds=[listener.fileno()]) as process:
             try:
                 yield f"http://127.0.0.1:{listener.getsockname()[1]}"
             finally:

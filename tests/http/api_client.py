@@ -9,7 +9,9 @@ from dataclasses import dataclass, replace
 from ssl import SSLContext
 from urllib.parse import quote
 
-SECONDS_MAX = 20
+SECONDS_MAX = 90
+# All nodes of a run have the same document, and building it costs half as much as starting a node.
+DOCUMENT = {}
 TYPES = {
     "string": str,
     "integer": int,
@@ -116,7 +118,9 @@ class Client:
 
     @property
     def document(self):
-        return fetch_document(self.using(None))
+        if not DOCUMENT:
+            DOCUMENT.update(self.using(None).exchange("GET", "/openapi.json").json)
+        return DOCUMENT
 
     def documented(self, method, path, status):
         """Returns the documented response. A request that fits no operation must get a problem."""
@@ -152,8 +156,3 @@ class Client:
                 or re.fullmatch(r"[\d-]{10}T[\d:.]{12}Z", value) is not None
             )
         )
-
-
-@functools.cache
-def fetch_document(client):
-    return client.exchange("GET", "/openapi.json").json

@@ -12,7 +12,7 @@ SUCCESS = b"\0\0"
 def create_log(node, topic):
     """Creates a topic with one partition (CreateTopics, version 2)."""
     answer = call(
-        node, (19, 2), one(text(topic) + struct.pack(">ihii", 1, 1, 0, 0)) + struct.pack(">i?", 9000, 0)
+        node, (19, 2), one(text(topic) + struct.pack(">ihii", 1, 1, 0, 0)) + struct.pack(">i?", 50_000, 0)
     )
     assert answer[4:].startswith(one(text(topic) + SUCCESS)), answer
 

@@ -1,33 +1,25 @@
-"""Starts nodes and webhook receivers on free loopback ports."""
+"""Nodes with a client of their HTTP API, and webhook receivers."""
 
 import atexit
 import contextlib
 import functools
 import http.server
-import os
 import queue
 import socket
 import subprocess
-import tempfile
 import threading
-import time
 import unittest
-from pathlib import Path
 
+import launcher
 from api_client import Client
+from launcher import ENVIRONMENT
+from ports import HOST, reserve_port
+from waiting import slowdown, until
+
+__all__ = ["ENVIRONMENT", "until"]
 
 BINARY = "chronon"
-WAIT_SECONDS_MAX = 20
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("CHRONON_")}
-
-
-def until(probe):
-    """Returns the first true result of `probe`."""
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not (result := probe()):
-        assert time.monotonic() < deadline, f"line {probe.__code__.co_firstlineno} never became true"
-        time.sleep(0.02)
-    return result
+WAIT_SECONDS_MAX = 60
 
 
 def chronon(*arguments):
@@ -36,39 +28,32 @@ def chronon(*arguments):
     return done.stdout
 
 
-class Node:
+class Node(launcher.Node):
     """A single node. It is stopped by the clean-up of its test, class or module."""
 
     def __init__(self, clean_up, *flags, dev=True, tls=None):
-        folder = tempfile.TemporaryDirectory()
-        clean_up(folder.cleanup)
-        data, self.log = f"{folder.name}/data", Path(folder.name, "log")
-        identity = ["--dev"]
+        super().__init__(BINARY, *flags, id=None if dev else 1)
+        clean_up(self.close)
         if not dev:
-            identity = ["--cluster", "test", "--node", "1"]
-            chronon("format", "--data-dir", data, *identity, "--voters", "1")
-            identity += ["--peers-listen", "127.0.0.1:0"]
-        ports = [word for flag in ("--http", "--grpc", "--requests") for word in (flag, "127.0.0.1:0")]
-        with self.log.open("w") as log:
-            command = [BINARY, "serve", "--data-dir", data, *identity, *ports, *flags]
-            self.process = subprocess.Popen(command, env=ENVIRONMENT, stdout=log, stderr=log)
-        clean_up(self.kill)
-        self.port, self.grpc = int(self.address("http").split(":")[1]), self.address("grpc")
+            self.format("--voters=1")
+        self.start()
+        self.wait_ready(tls)
+        self.port = self.ports["http"]
+        self.grpc = self.address("grpc")
         self.api = Client(self.port, tls=tls)
-        until(lambda: self.api.exchange("GET", "/readyz").status == 200)
 
-    def address(self, name):
-        def logged():
-            text = self.log.read_text()
-            assert self.process.poll() is None, text
-            words = [word for line in text.splitlines() if " serving " in line for word in line.split()]
-            return next((word.split("=")[1] for word in words if word.startswith(f"{name}=")), None)
 
-        return until(logged)
+class Server(http.server.ThreadingHTTPServer):
+    """Serves until the clean-up. Its port stays reserved, because a shared node may go on posting to it."""
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+    request_queue_size = 128
+
+    def __init__(self, clean_up, handler):
+        super().__init__((HOST, reserve_port()), handler)
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+        clean_up(self.server_close)
+        clean_up(self.shutdown)
+        self.url = f"http://{HOST}:{self.server_port}"
 
 
 class Receiver:
@@ -91,14 +76,10 @@ class Receiver:
             def log_message(self, *_):
                 pass
 
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-        clean_up(server.server_close)
-        clean_up(server.shutdown)
-        self.url = f"http://127.0.0.1:{server.server_port}"
+        self.url = Server(clean_up, Handler).url
 
     def next(self):
-        return self.requests.get(timeout=WAIT_SECONDS_MAX)
+        return self.requests.get(timeout=20 * slowdown())
 
 
 @functools.cache

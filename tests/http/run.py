@@ -7,13 +7,15 @@ OpenAPI document.
 """
 
 import sys
-import unittest
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+
 import nodes
+import suite
 
 if __name__ == "__main__":
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     nodes.BINARY = str(Path(sys.argv[1]).resolve())
-    unittest.main(None, argv=["run.py", "discover", "-s", str(Path(__file__).parent), *sys.argv[2:]])
+    suite.discover(Path(__file__).parent, sys.argv[2:])

@@ -127,7 +127,7 @@ class Access(unittest.TestCase):
         return self.admin.post("/v1/tokens", {"identity": name, "rights": rights}, 201)
 
     def test_every_operation_refuses_a_missing_a_wrong_and_a_too_weak_token(self):
-        paths = self.admin.document["paths"].items()
+        paths = self.node.api.exchange("GET", "/openapi.json").json["paths"].items()
         operations = {
             of["operationId"]: (method.upper(), path) for path, all in paths for method, of in all.items()
         }

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from email.message import Message
 from typing import Any
 
-from nodes import Node, SharedNodeTest, chronon, until
+from nodes import Node, Server, SharedNodeTest, chronon, until
+from waiting import slowdown
 
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
@@ -21,10 +22,6 @@ class Post:
     path: str
     headers: Message
     body: str
-
-
-class Server(http.server.ThreadingHTTPServer):
-    request_queue_size = 128
 
 
 class EndpointTest(SharedNodeTest):
@@ -54,12 +51,9 @@ class EndpointTest(SharedNodeTest):
             def log_message(self, *_: Any) -> None:
                 pass
 
-        server = Server(("127.0.0.1", 0), Handler)
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-        self.addCleanup(server.server_close)
-        self.addCleanup(server.shutdown)
+        server = Server(self.addCleanup, Handler)
         self.addCleanup(self.unblocked.set)
-        self.url = f"http://127.0.0.1:{server.server_port}"
+        self.url = server.url
         self.origin = f"webhook.http.127.0.0.1.{server.server_port}"
         self.endpoint = f"{self.topic}/endpoints/shop"
         self.deletion = f"{self.topic}?confirm={self.name}"
@@ -129,7 +123,7 @@ class BadEvents(EndpointTest):
 
     def test_a_dead_path_yields_to_the_rest_of_its_origin(self) -> None:
         self.api.post("/v1/webhooks", {"url": f"{self.url}/gone", "body": "410"}, 201)
-        self.api.put(f"/v1/topics/{self.origin}/endpoints/origin", {"timeout": "2s"})
+        self.api.put(f"/v1/topics/{self.origin}/endpoints/origin", {"timeout": f"{2 * slowdown()}s"})
         for number in range(121):
             body = "good" if number == 80 else "hang"
             self.api.post("/v1/webhooks", {"url": f"{self.url}/{body}?n={number}", "body": body}, 201)
@@ -178,7 +172,7 @@ class WaitingDeliveries(EndpointTest):
         def expire() -> None:
             until(lambda: self.api.get(f"{self.topic}/events/late")["state"] == "expired")
 
-        self.assertEqual(self.posts_after(expire, ttl="3s"), [])
+        self.assertEqual(self.posts_after(expire, ttl=f"{3 * slowdown()}s"), [])
 
     def test_a_waiting_delivery_gets_the_new_settings(self) -> None:
         settings = {"target": f"{self.url}/new", "headers": {"X-Key": "k"}, "secrets": ["whsec_" + "A" * 32]}

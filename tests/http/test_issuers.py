@@ -12,6 +12,7 @@ from pathlib import Path
 import ed25519
 import nodes
 from api_client import escaped
+from children import spawn
 from nodes import Node, chronon, until
 
 
@@ -26,9 +27,7 @@ class CommandTest(unittest.TestCase):
         """Returns the process, and the file with all its output."""
         with tempfile.NamedTemporaryFile(dir=self.folder, delete=False) as output:
             words = [nodes.BINARY, *command.split()]
-            process = subprocess.Popen(
-                words, cwd=self.folder, env=self.variables, stdout=output, stderr=output
-            )
+            process = spawn(words, cwd=self.folder, env=self.variables, stdout=output, stderr=output)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process, Path(output.name)

@@ -1,10 +1,9 @@
 """The allow-list of targets, and receivers whose HTTP is untidy."""
 
 import http.server
-import threading
 import unittest
 
-from nodes import Node, Receiver, SharedNodeTest, until
+from nodes import Node, Receiver, Server, SharedNodeTest, until
 
 
 class Responses(SharedNodeTest):
@@ -24,11 +23,7 @@ class Responses(SharedNodeTest):
                     dropped.append(self.headers["chronon-attempt"])
                     self.close_connection = True
 
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-        self.addCleanup(server.server_close)
-        self.addCleanup(server.shutdown)
-        return f"http://127.0.0.1:{server.server_port}"
+        return Server(self.addCleanup, Handler).url
 
     def first_outcome(self, url: str) -> str:
         receipt = self.api.post("/v1/webhooks", {"url": url}, 201)

@@ -5,6 +5,7 @@ import json
 import unittest
 
 from nodes import Node, SharedNodeTest, chronon, raw_connection, until
+from waiting import slowdown
 
 
 class Errors(SharedNodeTest):
@@ -190,7 +191,7 @@ class Port(unittest.TestCase):
             [(name, _, problem)] = events
             self.assertEqual((name, problem["retry"]), ("problem", "elsewhere"))
             self.assertIn(b" 503 ", poll.recv(100))
-        self.assertEqual(node.process.wait(20), 0)
+        self.assertEqual(node.process.wait(20 * slowdown()), 0)
 
     def test_unfinished_bodies_are_bounded_and_small_requests_still_work(self):
         node = Node(self.addCleanup, "--buffer-memory", "128MiB")

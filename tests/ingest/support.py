@@ -1,13 +1,11 @@
 """Runs commands, and reads the events and metrics of a node."""
 
 import json
-import socket
 import subprocess
-import tempfile
-from pathlib import Path
 
 import nodes
 from api_client import escaped
+from children import scratch, spawn
 
 
 def run(*arguments, stdin=b"", **variables):
@@ -27,7 +25,7 @@ def start(test, *arguments):
     """Starts a command that the test's clean-up kills."""
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     command = [nodes.BINARY, "--json", *arguments]
-    process = test.enterContext(subprocess.Popen(command, env=nodes.ENVIRONMENT, **pipes))
+    process = test.enterContext(spawn(command, env=nodes.ENVIRONMENT, **pipes))
     test.addCleanup(process.kill)
     return process
 
@@ -37,12 +35,7 @@ def counts(accepted=0, duplicates=0, refused=0):
 
 
 def folder(test):
-    return Path(test.enterContext(tempfile.TemporaryDirectory()))
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
+    return test.enterContext(scratch())
 
 
 def event(api, topic, id):

@@ -10,7 +10,9 @@ import unittest
 from datetime import datetime
 
 import nodes
-from support import counts, event, folder, free_port, run, start
+from children import spawn
+from ports import reserve_port
+from support import counts, event, folder, run, start
 
 PASSWORD = "open-sesame"
 
@@ -21,14 +23,14 @@ PASSWORD = "open-sesame"
 class Redis(nodes.SharedNodeTest):
     def setUp(self):
         super().setUp()
-        self.folder, self.port = folder(self), free_port()
+        self.folder, self.port = folder(self), reserve_port()
         self.url = f"redis://:{PASSWORD}@127.0.0.1:{self.port}/2"
         self.serve()
 
     def serve(self, *flags):
         listen = ["--bind", "127.0.0.1", "--port", str(self.port), "--requirepass", PASSWORD]
         command = ["redis-server", *listen, "--dir", self.folder, "--save", "", *flags]
-        self.server = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+        self.server = spawn(command, stdout=subprocess.DEVNULL)
         self.addCleanup(self.server.wait)
         self.addCleanup(self.server.kill)
         nodes.until(lambda: self.redis("PING") == "PONG")
@@ -197,7 +199,7 @@ class Redis(nodes.SharedNodeTest):
         self.assertEqual((status, "more than 33554432 bytes" in log, self.pending()), (1, True, 1), log)
 
     def test_tls_verifies_the_server(self):
-        tls, other, port = self.folder / "tls", self.folder / "other", free_port()
+        tls, other, port = self.folder / "tls", self.folder / "other", reserve_port()
         for directory in (tls, other):
             nodes.chronon("tls", "init", "--dir", directory, "--node", "1=127.0.0.1")
         self.server.kill()

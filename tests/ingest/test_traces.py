@@ -5,7 +5,6 @@ import gzip
 import http.server
 import io
 import queue
-import threading
 import time
 import unittest
 from unittest import mock
@@ -57,11 +56,7 @@ class Traces(unittest.TestCase):
             def log_message(self, *_):
                 pass
 
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-        self.addCleanup(server.server_close)
-        self.addCleanup(server.shutdown)
-        endpoint = f"http://127.0.0.1:{server.server_port}"
+        endpoint = nodes.Server(self.addCleanup, Handler).url
         variables = {"EXPORTER_OTLP_ENDPOINT": endpoint, "BSP_SCHEDULE_DELAY": "1"} | variables
         with mock.patch.dict(nodes.ENVIRONMENT, {f"OTEL_{name}": value for name, value in variables.items()}):
             self.node = nodes.Node(self.addCleanup)

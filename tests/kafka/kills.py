@@ -12,8 +12,12 @@ import multiprocessing
 import random
 import sys
 import time
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 
 import confluent_kafka as ck
+import suite
 from cluster import bootstrap, cluster
 from confluent_kafka.admin import AdminClient, NewTopic
 
@@ -104,7 +108,7 @@ def main(binary, kills=100, seed=1):
             if kind == "nodes":
                 loop.run(draw.random())
                 victim.start()
-                victim.wait_until_ready()
+                victim.wait_ready()
         loop.run(0, loop.sent * len(OUTPUTS), feeds=False)
         loop.run(5, feeds=False)
     repeated = [output for output, count in loop.seen.items() if count > 1]
@@ -117,4 +121,4 @@ if __name__ == "__main__":
     if not 2 <= len(sys.argv) <= 4 or not all(word.isdecimal() for word in sys.argv[2:]):
         sys.exit(__doc__)
     multiprocessing.set_start_method("spawn")
-    main(sys.argv[1], *map(int, sys.argv[2:]))
+    suite.single(main, sys.argv[1], *map(int, sys.argv[2:]))

@@ -3,16 +3,17 @@
 usage: run.py CHRONON [unittest arguments]
 """
 
-import importlib
 import sys
-import unittest
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "http"))
+
+import nodes
+import suite
 
 if __name__ == "__main__":
     if len(sys.argv) < 2:
         sys.exit(__doc__)
-    sys.path.append(str(HERE.parent / "http"))
-    importlib.import_module("nodes").BINARY = str(Path(sys.argv[1]).resolve())
-    unittest.main(None, argv=["run.py", "discover", "-v", "-s", str(HERE), *sys.argv[2:]])
+    nodes.BINARY = str(Path(sys.argv[1]).resolve())
+    suite.discover(Path(__file__).parent, ["-v", *sys.argv[2:]])

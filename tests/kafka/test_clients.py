@@ -7,6 +7,7 @@ import nodes
 from cluster import bootstrap, cluster
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 from kafka_case import WAIT, KafkaCase
+from waiting import slowdown
 
 import kafka
 
@@ -44,12 +45,14 @@ class Records(KafkaCase):
 
     def test_a_scheduled_record_comes_when_due_unless_cancelled(self):
         producer, began = self.producer(), time.time()
-        self.send(producer, b"cancelled", headers={"chronon-id": "c\n", "chronon-delay-ms": "2000"})
+        seconds = 3 * slowdown()
+        delay = {"chronon-delay-ms": str(seconds * 1000)}
+        self.send(producer, b"cancelled", headers={"chronon-id": "c\n", **delay})
         self.node.api.delete(f"{self.events}/c")
-        self.send(producer, b"later", headers={"chronon-delay-ms": "2000"})
+        self.send(producer, b"later", headers=delay)
         self.send(producer, b"now")
         self.assertEqual(self.values(2), [b"now", b"later"])
-        self.assertGreaterEqual(time.time(), began + 2)
+        self.assertGreaterEqual(time.time(), began + seconds)
         with self.refused("INVALID_RECORD"):
             self.send(producer, headers={"chronon-delay-ms": "soon"})
         self.assertIn("must be a whole decimal number", self.node.log.read_text())

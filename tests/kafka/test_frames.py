@@ -21,7 +21,7 @@ def batch(value, codec=0, producer=(-1, -1, -1), headers=()):
 class Frames(KafkaCase):
     def produce(self, records, acks=-1, partition=0):
         topic = string(self.name) + ONE + struct.pack(">i", partition) + sized(records)
-        return struct.pack(">hhi", -1, acks, 1000) + ONE + topic
+        return struct.pack(">hhi", -1, acks, WAIT * 1000) + ONE + topic
 
     def outcome(self, body, layout=">hq"):
         """Reads the error and the offset from the answer to a Produce."""

@@ -1,11 +1,9 @@
 """Key compaction, retention, and backups of logs."""
 
-import subprocess
 import tempfile
 
 import confluent_kafka as ck
 import nodes
-from cluster import ENVIRONMENT
 from confluent_kafka.admin import ConfigResource, NewTopic
 from kafka_case import WAIT, KafkaCase, kafka_node
 
@@ -27,8 +25,7 @@ class Logs(KafkaCase):
         return records
 
     def command(self, *words):
-        server = f"--server=http://{self.node.address('grpc')}"
-        subprocess.run([nodes.BINARY, *words, server], env=ENVIRONMENT, check=True, stdout=subprocess.DEVNULL)
+        nodes.chronon(*words, f"--server=http://{self.node.grpc}")
 
     def test_size_and_age_raise_the_start(self):
         self.create_with({"retention.bytes": "2500", "retention.ms": "2000"})

@@ -12,8 +12,12 @@ import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 
-from cluster import ENVIRONMENT, bootstrap, cluster
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+
+from cluster import bootstrap, cluster
+from launcher import ENVIRONMENT
 
 
 def timed(*command):

@@ -13,15 +13,13 @@ import http.server
 import json
 import os
 import queue
-import random
-import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import time
 import urllib.request
+from pathlib import Path
 
 import grpc
 from google.protobuf import descriptor_pool, json_format, message_factory
@@ -29,20 +27,25 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 from grpc_tools import protoc
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+
+import launcher
+import suite
+import waiting
+
 WAIT_S = 30
-JSON_LOGS = os.environ | {"CHRONON_LOG_FORMAT": "json"}
+JSON_LOGS = launcher.ENVIRONMENT | {"CHRONON_LOG_FORMAT": "json"}
 PAYLOAD_MAX = 4 * 1024 * 1024 - 2048
 # What a client takes in one message is less than that, unless it says so.
 OPTIONS = [("grpc.max_receive_message_length", 16 * 1024 * 1024)]
+GROUPS = ["--group", "0:catalog", "--group", "1:events", "--group", "2:events", "--archive", "4194304:64"]
 
 
 def main(binary, protos):
     with tempfile.TemporaryDirectory() as scratch:
         make_stubs(protos, scratch)
-        for test in (one_node, three_nodes):
-            began = time.monotonic()
-            test(binary, scratch)
-            print(f"{test.__name__}: held, {time.monotonic() - began:.1f} s")
+        one_node(binary)
+        three_nodes(binary)
 
 
 def make_stubs(protos, into):
@@ -71,56 +74,17 @@ def make_stubs(protos, into):
 # --- processes
 
 
-def free_ports(count):
-    """Below those that the system gives to connections: one of these would have a node talk to itself."""
-    held = []
-    while len(held) < count:
-        try:
-            held.append(socket.create_server(("127.0.0.1", random.randrange(10_000, 20_000))))
-        except OSError:
-            pass  # It is taken.
-    ports = [each.getsockname()[1] for each in held]
-    for each in held:
-        each.close()
-    return ports
+def logged(node):
+    return [json.loads(line) for line in node.log.read_text().splitlines()]
 
 
-class Node:
-    """A node's process, and how to reach it."""
-
-    def __init__(self, arguments, grpc_port, http_port, log=os.devnull):
-        self.arguments, self.http_port, self.log = arguments, http_port, log
-        self.address = f"127.0.0.1:{grpc_port}"
-        self.process = None
-
-    def start(self):
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(self.arguments, stdout=subprocess.DEVNULL, stderr=log, env=JSON_LOGS)
-
-    def logged(self):
-        return [json.loads(line) for line in open(self.log)]
-
-    def kill(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
-
-    def is_ready(self):
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.http_port}/readyz", timeout=1) as answer:
-                return answer.status == 200
-        except OSError:
-            return False
-
-    def status(self):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.http_port}/status", timeout=2) as answer:
-            return json.load(answer)
+def status(node):
+    with urllib.request.urlopen(f"http://{node.address('http')}/status", timeout=WAIT_S) as answer:
+        return json.load(answer)
 
 
 def until(what, is_so):
-    deadline = time.monotonic() + WAIT_S
-    while not is_so():
-        assert time.monotonic() < deadline, f"{what}: not within {WAIT_S} s"
-        time.sleep(0.05)
+    waiting.until(is_so, what, WAIT_S)
 
 
 # --- what clients do
@@ -188,45 +152,36 @@ def now_ms():
 # --- one node
 
 
-def one_node(binary, scratch):
-    requests, http, grpc_port = free_ports(3)
-    data = os.path.join(scratch, "one")
-    listen = [f"127.0.0.1:{port}" for port in (requests, http, grpc_port)]
-    node = Node(
-        [binary, "serve", "--dev", "--data-dir", data, "--requests", listen[0], "--http", listen[1], "--grpc", listen[2], "--webhooks", "http://127.0.0.1:*/in/"],
-        grpc_port,
-        http,
-        os.path.join(scratch, "one.log"),
-    )
-    node.start()
-    try:
-        until("the node is ready", node.is_ready)
-        with urllib.request.urlopen(f"http://127.0.0.1:{http}/health", timeout=2) as answer:
+def one_node(binary):
+    with launcher.Node(binary, "--webhooks", "http://127.0.0.1:*/in/", env=JSON_LOGS) as node:
+        node.start(stdout=subprocess.DEVNULL)
+        node.wait_ready()
+        http = node.ports["http"]
+        with urllib.request.urlopen(f"http://127.0.0.1:{http}/health", timeout=WAIT_S) as answer:
             assert answer.read() == b"OK"
-        client = Client(node.address)
+        client = Client(node.address("grpc"))
         checked = health_pb2_grpc.HealthStub(client.channel).Check(health_pb2.HealthCheckRequest(), timeout=WAIT_S)
         assert checked.status == health_pb2.HealthCheckResponse.SERVING
-        by_reflection(client)
-        what_is_refused(client)
-        duplicates_and_batches(client)
-        groups_and_failures(client)
-        schedules(client)
-        expiry(client)
-        replay(client)
-        endpoints(client)
-        retention(client)
-        recurring(client)
+        suite.test(by_reflection, client)
+        suite.test(what_is_refused, client)
+        suite.test(duplicates_and_batches, client)
+        suite.test(groups_and_failures, client)
+        suite.test(schedules, client)
+        suite.test(expiry, client)
+        suite.test(replay, client)
+        suite.test(endpoints, client)
+        suite.test(retention, client)
+        suite.test(recurring, client)
         services.of_one_node(client)
         workers.of_one_node(client, http)
-        workers.last_voter(client)
-        dead_letters.of_one_node(client)
-        metrics(http)
-        services.of_metrics(http)
-        traces.of_one_node(client, Sink(), node.logged)
+        suite.test(workers.last_voter, client)
+        suite.test(dead_letters.of_one_node, client)
+        suite.test(metrics, http)
+        suite.test(services.of_metrics, http)
+        suite.test(services.of_promtool, http)
+        suite.test(traces.of_one_node, client, Sink(), lambda: logged(node))
         transactions.check(client)
-        restart(node, client)
-    finally:
-        node.kill()
+        suite.test(restart, node, client)
 
 
 def by_reflection(client):
@@ -374,15 +329,16 @@ def options_of_a_group(client):
 
 def schedules(client):
     member = client.subscribe("later", topic="later")
-    due = now_ms() + 700
+    margin = 1000 * waiting.slowdown()
+    due = now_ms() + 2 * margin
     assert client.publish("soon", topic="later", due_ms=due).schedule_ts == due
     assert client.publish("never", topic="later", due_ms=due).success
     assert client.publish("put-off", topic="later", due_ms=due + 3_600_000).success
     schedule = ext_rpc.ScheduleServiceStub(client.channel)
     assert schedule.Cancel(ext.CancelRequest(topic="later", message_id="never"), timeout=WAIT_S).success
-    moved = ext.RescheduleRequest(topic="later", message_id="put-off", schedule_ts=due + 300)
+    moved = ext.RescheduleRequest(topic="later", message_id="put-off", schedule_ts=due + margin)
     assert schedule.Reschedule(moved, timeout=WAIT_S).success
-    for name, at in (("soon", due), ("put-off", due + 300)):
+    for name, at in (("soon", due), ("put-off", due + margin)):
         delivery = member.take()
         assert delivery.event.message_id == name, delivery
         assert now_ms() >= at, f"{name} came {at - now_ms()} ms early"
@@ -460,7 +416,7 @@ def recurring(client):
     request = ext.RecurringRequest(topic="beats", name="beat")
     assert schedule.PauseRecurring(request, timeout=WAIT_S).paused
     time.sleep(0.3)
-    while member.nothing_comes(0.5):
+    while member.nothing_comes(0.5 * waiting.slowdown()):
         pass
     assert schedule.TriggerRecurring(request, timeout=WAIT_S).success
     once = member.take()
@@ -611,7 +567,7 @@ def endpoints(client):
 
 
 def metrics(http):
-    with urllib.request.urlopen(f"http://127.0.0.1:{http}/metrics", timeout=2) as answer:
+    with urllib.request.urlopen(f"http://127.0.0.1:{http}/metrics", timeout=WAIT_S) as answer:
         lines = answer.read().decode().splitlines()
     values = dict(line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
     assert values["chronon_ready"] == "1"
@@ -627,7 +583,7 @@ def restart(node, client):
     node.kill()
     node.start()
     until("the node is ready again", node.is_ready)
-    client = Client(node.address)
+    client = Client(node.address("grpc"))
     again = client.publish("across", topic="restart", due_ms=due)
     assert again.error == "duplicate message_id", again
     member = client.subscribe("g", topic="restart")
@@ -641,68 +597,34 @@ def restart(node, client):
 # --- three nodes
 
 
-def three_nodes(binary, scratch):
-    ports = [free_ports(4) for _ in range(3)]
-    address = lambda node, which: f"127.0.0.1:{ports[node][which]}"
-    peers = ",".join(f"{node + 1}={address(node, 1)}" for node in range(3))
-    nodes = []
-    for node in range(3):
-        data = os.path.join(scratch, f"node-{node + 1}")
-        identity = ["--data-dir", data, "--cluster", "c1", "--node", str(node + 1)]
-        groups = ["--group", "0:catalog", "--group", "1:events", "--group", "2:events"]
-        subprocess.run(
-            [binary, "format", *identity, "--voters", "1,2,3", *groups, "--archive", "4194304:64"],
-            check=True,
-            stdout=subprocess.DEVNULL,
-        )
-        listen = ["--requests", address(node, 0), "--peers-listen", address(node, 1)]
-        listen += ["--http", address(node, 2), "--grpc", address(node, 3)]
-        arguments = [binary, "serve", *identity, *listen, "--peers", peers]
-        nodes.append(Node(arguments, ports[node][3], ports[node][2]))
-    for node in nodes:
-        node.start()
-    try:
-        for node in nodes:
-            until("a node is ready", node.is_ready)
-        topics = ext_rpc.TopicServiceStub(Client(nodes[0].address).channel)
+def three_nodes(binary):
+    with launcher.cluster(binary, 3, format_flags=GROUPS) as nodes:
+        peers = launcher.peers_flag(enumerate(nodes, 1))
+        topics = ext_rpc.TopicServiceStub(Client(nodes[0].address("grpc")).channel)
         topics.CreateTopic(ext.CreateTopicRequest(topic="orders"), timeout=WAIT_S)
-        clients = [Client(node.address) for node in nodes]
-        services.of_three_nodes(clients)
-        members(binary, scratch, clients, peers, 4, workers.of_members)
-        members(binary, scratch, clients, peers, 5, workers.of_earlier_members)
-        leader_killed(nodes)
-        flooded(nodes)
-    finally:
-        for node in nodes:
-            if node.process.poll() is None:
-                node.kill()
+        clients = [Client(node.address("grpc")) for node in nodes]
+        suite.test(services.of_three_nodes, clients)
+        members(binary, clients, peers, 4, workers.of_members)
+        members(binary, clients, peers, 5, workers.of_earlier_members)
+        suite.test(leader_killed, nodes)
+        suite.test(flooded, nodes)
 
 
-def members(binary, scratch, clients, peers, number, test):
+def members(binary, clients, peers, number, test):
     """Has `test` see to one more node, which is formatted to join."""
-    own, between, http, grpc_port = free_ports(4)
-    address = f"127.0.0.1:{between}"
-    identity = ["--data-dir", os.path.join(scratch, f"node-{number}"), "--cluster", "c1", "--node", str(number)]
-    groups = ["--group", "0:catalog", "--group", "1:events", "--group", "2:events", "--archive", "4194304:64"]
-    subprocess.run([binary, "format", *identity, "--voters", "1,2,3", "--join", *groups], check=True, stdout=subprocess.DEVNULL)
-    listen = ["--requests", f"127.0.0.1:{own}", "--peers-listen", address]
-    listen += ["--http", f"127.0.0.1:{http}", "--grpc", f"127.0.0.1:{grpc_port}"]
-    node = Node([binary, "serve", *identity, *listen, "--peers", peers], grpc_port, http)
-    try:
-        test(clients, node.start, address)
-    finally:
-        if node.process is not None and node.process.poll() is None:
-            node.kill()
+    with launcher.Node(binary, peers, id=number) as node:
+        node.format("--voters", "1,2,3", "--join", *GROUPS)
+        suite.test(test, clients, node.start, node.address("peers-listen"))
 
 
 def leader_killed(nodes):
     """Publishes and consumes at nodes 2 and 3 while the leader of group 1, made to be node 1 or another, is killed."""
-    leads = lambda node: any(group["group"] == 1 and group["role"] == "primary" for group in node.status()["groups"])
+    leads = lambda node: any(group["group"] == 1 and group["role"] == "primary" for group in status(node)["groups"])
     until("group 1 has a leader", lambda: any(leads(node) for node in nodes))
     leader = next(node for node in nodes if leads(node))
     others = [node for node in nodes if node is not leader]
-    publisher = Client(others[0].address)
-    members = [Client(node.address).subscribe("g", ack_timeout_ms=2000, backoff_ms=50) for node in others]
+    publisher = Client(others[0].address("grpc"))
+    members = [Client(node.address("grpc")).subscribe("g", ack_timeout_ms=2000, backoff_ms=50) for node in others]
     accepted, acknowledged, stopped = set(), {}, threading.Event()
 
     def consume(member):
@@ -738,7 +660,7 @@ def leader_killed(nodes):
 def flooded(nodes):
     """Without a majority nothing is answered, so the flood is faster than the cluster on any machine."""
     until("node 1 is ready", nodes[0].is_ready)
-    client = Client(nodes[0].address)
+    client = Client(nodes[0].address("grpc"))
     assert client.publish("before the flood").success
     for node in nodes[1:]:
         node.kill()
@@ -756,4 +678,4 @@ def flooded(nodes):
 if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    main(sys.argv[1], sys.argv[2])
+    suite.script(main, sys.argv[1], sys.argv[2])

@@ -1,10 +1,7 @@
 """Compare a node's cron times with cronsim and Python's zoneinfo around clock changes.
 
     pip install cronsim tzdata
-    chronon serve --dev &
     python tests/outside/cron.py target/debug/chronon [CASES]
-
-The node at $CHRONON_SERVER gets a topic named cron-check, which is deleted at the end.
 """
 
 import json
@@ -13,18 +10,24 @@ import subprocess
 import sys
 import zoneinfo
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import takewhile
+from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+
+import suite
 from cronsim import CronSim
+from launcher import ENVIRONMENT, dev_node
 
 TOPIC = "cron-check"
 DAY = timedelta(days=1)
 
 
-def chronon(*words):
+def ask(node, *words):
     """Run a command and return its JSON answer."""
-    command = [sys.argv[1], "-o", "json", *words]
-    return json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=60).stdout)
+    command = [node.binary, "-o", "json", *words, "--server", node.address("grpc")]
+    return json.loads(subprocess.check_output(command, env=ENVIRONMENT, timeout=60))
 
 
 def changes(zone):
@@ -45,6 +48,11 @@ def draw(dice):
 
 
 def main():
+    with dev_node(sys.argv[1]) as node:
+        suite.test(compare, partial(ask, node))
+
+
+def compare(chronon):
     """Backfill each case on the node, and compare the ids that it published."""
     zoneinfo.reset_tzpath([])  # The tzdata package is usually newer than the system's table.
     dice = random.Random(1)
@@ -68,13 +76,12 @@ def main():
         number, instant = event["id"].split("@")
         if (at := datetime.fromisoformat(instant)).year < 2026:
             found[int(number)].add(at)
-    chronon("topic", "delete", TOPIC, "--confirm", TOPIC)
     differing = [row for row in zip(cases, found, expected, strict=True) if row[1] != row[2]]
     for case, ours, theirs in differing:
         print(case, "| only Chronon:", *sorted(ours - theirs), "| only cronsim:", *sorted(theirs - ours))
     print(f"{len(cases)} cases, {len(zones)} zones, {sum(map(len, found))} instants, {len(differing)} cases differ")
-    return 1 if differing else 0
+    assert not differing
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    suite.script(main)

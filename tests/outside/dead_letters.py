@@ -73,7 +73,12 @@ def paced(client, service, member):
     assert time.monotonic() - began >= 0.6
     assert [step.redriven for step in steps] == [1, 2, 3, 4, 5, 6, 7] and len(dead(service)) == 8
     # It ends with its call.
+    began = time.monotonic()
     steps = redrive(service, rate_per_s=1)
     first = member.take()
     steps.cancel()
-    assert member.ack(first.delivery_id).success and member.nothing_comes(1.2) is None
+    assert member.ack(first.delivery_id).success
+    # Each whole second before the cancellation arrived may have let one more through.
+    for _ in range(int(time.monotonic() - began)):
+        member.nothing_comes(1.2)
+    assert member.nothing_comes(1.2) is None

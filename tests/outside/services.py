@@ -4,6 +4,7 @@ import shutil
 import subprocess
 import threading
 import time
+import unittest
 import urllib.request
 
 import cronos_db_ext_pb2 as ext
@@ -11,6 +12,8 @@ import cronos_db_ext_pb2_grpc as ext_rpc
 import cronos_db_pb2 as pb
 import cronos_db_pb2_grpc as rpc
 import grpc
+import suite
+from waiting import slowdown, until
 
 WAIT_S = 30
 HOUR_MS = 3_600_000
@@ -30,17 +33,17 @@ def refused_with(code, call):
 
 
 def of_one_node(client):
-    partitions(client)
-    consensus(client)
-    replication(client)
-    altered_topic(client)
-    consumer_groups(client)
-    groups_of_earlier_clients(client)
-    administered_groups(client)
-    paused_and_deleted_topics(client)
-    listed_by_state(client)
-    watched(client)
-    split_partition(client)
+    suite.test(partitions, client)
+    suite.test(consensus, client)
+    suite.test(replication, client)
+    suite.test(altered_topic, client)
+    suite.test(consumer_groups, client)
+    suite.test(groups_of_earlier_clients, client)
+    suite.test(administered_groups, client)
+    suite.test(paused_and_deleted_topics, client)
+    suite.test(listed_by_state, client)
+    suite.test(watched, client)
+    suite.test(split_partition, client)
 
 
 def partitions(client):
@@ -171,6 +174,7 @@ def consumer_groups(client):
     # A partition alone, by the id that the answer names.
     member = client.subscribe("workers", topic="parts", partition=ids[0])
     other = client.subscribe("workers", topic="parts", partition=ids[1])
+    until(lambda: member.delivered.qsize() + other.delivered.qsize(), "the event is delivered")
     taken = [each.nothing_comes(0.5) for each in (member, other)]
     assert [each.event.message_id for each in taken if each is not None] == ["lags"], taken
     member.close()
@@ -273,6 +277,7 @@ def filtered(client):
     other.close()
     groups = ext_rpc.GroupServiceStub(client.channel)
     describe = ext.DescribeGroupRequest(topic="regions", consumer_group="picky")
+    until(lambda: not any(row.lag for row in groups.DescribeGroup(describe, timeout=WAIT_S).partitions), "the rest is settled")
     info = groups.DescribeGroup(describe, timeout=WAIT_S)
     assert dict(info.filter) == {"region": "eu"} and sum(row.lag for row in info.partitions) == 0, info
     picky.close()
@@ -386,13 +391,17 @@ def listed_by_state(client):
 
 def watched(client):
     fates = ext_rpc.LifecycleServiceStub(client.channel)
-    member = client.subscribe("g", topic="watched", backoff_ms=100)
-    assert client.publish("w", topic="watched", due_ms=now_ms() + 700).success
+    member = client.subscribe("g", topic="watched", backoff_ms=1000 * slowdown())
+    assert client.publish("w", topic="watched", due_ms=now_ms() + HOUR_MS).success
     told = []
     stream = fates.WatchEvent(ext.GetEventRequest(topic="watched", message_id="w"), timeout=WAIT_S)
     watcher = threading.Thread(target=lambda: told.extend(stream), daemon=True)
     watcher.start()
+    until(lambda: told, "the watch has begun")
+    soon = ext.RescheduleRequest(topic="watched", message_id="w", schedule_ts=now_ms() + 300)
+    assert ext_rpc.ScheduleServiceStub(client.channel).Reschedule(soon, timeout=WAIT_S).success
     first = member.take()
+    until(lambda: [delivery.state for delivery in told[-1].deliveries] == ["PROCESSING"], "the watch shows the delivery")
     assert member.ack(first.delivery_id, success=False, error="once more").success
     again = member.take()
     assert member.ack(again.delivery_id).success
@@ -460,7 +469,7 @@ def of_three_nodes(clients):
 def of_metrics(http):
     """What `/metrics` says by now, and whether Prometheus takes it."""
     def scraped():
-        with urllib.request.urlopen(f"http://127.0.0.1:{http}/metrics", timeout=2) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{http}/metrics", timeout=WAIT_S) as answer:
             assert answer.headers["Content-Type"].startswith("text/plain; version=0.0.4"), answer.headers
             return answer.read().decode()
 
@@ -511,7 +520,12 @@ def is_clean(text):
             assert family.startswith("chronon_") and "_ms" not in family and "_milli" not in family, line
             assert (kinds[family] == "counter") == family.endswith("_total"), line
             assert "message_id=" not in line and "offset=" not in line, line
+
+
+def of_promtool(http):
     promtool = shutil.which("promtool")
-    if promtool is not None:
-        checked = subprocess.run([promtool, "check", "metrics"], input=text.encode(), capture_output=True)
-        assert checked.returncode == 0, checked.stderr.decode() + checked.stdout.decode()
+    if promtool is None:
+        raise unittest.SkipTest("promtool is not installed")
+    with urllib.request.urlopen(f"http://127.0.0.1:{http}/metrics", timeout=WAIT_S) as answer:
+        checked = subprocess.run([promtool, "check", "metrics"], input=answer.read(), capture_output=True)
+    assert checked.returncode == 0, checked.stderr.decode() + checked.stdout.decode()

@@ -5,7 +5,9 @@ import cronos_db_ext_pb2_grpc as ext_rpc
 import cronos_db_pb2 as pb
 import cronos_db_pb2_grpc as rpc
 import grpc
+import suite
 from services import HOUR_MS, WAIT_S, refused_with
+from waiting import slowdown
 
 INVALID = grpc.StatusCode.INVALID_ARGUMENT
 
@@ -35,7 +37,7 @@ class Transaction:
 
 def check(client):
     for test in (commit_and_abort, recovery, refusals, flow):
-        test(client)
+        suite.test(test, client)
 
 
 def begin(client, id, timeout_ms=None):
@@ -127,7 +129,8 @@ def flow(client, count=20):
     member = client.subscribe("g", topic="tx-flow", max_buffer_size=1, ack_timeout_ms=HOUR_MS)
     transact = ext_rpc.TransactServiceStub(client.channel).Transact
     for n in range(count):
-        request = ext.TransactRequest(acks=[member.take(5).delivery_id], events=[event("tx-flowed", n)])
+        delivery = member.take(5 * slowdown())
+        request = ext.TransactRequest(acks=[delivery.delivery_id], events=[event("tx-flowed", n)])
         assert transact(request, timeout=WAIT_S).results[0].success
     refused_with(grpc.StatusCode.FAILED_PRECONDITION, lambda: transact(request, timeout=WAIT_S))
     assert ready(client, "tx-flowed") == count

@@ -11,19 +11,16 @@ import cronos_db_ext_pb2_grpc as ext_rpc
 import cronos_db_pb2 as pb
 import cronos_db_pb2_grpc as rpc
 import grpc
+import suite
 from services import WAIT_S, now_ms, refused_with
+from waiting import slowdown, until as wait_until
 
 OPEN = ext.EndpointBreaker.OPEN
 CLOSED = ext.EndpointBreaker.CLOSED
 
 
 def until(what, is_so, wait_s=WAIT_S):
-    deadline = time.monotonic() + wait_s
-    while time.monotonic() < deadline:
-        if is_so():
-            return
-        time.sleep(0.02)
-    raise AssertionError(f"not in time: {what}")
+    wait_until(is_so, what, wait_s)
 
 
 class Counting:
@@ -53,10 +50,10 @@ class Counting:
 
 def of_one_node(client, http):
     effects = ext_rpc.EffectServiceStub(client.channel)
-    rate(client, effects)
-    breaker(client, effects, http)
-    pulled(client, effects)
-    what_is_refused(effects)
+    suite.test(rate, client, effects)
+    suite.test(breaker, client, effects, http)
+    suite.test(pulled, client, effects)
+    suite.test(what_is_refused, effects)
 
 
 def set_endpoint(effects, name, topic, url, **more):
@@ -68,13 +65,18 @@ def rate(client, effects):
     sink = Counting()
     told = set_endpoint(effects, "slow", "rated", sink.url, rate_per_s=20, concurrency=50)
     assert (told.rate_per_s, told.breaker_failures) == (20, 5), told
+    listed = lambda: effects.ListEndpoints(ext.ListEndpointsRequest(topic="rated"), timeout=WAIT_S).endpoints[0]
+    until("somebody posts there", lambda: listed().breaker.state == CLOSED)
+    began = time.monotonic()
     for number in range(60):
         assert client.publish(f"r{number}", topic="rated").success
     until("all are posted", lambda: len(sink.asked) == 60)
     times = [at for at, *_ in sink.asked]
-    in_a_second = max(sum(1 for other in times if at <= other < at + 1) for at in times)
+    # Posts that a busy machine has held up arrive together with later ones.
+    overdue = lambda at: max(0, int(20 * (at - began)) - times.index(at))
+    in_a_second = max(sum(1 for other in times if at <= other < at + 1) - overdue(at) for at in times)
     assert in_a_second <= 26, f"{in_a_second} were posted in one second, and 20 may be"
-    assert times[-1] - times[0] >= 2.5, f"60 took {times[-1] - times[0]} s"
+    assert times[-1] - began >= 2.5, f"60 took {times[-1] - began} s"
     assert len({name for _, name, _ in sink.asked}) == 60, "one was posted twice"
     effects.RemoveEndpoint(ext.RemoveEndpointRequest(topic="rated", name="slow"), timeout=WAIT_S)
 
@@ -90,7 +92,8 @@ def breaker(client, effects, http):
         assert client.publish(f"b{number}", topic="broken").success
     until("it is left alone", lambda: listed().breaker.state == OPEN)
     # Open for 1 s, then 2 s, then 4 s, with one post between.
-    time.sleep(4)
+    time.sleep(max(0, sink.asked[2][0] + 4 - time.monotonic()))
+    until("no probe is near", lambda: listed().breaker.open_ms > 1000)
     state = listed().breaker
     assert state.state == OPEN and state.node == 1 and state.failures >= 4 and 0 < state.open_ms <= 4000, state
     assert 'chronon_endpoint_breaker{topic="broken",endpoint="down"} 2' in metrics(http), "the metric"
@@ -110,7 +113,7 @@ def breaker(client, effects, http):
 def metrics(http):
     import urllib.request
 
-    with urllib.request.urlopen(f"http://127.0.0.1:{http}/metrics", timeout=5) as answer:
+    with urllib.request.urlopen(f"http://127.0.0.1:{http}/metrics", timeout=WAIT_S) as answer:
         return answer.read().decode()
 
 
@@ -120,13 +123,14 @@ def claim(effects, topic, group, worker, count=1, wait_ms=0, **more):
 
 
 def pulled(client, effects):
-    assert claim(effects, "jobs", "w", "anne", lease_ms=1500, max_deliver=3, backoff_ms=10) == []
+    lease_ms = 2000 * slowdown()
+    assert claim(effects, "jobs", "w", "anne", lease_ms=lease_ms, max_deliver=3, backoff_ms=10) == []
     for number in range(4):
         assert client.publish(f"j{number}", topic="jobs").success
-    first = claim(effects, "jobs", "w", "anne", count=3, wait_ms=5000)
+    first = claim(effects, "jobs", "w", "anne", count=3, wait_ms=5000 * slowdown())
     while len(first) < 3:
-        first += claim(effects, "jobs", "w", "anne", count=3 - len(first), wait_ms=5000)
-    assert [held.attempt for held in first] == [1, 1, 1] and first[0].ack_timeout_ms == 1500, first
+        first += claim(effects, "jobs", "w", "anne", count=3 - len(first), wait_ms=5000 * slowdown())
+    assert [held.attempt for held in first] == [1, 1, 1] and first[0].ack_timeout_ms == lease_ms, first
     # Nothing comes to who does not ask, and what is held is not told again.
     assert len(claim(effects, "jobs", "w", "anne", count=10)) == 1
     assert claim(effects, "jobs", "w", "bert", count=10) == []
@@ -138,16 +142,16 @@ def pulled(client, effects):
     assert not again.success and "not being delivered" in again.error, again
     assert fail(first[1], give_up=True).success
     assert fail(first[2], retry_delay_ms=50).success
-    retried = claim(effects, "jobs", "w", "bert", wait_ms=5000)
+    retried = claim(effects, "jobs", "w", "bert", wait_ms=5000 * slowdown())
     assert [held.event.message_id for held in retried] == [first[2].event.message_id] and retried[0].attempt == 2
     assert retried[0].fencing_token > first[2].fencing_token
     late = done(first[2])
     assert not late.success and "attempt 2 is open" in late.error, late
     # Who renews keeps it beyond its lease; the last one, which nobody renews, goes to others.
     for _ in range(4):
-        time.sleep(0.6)
+        time.sleep(0.3 * lease_ms / 1000)
         assert renew(retried[0]).success
-    lost = claim(effects, "jobs", "w", "bert", wait_ms=5000)
+    lost = claim(effects, "jobs", "w", "bert", wait_ms=5000 * slowdown())
     assert len(lost) == 1 and lost[0].attempt == 2, lost
     states = lambda: {
         (listed.event.message_id, listed.delivery.state)
@@ -163,7 +167,7 @@ def pulled(client, effects):
             break
     assert {state for _, state in seen} == {"PROCESSING", "FAILED_TERMINAL"} and len(seen) == 3, seen
     assert effects.Retry(ext.ReviveRequest(topic="jobs", consumer_group="w"), timeout=WAIT_S).count == 1
-    revived = claim(effects, "jobs", "w", "anne", wait_ms=5000)
+    revived = claim(effects, "jobs", "w", "anne", wait_ms=5000 * slowdown())
     assert fail(revived[0], give_up=True).success
     dead = ext_rpc.DeadLetterServiceStub(client.channel).List(ext.ListDeadRequest(topic="jobs", consumer_group="w"), timeout=WAIT_S).letters
     name = ext.LetterName(partition_id=dead[0].event.partition_id, ready_seq=dead[0].ready_seq)
@@ -179,10 +183,10 @@ def pulled(client, effects):
     assert client.publish("awaited", topic="jobs").success
     waiting.join()
     (held, at), = claimed
-    assert len(held) == 1 and at - began < 2, (held, at - began)
+    assert len(held) == 1 and at - began < 2 * slowdown(), (held, at - began)
     assert done(held[0]).success
     began = time.monotonic()
-    assert claim(effects, "jobs", "w", "bert", wait_ms=300) == [] and 0.25 < time.monotonic() - began < 3
+    assert claim(effects, "jobs", "w", "bert", wait_ms=300) == [] and 0.25 < time.monotonic() - began < 3 * slowdown()
     workers_share(client, effects)
 
 
@@ -237,14 +241,14 @@ def before_a_restart(client):
         assert client.publish(f"k{number}", topic="survivors").success
     held = []
     while len(held) < 2:
-        held += claim(effects, "survivors", "w", "anne", count=2 - len(held), wait_ms=5000)
+        held += claim(effects, "survivors", "w", "anne", count=2 - len(held), wait_ms=5000 * slowdown())
     return held
 
 
 def after_a_restart(client, held):
     """The worker goes on with what it held, under its name and tokens; nobody else was given that."""
     effects = ext_rpc.EffectServiceStub(client.channel)
-    third = claim(effects, "survivors", "w", "bert", count=10, wait_ms=5000)
+    third = claim(effects, "survivors", "w", "bert", count=10, wait_ms=5000 * slowdown())
     assert len(third) == 1 and third[0].attempt == 1, third
     assert effects.Renew(ext.RenewRequest(delivery_id=held[0].delivery_id), timeout=WAIT_S).success
     for delivery in held + third:

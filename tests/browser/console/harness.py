@@ -1,6 +1,5 @@
 """Gives each test a node, and fails it on any error, violation or outside request."""
 
-import atexit
 import functools
 import unittest
 from urllib.parse import urlencode
@@ -41,7 +40,7 @@ class ConsoleTest(unittest.TestCase):
     tab = staticmethod(functools.cache(new_tab))
 
     def setUp(self):
-        self.node = Node(self.clean_up, *kafka_requests.FLAGS)
+        self.node = Node(self.addCleanup, *kafka_requests.FLAGS)
         self.api, self.origin = self.node.api, f"http://127.0.0.1:{self.node.port}"
         self.complaints = []
         # Chromium logs each failed request. A test lists those that it provokes, by status or error.
@@ -61,12 +60,6 @@ class ConsoleTest(unittest.TestCase):
         self.addCleanup(self.page.unroute_all)
         self.addCleanup(self.page.goto, "about:blank")
         self.main = self.page.locator("main")
-
-    def clean_up(self, function):
-        """Runs `function` after the test, or at the exit if the run is interrupted."""
-        atexit.register(function)
-        self.addCleanup(atexit.unregister, function)
-        self.addCleanup(function)
 
     def on_console(self, message):
         is_failed_request = message.text.startswith("Failed to load resource")

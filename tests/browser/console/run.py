@@ -3,12 +3,11 @@
 usage: run.py CHROMIUM CHRONON [unittest arguments]
 """
 
-import signal
 import sys
-import unittest
 from pathlib import Path
 
 FOLDER = Path(__file__).resolve().parent
+sys.path.append(str(FOLDER.parents[1] / "support"))
 # The nodes, receivers and client of the API's tests.
 sys.path.append(str(FOLDER.parents[1] / "http"))
 
@@ -16,18 +15,17 @@ sys.path.append(str(FOLDER.parents[1] / "http"))
 def main():
     import harness
     import nodes
+    import suite
     from playwright.sync_api import sync_playwright
 
     if len(sys.argv) < 3:
         sys.exit("usage: run.py CHROMIUM CHRONON [unittest arguments]")
     nodes.BINARY = str(Path(sys.argv[2]).resolve())
-    # A timeout from outside exits normally, so that the nodes are stopped.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     with sync_playwright() as playwright:
         harness.ConsoleTest.browser = playwright.chromium.launch(
             executable_path=sys.argv[1], args=["--disable-gpu"]
         )
-        unittest.main(module=None, argv=[sys.argv[0], "discover", "-s", str(FOLDER), *sys.argv[3:]])
+        suite.discover(FOLDER, sys.argv[3:])
 
 
 if __name__ == "__main__":

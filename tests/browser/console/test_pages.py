@@ -40,7 +40,7 @@ class Pages(ConsoleTest):
         self.shows(f"Webhook to {self.origin}/health")
 
     def test_a_webhook_waits_arrives_and_succeeds(self):
-        receiver = Receiver(self.clean_up)
+        receiver = Receiver(self.addCleanup)
         body = '{"big": 12345678901234567890}'
         self.open("publish")
         self.page.get_by_label("URL", exact=True).fill(f"{receiver.url}/in")
@@ -117,7 +117,7 @@ class Pages(ConsoleTest):
         self.assertEqual(self.api.get(route)["schedules"], [])
 
     def test_an_endpoint_shows_its_attempts_and_its_breaker(self):
-        receiver = Receiver(self.clean_up)
+        receiver = Receiver(self.addCleanup)
         self.api.send("PUT", "/v1/topics/orders", {"partitions": 1})
         settings = {"target": f"{receiver.url}/500", "breaker_failures": 1, "backoff": "10m"}
         self.api.send("PUT", "/v1/topics/orders/endpoints/shop", settings)

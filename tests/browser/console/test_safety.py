@@ -41,7 +41,7 @@ class Safety(ConsoleTest):
         self.complaints[:] = [text for text in self.complaints if "style" not in text]
 
     def test_the_console_is_served_only_where_the_api_is_on(self):
-        node = Node(self.clean_up, dev=False)
+        node = Node(self.addCleanup, dev=False)
         until(lambda: node.api.exchange("GET", "/v1/me").status == 404)
         for path in ("/", "/console/main.js"):
             response = node.api.exchange("GET", path)
@@ -56,7 +56,7 @@ class Safety(ConsoleTest):
         self.dead_letters(escaped(topic), escaped(group), [MARKUP], MARKUP, **content)
         self.api.post(f"{route}/events", {"id": "..", "in": "1h", "payload_base64": "/wA="}, 201)
         self.api.post(f"{route}/events", {"id": schedule, "every": "1d", "payload": {MARKUP: MARKUP}}, 201)
-        target = f"{Receiver(self.clean_up).url}/in"
+        target = f"{Receiver(self.addCleanup).url}/in"
         self.api.send("PUT", f"{route}/endpoints/hook", {"target": target})
 
         self.page.set_viewport_size({"width": 360, "height": 700})

@@ -9,12 +9,16 @@ archived bytes.
 import shutil
 import signal
 import sys
-import tempfile
 from pathlib import Path
 from typing import Any
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+
+import suite
+from children import scratch
 from load import under_load
 from nodes import Cluster, Failure, wait_until
+from waiting import slowdown
 
 FOUNDERS = range(1, 4)
 
@@ -22,14 +26,17 @@ FOUNDERS = range(1, 4)
 def main() -> None:
     if len(sys.argv) < 2:
         raise SystemExit(__doc__)
-    binary = Path(sys.argv[1]).resolve(strict=True)
-    with tempfile.TemporaryDirectory() as folder, Cluster(binary, Path(folder), 6, {}) as cluster:
+    suite.single(run, Path(sys.argv[1]).resolve(strict=True))
+
+
+def run(binary: Path) -> None:
+    with scratch() as folder, Cluster(binary, folder, 6, {}) as cluster:
         for node in FOUNDERS:
             create(cluster, node)
         cluster.wait_ready()
         expect_refusal(cluster, "placement is off", "drain", "1")
         expect_refusal(cluster, "needs as many active nodes", "placement", "--replicas=4")
-        cluster.ask("cluster", "placement", "--replicas=3", "--replace-after=5s")
+        cluster.ask("cluster", "placement", "--replicas=3", f"--replace-after={5 * slowdown()}s")
         expect_refusal(cluster, "needs as many active nodes", "drain", "1")
         with under_load(cluster, "--partitions=48") as serve:
             for stage in (grow, lose_and_drain, wipe, restart_all):
@@ -41,14 +48,14 @@ def main() -> None:
 def create(cluster: Cluster, node: int) -> None:
     # Small chunks let the archives show where a few events are.
     flags = ["--voters=1,2,3", "--archive=1024:100000", *sys.argv[2:]]
-    cluster.ask("format", *cluster.identity(node), *flags, *([] if node in FOUNDERS else ["--join"]))
+    cluster.nodes[node].format(*flags, *([] if node in FOUNDERS else ["--join"]))
     cluster.start(node, cluster.client, FOUNDERS)
 
 
 def grow(cluster: Cluster) -> None:
     for node in (4, 5, 6):
         create(cluster, node)
-        address = f"--address={cluster.addresses[node]['peers-listen']}"
+        address = f"--address={cluster.nodes[node].address('peers-listen')}"
         cluster.ask("cluster", "add", str(node), address, *(["--no-wait"] if node < 6 else []))
     sizes = [archived_bytes(cluster, node) for node in cluster.nodes]
     shares = [round(3 * size / sum(sizes), 2) for size in sizes]
@@ -67,7 +74,7 @@ def lose_and_drain(cluster: Cluster) -> None:
 
 def wipe(cluster: Cluster) -> None:
     cluster.stop(3, signal.SIGKILL)
-    shutil.rmtree(cluster.data_dir(3))
+    shutil.rmtree(cluster.nodes[3].data_dir)
     create(cluster, 3)
     wait_replaced(cluster, 3)
     expect_refusal(cluster, "lost its disk", "drain", "3", "--cancel")
@@ -109,7 +116,7 @@ def archived_bytes(cluster: Cluster, node: int) -> int:
     """Returns the bytes in the archives of the node's `events` groups, whose ids start at 4."""
     while True:
         try:
-            chunks = cluster.data_dir(node).glob("archive/*-*.chunk")
+            chunks = cluster.nodes[node].data_dir.glob("archive/*-*.chunk")
             return sum(chunk.stat().st_size for chunk in chunks if int(chunk.name.split("-")[0]) >= 4)
         except FileNotFoundError:
             continue

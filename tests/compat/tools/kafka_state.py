@@ -113,7 +113,7 @@ def check_scram(cluster: Cluster, part: str, token: dict[str, str]) -> None:
 
 def wait_announced(cluster: Cluster) -> None:
     """Waits until the nodes have replaced the stored addresses, which clients would otherwise dial."""
-    addresses = [listeners["kafka"].split(":") for listeners in cluster.addresses.values()]
+    addresses = [node.address("kafka").split(":") for node in cluster.nodes.values()]
     brokers = [string(host) + struct.pack(">i", int(port)) for host, port in addresses]
     wait_until(
         "every node is listed", lambda: all(broker in call(cluster, METADATA, bytes(4)) for broker in brokers)
@@ -128,7 +128,7 @@ def api_versions(cluster: Cluster) -> set[str]:
 
 
 def settings(cluster: Cluster) -> dict[str, Any]:
-    return {"bootstrap.servers": cluster.addresses[1]["kafka"], "log_level": 3}
+    return {"bootstrap.servers": cluster.nodes[1].address("kafka"), "log_level": 3}
 
 
 def consumer(cluster: Cluster, group: str) -> closing[Any]:
@@ -167,7 +167,7 @@ def produce_first_batch(cluster: Cluster, topic: str, producer_id: int) -> int:
 
 
 def call(cluster: Cluster, api: tuple[int, int], body: bytes) -> bytes:
-    host, port = cluster.addresses[1]["kafka"].split(":")
+    host, port = cluster.nodes[1].address("kafka").split(":")
     with socket.create_connection((host, int(port)), WAIT_SECONDS_MAX) as link, link.makefile("rb") as answer:
         link.sendall(sized(struct.pack(">hhi", *api, 1) + string("compat") + body))
         return answer.read(int.from_bytes(answer.read(4)))[4:]

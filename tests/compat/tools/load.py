@@ -11,7 +11,9 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any
 
+from children import spawn
 from nodes import WAIT_SECONDS_MAX, Cluster, Failure, wait_until
+from waiting import slowdown
 
 TOPIC = "orders"
 GROUP = "billing"
@@ -53,7 +55,7 @@ class Load:
         self.to_keep.add(self.publish(f"tomorrow-{number}", delay_ms=86_400_000))
 
     def cancel(self, number: int) -> None:
-        name = self.publish(f"cancelled-{number}", delay_ms=5000)
+        name = self.publish(f"cancelled-{number}", delay_ms=5000 * slowdown())
         try:
             self.cluster.ask("schedule", "cancel", TOPIC, name)
         except Failure as error:
@@ -104,7 +106,7 @@ def under_load(cluster: Cluster, *topic_flags: str) -> Iterator[Callable[[], Non
     load = Load(cluster)
     subscribe = [str(cluster.client), "-o", "json", "subscribe", TOPIC, f"--group={GROUP}"]
     with (
-        subprocess.Popen(subscribe, env=cluster.client_env, stdout=subprocess.PIPE) as subscriber,
+        spawn(subscribe, env=cluster.client_env, stdout=subprocess.PIPE) as subscriber,
         ThreadPoolExecutor(len(load.writers) + 1) as pool,
     ):
         try:

@@ -17,12 +17,15 @@ import secrets
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
 
 import kafka_state
 from nodes import REPOSITORY, WRITTEN_AT, Cluster, clock_set_to, export, wait_until

@@ -1,25 +1,19 @@
-"""Real Chronon processes on loopback, driven through the command line."""
+"""A cluster whose nodes start and stop one by one, driven through the command line."""
 
 import json
-import os
 import signal
-import socket
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
+from launcher import ENVIRONMENT, Node, peers_flag
+from waiting import until
+
 REPOSITORY = Path(__file__).resolve().parents[3]
-# The Rust tests start the stored directories under this id (`local_cluster::CLUSTER`).
-CLUSTER_ID = "10ca1"
 WAIT_SECONDS_MAX = 120
-# Below the range of ephemeral ports, so that a restarting node finds its ports free.
-PORTS = range(12_000, 20_000)
-LISTENERS = ("requests", "peers-listen", "http", "grpc")
 # The time on the clocks of the nodes that write fixtures.
 WRITTEN_AT = datetime(2025, 1, 1, tzinfo=UTC)
 
@@ -36,18 +30,15 @@ class Cluster:
     ) -> None:
         self.client = client
         self.folder = folder
-        self.nodes = range(1, size + 1)
-        inherited = {k: v for k, v in os.environ.items() if not k.startswith("CHRONON_")}
-        self.env = inherited | dict(env)
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        listeners = LISTENERS + more_listeners
-        ports = iter(free_ports(len(listeners) * size))
-        self.addresses = {
-            node: {name: f"127.0.0.1:{next(ports)}" for name in listeners} for node in self.nodes
+        env = ENVIRONMENT | dict(env)
+        self.nodes = {
+            id: Node(client, id=id, folder=folder, env=env, listeners=more_listeners)
+            for id in range(1, size + 1)
         }
-        self.client_env = self.env | {
-            "CHRONON_NODES": ",".join(of["requests"] for of in self.addresses.values()),
-            "CHRONON_SERVER": ",".join(f"http://{of['grpc']}" for of in self.addresses.values()),
+        self.running: set[int] = set()
+        self.client_env = env | {
+            "CHRONON_NODES": ",".join(node.address("requests") for node in self.nodes.values()),
+            "CHRONON_SERVER": ",".join(f"http://{node.address('grpc')}" for node in self.nodes.values()),
             "CHRONON_TIMEOUT": "30",
             "CHRONON_WAIT": "30s",
         }
@@ -56,28 +47,19 @@ class Cluster:
         return self
 
     def __exit__(self, failure: object, *_: object) -> None:
-        for log in sorted(self.folder.glob("*.log")) if failure else []:
-            print(f"--- {log.name}\n{log.read_text()[-4000:]}", file=sys.stderr)
-        for node in list(self.processes):
-            self.stop(node, signal.SIGKILL)
-
-    def data_dir(self, node: int) -> Path:
-        return self.folder / f"node-{node}"
-
-    def identity(self, node: int) -> list[str]:
-        return [f"--data-dir={self.data_dir(node)}", f"--cluster={CLUSTER_ID}", f"--node={node}"]
+        for node in self.nodes.values():
+            node.__exit__(failure)
 
     def format(self, *flags: str) -> None:
-        for node in self.nodes:
-            self.ask("format", *self.identity(node), *flags)
+        for node in self.nodes.values():
+            node.format(*flags)
 
     def start(self, node: int, program: Path, known: range | None = None) -> None:
         """Starts a node that has the addresses of the `known` nodes, or of all."""
-        peers = ",".join(f"{peer}={self.addresses[peer]['peers-listen']}" for peer in known or self.nodes)
-        listeners = [f"--{name}={address}" for name, address in self.addresses[node].items()]
-        command = [str(program), "serve", *self.identity(node), *listeners, f"--peers={peers}"]
-        with (self.folder / f"node-{node}.log").open("ab") as log:
-            self.processes[node] = subprocess.Popen(command, env=self.env, stdout=log, stderr=log)
+        self.nodes[node].binary = program
+        self.nodes[node].flags = (peers_flag((peer, self.nodes[peer]) for peer in known or self.nodes),)
+        self.nodes[node].start()
+        self.running.add(node)
 
     def start_all(self) -> None:
         """Starts every node with the client's binary, and waits until all are ready."""
@@ -87,11 +69,8 @@ class Cluster:
 
     def stop(self, node: int, how: signal.Signals) -> int:
         """Signals a node and returns its exit status."""
-        process = self.processes[node]
-        process.send_signal(how)
-        status = process.wait(WAIT_SECONDS_MAX)
-        del self.processes[node]
-        return status
+        self.running.remove(node)
+        return self.nodes[node].stop(how)
 
     def lines(self, *arguments: str, stdin: bytes = b"", client: Path | None = None) -> list[Any]:
         """Runs a client command and returns the JSON values that it prints."""
@@ -114,22 +93,22 @@ class Cluster:
 
     def reports(self) -> list[Any]:
         """Returns the status of each running node, or nothing while one of them does not answer."""
-        for node, process in self.processes.items():
-            if process.poll() is not None:
-                log = (self.folder / f"node-{node}.log").read_text()
-                raise Failure(f"node {node} exited with {process.returncode}:\n{log[-4000:]}")
+        for node in self.running:
+            self.nodes[node].require_running()
         try:
             reports: list[Any] = self.ask("status")
         except Failure:
             return []
         reports = [report for report in reports if "groups" in report]
-        return reports if len(reports) == len(self.processes) else []
+        return reports if len(reports) == len(self.running) else []
 
     def wait_ready(self) -> None:
         def is_ready() -> bool:
             reports = self.reports()
             return bool(reports) and all(report["ready"] for report in reports)
 
+        for node in self.running:
+            self.nodes[node].wait_ready()
         wait_until("every node is ready", is_ready)
 
     def wait_converged(self) -> None:
@@ -142,11 +121,8 @@ class Cluster:
 
 
 def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not holds():
-        if time.monotonic() > deadline:
-            raise Failure(f"not within {WAIT_SECONDS_MAX} s: {what}")
-        time.sleep(0.2)
+    # Most probes start a process.
+    until(holds, what, WAIT_SECONDS_MAX, pause=0.5)
 
 
 def clock_set_to(moment: datetime) -> dict[str, str]:
@@ -159,25 +135,9 @@ def clock_set_to(moment: datetime) -> dict[str, str]:
     }
 
 
-def free_ports(count: int) -> list[int]:
-    """Finds unused ports. Each process starts its search at a different one."""
-    found: list[int] = []
-    first = os.getpid() * count
-    with ExitStack() as held:
-        for step in range(len(PORTS)):
-            port = PORTS[(first + step) % len(PORTS)]
-            try:
-                held.enter_context(socket.create_server(("127.0.0.1", port)))
-            except OSError:
-                continue
-            found.append(port)
-            if len(found) == count:
-                return found
-    raise Failure(f"fewer than {count} ports from {PORTS.start} to {PORTS.stop} are free")
-
-
 def export(revision: str, into: Path, *paths: str) -> None:
     """Writes the files of a commit into a folder: all of them, or those under `paths`."""
     command = ["git", "-C", str(REPOSITORY), "archive", revision, *paths]
     archive = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
-    subprocess.run(["tar", "-x", "-C", str(into)], input=archive, check=True)
+    # With the times of their commit, Cargo could mistake the files of one release for those of another.
+    subprocess.run(["tar", "-xm", "-C", str(into)], input=archive, check=True)

@@ -1,26 +1,44 @@
-"""Upgrades three real nodes from a release to another build, one by one and under load, and then
-turns placement on.
+"""Upgrades real nodes from a release to another build, one by one and under load.
 
-    rolling_upgrade.py NEW_BINARY [--from REVISION] [--consensus raft]
+    rolling_upgrade.py NEW_BINARY [--from REVISION] [--consensus raft] [--placed]
+
+Three nodes are upgraded, and then placement is turned on. With --placed, the release already spreads
+three replicas of each group over five nodes.
 
 REVISION names a folder of tests/compat, and is the last release by default. The old binary is
-$CHRONON_OLD, or else is built from the git history into target/released. It is
+$CHRONON_OLD, or else is built once from the git history and kept in target/released. It is
 also the client throughout. The run fails if an acknowledged event, cancellation or register write
-is lost, if an event arrives early, or if a node exits, halts or diverges.
+is lost, if an event arrives early, or if a node exits, halts or diverges. It also fails if a group
+takes the newest schema while an old node remains, or does not take it afterwards.
 """
 
 import argparse
 import os
 import signal
 import subprocess
-import tempfile
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+
+import suite
+from children import scratch
 from load import TOPIC, under_load
-from nodes import REPOSITORY, Cluster, Failure, export, wait_until
+from nodes import WAIT_SECONDS_MAX, Cluster, Failure, wait_until
+from released import build_release
+from waiting import until
 
 RELEASES = ("729db8d", "4845303")
+# No release can run this schema.
+NEWEST_SCHEMA = 3
+# The groups before the catalog are demos. Those after it hold events.
+CATALOG = 3
+REPLICAS = 3
+PLACED_NODES = 5
+
+# A change at a stage of the upgrade, which old and new replicas must apply alike.
+Change = Callable[[Cluster, int], None]
 
 
 def main() -> None:
@@ -28,50 +46,111 @@ def main() -> None:
     parser.add_argument("new_binary", type=Path)
     parser.add_argument("--from", dest="revision", choices=RELEASES, default=RELEASES[-1])
     parser.add_argument("--consensus", choices=("vsr", "raft"), default="vsr")
+    parser.add_argument("--placed", action="store_true")
     arguments = parser.parse_args()
     is_first_release = arguments.revision == RELEASES[0]
     if is_first_release and arguments.consensus == "raft":
         parser.error(f"{arguments.revision} has no Raft; use --consensus vsr")
+    if is_first_release and arguments.placed:
+        parser.error(f"{arguments.revision} has no placement; use --from {RELEASES[-1]}")
     new = arguments.new_binary.resolve(strict=True)
+    suite.single(run, new, arguments.revision, arguments.consensus, arguments.placed)
+
+
+def run(new: Path, revision: str, consensus: str, is_placed: bool) -> None:
     given = os.environ.get("CHRONON_OLD")
-    old = Path(given).resolve(strict=True) if given else build_release(arguments.revision)
+    old = Path(given).resolve(strict=True) if given else build_release(revision)
     print("upgrading from", subprocess.check_output([old, "-V"], text=True).strip())
-    with tempfile.TemporaryDirectory() as folder, Cluster(old, Path(folder), 3, {}) as cluster:
-        cluster.format(
-            "--voters=1,2,3", *([] if is_first_release else [f"--consensus={arguments.consensus}"])
-        )
+    size = PLACED_NODES if is_placed else REPLICAS
+    with scratch() as folder, Cluster(old, folder, size, {}) as cluster:
+        flags = [f"--voters={','.join(map(str, cluster.nodes))}"]
+        changes: list[Change] = [edit_schedule]
+        if revision != RELEASES[0]:
+            flags.append(f"--consensus={consensus}")
+            changes += [split, create_token]
+        cluster.format(*flags)
         cluster.start_all()
-        run(cluster, new, [edit_schedule] if is_first_release else [edit_schedule, split, create_token])
+        cluster.ask("topic", "create", "reports")
+        edit_schedule(cluster, 0)
+        if is_placed:
+            place_and_upgrade(cluster, new, changes)
+        else:
+            upgrade_and_place(cluster, new, changes)
 
 
-def build_release(revision: str) -> Path:
-    # Exported files have the time of their commit, so Cargo could mistake one release for another.
-    target = REPOSITORY / "target/released" / revision
-    with tempfile.TemporaryDirectory() as source:
-        export(revision, Path(source))
-        command = ["cargo", "build", "-q", "--locked", "--bin=chronon", f"--target-dir={target}"]
-        subprocess.run(command, cwd=source, check=True)
-    return target / "debug/chronon"
-
-
-def run(cluster: Cluster, new: Path, changes: list[Callable[[Cluster, int], None]]) -> None:
-    """Upgrades each node and then makes `changes`, which old and new replicas must apply alike."""
-    cluster.ask("topic", "create", "reports")
-    edit_schedule(cluster, 0)
+def upgrade_and_place(cluster: Cluster, new: Path, changes: list[Change]) -> None:
     with under_load(cluster) as serve:
-        for node in cluster.nodes:
-            restart(cluster, node, new)
-            print(f"node {node} runs the new build")
-            for change in changes:
-                change(cluster, node)
-            serve()
-        # The new build also has to recover what it wrote on top of the old build's data.
-        restart(cluster, 1, new)
-        cluster.lines("cluster", "placement", "--replicas=3", client=new)
+        upgrade(cluster, new, list(cluster.nodes), changes, serve)
+        cluster.lines("cluster", "placement", f"--replicas={REPLICAS}", client=new)
         print("placement is on")
         serve()
         restart(cluster, 2, new)
         serve()
+
+
+def place_and_upgrade(cluster: Cluster, new: Path, changes: list[Change]) -> None:
+    cluster.ask("cluster", "placement", f"--replicas={REPLICAS}", "--replicas-per-node=6", "--no-wait")
+    wait_until("placement has settled", lambda: cluster.ask("cluster", "plan")["settled"])
+    wait_until(
+        f"each group has {REPLICAS} replicas",
+        lambda: all(len(replicas) == REPLICAS for replicas in schemas(cluster).values()),
+    )
+    # The catalog's nodes go first. Its own members then give it no reason to wait for the others.
+    catalog_nodes = schemas(cluster)[CATALOG]
+    order = sorted(cluster.nodes, key=lambda node: node not in catalog_nodes)
+    with under_load(cluster, "--partitions=8") as serve:
+        groups_at_risk = upgrade(cluster, new, order, [*changes, found_group], serve)
+        if CATALOG not in groups_at_risk or len(groups_at_risk) < 2:
+            raise Failure(f"the run shows too little: only groups {groups_at_risk} could have gone ahead")
+        print(f"groups {sorted(groups_at_risk)} waited for an old node that was not their member")
+        serve()
+
+
+def upgrade(
+    cluster: Cluster, new: Path, order: list[int], changes: list[Change], serve: Callable[[], None]
+) -> set[int]:
+    """Upgrades the nodes. Returns the groups that had only new members while an old node remained."""
+    groups_at_risk = set()
+    for stage, node in enumerate(order, 1):
+        old_nodes = set(order[stage - 1 :])
+        # A schema never goes back, so this covers the whole of the previous stage.
+        for group, replicas in schemas(cluster).items():
+            if max(replicas.values()) >= NEWEST_SCHEMA:
+                raise Failure(f"nodes {old_nodes} are old, but group {group} has the schemas {replicas}")
+            if old_nodes.isdisjoint(replicas):
+                groups_at_risk.add(group)
+        restart(cluster, node, new)
+        print(f"node {node} runs the new build")
+        for change in changes:
+            change(cluster, stage)
+        serve()
+    try:
+        wait_until(
+            f"every replica has schema {NEWEST_SCHEMA}",
+            lambda: all(set(replicas.values()) == {NEWEST_SCHEMA} for replicas in schemas(cluster).values()),
+        )
+    finally:
+        print("schemas by group and node:", schemas(cluster))
+    # The new build also has to recover what it wrote on top of the old build's data.
+    restart(cluster, order[0], new)
+    return groups_at_risk
+
+
+def schemas(cluster: Cluster) -> dict[int, dict[int, int]]:
+    """Returns the schema of each replica of the catalog and the events groups, by group and node."""
+    groups: dict[int, dict[int, int]] = {}
+    for report in until(cluster.reports, "every node reports", WAIT_SECONDS_MAX):
+        for replica in report["groups"]:
+            if replica["group"] >= CATALOG:
+                groups.setdefault(replica["group"], {})[report["node"]] = replica["schema"]
+    assert CATALOG in groups, groups
+    return groups
+
+
+def found_group(cluster: Cluster, stage: int) -> None:
+    topic = f"dedicated-{stage}"
+    cluster.ask("topic", "create", topic, "--partitions=1", "--dedicated")
+    cluster.ask("publish", topic, "first", "--id=first")
 
 
 def edit_schedule(cluster: Cluster, stage: int) -> None:

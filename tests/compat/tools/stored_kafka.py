@@ -9,12 +9,18 @@ days, so the nodes run with their clocks set to an hour after the fixtures were 
 import argparse
 import json
 import os
+import shutil
 import subprocess
-import tempfile
+import sys
+import unittest
 from datetime import timedelta
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+
 import kafka_state
+import suite
+from children import scratch
 from nodes import REPOSITORY, WRITTEN_AT, Cluster, Failure, clock_set_to
 
 PARTS = ("snapshot", "journal")
@@ -25,16 +31,26 @@ FULL_FIXTURES = [*FIXTURES, "raft", "placement"]
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("binary", type=Path)
-    binary = parser.parse_args().binary.resolve(strict=True)
+    suite.script(check_releases, parser.parse_args().binary.resolve(strict=True))
+
+
+def check_releases(binary: Path) -> None:
     releases = [file.parents[1] for file in sorted(REPOSITORY.glob("tests/compat/*/interfaces/kafka.txt"))]
     if not releases:
         raise Failure("no release in tests/compat has interfaces/kafka.txt")
     for release in releases:
-        for fixture in FULL_FIXTURES if os.environ.get("CHRONON_FULL") == "1" else FIXTURES:
-            with tempfile.TemporaryDirectory() as folder:
-                subprocess.run(["tar", "-xmJf", release / f"data/{fixture}.tar.xz", "-C", folder], check=True)
-                check(binary, release, Path(folder))
-            print(f"{release.name} {fixture}: the Kafka state is intact")
+        for fixture in FULL_FIXTURES:
+            suite.test(check_fixture, binary, release, fixture, name=f"stored_kafka.{release.name}.{fixture}")
+
+
+def check_fixture(binary: Path, release: Path, fixture: str) -> None:
+    if fixture not in FIXTURES and os.environ.get("CHRONON_FULL") != "1":
+        raise unittest.SkipTest("it runs only with CHRONON_FULL=1")
+    if not shutil.which("faketime"):
+        raise unittest.SkipTest("faketime is not installed")
+    with scratch() as folder:
+        subprocess.run(["tar", "-xmJf", release / f"data/{fixture}.tar.xz", "-C", folder], check=True)
+        check(binary, release, folder)
 
 
 def check(binary: Path, release: Path, folder: Path) -> None:
