@@ -662,12 +662,25 @@ def flooded(nodes):
     until("node 1 is ready", nodes[0].is_ready)
     client = Client(nodes[0].address("grpc"))
     assert client.publish("before the flood").success
-    for node in nodes[1:]:
-        node.kill()
+    # A node refuses all calls 3 s after it has lost its majority. So the requests that fit are uploaded first, and ended later.
+    publish = client.channel.stream_unary("/cronos_db.EventService/Publish", pb.PublishRequest.SerializeToString)
+    uploaded = queue.Queue()
+    alone = threading.Event()
+
+    def upload(event):
+        yield pb.PublishRequest(event=event)
+        uploaded.put(event.message_id)
+        alone.wait()
+
     ended, calls = queue.Queue(), []
     for number in range(34):
+        if number == 32:
+            until("the requests are uploaded", lambda: uploaded.qsize() == 32 or not ended.empty())
+            for node in nodes[1:]:
+                node.kill()
+            alone.set()
         event = pb.Event(message_id=f"flood{number}", topic="orders", schedule_ts=1, payload=b"p" * PAYLOAD_MAX)
-        calls.append(client.events.Publish.future(pb.PublishRequest(event=event), timeout=WAIT_S))
+        calls.append(publish.future(upload(event), timeout=10 * WAIT_S))
         calls[-1].add_done_callback(ended.put)
     first = ended.get(timeout=WAIT_S)
     assert first.code() == grpc.StatusCode.RESOURCE_EXHAUSTED and "128 MiB" in first.details(), first

@@ -420,7 +420,7 @@ def flooded(client, fates):
     """So many may watch at one node, and there is room again when they leave."""
     assert client.publish("wait", topic="watched", due_ms=now_ms() + HOUR_MS).success
     wait = ext.GetEventRequest(topic="watched", message_id="wait")
-    watchers = [fates.WatchEvent(wait, timeout=WAIT_S) for _ in range(1010)]
+    watchers = [fates.WatchEvent(wait, timeout=10 * WAIT_S) for _ in range(1010)]
     refused = 0
     for watcher in watchers:
         try:

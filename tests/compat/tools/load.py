@@ -66,27 +66,14 @@ class Load:
 
     def write_register(self, number: int) -> None:
         key, value = f"key-{number}", f"value-{number}"
-        self.retry("kv", "set", key, value)
+        self.cluster.retry("kv", "set", key, value)
         self.registers[key] = value
 
     def publish(self, name: str, delay_ms: int) -> str:
         self.due_ms[name] = now_ms() + delay_ms
         due = datetime.fromtimestamp(self.due_ms[name] / 1000, UTC)
-        self.retry("publish", TOPIC, f"payload of {name}", f"--id={name}", f"--at={due:%FT%T.%fZ}")
+        self.cluster.retry("publish", TOPIC, f"payload of {name}", f"--id={name}", f"--at={due:%FT%T.%fZ}")
         return name
-
-    def retry(self, *arguments: str) -> None:
-        """Repeats an idempotent command until it is acknowledged."""
-
-        def is_acknowledged() -> bool:
-            try:
-                self.cluster.ask(*arguments)
-            except Failure as error:
-                print(f"retrying: {error}")
-                return False
-            return True
-
-        wait_until(" ".join(arguments), is_acknowledged)
 
     def consume(self, subscriber: "subprocess.Popen[bytes]") -> None:
         assert subscriber.stdout is not None
@@ -146,7 +133,7 @@ def drain(load: Load, consumer: Future[None]) -> None:
     def is_drained() -> bool:
         if now_ms() < last_due_ms + 1000 or not load.to_deliver.issubset(load.first_delivery_ms):
             return False
-        return bool(load.cluster.ask("consumers", "describe", TOPIC, GROUP)["lag"] == 0)
+        return bool(load.cluster.retry("consumers", "describe", TOPIC, GROUP)[-1]["lag"] == 0)
 
     wait_healthy(load, [consumer], "every acknowledged event is delivered", is_drained)
 
@@ -171,7 +158,7 @@ def check_health(reports: list[Any]) -> None:
 
 def verify(load: Load) -> None:
     cluster, arrivals = load.cluster, load.first_delivery_ms
-    scheduled = {row["id"]: row["due"] for row in cluster.ask("schedule", "list", TOPIC)}
+    scheduled = {row["id"]: row["due"] for row in cluster.retry("schedule", "list", TOPIC)[-1]}
     faults = {
         "early": [name for name, at in arrivals.items() if at < load.due_ms[name] - EARLY_MS_MAX],
         "delivered though cancelled": [name for name in load.cancelled if name in arrivals],

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from launcher import ENVIRONMENT, Node, peers_flag
-from waiting import until
+from waiting import slowdown, until
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 WAIT_SECONDS_MAX = 120
@@ -91,6 +91,21 @@ class Cluster:
         """Runs a client command and returns the last JSON value that it prints."""
         return self.lines(*arguments, stdin=stdin)[-1]
 
+    def retry(self, *arguments: str) -> list[Any]:
+        """Repeats an idempotent command until it succeeds. A client gives up on a node that stalls."""
+        values: list[Any] = []
+
+        def succeeds() -> bool:
+            try:
+                values.extend(self.lines(*arguments))
+            except Failure as error:
+                print(f"retrying: {error}")
+                return False
+            return True
+
+        wait_until(" ".join(arguments), succeeds)
+        return values
+
     def reports(self) -> list[Any]:
         """Returns the status of each running node, or nothing while one of them does not answer."""
         for node in self.running:
@@ -122,7 +137,7 @@ class Cluster:
 
 def wait_until(what: str, holds: Callable[[], bool]) -> None:
     # Most probes start a process.
-    until(holds, what, WAIT_SECONDS_MAX, pause=0.5)
+    until(holds, what, WAIT_SECONDS_MAX, pause=0.5 * slowdown())
 
 
 def clock_set_to(moment: datetime) -> dict[str, str]:

@@ -157,7 +157,7 @@ def edit_schedule(cluster: Cluster, stage: int) -> None:
     cluster.ask("publish", "reports", f"stage {stage}", "--id=tick", "--every=1s")
 
     def has_fired() -> bool:
-        return any(event.get("payload") == f"stage {stage}" for event in cluster.lines("replay", "reports"))
+        return any(event.get("payload") == f"stage {stage}" for event in cluster.retry("replay", "reports"))
 
     wait_until("the edited schedule fires", has_fired)
 
@@ -168,7 +168,7 @@ def split(cluster: Cluster, stage: int) -> None:
 
 def create_token(cluster: Cluster, stage: int) -> None:
     cluster.ask("token", "create", f"stage-{stage}", f"--publish={TOPIC}")
-    if len(tokens := cluster.ask("token", "list")) != stage:
+    if len(tokens := cluster.retry("token", "list")[-1]) != stage:
         raise Failure(f"{stage} tokens were created, but the cluster lists {tokens}")
 
 
