@@ -29,6 +29,7 @@ class Frames(KafkaCase):
 
     def test_a_bad_frame_closes_only_its_connection(self):
         bystander = self.raw()
+        bystander.ask(METADATA, 1, bytes(4))
         for reason, data in [
             ("too_large", b"\xff\xff\xff\xff"),
             ("too_large", b"GET / HTTP/1.1\r\n\r\n"),
@@ -58,15 +59,17 @@ class Frames(KafkaCase):
 
     def test_each_batch_gets_its_error_and_offset(self):
         self.create()
-        connection = self.raw()
-        for expected, body in [
+        cases = [
             ((2, -1), self.produce(batch(b"v")[:-1] + b"x")),
             ((10, -1), self.produce(batch(bytes(17 << 20), codec=1))),
             ((21, -1), self.produce(batch(b"v"), acks=2)),
             ((3, -1), self.produce(batch(b"v"), partition=-1)),
             ((0, -(2**62)), self.produce(batch(b"v", headers=[("chronon-delay-ms", b"900000")]))),
             ((0, 0), self.produce(batch(b"v"))),
-        ]:
+        ]
+        # The node closes a new connection that stays silent, and the large batch is slow to build.
+        connection = self.raw()
+        for expected, body in cases:
             self.assertEqual(self.outcome(connection.ask(PRODUCE, 7, body)), expected)
         unknown = connection.ask(PRODUCE, 7, self.produce(batch(b"v", producer=(12345, 0, 5))))
         self.assertEqual(self.outcome(unknown, ">hqqq"), (59, -1, -1, 0))

@@ -43,9 +43,11 @@ class Load:
         for number in itertools.count():
             if self.stopping.is_set():
                 return
+            began = time.monotonic()
             self.writers[writer](number)
             self.rounds[writer] += 1
-            self.stopping.wait(0.02)
+            # Each command is a process. Writers that never rest would starve the nodes.
+            self.stopping.wait(min(time.monotonic() - began, 1))
 
     def publish_now(self, number: int) -> None:
         self.to_deliver.add(self.publish(f"now-{number}", delay_ms=0))

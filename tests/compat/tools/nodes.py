@@ -14,6 +14,7 @@ from waiting import slowdown, until
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 WAIT_SECONDS_MAX = 120
+ANSWER_SECONDS_MAX = 30
 # The time on the clocks of the nodes that write fixtures.
 WRITTEN_AT = datetime(2025, 1, 1, tzinfo=UTC)
 
@@ -39,8 +40,8 @@ class Cluster:
         self.client_env = env | {
             "CHRONON_NODES": ",".join(node.address("requests") for node in self.nodes.values()),
             "CHRONON_SERVER": ",".join(f"http://{node.address('grpc')}" for node in self.nodes.values()),
-            "CHRONON_TIMEOUT": "30",
-            "CHRONON_WAIT": "30s",
+            "CHRONON_TIMEOUT": str(ANSWER_SECONDS_MAX),
+            "CHRONON_WAIT": f"{ANSWER_SECONDS_MAX}s",
         }
 
     def __enter__(self) -> Self:
@@ -77,10 +78,10 @@ class Cluster:
         command = [str(client or self.client), "-o", "json", *arguments]
         done = subprocess.run(
             command,
-            env=self.client_env,
+            env=self.client_env | {"CHRONON_TIMEOUT": str(ANSWER_SECONDS_MAX * slowdown())},
             input=stdin,
             capture_output=True,
-            timeout=WAIT_SECONDS_MAX,
+            timeout=WAIT_SECONDS_MAX * slowdown(),
             check=False,
         )
         if done.returncode != 0:

@@ -150,11 +150,11 @@ def schemas(cluster: Cluster) -> dict[int, dict[int, int]]:
 def found_group(cluster: Cluster, stage: int) -> None:
     topic = f"dedicated-{stage}"
     cluster.ask("topic", "create", topic, "--partitions=1", "--dedicated")
-    cluster.ask("publish", topic, "first", "--id=first")
+    cluster.retry("publish", topic, "first", "--id=first")
 
 
 def edit_schedule(cluster: Cluster, stage: int) -> None:
-    cluster.ask("publish", "reports", f"stage {stage}", "--id=tick", "--every=1s")
+    cluster.retry("publish", "reports", f"stage {stage}", "--id=tick", "--every=1s")
 
     def has_fired() -> bool:
         return any(event.get("payload") == f"stage {stage}" for event in cluster.retry("replay", "reports"))
