@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 
 from nodes import Node, SharedNodeTest, until
+from waiting import slowdown
 
 
 def fired(api, topic):
@@ -77,12 +78,14 @@ class Backlogs(unittest.TestCase):
         count = int(os.environ.get("SCHEDULES", "400"))
         api = Node(self.addCleanup).api
         api.put("/v1/topics/t", {"partitions": 1 + count // 800})
-        declare_many(api, "t", count, {"cron": daily_in_12_hours(), "catch_up": "skip", "grace": "5s"})
+        # A node that stalls for longer than the grace may skip.
+        grace = f"{5 * slowdown()}s"
+        declare_many(api, "t", count, {"cron": daily_in_12_hours(), "catch_up": "skip", "grace": grace})
         due = datetime.fromisoformat(api.get("/v1/topics/t/schedules/s0")["next"][0])
         api.post("/v1/dev/clock", {"advance": "1h"})
         api.post("/v1/dev/clock", {"advance": f"{int(due.timestamp() - time.time()) - 3602}s"})
         for step in range(400, count + 1, 400):
-            until(lambda step=step: fired(api, "t") >= step)
+            until(lambda step=step: fired(api, "t") >= step or missed(api), pause=0.25)
         self.assertEqual((fired(api, "t"), missed(api)), (count, 0))
 
     def test_a_restored_schedule_catches_up_by_its_policy(self):
