@@ -11,7 +11,9 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any
 
+from children import spawn
 from nodes import WAIT_SECONDS_MAX, Cluster, Failure, wait_until
+from waiting import slowdown
 
 TOPIC = "orders"
 GROUP = "billing"
@@ -41,9 +43,11 @@ class Load:
         for number in itertools.count():
             if self.stopping.is_set():
                 return
+            began = time.monotonic()
             self.writers[writer](number)
             self.rounds[writer] += 1
-            self.stopping.wait(0.02)
+            # Each command is a process. Writers that never rest would starve the nodes.
+            self.stopping.wait(min(time.monotonic() - began, 1))
 
     def publish_now(self, number: int) -> None:
         self.to_deliver.add(self.publish(f"now-{number}", delay_ms=0))
@@ -53,7 +57,7 @@ class Load:
         self.to_keep.add(self.publish(f"tomorrow-{number}", delay_ms=86_400_000))
 
     def cancel(self, number: int) -> None:
-        name = self.publish(f"cancelled-{number}", delay_ms=5000)
+        name = self.publish(f"cancelled-{number}", delay_ms=5000 * slowdown())
         try:
             self.cluster.ask("schedule", "cancel", TOPIC, name)
         except Failure as error:
@@ -64,27 +68,14 @@ class Load:
 
     def write_register(self, number: int) -> None:
         key, value = f"key-{number}", f"value-{number}"
-        self.retry("kv", "set", key, value)
+        self.cluster.retry("kv", "set", key, value)
         self.registers[key] = value
 
     def publish(self, name: str, delay_ms: int) -> str:
         self.due_ms[name] = now_ms() + delay_ms
         due = datetime.fromtimestamp(self.due_ms[name] / 1000, UTC)
-        self.retry("publish", TOPIC, f"payload of {name}", f"--id={name}", f"--at={due:%FT%T.%fZ}")
+        self.cluster.retry("publish", TOPIC, f"payload of {name}", f"--id={name}", f"--at={due:%FT%T.%fZ}")
         return name
-
-    def retry(self, *arguments: str) -> None:
-        """Repeats an idempotent command until it is acknowledged."""
-
-        def is_acknowledged() -> bool:
-            try:
-                self.cluster.ask(*arguments)
-            except Failure as error:
-                print(f"retrying: {error}")
-                return False
-            return True
-
-        wait_until(" ".join(arguments), is_acknowledged)
 
     def consume(self, subscriber: "subprocess.Popen[bytes]") -> None:
         assert subscriber.stdout is not None
@@ -104,7 +95,7 @@ def under_load(cluster: Cluster, *topic_flags: str) -> Iterator[Callable[[], Non
     load = Load(cluster)
     subscribe = [str(cluster.client), "-o", "json", "subscribe", TOPIC, f"--group={GROUP}"]
     with (
-        subprocess.Popen(subscribe, env=cluster.client_env, stdout=subprocess.PIPE) as subscriber,
+        spawn(subscribe, env=cluster.client_env, stdout=subprocess.PIPE) as subscriber,
         ThreadPoolExecutor(len(load.writers) + 1) as pool,
     ):
         try:
@@ -144,7 +135,7 @@ def drain(load: Load, consumer: Future[None]) -> None:
     def is_drained() -> bool:
         if now_ms() < last_due_ms + 1000 or not load.to_deliver.issubset(load.first_delivery_ms):
             return False
-        return bool(load.cluster.ask("consumers", "describe", TOPIC, GROUP)["lag"] == 0)
+        return bool(load.cluster.retry("consumers", "describe", TOPIC, GROUP)[-1]["lag"] == 0)
 
     wait_healthy(load, [consumer], "every acknowledged event is delivered", is_drained)
 
@@ -169,7 +160,7 @@ def check_health(reports: list[Any]) -> None:
 
 def verify(load: Load) -> None:
     cluster, arrivals = load.cluster, load.first_delivery_ms
-    scheduled = {row["id"]: row["due"] for row in cluster.ask("schedule", "list", TOPIC)}
+    scheduled = {row["id"]: row["due"] for row in cluster.retry("schedule", "list", TOPIC)[-1]}
     faults = {
         "early": [name for name, at in arrivals.items() if at < load.due_ms[name] - EARLY_MS_MAX],
         "delivered though cancelled": [name for name in load.cancelled if name in arrivals],
