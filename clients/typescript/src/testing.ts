@@ -8,10 +8,11 @@ import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 
 import { Chronon } from "./client.js";
+import { findPackagedProgram } from "./core/packaged.js";
 import type { Span } from "./options.js";
 
 export interface DevNodeOptions {
-  /** The program. The default is `CHRONON_BINARY`, or else `chronon` on the `PATH`. */
+  /** The program. The default is `CHRONON_BINARY`, then a `chronon-bin-*` package, then the `PATH`. */
   binary?: string;
   /** Further arguments of `chronon serve`. */
   args?: readonly string[];
@@ -76,7 +77,7 @@ function launch(directory: string, { binary, args = [] }: DevNodeOptions): Child
   );
   const log = openSync(join(directory, "log"), "w");
   try {
-    return spawn(binary ?? (process.env.CHRONON_BINARY || "chronon"), serve, {
+    return spawn(binary ?? (process.env.CHRONON_BINARY || findPackagedProgram() || "chronon"), serve, {
       env,
       stdio: ["ignore", "pipe", log],
     });
@@ -95,7 +96,8 @@ async function address(child: ChildProcess, log: () => string): Promise<string> 
   clearTimeout(timer);
   if (line === undefined) throw new Error(`the node did not start:\n${log()}`);
   if (typeof line !== "string") {
-    throw new Error(`cannot run ${child.spawnfile}; set CHRONON_BINARY to its path`, { cause: line });
+    const remedy = "set CHRONON_BINARY to its path, or install the file chronon-bin-*.tgz";
+    throw new Error(`cannot run ${child.spawnfile}; ${remedy}`, { cause: line });
   }
   return (JSON.parse(line) as { http: string }).http;
 }

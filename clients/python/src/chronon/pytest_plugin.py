@@ -12,7 +12,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--chronon-binary",
         metavar="PATH",
-        help="the chronon program for the chronon_node fixture (default: CHRONON_BINARY, or the PATH)",
+        help="the chronon program for the chronon_node fixture "
+        "(default: CHRONON_BINARY, then the chronon-bin wheel, then the PATH)",
     )
 
 

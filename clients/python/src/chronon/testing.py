@@ -10,6 +10,7 @@ import weakref
 from collections.abc import Sequence
 from contextlib import ExitStack
 from datetime import datetime
+from importlib import metadata
 from pathlib import Path
 from typing import Self
 
@@ -25,7 +26,7 @@ class DevNode:
     """Starts `chronon serve --dev` on free loopback ports. `close` stops it and deletes its data.
 
     Args:
-        binary: The program. The default is `CHRONON_BINARY`, or else `chronon` on the `PATH`.
+        binary: The program. The default is `CHRONON_BINARY`, then the `chronon-bin` wheel, then the `PATH`.
         args: Further arguments of `chronon serve`.
     """
 
@@ -34,10 +35,11 @@ class DevNode:
     """A client of this node, which is closed with it."""
 
     def __init__(self, binary: str | os.PathLike[str] | None = None, args: Sequence[str] = ()) -> None:
-        name = os.fspath(binary or os.environ.get("CHRONON_BINARY") or "chronon")
+        name = os.fspath(binary or os.environ.get("CHRONON_BINARY") or _find_packaged() or "chronon")
         program = shutil.which(name)
         if program is None:
-            raise FileNotFoundError(f"cannot find the program {name!r}; set CHRONON_BINARY to its path")
+            remedy = "set CHRONON_BINARY to its path, or install the file chronon_bin-*.whl"
+            raise FileNotFoundError(f"cannot find the program {name!r}; {remedy}")
         self._owner = current_process()
         with ExitStack() as stack:
             self._directory = Path(tempfile.mkdtemp(prefix="chronon-"))
@@ -95,6 +97,21 @@ class DevNode:
                 return str(json.loads(line)["http"])
             time.sleep(0.01)
         raise RuntimeError(f"the node did not start:\n{self.log()}")
+
+
+def _find_packaged() -> Path | None:
+    """Returns the program of the `chronon-bin` wheel, whose folder need not be on the `PATH`."""
+    try:
+        package = metadata.distribution("chronon-bin")
+    except metadata.PackageNotFoundError:
+        return None
+    recorded = [str(file) for file in package.files or () if file.name == "chronon"]
+    # `pip install --target` moves the program to bin/, but records the place that it had before.
+    for candidate in ("bin/chronon", *recorded):
+        program = Path(str(package.locate_file(candidate)))
+        if program.is_file():
+            return program
+    return None
 
 
 def _remove(directory: Path, owner: Process) -> None:
