@@ -1,5 +1,5 @@
-# Publishes a GitHub release for a tag such as v0.3.0. Each archive holds both binaries, their man
-# pages, shell completions and the licences.
+# Creates a GitHub release for a tag such as v0.3.0, with the packages of packaging/build.py and a
+# container image as its files. Nothing goes to a package or image registry.
 name: release
 
 on:
@@ -9,14 +9,30 @@ on:
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash
+
 jobs:
+  clients:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: python3 packaging/build.py --only python-client typescript-client --out packages
+      - uses: actions/upload-artifact@v4
+        with:
+          name: clients
+          path: packages
+          if-no-files-found: error
+
   build:
+    needs: clients
     runs-on: ${{ matrix.runner }}
     container: ${{ matrix.container }}
     timeout-minutes: 90
-    defaults:
-      run:
-        shell: bash
     strategy:
       matrix:
         include:
@@ -45,22 +61,21 @@ jobs:
       - name: Install a C compiler for musl
         if: endsWith(matrix.target, 'musl')
         run: sudo apt-get update -qq && sudo apt-get install -qq -y musl-tools
+      - name: Install Python in the container
+        if: matrix.container
+        run: apt-get update -qq && apt-get install -qq -y python3 python3-pip
+      - uses: actions/setup-python@v5
+        if: ${{ !matrix.container }}
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
       - name: Build
         run: |
           rustup target add "$TARGET"
-          cargo build --locked --profile dist --target "$TARGET" -p chronon -p chronon-sim --bins
-      - name: Assemble the archive
-        run: |
-          mkdir -p "$NAME/bin" "$NAME/completions"
-          cp README.md CHANGELOG.md LICENSE-APACHE LICENSE-MIT "$NAME"
-          for program in chronon chronon-sim; do
-            cp "target/$TARGET/dist/$program" "$NAME/bin"
-            "$NAME/bin/$program" man "$NAME/share/man/man1"
-          done
-          "$NAME/bin/chronon" completions bash > "$NAME/completions/chronon.bash"
-          "$NAME/bin/chronon" completions fish > "$NAME/completions/chronon.fish"
-          "$NAME/bin/chronon" completions zsh > "$NAME/completions/_chronon"
-          tar -czf "$NAME.tar.gz" "$NAME"
+          python3 packaging/build.py --target "$TARGET" --only wheel npm archive --out packages
+          tar -xzf "packages/$NAME.tar.gz"
       - name: Check the commit and overflow checks, and run a short swarm
         run: |
           for program in chronon chronon-sim; do
@@ -69,15 +84,57 @@ jobs:
             grep -qx "overflow checks: on" version.txt
           done
           "$NAME/bin/chronon-sim" swarm --seeds 40 --check-determinism
+      - uses: actions/download-artifact@v4
+        with:
+          name: clients
+          path: packages
+      - name: Install the packages and use them
+        run: python3 tests/packages/run.py "$NAME/bin" --packages packages -v
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}
-          path: ${{ env.NAME }}.tar.gz
+          path: |
+            packages/chronon?bin-*
+            packages/*.tar.gz
+          if-no-files-found: error
+
+  image:
+    needs: build
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    env:
+      NAME: chronon-${{ github.ref_name }}-x86_64-unknown-linux-gnu
+      IMAGE: chronon:${{ github.ref_name }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: x86_64-unknown-linux-gnu
+      - name: Build the image from the archive's programs
+        run: |
+          tar -xzf "$NAME.tar.gz"
+          docker build -f deploy/Dockerfile --build-context "programs=$NAME/bin" -t "$IMAGE" .
+      - name: Replay a seed, and start and stop a node
+        run: |
+          docker run --rm --network none --entrypoint chronon-sim "$IMAGE" replay 5
+          docker run --detach --network none --name node "$IMAGE" serve --dev
+          trap 'docker logs node' EXIT
+          timeout 60 sh -c 'until docker exec node chronon health; do sleep 1; done'
+          docker stop node
+          test "$(docker wait node)" = 0
+      - name: Save the image for `docker load`
+        run: docker save "$IMAGE" | gzip > "chronon-image-$GITHUB_REF_NAME-linux-amd64.tar.gz"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image
+          path: chronon-image-*.tar.gz
           if-no-files-found: error
 
   # Only this job may write to the repository, and it runs none of the project's code.
   publish:
-    needs: build
+    needs: [clients, build, image]
     runs-on: ubuntu-latest
     timeout-minutes: 15
     permissions:
@@ -91,7 +148,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          sha256sum chronon-*.tar.gz > SHA256SUMS
+          sha256sum chronon* > SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "Chronon $GITHUB_REF_NAME" \
-            --notes "Each archive includes CHANGELOG.md. See docs/install.md for platforms and installation." \
-            chronon-*.tar.gz SHA256SUMS
+            --notes "Each archive includes CHANGELOG.md. See README.md for installation." \
+            chronon* SHA256SUMS
