@@ -1,4 +1,4 @@
-"""Runs the commands of the README and the guides as printed, and checks all links.
+"""Runs the commands of the README and the guides as printed, and checks links and generated pages.
 
 usage: test_pages.py BIN_DIR [unittest arguments]
 
@@ -14,6 +14,7 @@ allows none, it first checks that the ports are free.
 """
 
 import contextlib
+import difflib
 import fcntl
 import os
 import re
@@ -30,6 +31,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import unquote
+
+import generate
+from references import help_text
 
 ROOT = Path(__file__).resolve().parents[2]
 # `./check` runs this test, and an installation would rebuild the workspace.
@@ -151,16 +155,22 @@ class Commands(unittest.TestCase):
     def test_readme(self) -> None:
         self.run_page("README.md", DEFAULT_PORTS)
 
-    def test_getting_started(self) -> None:
+    def test_first_event(self) -> None:
         self.run_page("docs/start/first-event.md", (*DEFAULT_PORTS, RECEIVER_PORT))
 
-    def test_getting_started_cluster(self) -> None:
+    def test_first_cluster(self) -> None:
         self.run_page("docs/start/first-cluster.md", CLUSTER_PORTS)
+
+    def test_first_simulation(self) -> None:
+        self.run_page("docs/start/first-simulation.md", ())
+
+    def test_recipes(self) -> None:
+        self.run_page("docs/guides/recipes.md", DEFAULT_PORTS)
 
     def test_placement(self) -> None:
         self.run_page("docs/operations/placement.md", (*CLUSTER_PORTS, 8084, 9004, 9104, 9204))
 
-    def test_security(self) -> None:
+    def test_access_control(self) -> None:
         self.run_page("docs/operations/access-control.md", CLUSTER_PORTS)
 
     def run_page(self, name: str, ports: tuple[int, ...]) -> None:
@@ -184,6 +194,24 @@ class Commands(unittest.TestCase):
             for index, step in enumerate(steps):
                 if step.shown and not matches(step.shown, (scratch / f"{index}.out").read_text()):
                     self.fail(report(index, f"the output differs from\n{step.shown}--- commands"))
+
+
+class References(unittest.TestCase):
+    def test_generated_pages_are_current(self) -> None:
+        for name in generate.PAGES:
+            with self.subTest(name):
+                stored = (ROOT / name).read_text().splitlines()
+                current = generate.render(name, Commands.bin_dir).splitlines()
+                if difference := "\n".join(difflib.unified_diff(stored, current, lineterm="", n=0)):
+                    self.fail(f"{name} is out of date; run ./fix\n{difference}")
+
+    def test_the_http_page_has_every_error_code(self) -> None:
+        source = (ROOT / "src/frontend/http/api/problem.rs").read_text()
+        variants = re.findall(r"(\w+),\n", source.split("enum Code {")[1].split("}")[0])
+        codes = {re.sub(r"\B([A-Z])", r"_\1", variant).lower() for variant in variants}
+        page = (ROOT / "docs/clients/http.md").read_text()
+        cells = re.findall(r"^\| \d{3}[^|]*\|([^|]*)", page, re.MULTILINE)
+        self.assertEqual(set(re.findall(r"\w+", " ".join(cells))), codes)
 
 
 def files() -> Iterator[Path]:
@@ -251,10 +279,11 @@ class Structure(unittest.TestCase):
         self.assertTrue(cited)
         self.assertEqual(sorted(pair for pair in cited if not (ROOT / pair[1]).is_file()), [])
 
-    def test_the_readme_table_lists_every_page(self) -> None:
-        rows = [line for line in (ROOT / "README.md").read_text().splitlines() if line.startswith("|")]
-        pages = {page.relative_to(ROOT).as_posix() for page in (ROOT / "docs").rglob("*.md")}
-        self.assertEqual(sorted(pages - set(links_of("\n".join(rows)))), [])
+    def test_the_index_lists_every_page(self) -> None:
+        manual = ROOT / "docs"
+        contents = (manual / "README.md").read_text().partition("## Former page names")[0]
+        pages = {page.relative_to(manual).as_posix() for page in manual.rglob("*.md")}
+        self.assertEqual(sorted(pages - set(links_of(contents))), ["README.md"])
 
 
 class Rules(unittest.TestCase):
@@ -277,6 +306,11 @@ class Rules(unittest.TestCase):
     def test_a_block_that_would_not_be_checked_is_refused(self) -> None:
         for page in ("```console\n$ true\n```\n", "```sh\ntrue\n```\nProse.\n```text\nout\n```\n"):
             self.assertRaises(ValueError, steps_of, page)
+
+    def test_both_layouts_of_help_give_the_same_option(self) -> None:
+        for gap in ("  ", "\n          "):
+            text = f"About\n\nUsage: a\n\nOptions:\n      --in <SPAN>{gap}Not with\n          --at\n"
+            self.assertEqual(help_text.parse(text).options, [help_text.Entry("--in <SPAN>", "Not with --at")])
 
     def test_links_and_headings_in_code_are_ignored(self) -> None:
         page = "# A `b`: c\n## A b c\n```sh\n# d [e](f)\n```\n[`g`](h.md#i) `[j](k)` [l](https://m)\n"

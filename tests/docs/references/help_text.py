@@ -1,0 +1,52 @@
+"""Parses the output of `--help`, in both of clap's layouts."""
+
+import re
+import textwrap
+from dataclasses import dataclass, field
+
+# An entry's further lines are indented more deeply than any entry.
+ENTRY_START = re.compile(r"^ {2,6}(?=\S)", re.MULTILINE)
+OPTION_STARTS = ("-", "<", "[")
+
+
+@dataclass(frozen=True)
+class Entry:
+    """An argument, an option or a subcommand."""
+
+    name: str
+    meaning: str
+
+
+@dataclass
+class Help:
+    about: str
+    usage: str
+    options: list[Entry] = field(default_factory=list)
+    subcommands: list[Entry] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    examples: str = ""
+
+
+def parse(text: str) -> Help:
+    about, separator, rest = text.partition("\nUsage: ")
+    if not separator:
+        raise ValueError(f"the help has no usage:\n{text}")
+    usage, *sections = re.split(r"\n\n(?=\S)", rest)
+    parsed = Help(about.strip(), re.sub(r"\n +", "\n", usage.strip()))
+    for section in sections:
+        heading, _, body = section.partition("\n")
+        if heading == "Examples:":
+            parsed.examples = textwrap.dedent(body).strip()
+            continue
+        is_list = heading.endswith(":") and ("COMMAND" in usage or body.lstrip().startswith(OPTION_STARTS))
+        if not is_list:
+            parsed.notes.append(section.rstrip())
+            continue
+        for lines in ENTRY_START.split(body)[1:]:
+            name, *meaning = re.split(r"\s{2,}", lines.strip())
+            entry = Entry(name, re.sub(r"(\[env: \w+)=]", r"\1]", " ".join(meaning)))
+            if name.startswith(OPTION_STARTS):
+                parsed.options.append(entry)
+            elif name != "help":
+                parsed.subcommands.append(entry)
+    return parsed
