@@ -32,8 +32,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import unquote
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+
 import generate
 from references import help_text
+from waiting import slowdown
 
 ROOT = Path(__file__).resolve().parents[2]
 # `./check` runs this test, and an installation would rebuild the workspace.
@@ -121,11 +124,12 @@ def run_steps(steps: list[Step], bin_dir: Path, scratch: Path) -> str | None:
     shell = subprocess.Popen(
         ["bash", "../page.sh"], cwd=work, env=environment, stdin=subprocess.DEVNULL, start_new_session=True
     )
+    seconds_max = PAGE_SECONDS_MAX * slowdown()
     try:
-        status = shell.wait(PAGE_SECONDS_MAX)
+        status = shell.wait(seconds_max)
         return f"a command exited with status {status}" if status else None
     except subprocess.TimeoutExpired:
-        return f"the page did not finish in {PAGE_SECONDS_MAX} s"
+        return f"the page did not finish in {seconds_max} s"
     finally:
         # The shell leads its own process group, which includes the nodes that the page started.
         with contextlib.suppress(ProcessLookupError):

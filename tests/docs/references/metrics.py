@@ -4,28 +4,21 @@ A node exports a metric with labels only once it has a series. The nodes therefo
 RaftService, and `exercise` uses them. The names in the source tell when no metric is missing.
 """
 
-import contextlib
 import re
-import socket
-import subprocess
-import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from .common import ENVIRONMENT, ROOT, run, table
+from launcher import Node, peers_flag
+
+from .common import ROOT, run, table
 
 INTRODUCTION = """\
 Each node serves these at `/metrics`. A metric with labels may be absent until it has a series.
 [Monitoring](../operations/monitoring.md#metrics) says how to combine the nodes, and has the alerts."""
-NODES = (1, 2)
-LISTENERS = ("grpc", "requests", "peers-listen", "raft-listen", "http")
+GROUPS = ("--consensus-group=0:catalog:raft", "--consensus-group=1:events:raft")
 SERIES_SECONDS_MAX = 60
-
-# The address of each node's listeners.
-Addresses = dict[tuple[int, str], str]
 
 
 @dataclass
@@ -37,9 +30,13 @@ class Metric:
 
 def page(bin_dir: Path) -> list[str]:
     chronon = bin_dir / "chronon"
-    with tempfile.TemporaryDirectory() as folder, cluster(chronon, Path(folder)) as addresses:
-        exercise(chronon, Path(folder), addresses)
-        metrics = collect(addresses)
+    with (
+        Node(chronon, id=1, listeners=["raft-listen"]) as first,
+        Node(chronon, id=2, listeners=["raft-listen"]) as second,
+    ):
+        start(chronon, first.folder, [first, second])
+        exercise(chronon, first.folder, first)
+        metrics = collect([first, second])
     rows = (
         [f"`{name}`", metric.kind, ", ".join(f"`{label}`" for label in metric.labels), metric.meaning]
         for name, metric in sorted(metrics.items())
@@ -47,47 +44,29 @@ def page(bin_dir: Path) -> list[str]:
     return ["# Metrics", INTRODUCTION, table(["Name", "Type", "Labels", "Meaning"], rows)]
 
 
-@contextlib.contextmanager
-def cluster(chronon: Path, folder: Path) -> Iterator[Addresses]:
+def start(chronon: Path, folder: Path, nodes: list[Node]) -> None:
     run(chronon, "tls", "init", cwd=folder)
-    addresses: Addresses = {}
-    with contextlib.ExitStack() as sockets:
-        for node in NODES:
-            for listener in LISTENERS:
-                reserved = sockets.enter_context(socket.create_server(("127.0.0.1", 0)))
-                addresses[node, listener] = f"127.0.0.1:{reserved.getsockname()[1]}"
-    peers = ",".join(f"{node}={addresses[node, 'peers-listen']}" for node in NODES)
-    groups = ["--consensus-group=0:catalog:raft", "--consensus-group=1:events:raft"]
-    with contextlib.ExitStack() as processes:
-        for node in NODES:
-            identity = [f"--data-dir=node{node}", "--cluster=manual", f"--node={node}"]
-            run(chronon, "format", *identity, "--voters=1,2", *groups, cwd=folder)
-            flags = [
-                *(f"--{listener}={addresses[node, listener]}" for listener in LISTENERS),
-                f"--peers={peers}",
-                f"--webhooks=http://{addresses[1, 'http']}/",
-                f"--grpc-certificate=tls/node-{node}.pem",
-                f"--grpc-key=tls/node-{node}.key",
-                "--raft-ca=tls/ca.pem",
-            ]
-            process = subprocess.Popen(
-                [chronon, "serve", *identity, *flags],
-                cwd=folder,
-                env=ENVIRONMENT | {"CHRONON_LOG": "error"},
-                stdout=subprocess.DEVNULL,
-            )
-            processes.callback(process.wait)
-            processes.callback(process.kill)
-        yield addresses
+    for number, node in enumerate(nodes, 1):
+        node.format("--voters=1,2", *GROUPS)
+        node.flags = (
+            peers_flag(enumerate(nodes, 1)),
+            f"--webhooks=http://{nodes[0].address('http')}/",
+            f"--grpc-certificate={folder}/tls/node-{number}.pem",
+            f"--grpc-key={folder}/tls/node-{number}.key",
+            f"--raft-ca={folder}/tls/ca.pem",
+        )
+        node.start()
+    for node in nodes:
+        node.wait_ready()
 
 
-def exercise(chronon: Path, folder: Path, addresses: Addresses) -> None:
+def exercise(chronon: Path, folder: Path, node: Node) -> None:
     def command(words: str, status: int = 0) -> None:
-        connection = [f"--server={addresses[1, 'grpc']}", "--tls-ca=tls/ca.pem"]
+        connection = [f"--server={node.address('grpc')}", "--tls-ca=tls/ca.pem"]
         run(chronon, *words.split(), *connection, status=status, cwd=folder)
 
-    command("topic create orders --timeout 50s")
-    command(f"endpoint set orders shop http://{addresses[1, 'http']}/health")
+    command("topic create orders")
+    command(f"endpoint set orders shop http://{node.address('http')}/health")
     command("publish orders hello")
     command("subscribe orders --group billing --count 1")
     command("auth enable")
@@ -95,7 +74,7 @@ def exercise(chronon: Path, folder: Path, addresses: Addresses) -> None:
     command("topic list", status=1)
 
 
-def collect(addresses: Addresses) -> dict[str, Metric]:
+def collect(nodes: list[Node]) -> dict[str, Metric]:
     source = "".join(file.read_text() for file in (ROOT / "src/server/metrics").glob("*.rs"))
     registered = re.findall(r'(?:register|register_with_unit|of_topics)\(\s*"(\w+)"', source)
     if not registered:
@@ -104,8 +83,8 @@ def collect(addresses: Addresses) -> dict[str, Metric]:
     deadline = time.monotonic() + SERIES_SECONDS_MAX
     metrics: dict[str, Metric] = {}
     while True:
-        for node in NODES:
-            with opener.open(f"http://{addresses[node, 'http']}/metrics", timeout=10) as response:
+        for node in nodes:
+            with opener.open(f"http://{node.address('http')}/metrics", timeout=10) as response:
                 metrics |= parse(response.read().decode())
         missing = [
             name
