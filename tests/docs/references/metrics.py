@@ -1,0 +1,107 @@
+"""The reference of metrics, from `/metrics` of two real nodes on loopback ports.
+
+A node exports a metric with labels only once it has a series. The nodes therefore run with TLS and
+RaftService, and `exercise` uses them. The names in the source tell when no metric is missing.
+"""
+
+import re
+import time
+import urllib.request
+from dataclasses import dataclass
+from pathlib import Path
+
+from launcher import Node, peers_flag
+
+from .common import ROOT, run, table
+
+INTRODUCTION = """\
+Each node serves these at `/metrics`. A metric with labels may be absent until it has a series.
+[Monitoring](../operations/monitoring.md#metrics) says how to combine the nodes, and has the alerts."""
+GROUPS = ("--consensus-group=0:catalog:raft", "--consensus-group=1:events:raft")
+SERIES_SECONDS_MAX = 60
+
+
+@dataclass
+class Metric:
+    kind: str
+    labels: list[str]
+    meaning: str
+
+
+def page(bin_dir: Path) -> list[str]:
+    chronon = bin_dir / "chronon"
+    with (
+        Node(chronon, id=1, listeners=["raft-listen"]) as first,
+        Node(chronon, id=2, listeners=["raft-listen"]) as second,
+    ):
+        start(chronon, first.folder, [first, second])
+        exercise(chronon, first.folder, first)
+        metrics = collect([first, second])
+    rows = (
+        [f"`{name}`", metric.kind, ", ".join(f"`{label}`" for label in metric.labels), metric.meaning]
+        for name, metric in sorted(metrics.items())
+    )
+    return ["# Metrics", INTRODUCTION, table(["Name", "Type", "Labels", "Meaning"], rows)]
+
+
+def start(chronon: Path, folder: Path, nodes: list[Node]) -> None:
+    run(chronon, "tls", "init", cwd=folder)
+    for number, node in enumerate(nodes, 1):
+        node.format("--voters=1,2", *GROUPS)
+        node.flags = (
+            peers_flag(enumerate(nodes, 1)),
+            f"--webhooks=http://{nodes[0].address('http')}/",
+            f"--grpc-certificate={folder}/tls/node-{number}.pem",
+            f"--grpc-key={folder}/tls/node-{number}.key",
+            f"--raft-ca={folder}/tls/ca.pem",
+        )
+        node.start()
+    for node in nodes:
+        node.wait_ready()
+
+
+def exercise(chronon: Path, folder: Path, node: Node) -> None:
+    def command(words: str, status: int = 0) -> None:
+        connection = [f"--server={node.address('grpc')}", "--tls-ca=tls/ca.pem"]
+        run(chronon, *words.split(), *connection, status=status, cwd=folder)
+
+    command("topic create orders")
+    command(f"endpoint set orders shop http://{node.address('http')}/health")
+    command("publish orders hello")
+    command("subscribe orders --group billing --count 1")
+    command("auth enable")
+    # This call has no token, so the node counts a refusal.
+    command("topic list", status=1)
+
+
+def collect(nodes: list[Node]) -> dict[str, Metric]:
+    source = "".join(file.read_text() for file in (ROOT / "src/server/metrics").glob("*.rs"))
+    registered = re.findall(r'(?:register|register_with_unit|of_topics)\(\s*"(\w+)"', source)
+    if not registered:
+        raise ValueError("src/server/metrics registers no metric")
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    deadline = time.monotonic() + SERIES_SECONDS_MAX
+    metrics: dict[str, Metric] = {}
+    while True:
+        for node in nodes:
+            with opener.open(f"http://{node.address('http')}/metrics", timeout=10) as response:
+                metrics |= parse(response.read().decode())
+        missing = [
+            name
+            for name in registered
+            if not any(f"chronon_{name}{suffix}" in metrics for suffix in ("", "_total", "_seconds"))
+        ]
+        if not missing:
+            return metrics
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"no node exports {missing}: make `exercise` in {__file__} cause them")
+        time.sleep(0.2)
+
+
+def parse(text: str) -> dict[str, Metric]:
+    """Returns the metrics that have a series, each with the labels of its first."""
+    families = re.findall(r"^# HELP (\w+) (.*)\n# TYPE \1 (\w+)\n(\1.*)", text, re.MULTILINE)
+    return {
+        name: Metric(kind, [label for label in re.findall(r'(\w+)="', series) if label != "le"], meaning)
+        for name, meaning, kind, series in families
+    }
