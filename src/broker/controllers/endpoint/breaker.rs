@@ -4,6 +4,9 @@
 //! delivery therefore has its own gate. Any run of failures holds the retries back, which saves their
 //! attempts. Only events that began to fail after the receiver last worked hold back the fresh ones.
 //! A gate admits one probe after each backoff, and any sign of a working receiver removes all gates.
+//!
+//! A receiver that answers 500 may be choking on a run of bad events. The breaker then *searches*: it
+//! probes with one untried event after the other, which costs each only its first attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,6 +29,8 @@ pub(super) struct Breaker {
     /// Empty while the circuit is closed.
     gates: BTreeMap<Kind, Gate>,
     is_probing: bool,
+    /// The probes that the search has brought forward.
+    searched: u32,
 }
 
 /// The partition and the sequence number of an event.
@@ -38,6 +43,8 @@ pub(super) enum Health {
     Working,
     /// The receiver is up, but may refuse all events, as with a wrong password or path.
     Refusing,
+    /// The receiver is up, and its handler has failed, perhaps only on this event.
+    Erring,
     Failing,
     /// Nothing was sent.
     Unknown,
@@ -67,6 +74,7 @@ impl Breaker {
             witness_failures: 0,
             gates: BTreeMap::new(),
             is_probing: false,
+            searched: 0,
         }
     }
 
@@ -128,7 +136,7 @@ impl Breaker {
                 self.witness_failures = 0;
                 self.gates.remove(&Kind::Fresh);
             }
-            Health::Refusing | Health::Failing => {
+            Health::Refusing | Health::Erring | Health::Failing => {
                 let is_witness = kind == Kind::Fresh || self.witnesses.contains(&event);
                 if is_witness && self.witness_failures < self.failures_max {
                     self.witnesses.insert(event);
@@ -138,6 +146,9 @@ impl Breaker {
         }
         self.failures = self.failures.saturating_add(1);
         self.open_gates(now);
+        if health == Health::Erring && kind == Kind::Fresh && self.search(now) {
+            return None;
+        }
         // Bad events among good ones hold their retries back all the time, which would flood the log.
         let is_notable = was_probing || (self.holds(Kind::Fresh) && !held_fresh);
         is_notable.then(|| Change::Opened(self.open_for(now)))
@@ -160,6 +171,17 @@ impl Breaker {
         } else {
             open_report(self.open_for(now))
         }
+    }
+
+    /// Brings the next probe forward, unless the outage is new or the search is over.
+    fn search(&mut self, now: Duration) -> bool {
+        let Some(gate) = self.gates.get_mut(&Kind::Fresh) else { return false };
+        if self.has_single_attempt || gate.backoff < FRESH_BACKOFF_MAX || self.searched == SEARCH_PROBES_MAX {
+            return false;
+        }
+        gate.until = gate.until.min(now + SEARCH_PAUSE);
+        self.searched += 1;
+        true
     }
 
     fn open_gates(&mut self, now: Duration) {
@@ -191,6 +213,9 @@ pub(super) fn open_report(span: Duration) -> BreakerReport {
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// The longest time between probes while untried events wait.
 const FRESH_BACKOFF_MAX: Duration = Duration::from_secs(4);
+const SEARCH_PAUSE: Duration = Duration::from_millis(50);
+/// Half of a lane's look-ahead, so that the retries of a search leave room for new events.
+const SEARCH_PROBES_MAX: u32 = 500;
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// A receiver that refuses this many posts in a row counts as failing.
 const REFUSALS_MAX: u32 = 1000;
@@ -248,6 +273,21 @@ mod tests {
         assert_eq!(breaker.next_probe(Kind::Retry), breaker.next_probe(Kind::Fresh));
         assert_eq!(breaker.record(START, Kind::Fresh, (0, 0), Health::Working), Some(Change::Closed));
         assert_eq!(breaker.report(START), BreakerReport::Closed);
+    }
+
+    #[test]
+    fn a_search_is_bounded_and_uses_no_last_attempt() {
+        for (has_single_attempt, expected) in [(false, 510), (true, 5)] {
+            let mut breaker = after(Breaker::new(5, has_single_attempt), 5, Kind::Fresh, Health::Erring);
+            let mut probes = 0;
+            while let Some(now) = breaker.next_probe(Kind::Fresh).filter(|at| at.as_secs() <= 60) {
+                breaker.probe(now, Kind::Fresh);
+                breaker.record(now, Kind::Fresh, (0, probes), Health::Erring);
+                assert!(breaker.next_probe(Kind::Retry) > Some(now + Duration::from_secs(1)));
+                probes += 1;
+            }
+            assert_eq!(probes, expected);
+        }
     }
 
     #[test]

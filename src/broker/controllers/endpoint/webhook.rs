@@ -121,7 +121,8 @@ pub(super) fn health(status: Option<u16>, sent: &Sent) -> Health {
     match status {
         // One failing URL must not open the circuit for the others of its origin.
         Some(_) if sent.has_own_url => Health::Working,
-        None | Some(408 | 429 | 500..) => Health::Failing,
+        Some(500) => Health::Erring,
+        None | Some(408 | 429 | 501..) => Health::Failing,
         Some(300..=399 | 401..=405 | 407) => Health::Refusing,
         Some(_) => Health::Working,
     }
