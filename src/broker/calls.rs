@@ -198,8 +198,8 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
             TriggerSchedule(request) => schedules::trigger(cx, request),
             Backfill(request) => schedules::backfill(cx, request),
 
-            SetEndpoint(request) => endpoints::set(cx, request),
-            RemoveEndpoint(request) => endpoints::remove(cx, request),
+            SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request)),
+            RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),
             ListEndpoints(request) => endpoints::list(cx, viewer, request),
             ScheduleWebhook(request) => webhooks::schedule(cx, request),
             GetClock(_) => jobs::cluster_time(cx),

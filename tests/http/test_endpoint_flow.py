@@ -7,6 +7,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from email.message import Message
 from typing import Any
@@ -105,6 +106,14 @@ class BadEvents(EndpointTest):
         self.assertLess(self.count("500"), 30, "a receiver that seems dead must be spared")
         self.send("good", 10)
         self.await_posts("good", 10)
+
+    def test_a_good_event_is_found_amid_a_run_of_poison(self) -> None:
+        self.create(backoff="10ms")
+        bodies = ["500"] * 25 + ["good"] + ["500"] * 25
+        self.api.post(f"{self.topic}/batch", {"events": [{"payload": body} for body in bodies]})
+        self.await_posts("good")
+        earlier = self.posts[: [post.body for post in self.posts].index("good")]
+        self.assertLess(sum(post.headers["chronon-attempt"] != "1" for post in earlier), 5)
 
     def test_hanging_retries_take_half_of_the_slots(self) -> None:
         self.create(timeout="5m", backoff="10ms")
@@ -205,6 +214,15 @@ class Requests(EndpointTest):
         signed = f"{post.headers['webhook-id']}.{post.headers['webhook-timestamp']}.b".encode()
         signature = "v1," + base64.b64encode(hmac.digest(key, signed, "sha256")).decode()
         self.assertEqual((post.path, post.headers["webhook-signature"]), ("/own", signature))
+
+    def test_concurrent_changes_on_one_node_all_take_effect(self) -> None:
+        self.create()
+        fields = ["rate", "concurrency", "max_attempts"]
+        with ThreadPoolExecutor() as pool:
+            for value in range(11, 16):
+                list(pool.map(self.api.put, [self.endpoint] * 3, [{field: value} for field in fields]))
+                endpoint = self.api.get(self.endpoint)
+                self.assertEqual([endpoint[field] for field in fields], [value] * 3)
 
     def test_only_a_new_endpoint_needs_a_target(self) -> None:
         self.assertIn("needs a target", self.api.put(self.endpoint, {"rate": 5}, 400)["detail"])

@@ -1,6 +1,7 @@
 //! Sets, removes and lists endpoints.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
 
@@ -10,8 +11,38 @@ use crate::api::{
     EndpointState, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WEBHOOK_ENDPOINT, WebhookUrl,
     signing_key,
 };
-use crate::task::{Context, Step};
+use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
+
+/// Runs a change once no other call on this node changes the endpoint. The task must run to its end.
+///
+/// A change reads the endpoint, and replaces all of it. The catalog has no conditional command, so
+/// calls on different nodes can still overwrite each other.
+pub(crate) fn in_turn<T>(
+    cx: &mut Context<'_>,
+    topic: &str,
+    name: &str,
+    change: impl FnOnce(&mut Context<'_>) -> Step<T>,
+) -> Step<T> {
+    let key = (topic.to_owned(), name.to_owned());
+    let deadline = cx.now()? + cx.config().timeouts.request;
+    cx.repeat((), |cx, ()| {
+        if cx.once(|shared| shared.changing_endpoints.insert(key.clone()))? {
+            return Ok(Next::Done);
+        }
+        if cx.now()? >= deadline {
+            return Err(Refused::Overloaded(format!(
+                "other calls are changing endpoint {name:.255}; try again"
+            ))
+            .into());
+        }
+        cx.sleep(TURN_PAUSE)?;
+        Ok(Next::Again)
+    })?;
+    let result = change(cx).catch()?;
+    cx.once(|shared| assert!(shared.changing_endpoints.remove(&key), "only its holder ends a turn"))?;
+    Ok(result?)
+}
 
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint> {
     let known = topics::find(cx, &request.topic)?;
@@ -144,6 +175,7 @@ fn is_secret(secret: &str) -> bool {
     signing_key(secret).is_some_and(|key| KEY_BYTES.contains(&key.len()))
 }
 
+const TURN_PAUSE: Duration = Duration::from_millis(20);
 /// The lengths of a signing key that Standard Webhooks allows.
 const KEY_BYTES: RangeInclusive<usize> = 24..=64;
 

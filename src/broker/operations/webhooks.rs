@@ -146,9 +146,19 @@ fn prepare(cx: &mut Context<'_>, url: &WebhookUrl) -> Step<Arc<KnownTopic>> {
         }
         None => drop(topics::create(cx, &url.topic, 1, cx.config().policy.config.clone())?),
     }
-    let (topic, name) = (url.topic.clone(), WEBHOOK_ENDPOINT.to_owned());
-    let target = format!("{ORIGIN_SCHEME}{}", url.origin);
-    endpoints::store(cx, &SetEndpoint { topic, name, target, ..SetEndpoint::default() })?;
+    let request = SetEndpoint {
+        topic: url.topic.clone(),
+        name: WEBHOOK_ENDPOINT.to_owned(),
+        target: format!("{ORIGIN_SCHEME}{}", url.origin),
+        ..SetEndpoint::default()
+    };
+    endpoints::in_turn(cx, &request.topic, &request.name, |cx| {
+        // An earlier turn may have created it, perhaps with a secret.
+        if !cx.once(|shared| shared.catalog.get(&url.topic).is_some_and(is_served))? {
+            endpoints::store(cx, &request)?;
+        }
+        Ok(())
+    })?;
     topics::existing(cx, &url.topic)
 }
 

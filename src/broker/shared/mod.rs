@@ -48,6 +48,8 @@ pub(crate) struct Shared {
     pub tracking_fates: BTreeSet<GroupId>,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: BTreeMap<(i32, String), Nanos>,
+    /// The topics and names of the endpoints that calls are changing.
+    pub changing_endpoints: BTreeSet<(String, String)>,
     pub dev_clock: DevClock,
     /// The last time at which each node was reachable or new. Empty without a `kafka_address`.
     pub reached_at: BTreeMap<NodeId, Duration>,
@@ -97,6 +99,7 @@ impl Shared {
             publish_bytes: 0,
             tracking_fates: BTreeSet::new(),
             ack_timeouts: BTreeMap::new(),
+            changing_endpoints: BTreeSet::new(),
             dev_clock: DevClock::default(),
             staged_acks: Vec::new(),
             reached_at: BTreeMap::new(),
