@@ -21,6 +21,7 @@ class MockNode(Receiver):
         super().__init__()
         self.ready, self.faults = [], []
         self.topic = "t"
+        self.renewal = {"ok": True}
 
     def answer(self, request):
         if self.faults:
@@ -40,7 +41,7 @@ class MockNode(Receiver):
             case "settlements":
                 ids = [each["delivery_id"] for each in json.loads(request.body)["settlements"]]
                 refused = {"ok": False, "problem": UNAVAILABLE}
-                return {"results": [refused if id == "stuck" else {"ok": True} for id in ids]}
+                return {"results": [refused if id == "stuck" else self.renewal for id in ids]}
             case "webhooks":
                 return {"topic": "t", "id": "a", "status": "accepted", "replaced": 1, "cancelled": False}
         return {}
@@ -94,6 +95,16 @@ def test_async_renewals_go_on_after_the_token_function_raises(mock, caplog):
     mock.ready.append("a")
     asyncio.run(consume())
     assert "the vault is down" in caplog.text
+
+
+def test_renewals_follow_a_shortened_lease(mock):
+    mock.ready.append("a")
+    mock.renewal = {"ok": True, "lease_ms": 3}
+    with Chronon(mock.url) as client, client.consume("t", "g") as deliveries:
+        next(deliveries)
+        began = time.monotonic()
+        wait_for(lambda: len(mock.bodies("/settlements")) >= 40)
+        assert time.monotonic() - began < 11, "the delivery's own lease needs 12 s for these"
 
 
 def test_a_failing_renewal_does_not_hold_up_the_others(mock):

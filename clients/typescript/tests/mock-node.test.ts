@@ -25,6 +25,7 @@ const parse = ({ body }: Received) => JSON.parse(body.toString()) as Body;
 async function mockNode(t: TestContext, options: ClientOptions = {}, topic = "t") {
   const ready: string[] = [];
   const faults: unknown[] = [];
+  const renewal: { ok: boolean; lease_ms?: number } = { ok: true };
   const result = async (request: Received) => {
     switch (request.path.split("/").at(-1)) {
       case "clock":
@@ -40,7 +41,7 @@ async function mockNode(t: TestContext, options: ClientOptions = {}, topic = "t"
       case "settlements":
         return {
           results: parse(request).settlements.map((each) =>
-            each.delivery_id === "stuck" ? { ok: false, problem: UNAVAILABLE } : { ok: true },
+            each.delivery_id === "stuck" ? { ok: false, problem: UNAVAILABLE } : renewal,
           ),
         };
       case "webhooks":
@@ -56,7 +57,7 @@ async function mockNode(t: TestContext, options: ClientOptions = {}, topic = "t"
   const sentTo = (suffix: string) => requests.filter(({ path }) => path.endsWith(suffix));
   const renewed = () =>
     sentTo("/settlements").flatMap((request) => parse(request).settlements.map((each) => each.delivery_id));
-  return { client: new Chronon({ urls: url, ...options }), ready, faults, sentTo, renewed };
+  return { client: new Chronon({ urls: url, ...options }), ready, faults, sentTo, renewed, renewal };
 }
 
 test("renewals go on after the token function throws", async (t) => {
@@ -70,6 +71,16 @@ test("renewals go on after the token function throws", async (t) => {
   await consumer.run(() => waitFor(() => renewed().length > 0));
   assert.equal(errors[0], failure);
   assert.equal(renewed()[0], "a");
+});
+
+test("renewals follow a shortened lease", async (t) => {
+  const { client, ready, renewed, renewal } = await mockNode(t);
+  ready.push("a");
+  renewal.lease_ms = 3;
+  const began = performance.now();
+  await client.consume("t", "g", { untilIdle: true }).run(() => waitFor(() => renewed().length >= 40));
+  assert.ok(renewed().length >= 40);
+  assert.ok(performance.now() - began < 11_000, "the delivery's own lease needs 12 s for these");
 });
 
 test("a failing renewal does not hold up the others", async (t) => {

@@ -210,6 +210,8 @@ pub struct Settlements {
     pub results: Vec<Settled>,
     /// Every event below this position of the ready sequence is settled or dead.
     pub floor: u64,
+    /// The consumer group's ack timeout, if it could be read after a renewal.
+    pub ack_timeout: Option<Nanos>,
 }
 
 /// Identifies a dead letter within its consumer group.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chronon_core::events::{
     Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantId, Settled, Settlement,
 };
+use chronon_core::types::Nanos;
 
 use crate::api::{Membership, Refused};
 use crate::batches::Batches;
@@ -21,10 +22,13 @@ pub(crate) struct Settler<K> {
     tasks: Tasks<(Arc<Membership>, Option<Answer>)>,
     /// A member has a queue exactly while it has a task.
     queues: BTreeMap<Arc<Membership>, Queue<K>>,
+    /// True if renewals come from clients, which must learn of a changed ack timeout.
+    serves_clients: bool,
 }
 
-/// The result of a command. A timer that collects the first batch ends without one.
-type Answer = Result<EventsAnswer, Refused>;
+/// The result of a command, and the ack timeout after it. A timer that collects the first batch ends
+/// without one.
+type Answer = Result<(EventsAnswer, Option<Nanos>), Refused>;
 
 #[derive(Clone)]
 struct Queue<K> {
@@ -59,11 +63,16 @@ pub(crate) struct Applied {
     pub floor: u64,
     /// No delivery below this position was open as of its op.
     pub watermark: GrantId,
+    pub ack_timeout: Option<Nanos>,
 }
 
 impl<K> Settler<K> {
     pub(crate) fn new(owner: Owner) -> Self {
-        Self { tasks: Tasks::new(owner), queues: BTreeMap::new() }
+        Self {
+            tasks: Tasks::new(owner),
+            queues: BTreeMap::new(),
+            serves_clients: owner == Owner::SubscriptionSettler,
+        }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -129,10 +138,15 @@ impl<K> Settler<K> {
                 queue.in_flight.iter().flat_map(|of| std::iter::repeat_n(of.status, of.settlements.len()));
             let has_status = queue.in_flight.iter().any(|of| of.status.is_some());
             let statuses: Vec<_> = if has_status { statuses.collect() } else { Vec::new() };
+            let tells_lease = self.serves_clients
+                && all.iter().any(|(settlement, _)| settlement.disposition == Disposition::InProgress);
             let (of, key) = (Arc::clone(&membership), Arc::clone(&membership));
             self.tasks.spawn(
                 shared,
-                move |cx| settle(cx, &of, &all, &statuses),
+                move |cx| {
+                    let answer = settle(cx, &of, &all, &statuses)?;
+                    Ok((answer, if tells_lease { read_ack_timeout(cx, &of)? } else { None }))
+                },
                 move |answer| (Arc::clone(&key), Some(answer)),
             );
             self.queues.insert(Arc::clone(&membership), queue);
@@ -189,14 +203,24 @@ pub(super) fn settle(
     )
 }
 
+/// Reads the length of a renewed lease. The settlements stand even if this fails.
+fn read_ack_timeout(cx: &mut Context<'_>, membership: &Membership) -> Step<Option<Nanos>> {
+    let group = cx.attempt("read the length of a renewed lease", |cx| {
+        let partition = topics::partition(cx, membership.partition)?;
+        topics::group_view(cx, &partition, &membership.group)
+    })?;
+    Ok(group.flatten().map(|group| group.options.ack_timeout))
+}
+
 /// Gives each request its part of the answer to their command.
 fn distribute<K>(
     shared: &mut Shared,
     membership: &Arc<Membership>,
     requests: Vec<Request<K>>,
-    answer: Result<EventsAnswer, Refused>,
+    answer: Answer,
 ) -> Vec<Ended<K>> {
-    let mut answer = match answer {
+    let ack_timeout = answer.as_ref().ok().and_then(|(_, ack_timeout)| *ack_timeout);
+    let mut answer = match answer.map(|(answer, _)| answer) {
         Ok(EventsAnswer::Settled { results, floor, in_hand, .. }) => {
             Ok((results.into_iter(), floor, in_hand))
         }
@@ -212,7 +236,7 @@ fn distribute<K>(
         let result = match &mut answer {
             Ok((results, floor, watermark)) => {
                 let results = results.take(settlements.len()).collect();
-                Ok(Applied { results, floor: *floor, watermark: *watermark })
+                Ok(Applied { results, floor: *floor, watermark: *watermark, ack_timeout })
             }
             Err(error) => Err(error.clone()),
         };

@@ -9,11 +9,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, sleep_until};
 
+use super::connection::Gateways;
 use super::delivered::{Delivered, Receipt};
 use super::error::EventsError;
-use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext::RenewRequest;
+use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 
 /// A delivery in a subscription's buffer. It is empty once the delivery was taken or released.
 #[derive(Debug)]
@@ -24,6 +26,7 @@ type Slot = Mutex<Option<Delivered>>;
 /// The renewal settings and state of one subscription.
 #[derive(Clone, Debug)]
 pub(super) struct Renewal {
+    gateways: Gateways,
     /// The time after its arrival for which a delivery is renewed. Zero turns renewal off.
     limit: Duration,
     /// False if the subscription has a limit of deliveries, which a released one would count
@@ -40,8 +43,8 @@ impl Buffered {
 }
 
 impl Renewal {
-    pub(super) fn new(limit: Duration, is_counted: bool) -> Self {
-        Self { limit, releases: !is_counted, followed: Arc::default() }
+    pub(super) fn new(gateways: Gateways, limit: Duration, is_counted: bool) -> Self {
+        Self { gateways, limit, releases: !is_counted, followed: Arc::default() }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -88,12 +91,12 @@ impl Renewal {
     }
 
     /// Renews a delivery up to the limit. Returns it instead if it is to be released.
-    async fn renew(&self, receipt: &Receipt, slot: &Weak<Slot>, period: Duration) -> Option<Delivered> {
+    async fn renew(&self, receipt: &Receipt, slot: &Weak<Slot>, mut period: Duration) -> Option<Delivered> {
         let arrived = Instant::now();
-        let mut ticks = interval_at(arrived + period, period);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut renewed_at = arrived;
         loop {
-            ticks.tick().await;
+            sleep_until(renewed_at + period).await;
+            renewed_at = Instant::now();
             if let Some(unseen) = slot.upgrade().filter(|_| self.releases).and_then(|slot| lock(&slot).take())
             {
                 return Some(unseen);
@@ -103,8 +106,10 @@ impl Renewal {
                 tracing::warn!(delivery, limit = ?self.limit, "a delivery is still unsettled at its renewal limit, so it will time out");
                 return None;
             }
-            match receipt.settle(pb::Disposition::InProgress, "", None).await {
-                Ok(()) => {}
+            match self.renew_once(delivery).await {
+                // The group's ack timeout may have been shortened.
+                Ok(Some(lease)) => period = period.min(lease / RENEWALS_PER_TIMEOUT),
+                Ok(None) => {}
                 Err(error @ EventsError::TimedOut { .. }) => {
                     tracing::debug!(%error, delivery, "cannot renew a delivery; trying again");
                 }
@@ -114,6 +119,19 @@ impl Renewal {
                 }
             }
         }
+    }
+
+    /// Returns the length of the new lease, if the node tells it. The `Ack` stream has no field for that.
+    async fn renew_once(&self, delivery_id: &str) -> Result<Option<Duration>, EventsError> {
+        let ask = |channel, request| async move {
+            let response = EffectServiceClient::new(channel).renew(request).await?;
+            let lease_ms =
+                response.metadata().get("lease-ms").and_then(|value| value.to_str().ok()?.parse().ok());
+            Ok(response.map(|answer| (answer, lease_ms.map(Duration::from_millis))))
+        };
+        let (answer, lease) =
+            self.gateways.call(RenewRequest { delivery_id: delivery_id.to_owned() }, ask).await?;
+        if answer.success { Ok(lease) } else { Err(EventsError::Refused { why: answer.error }) }
     }
 }
 

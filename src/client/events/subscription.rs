@@ -136,7 +136,8 @@ impl Subscription {
         if wanted.subscription_id.is_empty() {
             wanted.subscription_id = draw_name()?;
         }
-        let (acks, renewal) = (Requester::new(gateways), Renewal::new(renew_for, wanted.max_events > 0));
+        let acks = Requester::new(gateways);
+        let renewal = Renewal::new(gateways.clone(), renew_for, wanted.max_events > 0);
         // The member's credits bound the deliveries that are buffered here and at the gateway.
         let (sender, receiver) =
             mpsc::channel(if renewal.is_on() { RENEWED_AHEAD } else { DELIVERIES_AHEAD });

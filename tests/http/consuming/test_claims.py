@@ -32,3 +32,13 @@ class Claims(SharedNodeTest):
         self.api.post(f"{self.topic}/groups/g/claim", {})
         refusal = self.api.post(f"{self.topic}/groups/g/claim", {"options": {"max_attempts": 3}}, 400)
         self.assertIn("groups.update", refusal["detail"])
+
+    def test_a_renewal_tells_the_current_lease(self) -> None:
+        self.publish("a")
+        (delivery,) = self.api.post(f"{self.topic}/groups/g/claim", {"options": {"lease": "9m"}})[
+            "deliveries"
+        ]
+        self.api.patch(f"{self.topic}/groups/g", {"lease": "1m"}, 204)
+        steps = [{"delivery_id": delivery["delivery_id"], "action": action} for action in ("renew", "ack")]
+        results = self.api.post("/v1/settlements", {"settlements": steps})["results"]
+        self.assertEqual(results, [{"ok": True, "lease_ms": 60_000}, {"ok": True}])

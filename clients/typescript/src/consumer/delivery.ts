@@ -49,7 +49,7 @@ export function leaseOf(delivery: Delivery): Lease {
 export class Lease<T = unknown> {
   readonly delivery: Delivery<T>;
   readonly loss = new AbortController();
-  readonly periodMs: number;
+  periodMs: number;
   renewAt: number;
   /** True once a settlement has begun, even if it fails: the handler has made its decision. */
   isSettled = false;
@@ -82,6 +82,13 @@ export class Lease<T = unknown> {
     this.periodMs = this.delivery.leaseMs / RENEWALS_PER_LEASE;
     this.renewAt = performance.now() + this.periodMs;
     leases.set(this.loss.signal, this);
+  }
+
+  /** Renews sooner from now on, if the group's lease has become shorter. */
+  shorten(leaseMs: number): void {
+    const periodMs = Math.min(this.periodMs, leaseMs / RENEWALS_PER_LEASE);
+    this.renewAt -= this.periodMs - periodMs;
+    this.periodMs = periodMs;
   }
 
   get needsRenewal(): boolean {

@@ -7,6 +7,11 @@ import type { Transport } from "../core/transport.js";
 import type { ChrononError } from "../errors.js";
 import type { Delivery, Lease } from "./delivery.js";
 
+interface Result {
+  problem?: Problem | null;
+  lease_ms?: number | null;
+}
+
 const TIMEOUT_MS_MIN = 1000;
 
 export class Renewer<T> {
@@ -59,8 +64,7 @@ export class Renewer<T> {
         retryForMsMax: Math.min(...held.map(({ periodMs }) => periodMs)),
         awaitsToken: true,
         isOwn: resultsOf(due.map(() => having("ok"))),
-        review: (answer) =>
-          this.#review(due, (answer as { results: { problem?: Problem | null }[] }).results),
+        review: (answer) => this.#review(due, (answer as { results: Result[] }).results),
         isAbandoned: () => !due.some((lease) => lease.needsRenewal),
       });
     } catch (error) {
@@ -71,9 +75,11 @@ export class Renewer<T> {
     }
   }
 
-  #review(due: Lease<T>[], results: { problem?: Problem | null }[]): void {
+  #review(due: Lease<T>[], results: Result[]): void {
     let transient: ChrononError | undefined;
     for (const [index, lease] of due.entries()) {
+      const leaseMs = results[index]?.lease_ms;
+      if (leaseMs) lease.shorten(leaseMs);
       const problem = results[index]?.problem;
       if (!problem || !lease.needsRenewal) continue;
       const error = fromProblem(problem);

@@ -482,8 +482,13 @@ impl Subscriptions {
                 }
             }
         }
-        let result = result
-            .map(|applied| Response::Settle(Settlements { results: applied.results, floor: applied.floor }));
+        let result = result.map(|applied| {
+            Response::Settle(Settlements {
+                results: applied.results,
+                floor: applied.floor,
+                ack_timeout: applied.ack_timeout,
+            })
+        });
         shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
     }
 

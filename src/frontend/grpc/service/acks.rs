@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
+use chronon_core::types::Nanos;
 use futures_util::future::{BoxFuture, lazy};
 use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
@@ -76,9 +77,14 @@ impl Api {
         answers.map_ok(|answers| stream::iter(answers).map(Ok)).try_flatten()
     }
 
-    pub(super) async fn settle_one(&self, ack: pb::AckRequest) -> Result<pb::AckResponse, Status> {
+    /// Returns the response, and after a renewal the group's ack timeout.
+    pub(super) async fn settle_one(
+        &self,
+        ack: pb::AckRequest,
+    ) -> Result<(pb::AckResponse, Option<Nanos>), Status> {
         let burst = self.begin_to_settle(vec![shortened(ack)]);
-        Ok(self.settled(burst).await?.remove(0))
+        let (mut answers, ack_timeout) = self.settled(burst).await?;
+        Ok((answers.remove(0), ack_timeout))
     }
 
     async fn unless_cut_off<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
@@ -99,7 +105,7 @@ impl Api {
             return Box::pin(self.stage_acks(id, acks));
         }
         let (api, burst) = (self.clone(), self.begin_to_settle(acks));
-        Box::pin(async move { api.settled(burst).await })
+        Box::pin(async move { Ok(api.settled(burst).await?.0) })
     }
 
     fn begin_to_settle(&self, acks: Vec<pb::AckRequest>) -> Burst {
@@ -129,10 +135,15 @@ impl Api {
     }
 
     /// Waits for the responses. Only a refusal by access control fails the whole batch.
-    async fn settled(&self, Burst { mut answers, by_member }: Burst) -> Result<Vec<pb::AckResponse>, Status> {
+    /// Also returns the ack timeout of the last member.
+    async fn settled(
+        &self,
+        Burst { mut answers, by_member }: Burst,
+    ) -> Result<(Vec<pb::AckResponse>, Option<Nanos>), Status> {
+        let mut last_ack_timeout = None;
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for (pending, begun) in by_member {
-            let Settlements { results: settled, floor } = match begun.reply().await {
+            let Settlements { results: settled, floor, ack_timeout } = match begun.reply().await {
                 Ok(ends) => ends,
                 Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => {
                     return Err(status(&error));
@@ -142,6 +153,7 @@ impl Api {
                     continue;
                 }
             };
+            last_ack_timeout = ack_timeout;
             for (PendingAck { place, how }, settled) in pending.into_iter().zip(settled) {
                 let answer = &mut answers[place];
                 answer.committed_offset = convert::signed(floor);
@@ -153,7 +165,7 @@ impl Api {
             }
         }
         counts.into_iter().for_each(|(how, count)| self.0.metrics.settled(how, count));
-        Ok(answers)
+        Ok((answers, last_ack_timeout))
     }
 }
 

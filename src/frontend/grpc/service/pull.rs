@@ -29,8 +29,12 @@ impl Api {
             retry_delay_ms: retry_delay_ms.into(),
             ..pb::AckRequest::default()
         };
-        let pb::AckResponse { success, error, .. } = self.settle_one(ack).await?;
-        Ok(Response::new(SettleResponse { success, error }))
+        let (pb::AckResponse { success, error, .. }, ack_timeout) = self.settle_one(ack).await?;
+        let mut response = Response::new(SettleResponse { success, error });
+        if let Some(lease) = ack_timeout.filter(|_| success && disposition == pb::Disposition::InProgress) {
+            response.metadata_mut().insert("lease-ms", (lease.as_nanos() / 1_000_000).into());
+        }
+        Ok(response)
     }
 
     /// Lists one page of a group's unfinished deliveries, in one state or in each state in turn.

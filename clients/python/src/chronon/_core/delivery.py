@@ -15,6 +15,8 @@ REASON_CHARACTERS_MAX = 512
 @dataclass
 class Lease:
     renew_at: float = 0
+    length_ms: int = 0
+    """The shortest lease that a node has named. The group's lease may change during a delivery."""
     is_settled: bool = False
     """True once a settlement has begun, even if it fails: the handler has made its decision."""
     is_lost: bool = False

@@ -23,6 +23,7 @@ class Leases:
         self._lock = threading.Lock()
 
     def hold(self, delivery: BaseDelivery) -> None:
+        delivery._lease.length_ms = delivery.lease_ms
         delivery._lease.renew_at = time.monotonic() + _renewal_period(delivery)
         with self._lock:
             self._held[delivery.delivery_id] = delivery
@@ -41,7 +42,11 @@ class Leases:
             delivery._lease.renew_at = now + _renewal_period(delivery)
 
         def review(answer: Fields) -> None:
-            pairs = zip(due, answer["results"], strict=True)
+            pairs = list(zip(due, answer["results"], strict=True))
+            for delivery, row in pairs:
+                if lease_ms := row.get("lease_ms"):
+                    delivery._lease.length_ms = min(delivery._lease.length_ms, lease_ms)
+                    delivery._lease.renew_at = now + _renewal_period(delivery)
             refusals = [(each, problems.from_problem(row["problem"])) for each, row in pairs if not row["ok"]]
             for delivery, error in refusals:
                 if error.retry == "never" and not (delivery._lease.is_settled or delivery.lease_lost):
@@ -112,4 +117,4 @@ def log_failure(delivery: BaseDelivery, error: BaseException) -> None:
 
 
 def _renewal_period(delivery: BaseDelivery) -> float:
-    return delivery.lease_ms / 1000 / RENEWALS_PER_LEASE
+    return delivery._lease.length_ms / 1000 / RENEWALS_PER_LEASE

@@ -9,11 +9,12 @@ use utoipa::ToSchema;
 
 use crate::grpc::service::read_delivery_id;
 use crate::http::api::context::Context;
-use crate::http::api::model::times::{Span, is_zero, short};
+use crate::http::api::model::numbers::Count;
+use crate::http::api::model::times::{Span, is_zero, short, span_ms};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{Membership, Refused, Settle};
+use chronon_broker::api::{Membership, Refused, Settle, WORKER_LEASE_MAX};
 use chronon_wire::limits::shorten;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -88,6 +89,9 @@ struct SettlementResults {
 #[derive(Serialize, ToSchema)]
 struct SettlementResult {
     ok: bool,
+    /// After a renewal, the group's current lease. If it is shorter than the delivery's, renew within it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease_ms: Option<Count>,
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<Problem>,
 }
@@ -120,35 +124,44 @@ async fn settle_batch(
         ));
     }
     let results = settle(&cx, input.settlements.into_iter().map(SettlementInput::decode).collect()).await?;
-    let result = |result: Result<(), Problem>| SettlementResult { ok: result.is_ok(), problem: result.err() };
+    let result = |result: Result<Option<Count>, Problem>| match result {
+        Ok(lease_ms) => SettlementResult { ok: true, lease_ms, problem: None },
+        Err(problem) => SettlementResult { ok: false, lease_ms: None, problem: Some(problem) },
+    };
     Ok(Json(SettlementResults { results: results.into_iter().map(result).collect() }))
 }
 
 async fn settle_one(cx: &Context, disposition: Disposition) -> Result<(), Problem> {
-    settle(cx, vec![decode(&cx.path("delivery_id"), disposition)]).await?.remove(0)
+    settle(cx, vec![decode(&cx.path("delivery_id"), disposition)]).await?.remove(0).map(drop)
 }
 
 /// Makes one call for each member. Only a refusal by access control fails the whole request.
+/// The result of a renewal has its lease in milliseconds.
 async fn settle(
     cx: &Context,
     wanted: Vec<Result<(Membership, Settlement), Problem>>,
-) -> Result<Vec<Result<(), Problem>>, Problem> {
+) -> Result<Vec<Result<Option<Count>, Problem>>, Problem> {
     let (mut results, mut members) = (Vec::new(), BTreeMap::<_, (Vec<_>, Vec<_>)>::new());
     for (index, one) in wanted.into_iter().enumerate() {
         results.push(one.map(|(membership, settlement)| {
             let (places, settlements) = members.entry(membership).or_default();
-            places.push((index, metric_label(&settlement.disposition)));
+            places.push((index, settlement.disposition.clone()));
             settlements.push(settlement);
+            None
         }));
     }
     let begin = |(membership, (places, settlements))| (places, cx.begin(Settle { membership, settlements }));
-    for (places, pending) in members.into_iter().map(begin).collect::<Vec<(Vec<(usize, &str)>, _)>>() {
+    for (places, pending) in members.into_iter().map(begin).collect::<Vec<(Vec<(usize, Disposition)>, _)>>() {
         match pending.reply().await {
             Ok(done) => {
-                for ((index, label), settled) in places.into_iter().zip(done.results) {
+                for ((index, disposition), settled) in places.into_iter().zip(done.results) {
+                    let label = metric_label(&disposition);
                     cx.gateway().metrics.settled(if settled == Settled::Done { label } else { "stale" }, 1);
                     if let Settled::Stale { why } = settled {
                         results[index] = Err(Problem::new(Code::LeaseLost, why));
+                    } else if disposition == Disposition::InProgress {
+                        results[index] =
+                            Ok(done.ack_timeout.map(|lease| Count(span_ms(lease.min(WORKER_LEASE_MAX)))));
                     }
                 }
             }
