@@ -93,6 +93,27 @@ class Jwts(CommandTest):
         self.token.write_text(jwt(-2))
         self.assertIn("no newer one", self.command("topic list", 1))
 
+    def test_a_redrive_outlives_its_jwt_only_with_a_successor(self) -> None:
+        self.admin.put("/v1/identities/bob", {"accepts_jwt": True, "admin": True}, 204)
+        self.admin.post("/v1/topics/t/batch", {"events": [{}] * 11})
+        for group in "renewed", "fixed":
+            for delivery in self.admin.post(f"/v1/topics/t/groups/{group}/claim", {"count": 11})[
+                "deliveries"
+            ]:
+                self.admin.post(
+                    f"/v1/deliveries/{escaped(delivery['delivery_id'])}/fail", {"give_up": True}, 204
+                )
+        first = jwt(7)
+        self.token.write_text(first)
+        renewed = self.start("dlq redrive t renewed --rate 1")
+        fixed = self.start(f"dlq redrive t fixed --rate 1 --token {jwt(7, 'bob')}")
+        until(lambda: self.admin.post("/v1/topics/t/groups/renewed/claim", {})["deliveries"])
+        self.token.write_text(jwt())
+        self.assertIn("11 dead letters redriven", self.finish(renewed))
+        self.assertIn("expired", self.finish(fixed, 1))
+        self.assertIn("expired", self.command(f"cluster backup file --token {first}", 1))
+        self.command("cluster backup file")
+
     def test_streams_outlive_their_jwt_and_repeat_nothing(self) -> None:
         self.admin.post("/v1/topics/t/batch", {"events": [{"id": "first"}, {"id": "second", "in": "1h"}]})
         self.admin.post("/v1/topics/past/batch", {"events": [{"id": "first"}, {"id": "second", "in": "1m"}]})

@@ -73,8 +73,8 @@ pub(super) fn authenticate<'a>(
     shared: &'a Shared,
     credential: &'a Credential,
 ) -> Result<Principal<'a>, Refused> {
-    let (state, now) =
-        (&*shared.access.state, Timestamp::from_nanos(nanos(shared.scheduler.wall).as_nanos()));
+    let state = &*shared.access.state;
+    let now = wall_time(shared);
     let refuse = |why: &str| Refused::Unauthenticated(why.to_owned());
     let named = |name: &'a String, accepts: fn(&Identity) -> bool| {
         state
@@ -108,6 +108,10 @@ pub(super) fn authenticate<'a>(
             Err(Refused::Unavailable("access control was enabled during this call; call again".to_owned()))
         }
     }
+}
+
+pub(super) fn wall_time(shared: &Shared) -> Timestamp {
+    Timestamp::from_nanos(nanos(shared.scheduler.wall).as_nanos())
 }
 
 /// Returns true if a call names a partition whose topic the broker has not cached.

@@ -15,9 +15,11 @@ mod needs;
 mod quotas;
 mod refresh;
 mod shares;
+mod successors;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -29,10 +31,11 @@ use crate::task::{Context, Tasks};
 use crate::topics;
 use audit::Audit;
 pub(crate) use check::Viewer;
-use check::{check, names_unknown_partition, stale};
+use check::{check, names_unknown_partition, stale, wall_time};
 use quotas::Quotas;
 pub(crate) use refresh::refresh;
 use shares::Shares;
+use successors::Successors;
 
 /// The state of a broker's access control.
 #[derive(Clone)]
@@ -58,6 +61,7 @@ pub(crate) struct Guard {
     review_due: Duration,
     quotas: Quotas,
     shares: Shares,
+    successors: Successors,
     audit: Audit,
 }
 
@@ -105,6 +109,7 @@ impl Guard {
             review_due: Duration::ZERO,
             quotas: Quotas::default(),
             shares: Shares::default(),
+            successors: Successors::default(),
             audit: Audit::default(),
         }
     }
@@ -175,6 +180,10 @@ impl Guard {
         self.open.retain(|call, _| shared.responses.is_open(*call));
         self.shares.clear();
         for (call, (credential, request)) in &self.open {
+            let is_job = matches!(request, Request::Backup(_) | Request::RedriveMatching(_));
+            let extended =
+                if is_job { self.successors.extend(credential) } else { Cow::Borrowed(credential) };
+            let credential = &*extended;
             match check(shared, credential, request) {
                 Ok(caller) => caller.into_iter().for_each(|caller| self.shares.count(caller)),
                 Err(error) => {
@@ -264,7 +273,15 @@ impl Guard {
         credential: &Credential,
         request: &Request,
     ) -> Result<Option<Viewer>, Refused> {
+        // A restore is a series of calls. Its progress comes from the front end, never from the client.
+        let has_begun = matches!(request, Request::Restore(restore) if restore.progress.topics > 0);
+        let extended = if has_begun { self.successors.extend(credential) } else { Cow::Borrowed(credential) };
+        let credential = &*extended;
         let caller = check(shared, credential, request)?;
+        if let (Some(_), Credential::Jwt(claims), Request::DescribeAccess(_)) = (caller, credential, request)
+        {
+            self.successors.note(wall_time(shared), claims);
+        }
         let charge = |caller| {
             if can_stay_open(request) {
                 self.shares.check(shared, caller)?;

@@ -46,6 +46,10 @@ pub(super) struct RedriveArgs {
 }
 
 pub(super) async fn redrive(events: &Events, args: &RedriveArgs) -> anyhow::Result<Answer> {
+    events.with_fresh_tokens(run(events, args)).await
+}
+
+async fn run(events: &Events, args: &RedriveArgs) -> anyhow::Result<Answer> {
     let ask = |channel, request| async move {
         DeadLetterServiceClient::new(channel).redrive_matching(request).await
     };

@@ -1,6 +1,7 @@
 //! Failover between gateways: the client uses one gRPC connection, and moves to the next gateway
 //! when it fails.
 
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,8 @@ use tonic::{Response, Status};
 use super::error::{EventsError, is_transient};
 use super::gateway::{Gateway, public_authorities};
 use super::login::{Login, Relogin};
+use chronon_wire::proto::ext::DescribeAccessRequest;
+use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
 use chronon_wire::tls::{self, HTTP_2};
 
 /// The gateways and the current connection. Clones share both.
@@ -76,6 +79,27 @@ impl Gateways {
             login.refresh().await;
         }
         self.connect().await
+    }
+
+    /// Shows each new token of the source to the current gateway.
+    pub(super) async fn show_new_tokens(&self) -> Infallible {
+        let Some(login) = self.0.login.as_ref().filter(|login| login.has_source()) else {
+            return std::future::pending().await;
+        };
+        let mut shown = login.token();
+        loop {
+            sleep(TOKEN_POLL_INTERVAL).await;
+            login.refresh().await;
+            let token = login.token();
+            // No failover: only the gateway that runs the job can prolong it.
+            let Some(channel) = self.current().channel.clone().filter(|_| token != shown) else { continue };
+            match AccessServiceClient::new(channel).describe(DescribeAccessRequest {}).await {
+                Ok(_) => shown = token,
+                Err(status) => {
+                    tracing::warn!(why = status.message(), "the node has not accepted the next token")
+                }
+            }
+        }
     }
 
     /// Returns a connection to the current gateway, or to the next one that accepts it.
@@ -213,3 +237,4 @@ impl Gateways {
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// The minimum time that one gateway gets to answer.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -47,7 +47,7 @@ impl Login {
             (Some(_), Some(_)) => Err("give either `token` or `token_source`, and not both".to_owned()),
         };
         Ok(Some(Arc::new(Self {
-            current: Mutex::new(Arc::new(first.map_err(|why| EventsError::Refused { why })?)),
+            current: Mutex::new(Arc::new(first.map_err(|reason| EventsError::Refused { why: reason })?)),
             has_worked: AtomicBool::new(false),
             source: source.map(tokio::sync::Mutex::new),
             patience,
@@ -56,6 +56,10 @@ impl Login {
 
     pub(super) fn token(&self) -> Arc<Token> {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn has_source(&self) -> bool {
+        self.source.is_some()
     }
 
     /// Asks the source before a call that cannot be repeated.
@@ -120,7 +124,7 @@ impl<'a> Relogin<'a> {
         let source = source.lock().await;
         // Another call may have replaced the token meanwhile.
         if self.sent == Some(login.token()) {
-            let refused = |why| EventsError::Refused { why: format!("{} ({why})", status.message()) };
+            let refused = |reason| EventsError::Refused { why: format!("{} ({reason})", status.message()) };
             login.replace_refused(&source).await.map_err(refused)?;
             self.is_fresh = true;
         }

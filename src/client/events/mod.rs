@@ -225,6 +225,17 @@ impl Events {
         self.0.connect_with_fresh_token().await.map(|connected| connected.channel)
     }
 
+    /// Runs a backup, a restore or a redrive that may outlast the JWT with which it begins.
+    ///
+    /// Meanwhile the client asks its [`TokenSource`] every second, and shows each new token to the node.
+    /// The job goes on if that token has the same subject, and comes before the last one expires.
+    pub async fn with_fresh_tokens<T>(&self, job: impl Future<Output = T>) -> T {
+        tokio::select! {
+            result = job => result,
+            never = self.0.show_new_tokens() => match never {},
+        }
+    }
+
     /// Makes any call of the services in [`chronon_wire::proto`], with failover. The call must be
     /// safe to repeat.
     ///

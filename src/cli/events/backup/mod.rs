@@ -15,6 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::output::Answer;
 use crate::output::{counted, progress};
+use chronon_client::events::Events;
 use chronon_frontend::backup_file::{Decoder, Encoder, FileError, Latest, Restoring, decode};
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::cluster_service_client::ClusterServiceClient;
@@ -68,8 +69,7 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
     let mut file = BackupWriter::create(path, key.as_ref()).with_context(cannot)?;
     let progress = progress("events written");
-    block_on(async {
-        let cluster = connect(&args.server).await?;
+    run_job(&args.server, async |cluster| {
         let start = |channel, request| async move {
             ClusterServiceClient::new(channel)
                 .max_decoding_message_size(ANSWER_BYTES_MAX)
@@ -105,8 +105,8 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
     read(&args.file, key.as_ref(), |record| latest.note(&record)).with_context(cannot)?;
     let (path, paused) = (args.file.clone(), args.paused);
-    let RestoreResponse { topics, events, expired, names } = block_on(async {
-        let channel = connect(&args.server).await?.channel().await?;
+    let RestoreResponse { topics, events, expired, names } = run_job(&args.server, async |cluster| {
+        let channel = cluster.channel().await?;
         let (sender, records) = mpsc::channel(RECORDS_AHEAD);
         let reading = tokio::task::spawn_blocking(move || {
             let progress = progress("events restored");
@@ -137,6 +137,13 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
             counted(names, "message id")
         ),
         json: json!({ "topics": topics, "events": events, "expired": expired, "names": names }),
+    })
+}
+
+fn run_job<T>(server: &ServerArgs, job: impl AsyncFnOnce(&Events) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    block_on(async {
+        let cluster = connect(server).await?;
+        cluster.with_fresh_tokens(job(&cluster)).await
     })
 }
 
