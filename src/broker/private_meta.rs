@@ -67,7 +67,7 @@ pub(crate) fn hide_in_response(response: &mut Response) {
         Response::ListEvents(page) => page.rows.iter_mut().for_each(|row| hide(&mut row.event.event)),
         Response::GetSchedule((_, template)) => hide(template),
         Response::Claim(claimed) | Response::ClaimTopics(claimed) => {
-            claimed.deliveries.iter_mut().for_each(|one| hide(&mut one.event))
+            claimed.deliveries.iter_mut().for_each(|delivered| hide(&mut delivered.event))
         }
         Response::ListDead(page) => page.rows.iter_mut().for_each(|row| hide(&mut row.event.event)),
         Response::GetDead(letter) => hide(&mut letter.event.event),

@@ -200,8 +200,9 @@ impl<'a> Reading<'a> {
             (Some(after), true) => {
                 self.is_zone_used |= own.is_none() && after.has_calendar_units();
                 let zone = own.or_else(|| self.zone.clone()).unwrap_or(TimeZone::UTC);
-                let delay =
-                    after.length_from(self.now - row.age, &zone).map_err(|why| format!("`in`: {why}"))?;
+                let delay = after
+                    .length_from(self.now - row.age, &zone)
+                    .map_err(|reason| format!("`in`: {reason}"))?;
                 Ok(Due::In(delay.saturating_sub(row.age)))
             }
             (None, false) => {

@@ -122,7 +122,7 @@ pub(super) fn read(
         // An existing endpoint keeps its target.
         "" => String::new(),
         given => Allowed::endpoint_target(given)
-            .map_err(|why| Refused::Invalid(format!("invalid target: {why}")))?,
+            .map_err(|reason| Refused::Invalid(format!("invalid target: {reason}")))?,
     };
     Ok(SetEndpoint {
         topic: wanted.topic,

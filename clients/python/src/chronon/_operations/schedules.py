@@ -34,8 +34,7 @@ def set_schedule(
         raise ValueError("give either cron= or every=")
     body = content(payload, key, meta, ttl)
     body |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
-    answer = yield Request("PUT", _path(topic, name), body, is_own=about(topic=topic, name=name))
-    return decode(Schedule, answer)
+    return (yield from _request("PUT", topic, name, body=body))
 
 
 def update(
@@ -61,14 +60,12 @@ def update(
     body |= recurrence(cron, every, zone, start, end, count, jitter, catch_up, grace)
     if payload is not ...:
         body |= values.payload("payload", payload)
-    answer = yield Request("PATCH", _path(topic, name), body, is_own=about(topic=topic, name=name))
-    return decode(Schedule, answer)
+    return (yield from _request("PATCH", topic, name, body=body))
 
 
 def get(topic: str, name: str) -> Operation[Schedule]:
     """Returns a schedule with its event and its next times."""
-    answer = yield Request("GET", _path(topic, name), is_own=about(topic=topic, name=name))
-    return decode(Schedule, answer)
+    return (yield from _request("GET", topic, name))
 
 
 def list_schedules(topic: str) -> Operation[list[Schedule]]:
@@ -81,14 +78,12 @@ def list_schedules(topic: str) -> Operation[list[Schedule]]:
 
 def pause(topic: str, name: str) -> Operation[Schedule]:
     """Stops the occurrences until `resume`."""
-    answer = yield Request("POST", _path(topic, name, "pause"), is_own=about(topic=topic, name=name))
-    return decode(Schedule, answer)
+    return (yield from _request("POST", topic, name, "pause"))
 
 
 def resume(topic: str, name: str) -> Operation[Schedule]:
     """Ends a pause."""
-    answer = yield Request("POST", _path(topic, name, "resume"), is_own=about(topic=topic, name=name))
-    return decode(Schedule, answer)
+    return (yield from _request("POST", topic, name, "resume"))
 
 
 def trigger(topic: str, name: str) -> Operation[bool]:
@@ -135,6 +130,13 @@ def recurrence(
             "grace": span("grace", grace),
         }
     )
+
+
+def _request(
+    method: str, topic: str, name: str, *action: str, body: Fields | None = None
+) -> Operation[Schedule]:
+    answer = yield Request(method, _path(topic, name, *action), body, is_own=about(topic=topic, name=name))
+    return decode(Schedule, answer)
 
 
 def _path(topic: str, *rest: str) -> str:

@@ -115,11 +115,11 @@ impl Connection {
         let lost = |why: &dyn fmt::Display| Transient(format!("the connection to Redis failed: {why}"));
         let sent = self.socket.write_all(&command.get_packed_command()).and_then(|()| self.socket.flush());
         // The first write makes the TLS handshake.
-        sent.map_err(|why| match why.get_ref().and_then(|cause| cause.downcast_ref()) {
+        sent.map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
                 lost(&"no trusted CA has signed its certificate; give its CA with --redis-ca FILE")
             }
-            _ => lost(&why),
+            _ => lost(&error),
         })?;
         let mut reply = Read::take(&mut self.socket, REPLY_BYTES_MAX);
         let parsed = self.parser.parse_value(Resuming(&mut reply));

@@ -144,7 +144,7 @@ async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Endpoint>, Prob
 
 async fn set(cx: Context, _: Nothing, input: EndpointInput) -> Result<Json<Endpoint>, Problem> {
     let target = input.target.as_deref().map(Allowed::endpoint_target).transpose();
-    let target = target.map_err(|why| Problem::invalid("target", why))?.unwrap_or_default();
+    let target = target.map_err(|reason| Problem::invalid("target", reason))?.unwrap_or_default();
     if input.secrets.as_ref().is_some_and(Vec::is_empty) {
         return Err(Problem::invalid(
             "secrets",
