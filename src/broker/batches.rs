@@ -23,6 +23,10 @@ impl<T> Batches<T> {
         self.0.push_back((item, bytes));
     }
 
+    pub(crate) fn retain(&mut self, mut keeps: impl FnMut(&T) -> bool) {
+        self.0.retain(|(item, _)| keeps(item));
+    }
+
     /// Takes as many of the oldest items as the limits allow, but at least one.
     pub(crate) fn take(&mut self, limits: &Limits) -> Vec<T> {
         let (mut batch, mut total) = (Vec::with_capacity(self.0.len().min(limits.batch_items)), 0);

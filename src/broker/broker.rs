@@ -97,6 +97,7 @@ impl Broker {
             }
             Input::Call { call, credential, request } => self.call(call, credential, request),
             Input::Cancel { call } => {
+                self.publisher.cancel(call);
                 self.subscriptions.cancel(shared, call);
                 self.calls.cancel(shared, call);
                 self.guard.cancel(shared, call);
@@ -193,6 +194,8 @@ impl Broker {
         self.controllers.follow_groups(&mut self.shared);
         let has_changed = self.drain.observe(now, self.shared.is_outside(), self.shared.cut_off(), grace);
         self.guard.on_status(&mut self.shared);
+        self.publisher.sweep(&mut self.shared);
+        self.shared.router.shed_all(&mut self.shared.scheduler);
         if has_changed {
             self.on_serving_state_changed();
         }

@@ -1,8 +1,12 @@
 //! Serves `Publish` and `PublishBatch`. Single events that arrive together, or while all of their
 //! group's sessions are busy, are combined into one command for each partition.
+//!
+//! All consensus groups share one budget. A stalled group keeps only a part of it, and only for the
+//! request timeout, so that publishes to the other groups go on.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_core::events::NewEvent;
 use chronon_core::types::GroupId;
@@ -12,6 +16,7 @@ use crate::api::{
 };
 use crate::batches::Batches;
 use crate::io::Effect;
+use crate::router::stall_reason;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Catch, Tasks};
@@ -30,6 +35,8 @@ pub(crate) struct Publisher {
     /// The calls of each command in flight, and the bytes that they are charged.
     commands: BTreeMap<u64, (Vec<CallId>, usize)>,
     batches: BTreeMap<CallId, Batch>,
+    /// The calls of any kind whose clients have left since the last sweep.
+    cancelled: BTreeSet<CallId>,
 }
 
 #[derive(Clone)]
@@ -37,6 +44,7 @@ struct Single {
     call: CallId,
     event: NewEvent,
     bytes: usize,
+    arrived: Duration,
 }
 
 /// The single events for one consensus group.
@@ -45,6 +53,7 @@ struct Lane {
     queues: BTreeMap<i32, (Partition, Batches<Single>)>,
     /// The partitions that have a queue, in the order in which they are served.
     turns: VecDeque<i32>,
+    queued_bytes: usize,
     in_flight: usize,
 }
 
@@ -68,7 +77,7 @@ enum Event {
     TopicFound(String, Found),
     Published { command: u64, group: GroupId, receipts: Result<Vec<Receipt>, Refused> },
     BatchTopicsFound(CallId, Result<BTreeMap<String, Found>, Refused>),
-    BatchPublished { call: CallId, partition: i32, receipts: Result<Vec<Receipt>, Refused> },
+    BatchPublished { call: CallId, partition: i32, bytes: usize, receipts: Result<Vec<Receipt>, Refused> },
 }
 
 impl Publisher {
@@ -82,12 +91,13 @@ impl Publisher {
             is_flush_due: false,
             commands,
             batches,
+            cancelled: BTreeSet::new(),
         }
     }
 
     pub(crate) fn publish(&mut self, shared: &mut Shared, call: CallId, request: Publish) {
         let Publish { topic, event, when_full } = request;
-        let single = Single { call, bytes: event_bytes(&event) + CALL_BYTES, event };
+        let single = Single { call, bytes: event_bytes(&event) + CALL_BYTES, event, arrived: shared.now() };
         if when_full == WhenFull::Wait && !self.overflow.is_empty() {
             return self.overflow.push_back((topic, single));
         }
@@ -145,11 +155,32 @@ impl Publisher {
                 self.on_published(shared, command, group, receipts)
             }
             Some(Event::BatchTopicsFound(call, found)) => self.send_batch(shared, call, found),
-            Some(Event::BatchPublished { call, partition, receipts }) => {
-                self.on_batch_published(shared, call, partition, receipts);
+            Some(Event::BatchPublished { call, partition, bytes, receipts }) => {
+                self.on_batch_published(shared, call, partition, bytes, receipts);
             }
         }
         self.admit_overflow(shared);
+    }
+
+    /// Handles the departure of a client. The next sweep drops its event, unless that has been sent.
+    pub(crate) fn cancel(&mut self, call: CallId) {
+        self.cancelled.insert(call);
+    }
+
+    /// Drops the queued events whose clients have left, and refuses those that a stalled group may not keep.
+    pub(crate) fn sweep(&mut self, shared: &mut Shared) {
+        let cancelled = std::mem::take(&mut self.cancelled);
+        if !cancelled.is_empty() {
+            self.overflow.retain(|(_, single)| !cancelled.contains(&single.call));
+            for singles in self.unrouted.values_mut() {
+                for single in singles.extract_if(.., |single| cancelled.contains(&single.call)) {
+                    shared.publish_bytes -= single.bytes;
+                }
+            }
+        }
+        for (group, lane) in &mut self.lanes {
+            lane.sweep(shared, *group, &cancelled);
+        }
     }
 
     /// Admits waiting events as far as the budget allows.
@@ -180,7 +211,12 @@ impl Publisher {
 
     fn enqueue(&mut self, shared: &mut Shared, topic: &Arc<KnownTopic>, single: Single) {
         let partition = shared.placement.partition_for(topic, &single.event);
-        let Lane { queues, turns, .. } = self.lanes.entry(partition.group).or_default();
+        let Lane { queues, turns, queued_bytes, .. } = self.lanes.entry(partition.group).or_default();
+        if queue_bytes_max(shared, partition.group).is_some_and(|max| *queued_bytes > max) {
+            shared.publish_bytes -= single.bytes;
+            return respond(shared, single.call, Err(Refused::Overloaded(stall_reason(partition.group))));
+        }
+        *queued_bytes += single.bytes;
         let (_, queue) = queues.entry(partition.id).or_insert_with(|| {
             turns.push_back(partition.id);
             (partition, Batches::default())
@@ -210,7 +246,8 @@ impl Publisher {
                     lane.queues.insert(id, (partition.clone(), queue));
                     lane.turns.push_back(id);
                 }
-                let bytes = singles.iter().map(|single| single.bytes).sum();
+                let bytes: usize = singles.iter().map(|single| single.bytes).sum();
+                lane.queued_bytes -= bytes;
                 let (calls, events) = singles.into_iter().map(|single| (single.call, single.event)).unzip();
                 let (command, commands) = (shared.scheduler.number(), PublishCommand::of(&partition, events));
                 self.commands.insert(command, (calls, bytes));
@@ -278,11 +315,12 @@ impl Publisher {
         }
         for (id, (partition, indexes, events)) in parts {
             batch.parts.insert(id, indexes);
+            let bytes = events.iter().map(event_bytes).sum();
             let commands = PublishCommand::of(&partition, events);
             self.tasks.spawn(
                 shared,
                 move |cx| topics::publish(cx, &partition, &commands),
-                move |receipts| Event::BatchPublished { call, partition: id, receipts },
+                move |receipts| Event::BatchPublished { call, partition: id, bytes, receipts },
             );
         }
         self.end_batch_if_done(shared, call);
@@ -293,9 +331,13 @@ impl Publisher {
         shared: &mut Shared,
         call: CallId,
         partition: i32,
+        bytes: usize,
         receipts: Result<Vec<Receipt>, Refused>,
     ) {
         let Some(batch) = self.batches.get_mut(&call) else { return };
+        // Another part may wait for a stalled group.
+        batch.bytes -= bytes;
+        shared.publish_bytes -= bytes;
         let indexes = batch.parts.remove(&partition).into_iter().flatten();
         match receipts {
             Ok(receipts) => {
@@ -317,9 +359,109 @@ impl Publisher {
     }
 }
 
+impl Lane {
+    fn sweep(&mut self, shared: &mut Shared, group: GroupId, cancelled: &BTreeSet<CallId>) {
+        let bytes_max = queue_bytes_max(shared, group);
+        if bytes_max.is_none() && cancelled.is_empty() {
+            return;
+        }
+        let mut kept_bytes = 0;
+        for (_, queue) in self.queues.values_mut() {
+            queue.retain(|single| {
+                if cancelled.contains(&single.call) {
+                    return false;
+                }
+                let has_expired = shared.now() >= single.arrived + shared.config.timeouts.request;
+                if bytes_max.is_some_and(|max| has_expired || kept_bytes > max) {
+                    respond(shared, single.call, Err(Refused::Overloaded(stall_reason(group))));
+                    return false;
+                }
+                kept_bytes += single.bytes;
+                true
+            });
+        }
+        shared.publish_bytes -= self.queued_bytes - kept_bytes;
+        self.queued_bytes = kept_bytes;
+        self.queues.retain(|_, (_, queue)| !queue.is_empty());
+        self.turns.retain(|partition| self.queues.contains_key(partition));
+    }
+}
+
+/// Returns the limit of a lane, if its group is stalled.
+fn queue_bytes_max(shared: &Shared, group: GroupId) -> Option<usize> {
+    shared.router.stalls.queue_bytes_max(shared.now(), group, shared.config.buffers.publishes)
+}
+
 fn respond(shared: &mut Shared, call: CallId, result: Result<Response, Refused>) {
     shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
 }
 
 /// The memory that a waiting call takes beside its events.
 const CALL_BYTES: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use chronon_core::catalog::{Layout, Topic};
+    use chronon_core::events::{Due, EventName, TopicConfig};
+    use chronon_core::types::{Blob, ClusterId, GroupInit, NodeId};
+
+    use super::{CallId, GroupId, NewEvent, Owner, Publisher, Shared, Single, Waiter};
+    use crate::config::{Config, TopicPolicy};
+
+    fn shared() -> Shared {
+        let node = NodeId::new(1);
+        let init = |(group, kind): (u32, &str)| GroupInit {
+            cluster: ClusterId::new(1),
+            group: GroupId::new(group),
+            kind: kind.to_owned(),
+            voters: vec![node],
+            sessions_max: 16,
+            archive: None,
+        };
+        let mut config =
+            Config::new(node, [(0, "catalog"), (1, "events")].map(init).into(), TopicPolicy::default());
+        config.buffers.publishes = 10_000;
+        Shared::new(config, [0; 32]).unwrap()
+    }
+
+    fn enqueue(publisher: &mut Publisher, shared: &mut Shared, call: u64) {
+        let config = TopicConfig::default();
+        let topic = Topic { number: 1, partitions: 1, config, endpoints: Vec::new(), is_going: false };
+        let topic = shared.placement.known("t".to_owned(), topic, Layout::default());
+        let event = NewEvent {
+            name: EventName { partition_key: String::new(), message_id: call.to_string() },
+            ordering_key: String::new(),
+            due: Due::In(0),
+            expires: None,
+            payload: Blob::default(),
+            meta: Vec::new(),
+            allow_duplicate: false,
+        };
+        let single = Single { call: CallId(call), event, bytes: 1000, arrived: shared.now() };
+        shared.admit_publish(single.bytes).unwrap();
+        publisher.enqueue(shared, &topic, single);
+    }
+
+    #[test]
+    fn a_lane_sends_no_cancelled_surplus_or_expired_event() {
+        let shared = &mut shared();
+        let mut publisher = Publisher::new();
+        let waiter = Waiter { owner: Owner::Calls, task: 0, turn: 0 };
+        shared.router.command(&mut shared.scheduler, waiter, GroupId::new(1), Blob::default());
+        (0..10).for_each(|call| enqueue(&mut publisher, shared, call));
+        publisher.cancel(CallId(4));
+        publisher.sweep(shared);
+        assert_eq!(shared.publish_bytes, 9000);
+
+        shared.scheduler.now = shared.router.stalls.threshold();
+        publisher.sweep(shared);
+        enqueue(&mut publisher, shared, 10);
+        assert_eq!(shared.publish_bytes, 3000);
+
+        shared.scheduler.now = shared.config.timeouts.request;
+        publisher.sweep(shared);
+        publisher.flush(shared);
+        assert_eq!(shared.publish_bytes, 0);
+        assert!(publisher.commands.is_empty());
+    }
+}

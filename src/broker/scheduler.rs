@@ -45,6 +45,7 @@ pub(crate) struct Waiter {
 struct Gather {
     waiter: Waiter,
     count: usize,
+    until: Option<Duration>,
     /// The answers so far, by index.
     answers: BTreeMap<u64, Answered>,
 }
@@ -143,16 +144,27 @@ impl Scheduler {
         let btree_map::Entry::Occupied(mut gather) = self.gathers.entry(waiter.task) else { return };
         gather.get_mut().answers.insert(waiter.turn, answer.clone());
         if gather.get().answers.len() == gather.get().count {
+            if let Some(at) = gather.get().until {
+                self.timers.remove(&(at, Waiter { turn: 0, ..waiter }));
+            }
             let Gather { waiter, answers, .. } = gather.remove();
             self.ready.push_back((waiter, Outcome::Gathered(answers.into_values().collect())));
         }
     }
 
     /// Returns one waiter for each of `count` commands or queries, of which there must be some. Once
-    /// all are answered, `waiter` is woken with their answers.
-    pub(crate) fn gather(&mut self, waiter: Waiter, count: usize) -> impl Iterator<Item = Waiter> + use<> {
+    /// all are answered, `waiter` is woken with their answers. Those that are missing at `until` fail.
+    pub(crate) fn gather(
+        &mut self,
+        waiter: Waiter,
+        count: usize,
+        until: Option<Duration>,
+    ) -> impl Iterator<Item = Waiter> + use<> {
         let task = self.number();
-        self.gathers.insert(task, Gather { waiter, count, answers: BTreeMap::new() });
+        self.gathers.insert(task, Gather { waiter, count, until, answers: BTreeMap::new() });
+        if let Some(at) = until {
+            self.set_timer(at, Waiter { owner: Owner::Gather, task, turn: 0 });
+        }
         (0..).take(count).map(move |turn| Waiter { owner: Owner::Gather, task, turn })
     }
 
@@ -172,8 +184,21 @@ impl Scheduler {
     pub(crate) fn fire_timers(&mut self) {
         while let Some((_, waiter)) = self.timers.first().copied().filter(|(at, _)| *at <= self.now) {
             self.timers.pop_first();
-            self.wake(waiter, Outcome::Woken);
+            if waiter.owner == Owner::Gather {
+                self.end_gather(waiter.task);
+            } else {
+                self.wake(waiter, Outcome::Woken);
+            }
         }
+    }
+
+    fn end_gather(&mut self, task: u64) {
+        let Gather { waiter, count, mut answers, .. } =
+            self.gathers.remove(&task).expect("a gather's timer ends with it");
+        let late =
+            || Err(Failure::Unavailable("a consensus group did not answer in time; try again".to_owned()));
+        let answers = (0..).take(count).map(|turn| answers.remove(&turn).unwrap_or_else(late));
+        self.ready.push_back((waiter, Outcome::Gathered(answers.collect())));
     }
 
     pub(crate) fn deadline(&self) -> Option<Duration> {

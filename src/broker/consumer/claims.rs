@@ -1,7 +1,8 @@
 //! Pull consumption: a worker claims deliveries from a consumer group, with long polling.
 //!
 //! Nothing is granted to a worker that did not ask, and a claim on an empty group writes no log
-//! entry. Deliveries that the worker will not see are released, so that they use no attempt.
+//! entry. Deliveries that the worker will not see are released, so that they use no attempt. A
+//! claim passes over the partitions of a stalled consensus group.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use chronon_core::events::{
 use chronon_core::types::Nanos;
 
 use super::growth::added_joins;
+use super::handover::{Leased, hand_over};
 use super::joining::{Join, member_id, resolve_options};
 use super::settler::{settle, settlement};
 use super::topic_set;
@@ -47,6 +49,22 @@ struct Search {
     /// The events that the filter has excluded since the claim last had to wait.
     skipped: usize,
     more: bool,
+}
+
+/// The partitions to claim from in one pass.
+#[derive(Clone, Default)]
+struct Candidates {
+    joins: Arc<[Join]>,
+    reach: Reach,
+}
+
+/// The partitions that have answered.
+#[derive(Clone, Default)]
+enum Reach {
+    #[default]
+    All,
+    Some(Arc<[Join]>),
+    None(Refused),
 }
 
 /// The outcome of one granted delivery.
@@ -87,7 +105,7 @@ pub(crate) fn claim_topics(cx: &mut Context<'_>, call: CallId, request: &ClaimTo
 fn claim_until(
     cx: &mut Context<'_>,
     call: CallId,
-    (request, mut joins): (&Claim, Vec<Join>),
+    (request, joins): (&Claim, Vec<Join>),
     deadline: Duration,
 ) -> Step<Claimed> {
     if cx.config().clock_ahead.is_some() && !request.wait.is_zero() {
@@ -98,8 +116,7 @@ fn claim_until(
             )
         })?;
     }
-    // A counter would fall into step with a client that polls several groups or nodes in turn.
-    rotate_randomly(cx, &mut joins)?;
+    let retries_until = cx.now()? + cx.config().timeouts.request;
     let skips_until = deadline.max(cx.now()? + cx.config().timeouts.attempt);
 
     let start = Search { is_first: true, ..Search::default() };
@@ -109,7 +126,8 @@ fn claim_until(
             if added.is_empty() { Cow::from(&joins) } else { Cow::from([&joins[..], &added].concat()) };
         // A conflict with the options of an empty group must be reported too.
         let is_forced = std::mem::take(&mut search.is_first) && request.options.constrains();
-        let answer = claim_now(cx, call, (request, &joins), (is_forced, search.skipped), claimed)?;
+        let candidates = cx.scope(|cx| find_candidates(cx, &joins, is_forced))?;
+        let answer = claim_now(cx, call, (request, &candidates.joins), (is_forced, search.skipped), claimed)?;
         search.skipped = if answer.skipped > 0 { search.skipped + answer.skipped } else { 0 };
         search.more = claimed.is_empty() && (answer.skipped > 0 || answer.is_partial || answer.is_full);
         if !claimed.is_empty() || !cx.once(|shared| shared.responses.is_open(call))? {
@@ -119,14 +137,27 @@ fn claim_until(
         if answer.skipped > 0 {
             return Ok(Next::again_if(now < skips_until));
         }
-        if now >= if answer.is_partial { skips_until } else { deadline } {
-            return Ok(Next::Done);
-        }
+        let (polled, polls_until) = match &candidates.reach {
+            Reach::All if now >= if answer.is_partial { skips_until } else { deadline } => {
+                return Ok(Next::Done);
+            }
+            Reach::All => (&joins[..], deadline),
+            Reach::Some(_) if now >= deadline.max(retries_until) => {
+                search.more = true;
+                return Ok(Next::Done);
+            }
+            Reach::Some(reached) => (&reached[..], now + STALL_PAUSE),
+            Reach::None(error) if now >= retries_until => return Err(error.clone().into()),
+            Reach::None(_) => {
+                search.is_first = is_forced;
+                (&[][..], now + STALL_PAUSE)
+            }
+        };
         // Avoid a busy loop: other workers may have won the events, or the buffered ones may be
         // obsolete.
         cx.sleep(PAUSE)?;
         let poll = |join: &Join| (join.partition.group, BuiltinQuery::Events(buffered(join)));
-        cx.long_poll_any(&joins.iter().map(poll).collect::<Vec<_>>(), deadline)?;
+        cx.long_poll_any(&polled.iter().map(poll).collect::<Vec<_>>(), polls_until)?;
         Ok(Next::again_if(cx.once(|shared| shared.responses.is_open(call))?))
     })?;
     if !cx.once(|shared| shared.responses.is_open(call))? {
@@ -154,20 +185,31 @@ fn claim_now(
 ) -> Step<Answer> {
     let wanted = usize_of(request.count.max(1));
     let mut answer = Answer { wanted, ..Answer::default() };
-    let mut all = Vec::new();
-    let is_wide = joins.len() > cx.placement().groups.len();
-    let chosen = if is_wide { Some(cx.scope(|cx| worth_claiming(cx, joins, is_forced))?) } else { None };
-    for join in chosen.as_deref().unwrap_or(joins) {
-        if answer.count >= wanted || answer.is_full {
+    let mut all: Vec<Arc<Leased>> = Vec::new();
+    for (index, join) in joins.iter().enumerate() {
+        let now = cx.now()?;
+        let oldest = all.first();
+        if answer.count >= wanted || answer.is_full || oldest.is_some_and(|leased| leased.is_aged(now)) {
             break;
         }
         // The more a filter excludes, the more is claimed at once. Surplus matches are released.
         let surplus = (skipped + answer.skipped).min(cx.config().limits.batch_items);
         let count = u32_of(wanted - answer.count + surplus).min(CLAIM_MAX);
-        match cx.scope(|cx| claim_from(cx, call, (request, join), (count, is_forced), answer)).catch()? {
-            Ok((after, taken)) => {
+        let claim = |cx: &mut Context<'_>| {
+            // Other workers may have emptied a later partition meanwhile.
+            if index > 0
+                && !is_forced
+                && *topics::view(cx, &join.partition, buffered(join))? == EventsView::Buffered(false)
+            {
+                return Ok(None);
+            }
+            claim_from(cx, call, (request, join), count, answer).map(Some)
+        };
+        match cx.scope(claim).catch()? {
+            Ok(None) => {}
+            Ok(Some((after, leased))) => {
                 answer = after;
-                all.push(taken);
+                all.extend((!leased.deliveries.is_empty()).then_some(leased));
             }
             Err(error) if answer.count == 0 => return Err(error.into()),
             // Return what has been claimed already.
@@ -177,25 +219,50 @@ fn claim_now(
             }
         }
     }
-    let shown =
-        |taken: &Taken| if let Taken::Shown(delivered) = taken { Some((**delivered).clone()) } else { None };
-    claimed.extend(all.iter().flat_map(|taken| taken.iter()).filter_map(shown));
+    claimed.extend(hand_over(cx, all.into_iter().map(Arc::unwrap_or_clone).collect())?);
+    answer.is_partial |= claimed.len() < answer.count;
     Ok(answer)
 }
 
-/// Asks all partitions at once, and leaves out those in which [`claim_from`] would do nothing.
-fn worth_claiming(cx: &mut Context<'_>, joins: &[Join], is_forced: bool) -> Step<Arc<[Join]>> {
+/// Asks all partitions at once whether they have events.
+fn find_candidates(cx: &mut Context<'_>, joins: &[Join], is_forced: bool) -> Step<Candidates> {
+    let Some(first) = joins.first() else { return Ok(Candidates::default()) };
+    let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
+    let query = |topic| EventsQuery::Buffered { topic, group: first.membership.group.clone() };
+    if partitions.iter().all(|partition| partition.group == first.partition.group) {
+        let buffered = topics::views(cx, &partitions, |_, topic| query(topic))?;
+        return Ok(Candidates { joins: worth_claiming(cx, joins, buffered, is_forced)?, reach: Reach::All });
+    }
+    let views = topics::prompt_views(cx, &partitions, query)?;
+    let answered = joins.iter().zip(views.iter()).filter(|(_, view)| view.is_ok());
+    let reached: Arc<[Join]> = answered.map(|(join, _)| join.clone()).collect();
+    let buffered = Arc::new(views.iter().flatten().cloned().collect());
+    let joins = worth_claiming(cx, &reached, buffered, is_forced)?;
+    let reach = match views.iter().find_map(|view| view.as_ref().err()) {
+        None => Reach::All,
+        Some(error) if reached.is_empty() => Reach::None(error.clone()),
+        Some(_) => Reach::Some(reached),
+    };
+    Ok(Candidates { joins, reach })
+}
+
+/// Leaves out the partitions in which [`claim_from`] would do nothing.
+fn worth_claiming(
+    cx: &mut Context<'_>,
+    joins: &[Join],
+    mut buffered: Arc<Vec<EventsView>>,
+    is_forced: bool,
+) -> Step<Arc<[Join]>> {
     let Some(group) = joins.first().map(|join| &join.membership.group) else { return Ok(Arc::default()) };
     let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
-    let ask = |cx: &mut Context<'_>| {
-        topics::views(cx, &partitions, |_, topic| EventsQuery::Buffered { topic, group: group.clone() })
-    };
-    let mut buffered = ask(cx)?;
-    if buffered.contains(&EventsView::Unknown) {
+    let is_wide = joins.len() > cx.placement().groups.len();
+    if is_wide && buffered.contains(&EventsView::Unknown) {
         make_missing(cx, joins, &buffered)?;
-        buffered = ask(cx)?;
+        buffered =
+            topics::views(cx, &partitions, |_, topic| EventsQuery::Buffered { topic, group: group.clone() })?;
     }
-    let states = if is_forced { topics::partition_views(cx, &partitions)? } else { Vec::new() };
+    let needs_states = is_forced && buffered.contains(&EventsView::Buffered(false));
+    let states = if needs_states { topics::partition_views(cx, &partitions)? } else { Vec::new() };
     let is_idle = |index: usize| {
         let mut groups = states.get(index).into_iter().flatten().flat_map(|state| &state.groups);
         buffered[index] == EventsView::Buffered(false)
@@ -204,8 +271,7 @@ fn worth_claiming(cx: &mut Context<'_>, joins: &[Join], is_forced: bool) -> Step
     };
     let mut chosen: Vec<Join> =
         (0..joins.len()).filter(|index| !is_idle(*index)).map(|index| joins[index].clone()).collect();
-    // The caller's turns are among all partitions. One with a backlog would nearly always precede its
-    // neighbour, and fill the claim.
+    // A counter would fall into step with a client that polls several groups or nodes in turn.
     rotate_randomly(cx, &mut chosen)?;
     Ok(chosen.into())
 }
@@ -241,17 +307,10 @@ fn claim_from(
     cx: &mut Context<'_>,
     call: CallId,
     (request, join): (&Claim, &Join),
-    (count, is_forced): (u32, bool),
+    count: u32,
     mut answer: Answer,
-) -> Step<(Answer, Arc<Vec<Taken>>)> {
+) -> Step<(Answer, Arc<Leased>)> {
     let Join { partition, options, .. } = join;
-    if *topics::view(cx, partition, buffered(join))? == EventsView::Buffered(false)
-        && (!is_forced
-            || topics::group_view(cx, partition, &request.group)?
-                .is_some_and(|group| is_same(options, &group.options)))
-    {
-        return Ok((answer, Arc::default()));
-    }
     // The membership must outlast its open deliveries, but only the answer tells the ack timeout.
     let key = (partition.id, request.group.clone());
     let assumed = cx.once(|shared| shared.ack_timeouts.get(&key).copied())?;
@@ -266,10 +325,12 @@ fn claim_from(
         count,
         lease: assumed,
     };
+    let asked_at = cx.now()?;
     let claimed = cx.scope(|cx| match topics::command(cx, partition, &claim)?.1 {
         EventsAnswer::Claimed { options, granted } => Ok(Arc::new((options, granted.deliveries))),
         other => Err(Refused::unexpected(&other).into()),
     })?;
+    let answered_at = cx.now()?;
     let (options, granted) = &*claimed;
     cx.once(|shared| {
         if shared.ack_timeouts.len() >= ACK_TIMEOUTS_MAX {
@@ -297,7 +358,10 @@ fn claim_from(
         Taken::Shown(_) => None,
     };
     give_back(cx, &join.membership, &taken.iter().filter_map(settled).collect::<Vec<_>>())?;
-    Ok((answer, taken))
+    let shown =
+        |taken: &Taken| if let Taken::Shown(delivered) = taken { Some((**delivered).clone()) } else { None };
+    let deliveries = taken.iter().filter_map(shown).collect();
+    Ok((answer, Arc::new(Leased { deliveries, asked_at, answered_at })))
 }
 
 /// Reads a granted event, and adds it to the answer if it fits. The replicated state does not know
@@ -390,3 +454,5 @@ const ACK_TIMEOUTS_MAX: usize = 10_000;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The pause after a claim that found nothing.
 const PAUSE: Duration = Duration::from_millis(20);
+/// The interval at which a waiting claim looks whether a stalled consensus group is back.
+const STALL_PAUSE: Duration = Duration::from_millis(500);

@@ -110,13 +110,23 @@ pub(crate) fn resolve_options(
     if wanted.constrains() || !topic.layout.splits.is_empty() {
         // Most groups are in every partition, so the first usually answers.
         let partitions = cx.placement().partitions(topic);
+        let resolve = |view: &EventsView| {
+            let EventsView::Partition(state) = view else { return None };
+            let existing = state.groups.iter().find(|existing| existing.name == group)?;
+            Some(wanted.resolve(Some(&existing.options)))
+        };
+        let mut silent = Vec::new();
         for some in [&partitions[..1], &partitions[1..]] {
-            let states = topics::partition_views(cx, some)?;
-            if let Some(existing) =
-                states.iter().flatten().flat_map(|of| &of.groups).find(|of| of.name == group)
-            {
-                return Ok(wanted.resolve(Some(&existing.options)));
+            let views = topics::prompt_views(cx, some, |topic| EventsQuery::Partition { topic })?;
+            if let Some(options) = views.iter().flatten().find_map(resolve) {
+                return Ok(options);
             }
+            let failed = some.iter().zip(views.iter()).filter(|(_, view)| view.is_err());
+            silent.extend(failed.map(|(partition, _)| partition.clone()));
+        }
+        let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
+        if let Some(options) = views.iter().find_map(resolve) {
+            return Ok(options);
         }
     }
     Ok(wanted.resolve(None))

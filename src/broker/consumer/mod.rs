@@ -10,6 +10,7 @@ mod check;
 mod claims;
 mod feeds;
 mod growth;
+mod handover;
 mod joining;
 mod opening;
 mod pace;

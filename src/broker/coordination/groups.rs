@@ -18,7 +18,7 @@ use crate::api::{
     CommitOffsets, DeleteKafkaGroup, DescribeKafkaGroup, JoinKafkaGroup, KafkaGroupState, KafkaHeartbeat,
     LeaveKafkaGroup, Refused, SyncKafkaGroup, Verdict,
 };
-use crate::task::{Context, Next, Step};
+use crate::task::{Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::nanos;
 
@@ -85,7 +85,7 @@ pub(crate) fn describe(
         let partitions =
             topics::find(cx, name)?.map(|topic| cx.placement().partitions(&topic)).unwrap_or_default();
         let reads: Vec<_> = partitions.iter().map(|of| (of.group, topics::log_read(of, 0, 0))).collect();
-        let pages = (0..).zip(topics::read_logs(cx, &reads, 0)?);
+        let pages = (0..).zip(topics::read_logs(cx, &reads, 0, Patience::Full)?);
         pages
             .map(|(position, page)| {
                 Ok((((*name).clone(), position), page.map(|page| (page.start, page.end))?))

@@ -11,7 +11,7 @@ use crate::access::Viewer;
 use crate::api::{CallId, Fetch, FetchFrom, Fetched, LogError, Partition, Refused};
 use crate::records::{BatchWriter, copy_batch};
 use crate::shared::CachedEntry;
-use crate::task::{Catch, Context, Next, Step};
+use crate::task::{Catch, Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::{u32_of, usize_of};
 
@@ -124,7 +124,8 @@ fn list(
             topics::log_read(partition, from.offset.cast_unsigned(), from.bytes_max.max(1)),
         ))
     });
-    let mut pages = topics::read_logs(cx, &reads.collect::<Vec<_>>(), u32_of(bytes_max))?.into_iter();
+    let mut pages =
+        topics::read_logs(cx, &reads.collect::<Vec<_>>(), u32_of(bytes_max), Patience::Short)?.into_iter();
     let check = |(from, partition): (&FetchFrom, &Result<Partition, Refused>)| {
         let (partition, page) = (partition.clone()?, pages.next().expect("each partition was read")?);
         if !(page.start..=page.end).contains(&from.offset.cast_unsigned()) {

@@ -4,14 +4,16 @@ use chronon_core::events::LogRead;
 
 use super::scan::map_records;
 use crate::api::{ListOffset, Partition, SoughtOffset};
-use crate::task::{Context, Next, Step};
+use crate::task::{Context, Next, Patience, Step};
 use crate::topics;
 
 pub(crate) fn list_offset(cx: &mut Context<'_>, call: &ListOffset) -> Step<Option<(u64, i64)>> {
     let partition = topics::at_position(cx, &call.partition)?;
     let since_ms = (call.sought == SoughtOffset::Newest).then_some(i64::MAX);
+    let read = LogRead { since_ms, ..topics::log_read(&partition, 0, 0) };
+    // A connection answers in order, so its fetches wait behind this call.
     let page =
-        topics::read_log(cx, partition.group, LogRead { since_ms, ..topics::log_read(&partition, 0, 0) })?;
+        topics::read_logs(cx, &[(partition.group, read)], u32::MAX, Patience::Short)?.swap_remove(0)?;
     match call.sought {
         SoughtOffset::Start => Ok(Some((page.start, -1))),
         SoughtOffset::End => Ok(Some((page.end, -1))),

@@ -14,7 +14,7 @@ use chronon_core::kernel::{Command, Outcome as Executed};
 use chronon_core::node::{Answer, Request};
 use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op, RequestNumber, SessionId};
 
-use super::{Job, Router, Silence, describe};
+use super::{Job, Router, Silence, describe, stall_reason};
 use crate::io::{NodeReply, NodeRequest};
 use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
 
@@ -26,6 +26,8 @@ pub(super) struct SessionPool {
     /// The number of sessions by which the pool stays below the configured limit.
     given_up: usize,
     queue: VecDeque<Queued>,
+    /// The memory of the commands that are queued or in flight.
+    bytes: usize,
     /// The last known primary.
     pub primary: NodeId,
 }
@@ -65,7 +67,7 @@ pub(super) struct CommandJob {
 
 impl SessionPool {
     pub(super) fn new(primary: NodeId) -> Self {
-        Self { idle: Vec::new(), busy: 0, given_up: 0, queue: VecDeque::new(), primary }
+        Self { idle: Vec::new(), busy: 0, given_up: 0, queue: VecDeque::new(), bytes: 0, primary }
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -91,8 +93,31 @@ impl Router {
     /// Executes a command. Commands get their sessions in the order of these calls.
     pub(crate) fn command(&mut self, scheduler: &mut Scheduler, waiter: Waiter, group: GroupId, body: Blob) {
         let until = scheduler.now + self.config.timeouts.request;
+        self.pool(group).bytes += memory_of(&body);
         self.pool(group).queue.push_back(Queued { waiter, body, until, began: None });
+        self.shed(scheduler, group);
         self.start_command(scheduler, group);
+    }
+
+    /// Refuses the newest commands of each stalled group, as far as they exceed its share of the memory.
+    pub(crate) fn shed_all(&mut self, scheduler: &mut Scheduler) {
+        for group in Vec::from_iter(self.pools.keys().copied()) {
+            self.shed(scheduler, group);
+        }
+    }
+
+    fn shed(&mut self, scheduler: &mut Scheduler, group: GroupId) {
+        let budget = self.config.buffers.publishes;
+        let Some(bytes_max) = self.stalls.queue_bytes_max(scheduler.now, group, budget) else { return };
+        let pool = self.pool(group);
+        // One command always goes ahead, and finds out whether the group is back.
+        while pool.bytes > bytes_max
+            && pool.busy > 0
+            && let Some(Queued { waiter, body, .. }) = pool.queue.pop_back()
+        {
+            pool.bytes -= memory_of(&body);
+            scheduler.wake(waiter, Outcome::Answered(Err(Failure::Overloaded(stall_reason(group)))));
+        }
     }
 
     fn start_command(&mut self, scheduler: &mut Scheduler, group: GroupId) {
@@ -107,6 +132,7 @@ impl Router {
         let why = began.map(|_| format!("group {group} keeps too few client sessions")).unwrap_or_default();
         let began = began.unwrap_or(scheduler.now);
         let job = CommandJob { waiter, group, body, session, began, why, is_in_doubt: false };
+        self.stalls.note_request(scheduler.now, group);
         self.attempt_command(scheduler, job);
     }
 
@@ -257,8 +283,12 @@ impl Router {
         job: CommandJob,
         result: Result<(Op, Blob), Failure>,
     ) {
-        let CommandJob { waiter, group, session, .. } = job;
+        let CommandJob { waiter, group, session, body, began, .. } = job;
+        if result.is_ok() || scheduler.now < began + self.config.timeouts.request {
+            self.stalls.note_answer(group);
+        }
         let pool = self.pool(group);
+        pool.bytes -= memory_of(&body);
         pool.busy -= 1;
         let is_executed = matches!(result, Ok(_) | Err(Failure::Refused(_)));
         let grows = is_executed && !session.is_unused() && pool.given_up > 0;
@@ -277,7 +307,10 @@ impl Router {
     pub(super) fn expire_queued_commands(&mut self, scheduler: &mut Scheduler) {
         let now = scheduler.now;
         for (group, pool) in &mut self.pools {
-            while let Some(Queued { waiter, .. }) = pool.queue.pop_front_if(|queued| queued.until <= now) {
+            while let Some(Queued { waiter, body, .. }) =
+                pool.queue.pop_front_if(|queued| queued.until <= now)
+            {
+                pool.bytes -= memory_of(&body);
                 let why = format!(
                     "group {group} is overloaded: the command timed out in the queue; try again later"
                 );
@@ -291,5 +324,11 @@ impl Router {
     }
 }
 
+fn memory_of(body: &Blob) -> usize {
+    body.as_slice().len() + COMMAND_BYTES
+}
+
+/// The memory that a waiting command takes beside its body.
+const COMMAND_BYTES: usize = 256;
 const PERSISTENT_ERROR_WAIT: Duration = Duration::from_secs(1);
 const NO_SPACE: &str = "no space is left on the nodes' disks; requests are rejected until space is freed";

@@ -4,7 +4,7 @@
 //! entry share one lookup. A lookup that every node has refused goes to the back of the queue, so
 //! that an unreadable entry does not hold up the readable ones.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
 pub(super) struct Lookups {
     waiters: BTreeMap<(GroupId, Op), Vec<Waiter>>,
     queue: VecDeque<LookupJob>,
-    running: usize,
+    /// The group and op of each running lookup.
+    running: BTreeSet<(GroupId, Op)>,
     /// The remote node that served the last lookup. It is tried right after the local one, because
     /// an unresponsive node costs a whole timeout.
     last_source: Option<NodeId>,
@@ -62,11 +63,21 @@ impl Router {
         self.start_lookup(scheduler);
     }
 
+    /// Takes the next lookup. A stalled group gets one slot, because its holders may all time out.
+    fn next_lookup(&mut self, now: Duration) -> Option<LookupJob> {
+        let Lookups { queue, running, .. } = &mut self.lookups;
+        let may_start = |job: &LookupJob| {
+            !self.stalls.is_stalled(now, job.group) || running.iter().all(|(group, _)| *group != job.group)
+        };
+        let index = queue.iter().position(may_start)?;
+        queue.remove(index)
+    }
+
     fn start_lookup(&mut self, scheduler: &mut Scheduler) {
-        if self.lookups.running < self.config.limits.lookups
-            && let Some(job) = self.lookups.queue.pop_front()
+        while self.lookups.running.len() < self.config.limits.lookups
+            && let Some(job) = self.next_lookup(scheduler.now)
         {
-            self.lookups.running += 1;
+            self.lookups.running.insert((job.group, job.op));
             let until = job.until.or(Some(scheduler.now + self.config.timeouts.request));
             let untried =
                 in_turn(&self.holders_of(job.group), self.reader(job.group), self.lookups.last_source);
@@ -105,7 +116,7 @@ impl Router {
                 format!("op {} of group {} cannot be read: {}", job.op, job.group, describe(node, reply));
             self.end_lookup(scheduler, &job, &Err(Failure::Unavailable(why)));
         } else {
-            self.lookups.running -= 1;
+            self.lookups.running.remove(&(job.group, job.op));
             self.pause(scheduler, Job::Lookup(job));
             self.start_lookup(scheduler);
         }
@@ -117,7 +128,7 @@ impl Router {
         job: &LookupJob,
         result: &Result<Arc<Vec<Entry>>, Failure>,
     ) {
-        self.lookups.running -= 1;
+        self.lookups.running.remove(&(job.group, job.op));
         for waiter in self.lookups.waiters.remove(&(job.group, job.op)).into_iter().flatten() {
             scheduler.wake(waiter, Outcome::Entries(result.clone()));
         }
@@ -195,6 +206,20 @@ mod tests {
         assert_eq!(dropped_by(2, LookupResult::Later), [(1, false, false)]);
         assert_eq!(dropped_by(1, LookupResult::Later), [(1, false, true)]);
         assert_eq!(dropped_by(2, READ), [(1, true, false)]);
+    }
+
+    #[test]
+    fn a_stalled_group_takes_one_slot() {
+        let mut router =
+            Router::new(Arc::new(Config::new(NodeId::new(1), Vec::new(), TopicPolicy::default())));
+        let mut scheduler = Scheduler::new([0; 32]);
+        router.stalls.note_request(scheduler.now, GroupId::new(4));
+        scheduler.now += router.stalls.threshold();
+        for (task, group) in (1..).zip([4, 4, 4, 4, 5, 5]) {
+            let waiter = Waiter { owner: Owner::Calls, task, turn: 0 };
+            router.look_up(&mut scheduler, waiter, (GroupId::new(group), Op::new(task)), 0);
+        }
+        assert_eq!(Vec::from_iter(router.lookups.running.iter().map(|(group, _)| group.get())), [4, 5, 5]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod commands;
 mod holders;
 mod lookups;
 mod queries;
+mod stalls;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,10 +25,13 @@ use commands::{CommandJob, SessionPool};
 use holders::Holders;
 use lookups::{LookupJob, Lookups};
 use queries::QueryJob;
+use stalls::Stalls;
+pub(crate) use stalls::stall_reason;
 
 /// All requests of a broker to the nodes of its cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Router {
+    pub stalls: Stalls,
     config: Arc<Config>,
     /// The nodes that the driver can reach, in ascending order.
     nodes: Vec<NodeId>,
@@ -75,6 +79,7 @@ impl Router {
         Self {
             nodes: vec![config.node],
             holders: None,
+            stalls: Stalls::new(config.timeouts),
             config,
             pending,
             deadlines,

@@ -36,6 +36,9 @@ impl Router {
         body: Blob,
         freshness: Freshness,
     ) {
+        if freshness == Freshness::Linearizable {
+            self.stalls.note_request(scheduler.now, group);
+        }
         let until = scheduler.now + self.config.timeouts.request;
         self.attempt_query(
             scheduler,
@@ -124,6 +127,9 @@ impl Router {
     }
 
     fn end_query(&mut self, scheduler: &mut Scheduler, job: &QueryJob, result: Result<(Op, Blob), Failure>) {
+        if job.freshness == Freshness::Linearizable && (result.is_ok() || scheduler.now < job.until) {
+            self.stalls.note_answer(job.group);
+        }
         if let Some(waiter) = job.waiter {
             return scheduler.wake(waiter, Outcome::Answered(result));
         }

@@ -10,8 +10,18 @@ use chronon_core::types::{Blob, GroupId};
 use super::journal::{Context, Next, Step, Value};
 use super::requests::{WRONG_OUTCOME, decoded_answer, encoded, refused};
 use crate::api::Refused;
+use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Waiter};
 use crate::shared::Shared;
+
+/// The time for which a query waits for its consensus group.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Patience {
+    /// The request timeout.
+    Full,
+    /// The time until the group counts as stalled, for a caller that can go on with other groups.
+    Short,
+}
 
 impl Context<'_> {
     /// Makes a linearizable query for each item. Returns the selected part of each answer, or the
@@ -22,7 +32,7 @@ impl Context<'_> {
         query: impl Fn(&I) -> (GroupId, BuiltinQuery),
         select: impl Fn(BuiltinView) -> Result<T, Refused>,
     ) -> Step<Arc<Vec<T>>> {
-        self.in_rounds(items, querying(query), |answer| {
+        self.in_rounds(items, Patience::Full, querying(query, Patience::Full), |answer| {
             select(decoded_answer(answer).map_err(|failure| refused(&failure))?.1)
         })
     }
@@ -31,10 +41,11 @@ impl Context<'_> {
     pub(crate) fn try_query_each<I, T: Value>(
         &mut self,
         items: &[I],
+        patience: Patience,
         query: impl Fn(&I) -> (GroupId, BuiltinQuery),
         select: impl Fn(BuiltinView) -> Result<T, Refused>,
     ) -> Step<Arc<Vec<Result<T, Refused>>>> {
-        self.in_rounds(items, querying(query), |answer| {
+        self.in_rounds(items, patience, querying(query, patience), |answer| {
             Ok(decoded_answer(answer).map_err(|failure| refused(&failure)).and_then(|(_, view)| select(view)))
         })
     }
@@ -46,7 +57,7 @@ impl Context<'_> {
         items: &[I],
         command: impl Fn(&I) -> (GroupId, Blob),
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
-        self.in_rounds(items, executing(command), |answer| match decoded_answer(answer) {
+        self.in_rounds(items, Patience::Full, executing(command), |answer| match decoded_answer(answer) {
             Ok((_, answer)) => Ok(Ok(answer)),
             Err(refusal @ Failure::Refused(_)) => Ok(Err(refusal)),
             Err(failure) => Err(refused(&failure)),
@@ -59,7 +70,7 @@ impl Context<'_> {
         items: &[I],
         command: impl Fn(&I) -> (GroupId, Blob),
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
-        self.in_rounds(items, executing(command), |answer| {
+        self.in_rounds(items, Patience::Full, executing(command), |answer| {
             Ok(decoded_answer(answer).map(|(_, answer)| answer))
         })
     }
@@ -67,6 +78,7 @@ impl Context<'_> {
     fn in_rounds<I, T: Value>(
         &mut self,
         items: &[I],
+        patience: Patience,
         begin: impl Fn(&mut Shared, Waiter, &I),
         end: impl Fn(Answered) -> Result<T, Refused>,
     ) -> Step<Arc<Vec<T>>> {
@@ -77,7 +89,9 @@ impl Context<'_> {
             }
             let results: Result<Vec<T>, Refused> = cx.wait(
                 |shared, waiter| {
-                    let parts = shared.scheduler.gather(waiter, round.len());
+                    let until = (patience == Patience::Short)
+                        .then(|| shared.now() + shared.router.stalls.threshold());
+                    let parts = shared.scheduler.gather(waiter, round.len(), until);
                     parts.zip(round).for_each(|(part, item)| begin(shared, part, item));
                     None
                 },
@@ -93,9 +107,18 @@ impl Context<'_> {
     }
 }
 
-fn querying<I>(query: impl Fn(&I) -> (GroupId, BuiltinQuery)) -> impl Fn(&mut Shared, Waiter, &I) {
+fn querying<I>(
+    query: impl Fn(&I) -> (GroupId, BuiltinQuery),
+    patience: Patience,
+) -> impl Fn(&mut Shared, Waiter, &I) {
     move |shared, waiter, item| {
         let (group, query) = query(item);
+        if patience == Patience::Short && shared.router.stalls.is_stalled(shared.now(), group) {
+            shared.scheduler.wake(waiter, Outcome::Answered(Err(Failure::Unavailable(stall_reason(group)))));
+            if !shared.router.stalls.needs_probe(shared.now(), group) {
+                return;
+            }
+        }
         shared.router.query(&mut shared.scheduler, waiter, group, encoded(&query), Freshness::Linearizable);
     }
 }

@@ -30,6 +30,7 @@ use std::time::Duration;
 use crate::api::Refused;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
+pub(crate) use concurrent::Patience;
 pub(crate) use journal::{Catch, Context, Next, Step, Value};
 use journal::{Journal, Wait};
 pub(crate) use requests::{encoded, refused};

@@ -16,7 +16,7 @@ use super::catalog::existing;
 use super::partition::{current, open_all};
 use crate::api::{Partition, Refused};
 use crate::scheduler::Failure;
-use crate::task::{Context, Step, refused};
+use crate::task::{Context, Patience, Step, refused};
 
 /// Returns the partition at a position of an existing topic.
 pub(crate) fn at_position(cx: &mut Context<'_>, (name, position): &TopicPartition) -> Step<Partition> {
@@ -72,10 +72,11 @@ pub(crate) fn read_logs(
     cx: &mut Context<'_>,
     reads: &[(GroupId, LogRead)],
     bytes_max: u32,
+    patience: Patience,
 ) -> Step<Vec<Result<Arc<LogPage>, Refused>>> {
     cx.scope(|cx| {
         let queries = log_queries(reads.iter().cloned(), bytes_max);
-        let answers = cx.try_query_each(&queries, Clone::clone, |view| match view.fates() {
+        let answers = cx.try_query_each(&queries, patience, Clone::clone, |view| match view.fates() {
             Some(FateView::Logs(pages)) => Ok(pages.into_iter().map(Arc::new).collect::<Vec<_>>()),
             _ => Err(Refused::unexpected(&view)),
         })?;
@@ -101,7 +102,7 @@ pub(crate) fn read_logs(
 
 /// Like [`read_logs`], for one partition.
 pub(crate) fn read_log(cx: &mut Context<'_>, group: GroupId, read: LogRead) -> Step<Arc<LogPage>> {
-    Ok(read_logs(cx, &[(group, read)], u32::MAX)?.swap_remove(0)?)
+    Ok(read_logs(cx, &[(group, read)], u32::MAX, Patience::Full)?.swap_remove(0)?)
 }
 
 /// Combines reads into one query for each group.

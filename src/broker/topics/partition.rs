@@ -17,7 +17,7 @@ use super::activation::activate_schema;
 use super::catalog::existing;
 use crate::api::{KnownTopic, Partition, Refused};
 use crate::scheduler::Failure;
-use crate::task::{Context, Step, Value, encoded, refused};
+use crate::task::{Context, Patience, Step, Value, encoded, refused};
 use crate::units::{millis, nanos};
 
 /// Executes a command in a partition.
@@ -174,6 +174,23 @@ pub(crate) fn views(
     cx.query_each(
         partitions,
         |partition| (partition.group, BuiltinQuery::Events(query(partition, partition.state_name()))),
+        |view| match view {
+            BuiltinView::Events(view) => Ok(view),
+            other => Err(Refused::unexpected(&other)),
+        },
+    )
+}
+
+/// Like [`views`], with a result for each partition. It does not wait for a stalled consensus group.
+pub(crate) fn prompt_views(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    query: impl Fn(String) -> EventsQuery,
+) -> Step<Arc<Vec<Result<EventsView, Refused>>>> {
+    cx.try_query_each(
+        partitions,
+        Patience::Short,
+        |partition| (partition.group, BuiltinQuery::Events(query(partition.state_name()))),
         |view| match view {
             BuiltinView::Events(view) => Ok(view),
             other => Err(Refused::unexpected(&other)),

@@ -1,0 +1,115 @@
+"""A consensus group without a quorum holds up neither claims, fetches nor publishes of the others."""
+
+import contextlib
+import socket
+import struct
+import subprocess
+import tempfile
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import kafka_requests as kafka
+import nodes
+from api_client import Client
+from nodes import Node, chronon, until
+
+TOPIC = "/v1/topics/jobs"
+PARTITIONS = 8
+REQUEST_TIMEOUT_SECONDS = 8
+
+
+class Member(Node):
+    """One of three nodes."""
+
+    def __init__(self, folder: str, number: int, peers: dict[int, str]) -> None:
+        identity = ["--data-dir", f"{folder}/{number}", "--cluster", "test", "--node", str(number)]
+        chronon("format", *identity, "--voters", "1,2,3")
+        flags = [f"--{port}=127.0.0.1:0" for port in ("http", "grpc", "requests", "kafka")]
+        flags += ["--http-api", "--buffer-memory=128MiB", f"--peers-listen={peers[number]}"]
+        flags += ["--peers", ",".join(f"{node}={address}" for node, address in peers.items())]
+        self.log = Path(folder, f"{number}.log")
+        with self.log.open("w") as log:
+            command = [nodes.BINARY, "serve", *identity, *flags]
+            self.process = subprocess.Popen(command, env=nodes.ENVIRONMENT, stdout=log, stderr=log)
+
+    def connect(self) -> Client:
+        api = Client(int(self.address("http").split(":")[1]))
+        until(lambda: api.exchange("GET", "/readyz").status == 200)
+        return api
+
+
+def free_addresses() -> dict[int, str]:
+    with contextlib.ExitStack() as stack:
+        servers = {node: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for node in (1, 2, 3)}
+        return {node: f"127.0.0.1:{server.getsockname()[1]}" for node, server in servers.items()}
+
+
+class StalledGroups(unittest.TestCase):
+    node: Member
+    api: Client
+    is_down: list[bool]
+    keys: dict[bool, str]
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        folder = cls.enterClassContext(tempfile.TemporaryDirectory())
+        peers = free_addresses()
+        members = {}
+        for number in peers:
+            members[number] = Member(folder, number, peers)
+            cls.addClassCleanup(members[number].kill)
+        api, *_ = [member.connect() for member in members.values()]
+        requests = ",".join(member.address("requests") for member in members.values())
+        chronon("cluster", "placement", "--replicas=1", "--replicas-per-node=4", "--nodes", requests)
+        api.put(TOPIC, {"partitions": PARTITIONS})
+        api.put(f"{TOPIC}/groups/g", {"lease": "5m"}, 204)
+        groups = api.get("/v1/placement")["groups"]
+        holders = {group["group"]: group["voters"][0] for group in groups}
+        [survivor] = [group["voters"][0] for group in groups if group["kind"] == "catalog"]
+        partitions = api.get(f"{TOPIC}/layout")["partitions"]
+        victim = min({holders[partition["group"]] for partition in partitions} - {survivor})
+        cls.is_down = [holders[partition["group"]] == victim for partition in partitions]
+        cls.node = members[survivor]
+        cls.api = cls.node.connect()
+        batch = {"events": [{"key": str(key)} for key in range(200)]}
+        receipts = cls.api.post(f"{TOPIC}/batch", batch)["results"]
+        ids = sorted({receipt["partition"] for receipt in receipts})
+        cls.keys = {cls.is_down[ids.index(row["partition"])]: str(key) for key, row in enumerate(receipts)}
+        members[victim].kill()
+
+    def test_claims_go_on_with_the_other_partitions(self) -> None:
+        for options in [{}, {"lease": "5m"}] * 4:
+            claimed = self.api.post(f"{TOPIC}/groups/g/claim", {"options": options})
+            self.assertEqual(len(claimed["deliveries"]), 1)
+
+    def test_a_fetch_fails_only_the_stalled_partitions_and_does_not_wait_for_them(self) -> None:
+        wanted = b"".join(struct.pack(">iqi", index, 0, 1000) for index in range(PARTITIONS))
+        topics = kafka.one(kafka.text("jobs") + struct.pack(">i", PARTITIONS))
+        request = struct.pack(">iiiib", -1, 0, 1, 100_000, 0) + topics + wanted
+
+        def is_prompt_and_right() -> bool:
+            began = time.monotonic()
+            answer = kafka.call(self.node, (1, 4), request)[4 + len(topics) :]
+            head = struct.Struct(">ihqqii")
+            failed = []
+            while answer:
+                _, error, *_, length = head.unpack_from(answer)
+                failed.append(error != 0)
+                answer = answer[head.size + max(length, 0) :]
+            return failed == self.is_down and time.monotonic() - began < REQUEST_TIMEOUT_SECONDS / 2
+
+        until(is_prompt_and_right)
+
+    def test_waiting_publishes_leave_memory_for_the_other_partitions(self) -> None:
+        def publish(is_down: bool) -> bytes:
+            event = {"key": self.keys[is_down], "payload": "x" * 900_000}
+            return self.api.exchange("POST", f"{TOPIC}/events", event).body
+
+        # The claim makes the node notice the stall. Twenty events exceed its 16 MiB for publishes.
+        self.api.post(f"{TOPIC}/groups/g/claim", {})
+        with ThreadPoolExecutor(20) as pool:
+            calls = [pool.submit(publish, is_down=True) for _ in range(20)]
+            until(lambda: any(call.done() and b"does not answer" in call.result() for call in calls))
+            self.assertIn(b"accepted", publish(is_down=False))
