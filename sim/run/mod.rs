@@ -2,8 +2,8 @@
 //!
 //! ```
 //! use chronon_core::builtin::Builtin;
-//! use Simulation;
-//! use crate::workload::BuiltinWorkload;
+//! use chronon_sim::run::Simulation;
+//! use chronon_sim::workload::BuiltinWorkload;
 //!
 //! let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
 //! let setup = simulation.setup_of_seed(17);

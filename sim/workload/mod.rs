@@ -8,9 +8,9 @@
 //! use chronon_core::codec;
 //! use chronon_core::demos::register::{RegisterCommand, Registers};
 //! use chronon_core::types::{Blob, GroupInit};
-//! use crate::random::Draw;
-//! use crate::run::Simulation;
-//! use crate::workload::{Asking, Workload};
+//! use chronon_sim::random::Draw;
+//! use chronon_sim::run::Simulation;
+//! use chronon_sim::workload::{Asking, Workload};
 //!
 //! #[derive(Clone)]
 //! struct Writes;
@@ -27,7 +27,7 @@
 //! }
 //!
 //! let simulation = Simulation::new(Registers, Writes);
-//! let report = simulation.run(simulation.setup_of_seed(1), None);
+//! let report = simulation.run_setup(simulation.setup_of_seed(1), None);
 //! assert_eq!(report.cause, None);
 //! ```
 
