@@ -75,7 +75,7 @@ const IDLE_SHARE: u32 = 20;
 /// The name, number and value of each mimalloc option that differs from its default.
 ///
 /// The bindings do not name these options. The numbers are positions in `mi_option_e` of mimalloc 3
-/// (`include/mimalloc.h`), and `tests/version.rs` checks them. mimalloc reads both values at every
+/// (`include/mimalloc.h`), and a test of `--version` checks them. mimalloc reads both values at every
 /// purge, so setting them in `main` has the same effect as compiling them in.
 const OPTIONS: [(&str, mi_option_t, c_long); 2] = [
     // The delay before unused memory returns to the system, in milliseconds. It exceeds the interval

@@ -5,8 +5,6 @@
 //! crate that calls the macro.
 
 mod source;
-#[cfg(test)]
-mod tests;
 
 use std::env;
 use std::path::PathBuf;

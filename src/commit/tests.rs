@@ -1,7 +1,42 @@
+//! These tests have their own `main`, so that they count as ignored where git is not installed.
+
+mod source;
+
 use std::fs;
 use std::path::Path;
+use std::process::{Command, ExitCode};
+
+use libtest_mimic::{Arguments, Trial};
 
 use crate::source::{find, git};
+
+const TESTS: [(&str, fn()); 4] = [
+    (
+        "a_checkout_names_its_commit_and_uncommitted_changes",
+        a_checkout_names_its_commit_and_uncommitted_changes,
+    ),
+    ("a_new_commit_changes_a_watched_file", a_new_commit_changes_a_watched_file),
+    (
+        "sources_unpacked_in_another_repository_are_unknown",
+        sources_unpacked_in_another_repository_are_unknown,
+    ),
+    (
+        "the_variable_precedes_the_package_record_which_precedes_git",
+        the_variable_precedes_the_package_record_which_precedes_git,
+    ),
+];
+
+fn main() -> ExitCode {
+    let has_git = Command::new("git").arg("--version").output().is_ok();
+    let trials = TESTS.map(|(name, test)| {
+        let trial = Trial::test(format!("tests::{name}"), move || {
+            test();
+            Ok(())
+        });
+        trial.with_ignored_flag(!has_git)
+    });
+    libtest_mimic::run(&Arguments::from_args(), trials.into()).exit_code()
+}
 
 /// Commits everything in `folder` and returns the abbreviated hash.
 fn commit(folder: &Path) -> String {
@@ -19,7 +54,6 @@ fn repository() -> tempfile::TempDir {
     folder
 }
 
-#[test]
 fn a_checkout_names_its_commit_and_uncommitted_changes() {
     let folder = repository();
     let hash = commit(folder.path());
@@ -29,7 +63,6 @@ fn a_checkout_names_its_commit_and_uncommitted_changes() {
     assert_eq!(find(folder.path(), None).name, format!("{hash}-dirty"));
 }
 
-#[test]
 fn a_new_commit_changes_a_watched_file() {
     let folder = repository();
     commit(folder.path());
@@ -43,7 +76,6 @@ fn a_new_commit_changes_a_watched_file() {
     }
 }
 
-#[test]
 fn sources_unpacked_in_another_repository_are_unknown() {
     let folder = repository();
     commit(folder.path());
@@ -53,7 +85,6 @@ fn sources_unpacked_in_another_repository_are_unknown() {
     assert_eq!(find(&unpacked, None).name, "unknown");
 }
 
-#[test]
 fn the_variable_precedes_the_package_record_which_precedes_git() {
     let folder = repository();
     commit(folder.path());

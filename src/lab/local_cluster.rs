@@ -453,8 +453,8 @@ static HELD_BLOCKS: Mutex<Vec<PortBlock>> = Mutex::new(Vec::new());
 
 /// The number of ports in a block. A cluster's ports are consecutive within one block.
 const BLOCK_PORTS: u16 = 125;
-/// The range from which ports are reserved.
-const PORTS: Range<u16> = 20_000..30_000;
+/// The range from which ports are reserved. The Python tests use the range above it.
+const PORTS: Range<u16> = 10_000..20_000;
 /// The cluster id of every local cluster, in hex.
 pub const CLUSTER: &str = "10ca1";
 /// The groups of the demo applications, without the event database.

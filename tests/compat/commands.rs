@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use crate::folder::Folder;
+use crate::common::folder::Folder;
 use crate::interfaces::Lines;
 use crate::programs::Programs;
 

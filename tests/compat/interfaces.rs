@@ -11,16 +11,18 @@ use crate::{commands, keys, node_outputs, outputs};
 /// The lines of one file.
 pub type Lines = BTreeSet<String>;
 
-pub const TESTS: [(&str, fn()); 6] = [
+pub const TESTS: [(&str, fn()); 5] = [
     ("commands_and_flags_are_accepted", || probe("commands", commands::accepted)),
     ("variables_are_read", || probe("variables", commands::variables_read)),
     ("configuration_keys_are_accepted", || probe("config-keys", keys::config_accepted)),
     ("scenario_keys_are_accepted", || probe("scenario-keys", keys::scenario_accepted)),
     ("json_keys_metrics_routes_openapi_and_protobuf_stay", check_node),
-    ("json_keys_of_the_simulator_stay", || {
-        assert_kept(&[("simulator-json", outputs::of_simulator(&Programs::current(), &Release::ALL))]);
-    }),
 ];
+
+/// Tests that unpack the data of releases.
+pub const UNPACKING_TESTS: [(&str, fn()); 1] = [("json_keys_of_the_simulator_stay", || {
+    assert_kept(&[("simulator-json", outputs::of_simulator(&Programs::current(), &Release::ALL))]);
+})];
 
 /// Tests for `./check --full`.
 pub const LONG_TESTS: [(&str, fn()); 1] = [("json_keys_of_benchmarks_stay", || {

@@ -9,7 +9,7 @@ use chronon_core::builtin::KINDS;
 use chronon_sim::scenario::Scenario;
 
 use crate::commands::options;
-use crate::folder::Folder;
+use crate::common::folder::Folder;
 use crate::interfaces::Lines;
 use crate::programs::{Programs, json_lines, stderr, text};
 

@@ -8,10 +8,10 @@
 //!   binaries of other packages for a test.
 
 mod commands;
+#[path = "../common/mod.rs"]
+mod common;
 mod contents;
 mod encoding;
-#[path = "../processes/folder.rs"]
-mod folder;
 mod interfaces;
 mod keys;
 mod node_outputs;
@@ -26,9 +26,10 @@ use std::env;
 use std::path::Path;
 use std::process::ExitCode;
 
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::Arguments;
 
-use programs::{Programs, Release};
+use crate::common::trials::{is_installed, named_trial};
+use crate::programs::{Programs, Release};
 
 fn main() -> ExitCode {
     if env::var_os(programs::AS_SIMULATOR).is_some() {
@@ -44,32 +45,30 @@ fn main() -> ExitCode {
     }
     let mut trials = Vec::new();
     for (name, test) in encoding::TESTS {
-        trials.push(trial(format!("encoding::{name}"), test));
+        trials.push(named_trial(format!("encoding::{name}"), test));
     }
     for (name, test) in commands::TESTS {
-        trials.push(trial(format!("commands::{name}"), test));
+        trials.push(named_trial(format!("commands::{name}"), test));
     }
     for (name, test) in openapi::TESTS {
-        trials.push(trial(format!("openapi::{name}"), test));
+        trials.push(named_trial(format!("openapi::{name}"), test));
     }
     for (name, test) in interfaces::TESTS {
-        trials.push(trial(format!("interfaces::{name}"), test));
+        trials.push(named_trial(format!("interfaces::{name}"), test));
     }
     let is_full = env::var_os("CHRONON_FULL").is_some_and(|value| value == "1");
     for (name, test) in interfaces::LONG_TESTS {
-        trials.push(trial(format!("interfaces::{name}"), test).with_ignored_flag(!is_full));
+        trials.push(named_trial(format!("interfaces::{name}"), test).with_ignored_flag(!is_full));
+    }
+    let can_unpack = ["tar", "xz"].into_iter().all(is_installed);
+    for (name, test) in interfaces::UNPACKING_TESTS {
+        trials.push(named_trial(format!("interfaces::{name}"), test).with_ignored_flag(!can_unpack));
     }
     for release in Release::ALL {
         for (name, test) in stored::tests(release).into_iter().chain(simulator_files::TESTS) {
-            trials.push(trial(format!("{}::{name}", release.revision()), move || test(release)));
+            let trial = named_trial(format!("{}::{name}", release.revision()), move || test(release));
+            trials.push(trial.with_ignored_flag(!can_unpack));
         }
     }
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
-}
-
-fn trial(name: String, test: impl FnOnce() + Send + 'static) -> Trial {
-    Trial::test(name, || {
-        test();
-        Ok(())
-    })
 }

@@ -11,10 +11,12 @@ use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
 use chronon::client;
 use serde_json::Value;
 
-use crate::folder::Folder;
+use crate::common::folder::Folder;
+use crate::common::launch::nodes_of;
+use crate::common::wait::{WAIT_MAX, wait_until};
 use crate::interfaces::Lines;
 use crate::outputs::Shapes;
-use crate::programs::{Client, Programs, TIMEOUT, stderr, text, wait_until};
+use crate::programs::{Client, Programs, stderr, text};
 use crate::{openapi, protobuf};
 
 struct Tour<'a> {
@@ -25,7 +27,7 @@ struct Tour<'a> {
 /// Returns the lines of each file. Gauges are sampled late, so it waits for `expected_metrics`.
 pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'static str, Lines); 5] {
     let folder = Folder::new("compat-tour");
-    let mut cluster = LocalCluster::at(&programs.chronon, folder.path(), 3).unwrap().founded_with(1);
+    let mut cluster = nodes_of(&programs.chronon, folder.path(), 3).founded_with(1);
     let mut shapes = Shapes::default();
     for (node, join) in [(1, ""), (2, "--join"), (3, "--join")] {
         let flags = format!("--data-dir=node-{node} --cluster={CLUSTER} --node={node} --voters=1 {join}");
@@ -35,7 +37,7 @@ pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'sta
     cluster.add_serve_flags(0, ["--http-api", "--kafka=127.0.0.1:0", "--udp=127.0.0.1:0"]);
     cluster.start(0).unwrap();
     let requests = cluster.addresses()[0];
-    wait_until("the node is ready", || client::status(requests, TIMEOUT).is_ok_and(|report| report.ready));
+    wait_until("the node is ready", || client::status(requests, WAIT_MAX).is_ok_and(|report| report.ready));
     let mut tour = Tour { client: Client::new(programs, &folder, &cluster), shapes };
     let http = cluster.http_address(0);
 
@@ -276,7 +278,7 @@ impl Tour<'_> {
 /// Scrapes until every expected line was seen. Without `expected`, scrapes for a fixed time.
 fn metrics(http: SocketAddr, expected: Option<&Lines>) -> Lines {
     let (start, mut seen) = (Instant::now(), Lines::new());
-    let limit = if expected.is_some() { TIMEOUT } else { Duration::from_secs(20) };
+    let limit = if expected.is_some() { WAIT_MAX } else { Duration::from_secs(20) };
     loop {
         seen.extend(request(http, "GET /metrics").1.lines().flat_map(series));
         if expected.is_some_and(|expected| expected.is_subset(&seen)) || start.elapsed() > limit {
@@ -303,7 +305,7 @@ fn series(line: &str) -> Vec<String> {
 /// Sends `"METHOD PATH"`, and returns the status code and the body.
 fn request(address: SocketAddr, route: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     stream
         .write_all(format!("{route} HTTP/1.0\r\nhost: {address}\r\ncontent-length: 0\r\n\r\n").as_bytes())
         .unwrap();

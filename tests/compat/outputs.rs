@@ -5,7 +5,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::folder::Folder;
+use crate::common::folder::Folder;
 use crate::interfaces::Lines;
 use crate::programs::{Programs, Release, json_lines, stderr};
 

@@ -3,18 +3,14 @@
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use chronon::cli::local_cluster::LocalCluster;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder, log_of};
+use crate::common::folder::{CHRONON, Folder};
 
 /// The variable that turns the test binary into `chronon-sim`.
 pub const AS_SIMULATOR: &str = "COMPAT_AS_SIMULATOR";
-/// The timeout of every wait. It is generous because other tests share the machine.
-pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A named test of a release's data.
 pub type ReleaseTest = (&'static str, fn(Release));
@@ -41,7 +37,7 @@ impl Release {
         self.file(&format!("interfaces/{name}.txt"))
     }
 
-    /// Unpacks a fixture into a new folder. `purpose` keeps the folders of concurrent tests apart.
+    /// Unpacks a fixture into a new folder. `purpose` becomes part of its name.
     pub fn unpack(self, fixture: &str, purpose: &str) -> Folder {
         let into = Folder::new(&format!("compat-{}-{fixture}-{purpose}", self.revision()));
         let archive = self.file(&format!("data/{fixture}.tar.xz"));
@@ -139,25 +135,6 @@ impl<'a> Client<'a> {
     /// Returns the array that a successful command prints.
     pub fn rows(&self, arguments: &str) -> Vec<Value> {
         serde_json::from_value(self.ask(arguments)).unwrap()
-    }
-}
-
-/// Starts the nodes that are not running, and waits until all are ready.
-pub fn start(cluster: &mut LocalCluster) {
-    cluster.start_all().unwrap();
-    wait_until("every node is ready", || {
-        for index in 0..cluster.size() {
-            assert_eq!(cluster.ended(index), None, "{}", log_of(cluster, index));
-        }
-        cluster.wait_ready(Duration::ZERO).is_ok()
-    });
-}
-
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
-        thread::sleep(Duration::from_millis(100));
     }
 }
 

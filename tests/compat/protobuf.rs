@@ -13,12 +13,12 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
+use crate::common::wait::{WAIT_MAX, block_on};
 use crate::interfaces::Lines;
-use crate::programs::TIMEOUT;
 
 pub fn observe(address: SocketAddr) -> Lines {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let endpoint = Channel::from_shared(format!("http://{address}")).unwrap().timeout(TIMEOUT);
+    block_on(async {
+        let endpoint = Channel::from_shared(format!("http://{address}")).unwrap().timeout(WAIT_MAX);
         let channel = endpoint.connect().await.unwrap();
         let mut lines = Lines::new();
         for file in files(&channel).await {

@@ -7,8 +7,10 @@ use std::fs;
 use chronon::cli::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
+use crate::common::launch::{nodes_of, start_nodes, started};
+use crate::common::wait::wait_until;
 use crate::contents::{self, PARTS, Source};
-use crate::programs::{Client, Programs, Release, ReleaseTest, assert_has, start, text, wait_until};
+use crate::programs::{Client, Programs, Release, ReleaseTest, assert_has, text};
 
 /// A fixture of data directories.
 struct Directories {
@@ -58,8 +60,8 @@ fn open_directories(release: Release, fixture: &Directories) {
     assert_eq!(manifest[8..12], fixture.format.to_le_bytes());
     let verified = programs.run("chronon log verify node-1", &folder);
     assert!(verified.status.success(), "{verified:?}");
-    let mut cluster = LocalCluster::at(&programs.chronon, folder.path(), fixture.nodes).unwrap();
-    start(&mut cluster);
+    let mut cluster = nodes_of(&programs.chronon, folder.path(), fixture.nodes);
+    start_nodes(&mut cluster);
     let mut client = Client::new(&programs, &folder, &cluster);
     if release >= Release::V0_2 {
         let tokens: Value =
@@ -106,9 +108,7 @@ fn use_placement(client: &Client) {
 fn restore_backup(release: Release, file: &str, flags: &str) {
     let programs = Programs::current();
     let folder = release.unpack("backup", file);
-    let mut cluster = LocalCluster::at(&programs.chronon, folder.path(), 1).unwrap().with_own_groups();
-    cluster.format_all().unwrap();
-    start(&mut cluster);
+    let mut cluster = started(nodes_of(&programs.chronon, folder.path(), 1).with_own_groups());
     let client = Client::new(&programs, &folder, &cluster);
     assert_eq!(
         client.ask(&format!("cluster restore {file} {flags}"))["topics"],
@@ -130,7 +130,7 @@ fn check_topics_across_a_crash(
     for index in 0..cluster.size() {
         cluster.kill(index);
     }
-    start(cluster);
+    start_nodes(cluster);
     assert_has(
         &json!(contents::claim(client, "fresh reader", 1)),
         &json!([{ "id": "new", "payload": "news" }]),

@@ -57,7 +57,6 @@ impl Subject for Killed {
         let output = self.real.restart_after(|backend, directory| {
             let task = ChildTask { backend: backend.to_string(), directory: directory.to_owned(), seed, ids };
             Command::new(std::env::current_exe().expect("a test has a file"))
-                .args(["--exact", TEST, "--nocapture"])
                 .env(TASK_VARIABLE, serde_json::to_string(&task).expect("its path is text"))
                 .output()
                 .expect("it can be run")
@@ -99,7 +98,5 @@ pub fn run_if_child() {
     kill_process(getpid(), Signal::KILL).expect("a process may kill itself");
 }
 
-/// The name of the test that begins with [`run_if_child`].
-const TEST: &str = "both_backends_conform_after_a_kill";
 /// The environment variable that passes the task to a child.
 const TASK_VARIABLE: &str = "CHRONON_KILLED_DISK";

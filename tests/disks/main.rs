@@ -6,6 +6,10 @@
 //! A real disk crashes here by being dropped, or by its process being killed with operations in
 //! flight. Real power cuts are tested in `tests/real_faults/`.
 
+mod backends;
+#[path = "../common/mod.rs"]
+mod common;
+mod crash_test;
 mod image;
 mod killed;
 mod model;
@@ -14,12 +18,34 @@ mod replay;
 mod script;
 mod subjects;
 
-use chronon::server::backend::Backend;
+use std::process::ExitCode;
+use std::time::Instant;
 
-use killed::Killed;
-use model::Model;
-use script::{Step, script};
-use subjects::{Lying, Real, Simulated, Subject};
+use chronon::server::backend::Backend;
+use libtest_mimic::Arguments;
+
+use crate::common::trials::{granted_backends, on_granted_backends, on_io_uring, trial};
+use crate::common::wait::WAIT_MAX;
+use crate::killed::Killed;
+use crate::model::Model;
+use crate::script::{Step, script};
+use crate::subjects::{Lying, Real, Simulated, Subject};
+
+fn main() -> ExitCode {
+    killed::run_if_child();
+    let mut trials = vec![
+        trial(the_simulated_disk_conforms),
+        trial(the_synchronous_disk_conforms),
+        on_io_uring(the_disk_on_io_uring_conforms),
+        trial(a_disk_that_drops_a_write_is_rejected),
+        trial(a_disk_that_completes_a_barrier_before_its_writes_is_rejected),
+    ];
+    trials.extend(on_granted_backends(both_backends_conform_after_a_kill));
+    trials.extend(on_granted_backends(crash_test::acknowledged_writes_survive_kills_on_either_disk));
+    trials.extend(backends::trials());
+    trials.extend(replay::trials());
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+}
 
 /// Runs a script. Fails with the first result that the model does not allow.
 fn run_script(subject: &mut dyn Subject, steps: &[Step]) -> Result<Model, String> {
@@ -49,22 +75,16 @@ fn run_script(subject: &mut dyn Subject, steps: &[Step]) -> Result<Model, String
 
 /// Waits until nothing is in flight.
 fn settle(subject: &mut dyn Subject, model: &mut Model) -> Result<(), String> {
-    let mut polls_left = 20_000;
+    let start = Instant::now();
     while model.in_flight() > 0 {
         for done in subject.poll() {
             model.complete(&done)?;
         }
-        polls_left -= 1;
-        if polls_left == 0 {
+        if start.elapsed() > WAIT_MAX {
             return Err(format!("{} operations never complete", model.in_flight()));
         }
     }
     Ok(())
-}
-
-/// Returns true if the backend is available on this machine. Otherwise prints the reason.
-fn is_available(backend: Backend) -> bool {
-    Backend::granted(&[backend]).inspect_err(|refused| eprintln!("skipped: {refused}")).is_ok()
 }
 
 fn conforms(make: impl Fn(u64) -> Box<dyn Subject>) {
@@ -87,27 +107,20 @@ fn conforms(make: impl Fn(u64) -> Box<dyn Subject>) {
     assert!(reads > 1_000 * seeds(), "too little was compared: {reads} sectors");
 }
 
-#[test]
 fn the_simulated_disk_conforms() {
     conforms(|seed| Box::new(Simulated::new(seed)));
 }
 
-#[test]
 fn the_synchronous_disk_conforms() {
     conforms(|_| Box::new(Real::new(Backend::Sync)));
 }
 
-#[test]
 fn the_disk_on_io_uring_conforms() {
-    if is_available(Backend::IoUring) {
-        conforms(|_| Box::new(Real::new(Backend::IoUring)));
-    }
+    conforms(|_| Box::new(Real::new(Backend::IoUring)));
 }
 
-#[test]
 fn both_backends_conform_after_a_kill() {
-    killed::run_if_child();
-    for backend in [Backend::IoUring, Backend::Sync].into_iter().filter(|backend| is_available(*backend)) {
+    for backend in granted_backends() {
         let (mut survived, mut lost) = (0, 0);
         for seed in 1..=KILLED_SEEDS {
             let judged = run_script(&mut Killed::new(backend, seed), &script(seed));
@@ -120,13 +133,11 @@ fn both_backends_conform_after_a_kill() {
     }
 }
 
-#[test]
 fn a_disk_that_drops_a_write_is_rejected() {
     let is_rejected = |seed| run_script(&mut Lying::about_writes(seed), &script(seed)).is_err();
     assert!((1..=seeds()).all(is_rejected));
 }
 
-#[test]
 fn a_disk_that_completes_a_barrier_before_its_writes_is_rejected() {
     let is_rejected = |seed| run_script(&mut Lying::about_barriers(seed), &script(seed)).is_err();
     assert!((1..=seeds()).all(is_rejected));

@@ -22,9 +22,10 @@ use chronon_core::engine::{
 };
 use chronon_core::types::{Archiving, EntryHeader, GroupId, Nanos, Op};
 use chronon_sim::random::{Draw, Purpose, Randomness};
+use libtest_mimic::Trial;
 
+use crate::common::trials::{granted_backends, on_granted_backends, on_io_uring, trial};
 use crate::image::{self, Image, ImageDisk};
-use crate::is_available;
 use crate::recording::{Event, Log, Recording};
 
 /// A recorded run.
@@ -334,19 +335,24 @@ fn assert_durable(backend: Backend) {
     assert!(chunks > 10, "{chunks} chunks were sealed");
 }
 
-#[test]
-fn acknowledged_entries_survive_any_power_failure_on_io_uring() {
-    if is_available(Backend::IoUring) {
-        assert_durable(Backend::IoUring);
-    }
+pub fn trials() -> Vec<Trial> {
+    let mut trials = vec![
+        on_io_uring(acknowledged_entries_survive_any_power_failure_on_io_uring),
+        trial(acknowledged_entries_survive_any_power_failure_on_threads),
+        trial(a_disk_whose_barriers_do_nothing_is_detected),
+    ];
+    trials.extend(on_granted_backends(acknowledged_entries_survive_any_power_failure_in_large_segment_mode));
+    trials
 }
 
-#[test]
+fn acknowledged_entries_survive_any_power_failure_on_io_uring() {
+    assert_durable(Backend::IoUring);
+}
+
 fn acknowledged_entries_survive_any_power_failure_on_threads() {
     assert_durable(Backend::Sync);
 }
 
-#[test]
 fn acknowledged_entries_survive_any_power_failure_in_large_segment_mode() {
     let ever = Nanos::from_secs(3600);
     let large_segments = EngineConfig {
@@ -355,7 +361,7 @@ fn acknowledged_entries_survive_any_power_failure_in_large_segment_mode() {
         long_flush_bytes: 2000,
         ..config()
     };
-    let backend = if is_available(Backend::IoUring) { Backend::IoUring } else { Backend::Sync };
+    let backend = granted_backends()[0];
     let run = record(backend, large_segments);
     let is_long = |event: &Event| matches!(event, Event::Submitted(DiskOp::Allocate { file: FileId::Segment(_), bytes, .. }) if *bytes > large_segments.segment_bytes);
     assert!(run.events.iter().any(is_long), "no segment was long");
@@ -363,7 +369,6 @@ fn acknowledged_entries_survive_any_power_failure_in_large_segment_mode() {
     assert!(tried.images > 10_000 && tried.starts > 2_000, "too little was tried: {tried:?}");
 }
 
-#[test]
 fn a_disk_whose_barriers_do_nothing_is_detected() {
     let mut run = record(Backend::Sync, config());
     let half = run.events.len() / 2;

@@ -4,9 +4,9 @@
 mod auth;
 mod cli;
 mod cluster;
+#[path = "../common/mod.rs"]
+mod common;
 mod events;
-mod folder;
-mod space_load;
 mod storage;
 mod support;
 mod tls;

@@ -1,26 +1,38 @@
 //! Injects I/O errors and `ENOSPC` into the system calls of a node on `SyncDisk`. The node must
 //! halt at once or refuse commands, report the cause, and keep every acknowledged write.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::thread;
-use std::time::Duration;
 
 use chronon::cli::local_cluster::LocalCluster;
 use chronon::server::backend::Backend;
 use chronon::server::disk::DataDirectory;
 use chronon_core::engine::FileId;
+use libtest_mimic::Trial;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder, log_of};
+use crate::common::folder::{CHRONON, Folder, log_of};
+use crate::common::launch::write_script;
+use crate::common::trials::trial;
+use crate::common::wait::{WAIT_MAX, wait_until};
 use crate::series::{
     IO_ERROR, LONG, SHORT, Series, assert_halts_for, client, report, start, start_healthy, start_new,
-    wait_until,
 };
 
-#[test]
+pub fn trials() -> Vec<Trial> {
+    vec![
+        trial(a_call_that_fails_once_halts_the_node_and_loses_nothing),
+        trial(a_node_that_finds_no_space_for_new_files_refuses_commands_and_loses_nothing),
+        trial(a_node_resumes_by_itself_once_space_is_free),
+        trial(no_space_for_a_write_into_a_prewritten_segment_halts_the_node_and_loses_nothing),
+        trial(without_io_uring_a_node_falls_back_and_no_tool_reports_it_as_tested),
+        trial(a_call_that_is_interrupted_is_no_failure),
+        trial(a_failed_flush_at_boot_is_reported),
+    ]
+}
+
 fn a_call_that_fails_once_halts_the_node_and_loses_nothing() {
     // The faults hit, in order: the manifest write at boot, a journal flush, a new file's fsync,
     // its directory's fsync, and its rename. A write uses either of two system calls, depending on
@@ -48,7 +60,6 @@ fn halts_and_loses_nothing(call: &str, number: &str, bytes: usize) {
     series.assert_durable(&start_healthy(folder.path(), Backend::Sync));
 }
 
-#[test]
 fn a_node_that_finds_no_space_for_new_files_refuses_commands_and_loses_nothing() {
     let (folder, mut series, mut node) = start_without_space("no-space", "1+");
     let refusal = series.write_until_timeout(&node, LONG);
@@ -58,10 +69,9 @@ fn a_node_that_finds_no_space_for_new_files_refuses_commands_and_loses_nothing()
     series.assert_durable(&start_healthy(folder.path(), Backend::Sync));
 }
 
-#[test]
 fn a_node_resumes_by_itself_once_space_is_free() {
     let (_folder, mut series, node) = start_without_space("space-again", "1..2");
-    let mut client = client(&node, Duration::from_secs(20));
+    let mut client = client(&node, WAIT_MAX);
     // Write more than the node's only segment holds.
     (0..600).for_each(|_| series.write(&mut client, LONG).unwrap());
     assert!(log_of(&node, 0).contains(&format!("cannot allocate: {NO_SPACE}")));
@@ -70,7 +80,6 @@ fn a_node_resumes_by_itself_once_space_is_free() {
 
 /// Models a copy-on-write filesystem, where overwriting allocated blocks can still run out of
 /// space.
-#[test]
 fn no_space_for_a_write_into_a_prewritten_segment_halts_the_node_and_loses_nothing() {
     let (folder, mut series, mut node) =
         start_injected("no-space-within", "pwritev,pwrite64", "ENOSPC", "40");
@@ -79,10 +88,9 @@ fn no_space_for_a_write_into_a_prewritten_segment_halts_the_node_and_loses_nothi
     drop(node);
     let node = start_healthy(folder.path(), Backend::Sync);
     series.assert_durable(&node);
-    series.write(&mut client(&node, Duration::from_secs(10)), SHORT).unwrap();
+    series.write(&mut client(&node, WAIT_MAX), SHORT).unwrap();
 }
 
-#[test]
 fn without_io_uring_a_node_falls_back_and_no_tool_reports_it_as_tested() {
     let folder = Folder::new("no-io-uring");
     let program = injecting(folder.path(), "", "io_uring_setup", "EPERM", "1+");
@@ -105,10 +113,9 @@ fn without_io_uring_a_node_falls_back_and_no_tool_reports_it_as_tested() {
     assert!(log.contains("falling back to blocking I/O (SyncDisk)"), "{log}");
 }
 
-#[test]
 fn a_call_that_is_interrupted_is_no_failure() {
     let (folder, mut series, mut node) = start_injected("interrupted", "pwritev,pwrite64", "EINTR", "3..9");
-    let mut client = client(&node, Duration::from_secs(10));
+    let mut client = client(&node, WAIT_MAX);
     (0..20).for_each(|_| series.write(&mut client, SHORT).unwrap());
     assert!(node.ended(0).is_none());
     series.assert_durable(&node);
@@ -116,7 +123,6 @@ fn a_call_that_is_interrupted_is_no_failure() {
     wait_until("calls were interrupted", || fs::read_to_string(&calls).unwrap().contains("EINTR"));
 }
 
-#[test]
 fn a_failed_flush_at_boot_is_reported() {
     let (folder, series, mut node) = start_injected("no-flush", "fdatasync", "EIO", "1");
     wait_until("the start has failed", || node.ended(0).is_some());
@@ -158,16 +164,13 @@ fn start_with(name: &str, program: impl FnOnce(&Path) -> PathBuf) -> (Folder, Se
 /// Writes a script that runs `chronon` under strace. Strace logs `calls` to the file `calls`, and
 /// fails those whose per-thread count is in `numbers`. `filter` may restrict it to certain files.
 fn injecting(folder: &Path, filter: &str, calls: &str, error: &str, numbers: &str) -> PathBuf {
-    let path = folder.join("injecting");
     // With `-D` the node is the started process and strace is its grandchild, so the node can be
     // killed.
     let strace = format!(
         "strace -D -f --seccomp-bpf -o '{}' {filter} -e trace={calls} -e inject={calls}:error={error}:when={numbers}",
         folder.join("calls").display()
     );
-    fs::write(&path, format!("#!/bin/sh\nexec {strace} '{CHRONON}' \"$@\"\n")).unwrap();
-    fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
-    path
+    write_script(folder.join("injecting"), &format!("exec {strace} '{CHRONON}' \"$@\""))
 }
 
 const NO_SPACE: &str = "no space is left";

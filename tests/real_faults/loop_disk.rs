@@ -4,10 +4,15 @@ use std::fs::{self, File};
 use std::io::Write as _;
 
 use chronon::cli::loop_disk::LoopDisk;
+use libtest_mimic::Trial;
 
-use crate::folder::Folder;
+use crate::common::folder::Folder;
+use crate::common::trials::trial;
 
-#[test]
+pub fn trials() -> Vec<Trial> {
+    vec![trial(a_power_cut_loses_exactly_the_unsynced_changes)]
+}
+
 fn a_power_cut_loses_exactly_the_unsynced_changes() {
     let folder = Folder::new("loop-disk");
     let disk = LoopDisk::make(&folder.path().join("disk")).unwrap();

@@ -8,16 +8,27 @@ use std::thread;
 use std::time::Duration;
 
 use chronon::cli::loop_disk::LoopDisk;
-use chronon::server::backend::Backend;
+use libtest_mimic::Trial;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::trials::{granted_backends, on_granted_backends};
+use crate::common::wait::{WAIT_MAX, wait_until};
 use crate::series::{
-    IO_ERROR, LONG, SHORT, Series, assert_halts_for, client, report, start_healthy, start_new, wait_until,
+    IO_ERROR, LONG, SHORT, Series, assert_halts_for, client, report, start_healthy, start_new,
 };
 
-#[test]
+pub fn trials() -> Vec<Trial> {
+    let mut trials = Vec::new();
+    trials.extend(on_granted_backends(acknowledged_writes_survive_power_cuts_on_either_disk));
+    trials.extend(on_granted_backends(a_node_whose_disk_disappears_halts_with_the_cause_on_either_disk));
+    trials.extend(on_granted_backends(
+        a_full_node_refuses_writes_and_resumes_once_space_is_free_on_either_disk,
+    ));
+    trials
+}
+
 fn acknowledged_writes_survive_power_cuts_on_either_disk() {
     let folder = Folder::new("power-cut");
     let output = Command::new(CHRONON)
@@ -27,7 +38,7 @@ fn acknowledged_writes_survive_power_cuts_on_either_disk() {
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     let said: Value = serde_json::from_slice(&output.stdout).unwrap();
-    for (disk, backend) in said["disks"].as_array().unwrap().iter().zip(granted()) {
+    for (disk, backend) in said["disks"].as_array().unwrap().iter().zip(granted_backends()) {
         assert_eq!((&disk["disk"], &disk["rounds"]), (&Value::from(backend.to_string()), &Value::from(6)));
         assert!(disk["acknowledged"].as_u64().unwrap() > 0, "{disk}");
     }
@@ -36,9 +47,8 @@ fn acknowledged_writes_survive_power_cuts_on_either_disk() {
     assert!(!mounts.contains(folder.path().to_str().unwrap()), "{mounts}");
 }
 
-#[test]
 fn a_node_whose_disk_disappears_halts_with_the_cause_on_either_disk() {
-    for backend in granted() {
+    for backend in granted_backends() {
         let folder = Folder::new(&format!("disk-gone-{backend}"));
         let disk = loop_disk(&folder);
         let mut series = Series::default();
@@ -57,9 +67,8 @@ fn a_node_whose_disk_disappears_halts_with_the_cause_on_either_disk() {
     }
 }
 
-#[test]
 fn a_full_node_refuses_writes_and_resumes_once_space_is_free_on_either_disk() {
-    for backend in granted() {
+    for backend in granted_backends() {
         let folder = Folder::new(&format!("disk-full-{backend}"));
         let disk = loop_disk(&folder);
         let mut series = Series::default();
@@ -75,7 +84,7 @@ fn a_full_node_refuses_writes_and_resumes_once_space_is_free_on_either_disk() {
         std::fs::remove_file(disk.top().join(FILLER)).unwrap();
         wait_until("the node sees that there is space", || !report(&node).full);
         series.assert_durable(&node);
-        let mut client = client(&node, Duration::from_secs(10));
+        let mut client = client(&node, WAIT_MAX);
         // Write more than the journal had room for.
         (0..1000).for_each(|_| series.write(&mut client, LONG).unwrap());
         assert!(node.ended(0).is_none());
@@ -88,10 +97,6 @@ fn loop_disk(folder: &Folder) -> LoopDisk {
     let disk = LoopDisk::make(&folder.path().join("disk")).unwrap();
     std::os::unix::fs::symlink(disk.top(), folder.path().join("node-1")).unwrap();
     disk
-}
-
-fn granted() -> Vec<Backend> {
-    Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap()
 }
 
 /// Fills the filesystem until less than one segment is free.

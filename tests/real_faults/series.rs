@@ -2,8 +2,7 @@
 //! and the last one acknowledged.
 
 use std::path::Path;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::{self, Client, ClientConfig, ClientError};
@@ -12,11 +11,13 @@ use chronon::server::status::StatusReport;
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::{Blob, GroupId};
 
-use crate::folder::{CHRONON, log_of};
+use crate::common::folder::{CHRONON, log_of};
+use crate::common::launch::nodes_of;
+use crate::common::wait::{WAIT_MAX, wait_until};
 
 /// Starts the node with `program`.
 pub fn start(program: &Path, folder: &Path, disk: Backend) -> LocalCluster {
-    let mut cluster = LocalCluster::at(program, folder, 1).unwrap().on(disk);
+    let mut cluster = nodes_of(program, folder, 1).on(disk);
     cluster.start(0).unwrap();
     cluster
 }
@@ -24,7 +25,7 @@ pub fn start(program: &Path, folder: &Path, disk: Backend) -> LocalCluster {
 /// Starts the node without injected faults, and waits until it is ready.
 pub fn start_healthy(folder: &Path, disk: Backend) -> LocalCluster {
     let cluster = start(Path::new(CHRONON), folder, disk);
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     cluster
 }
 
@@ -35,7 +36,7 @@ pub fn client(cluster: &LocalCluster, timeout: Duration) -> Client {
 }
 
 pub fn report(node: &LocalCluster) -> StatusReport {
-    client::status(node.addresses()[0], Duration::from_secs(5)).unwrap()
+    client::status(node.addresses()[0], WAIT_MAX).unwrap()
 }
 
 /// Formats and starts a node. Returns once the node has written a little and preallocated all its
@@ -43,20 +44,12 @@ pub fn report(node: &LocalCluster) -> StatusReport {
 pub fn start_new(folder: &Path, disk: Backend, series: &mut Series) -> LocalCluster {
     LocalCluster::format(Path::new(CHRONON), folder, 1).unwrap();
     let cluster = start_healthy(folder, disk);
-    let mut client = client(&cluster, Duration::from_secs(10));
+    let mut client = client(&cluster, WAIT_MAX);
     (0..5).for_each(|_| series.write(&mut client, SHORT).unwrap());
     // The reserve file is created last.
     let reserve = cluster.data_dir(0).join("reserve");
     wait_until("the reserve is made", || reserve.metadata().is_ok_and(|reserve| reserve.len() > 0));
     cluster
-}
-
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < Duration::from_secs(20), "waited in vain until {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Waits until the node has exited by itself, and checks that its log names `cause`.
@@ -102,7 +95,7 @@ impl Series {
     /// Checks that the node has the last acknowledged number, or a later one that was sent.
     pub fn assert_durable(&self, cluster: &LocalCluster) {
         let read = RegisterCommand::Read { key: key() };
-        let answer = client(cluster, Duration::from_secs(10)).register(REGISTERS, &read).unwrap();
+        let answer = client(cluster, WAIT_MAX).register(REGISTERS, &read).unwrap();
         let RegisterAnswer::Value(value) = answer else { panic!("a read was answered by {answer:?}") };
         let found = value.map_or(0, |value| u64::from_le_bytes(value.as_slice()[..8].try_into().unwrap()));
         assert!(found >= self.acknowledged, "LOST: {found} is there of {self:?}");

@@ -19,7 +19,11 @@ pub fn crate_folders() -> Vec<String> {
 /// Parses the files of the crate in `folder`, except those that only tests compile.
 pub fn product_files(folder: &str) -> Vec<SourceFile> {
     let folder = root().join(folder);
-    let paths = files_below(&folder, &|path| !is_crate(path)).into_iter().filter(|path| is_rust(path));
+    // Parsing is slow in a debug build, so skip the files whose path shows that they are tests.
+    let paths = files_below(&folder, &|path| !is_crate(path) && !path.ends_with("tests"))
+        .into_iter()
+        .filter(|path| is_rust(path));
+    let paths = paths.filter(|path| !path.ends_with("tests.rs"));
     let files = without_tests(paths.map(|path| SourceFile::parse(&relative(&path, &folder), &read(&path))));
     assert!(files.iter().any(|file| file.name == "lib.rs"), "{} has no lib.rs", folder.display());
     files

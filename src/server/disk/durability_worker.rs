@@ -400,10 +400,10 @@ const SPIN_TIME: Duration = Duration::from_micros(50);
 /// A file requested this soon after the previous one is written at full speed.
 const URGENT_WITHIN: Duration = Duration::from_millis(250);
 /// Maximum number of operations in a worker's queue. Further ones wait in the disk's own queue.
-pub(crate) const OPERATIONS_IN_FLIGHT_MAX: usize = 1024;
+pub const OPERATIONS_IN_FLIGHT_MAX: usize = 1024;
 /// Number of files kept open for reads, and again for writes: a small part of what `open_files.rs`
 /// reserves.
-pub(crate) const HANDLES_MAX: usize = 32;
+pub const HANDLES_MAX: usize = 32;
 /// Size of the bounce buffer, a multiple of the block size.
 const COPY_BYTES: usize = 4 << 20;
 /// Maximum size of a run of several writes.

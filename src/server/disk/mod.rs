@@ -21,6 +21,10 @@ mod ring;
 pub mod sync_disk;
 pub mod usage;
 
+// The tests in `tests/disks` exceed these bounds.
+#[doc(hidden)]
+pub use durability_worker::{HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
+
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;

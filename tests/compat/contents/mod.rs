@@ -19,7 +19,8 @@ use jiff::Timestamp;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::programs::{Client, Release, TIMEOUT, assert_has, text, wait_until};
+use crate::common::wait::{WAIT_MAX, wait_until};
+use crate::programs::{Client, Release, assert_has, text};
 
 /// Name prefixes of the two copies of the state: one in snapshots, one in the journal after them.
 pub const PARTS: [&str; 2] = ["snapshot", "journal"];
@@ -252,7 +253,7 @@ fn next_post(listener: &TcpListener) -> (String, String) {
     let listener = listener.try_clone().unwrap();
     let (sender, posts) = mpsc::channel();
     thread::spawn(move || sender.send(receive(&listener)));
-    posts.recv_timeout(TIMEOUT).expect("the waiting event is posted")
+    posts.recv_timeout(WAIT_MAX).expect("the waiting event is posted")
 }
 
 /// Answers one HTTP request, and returns its head and body.

@@ -6,7 +6,8 @@ use std::net::TcpListener;
 use serde_json::json;
 
 use super::{Source, claim, header, ids, ms, next_post, replay};
-use crate::programs::{Client, assert_has, wait_until};
+use crate::common::wait::wait_until;
+use crate::programs::{Client, assert_has};
 
 pub const TOPIC_KINDS: [&str; 5] = ["headers", "log", "split", "table", "trials"];
 pub const WEBHOOK_TOPIC: &str = "webhook.http.127.0.0.1.11999";

@@ -2,8 +2,8 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::node::{PATIENCE, Secured, assert_refused, last_line};
-use crate::support::wait_until;
+use super::node::{Secured, assert_refused, last_line};
+use crate::common::wait::{WAIT_MAX, wait_until};
 
 #[test]
 fn the_access_state_is_replicated_durable_and_recoverable() {
@@ -15,7 +15,7 @@ fn the_access_state_is_replicated_durable_and_recoverable() {
     assert_refused(nodes.run("", "auth enable"), "node 3 does not answer");
     assert_eq!(nodes.admin("auth status")["enabled"], false);
     nodes.cluster.start(2).unwrap();
-    nodes.cluster.wait_ready(PATIENCE).unwrap();
+    nodes.cluster.wait_ready(WAIT_MAX).unwrap();
     nodes.enable();
     assert_refused(nodes.run("", "auth enable"), "already on");
 

@@ -15,7 +15,8 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
 
-use super::node::{PATIENCE, Secured, assert_refused, block_on};
+use super::node::{PATIENCE, Secured, assert_refused};
+use crate::common::wait::{WAIT_MAX, block_on};
 
 fn encode(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
@@ -175,7 +176,7 @@ fn a_client_certificate_authenticates_the_identity_of_its_common_name() {
     // The test reads the status from the requests port, which `--grpc-client-ca` would close.
     node.cluster.add_serve_flags(0, ["--node-tls", "off"]);
     node.cluster.start(0).unwrap();
-    node.cluster.wait_ready(PATIENCE).unwrap();
+    node.cluster.wait_ready(WAIT_MAX).unwrap();
 
     let address = node.cluster.grpc_address(0);
     let tls = |name| {

@@ -12,8 +12,9 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::node::{PATIENCE, Secured, block_on};
+use super::node::{PATIENCE, Secured};
 use super::rows::{Need, services};
+use crate::common::wait::block_on;
 
 /// For each need, the flags of `token create` for just enough rights, and for the most that are too few.
 #[rustfmt::skip]

@@ -7,8 +7,8 @@ use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{ConnectOptions, Events, Token};
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::{nodes, started};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, started};
 use crate::tls::setup::{connector, protect};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -115,8 +115,4 @@ pub(super) fn last_line(output: Output) -> String {
 #[track_caller]
 pub(super) fn assert_refused(output: Output, text: &str) {
     assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(text), "{output:?}");
-}
-
-pub(super) fn block_on<T>(work: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
 }

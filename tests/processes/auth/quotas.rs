@@ -8,7 +8,8 @@ use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
-use super::node::{PATIENCE, Secured, block_on};
+use super::node::{PATIENCE, Secured};
+use crate::common::wait::block_on;
 
 /// Publishes an event that is due in an hour, without a retry.
 async fn publish(client: &Events, topic: &str, bytes: usize) -> Result<(), Status> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use chronon::client::{Connector, Reader};
 
 use super::node::{PATIENCE, Secured, assert_refused, last_line};
-use crate::support::{assert_logged, wait_until};
+use crate::common::wait::wait_until;
+use crate::support::assert_logged;
 
 /// For each kind of request, a command that sends it before any other.
 const COMMANDS: [(&str, &str); 6] = [

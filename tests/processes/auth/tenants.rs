@@ -12,8 +12,9 @@ use serde_json::json;
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::node::{PATIENCE, Secured, assert_refused, block_on, last_line};
-use crate::folder::log_of;
+use super::node::{PATIENCE, Secured, assert_refused, last_line};
+use crate::common::folder::log_of;
+use crate::common::wait::block_on;
 use crate::support::{assert_logged, metric};
 
 #[test]

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
 
 #[test]
 fn effects_are_measured_beside_plain_posts_and_all_arrive() {

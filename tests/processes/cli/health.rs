@@ -4,8 +4,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::{cluster_of_three, wait_until};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::cluster_of_three;
+use crate::common::wait::wait_until;
 
 /// Runs a command, and returns its exit status, standard output and standard error.
 fn chronon(line: &str) -> (i32, String, String) {

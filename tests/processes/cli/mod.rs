@@ -7,3 +7,4 @@ mod single_node;
 mod smoke;
 mod typed_input;
 mod usage;
+mod version;

@@ -12,8 +12,9 @@ use chronon::client;
 use serde_json::{Value, json};
 
 use super::smoke::run_simulator;
-use crate::folder::{CHRONON, Folder};
-use crate::support::{nodes, started, wait_until};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, started};
+use crate::common::wait::{WAIT_MAX, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -31,12 +32,14 @@ fn three_nodes_with_a_kill_replay_to_the_same_hashes() {
     chronon(&cluster, 0, "publish t before");
     cluster.kill(0);
     cluster.start(0).unwrap();
-    cluster.wait_ready(TIMEOUT).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     chronon(&cluster, 1, "publish t after");
     let consumed = chronon(&cluster, 0, "subscribe t --group g --count 2");
     assert!(consumed.contains("before") && consumed.contains("after"), "{consumed}");
     let mut live = Value::Null;
     wait_until("the replicas converge", || {
+        // The state must last long enough to reach the recordings.
+        std::thread::sleep(Duration::from_millis(200));
         let [one, two, three] = [0, 1, 2].map(|index| replicas(&cluster, index));
         std::mem::replace(&mut live, one.clone()) == one && one == two && two == three
     });

@@ -1,95 +1,40 @@
 //! Tests of a single node, started with `serve --dev` or with ChronosDB's command line.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output};
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Command, Output};
 
 use chronon::gateway::proto::cronos_db as pb;
 use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon::gateway::proto::cronos_db::partition_service_client::PartitionServiceClient;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::wait_until;
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::node::Node;
+use crate::common::wait::{wait_for, wait_until};
 
-const DEV: &str = "serve --dev --grpc 127.0.0.1:0 --http 127.0.0.1:0";
+const DEV: &str = "serve --dev --kafka off --grpc 127.0.0.1:0 --http 127.0.0.1:0";
 const GO: &str = "-node-id=node-1 -data-dir ./data --grpc-addr=127.0.0.1:0 -http-addr=127.0.0.1:0";
 
-/// A node that is killed when this is dropped. The folder is its working and temporary directory.
-struct Node {
-    process: Child,
-    folder: PathBuf,
-    grpc: String,
-    http: String,
+/// Starts a node whose working and temporary directory is the folder, and waits until it is ready.
+fn start(folder: &Folder, line: &str) -> Node {
+    let node = Node::spawn(folder, &mut command(folder.path(), line));
+    wait_until("the node is ready", || node.get("/readyz").starts_with("HTTP/1.1 200"));
+    node
 }
 
-impl Node {
-    fn start(folder: &Folder, line: &str) -> Self {
-        let file = |name| File::create(folder.path().join(name)).unwrap();
-        let process = command(folder.path(), line).stdout(file("out")).stderr(file("log")).spawn().unwrap();
-        let mut node =
-            Self { process, folder: folder.path().to_owned(), grpc: String::new(), http: String::new() };
-        let serving = node.logged("serving");
-        node.grpc = format!("http://{}", serving["grpc"].as_str().unwrap());
-        node.http = serving["http"].as_str().unwrap().to_owned();
-        wait_until("the node is ready", || node.get("/readyz").starts_with("HTTP/1.1 200"));
-        node
-    }
-
-    fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.folder.join(name)).unwrap()
-    }
-
-    /// Waits for a log record whose message begins with `start`.
-    fn logged(&self, start: &str) -> Value {
-        let mut found = None;
-        wait_until(start, || {
-            let log = self.read("log");
-            let mut records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-            found =
-                records.find(|record| record["message"].as_str().is_some_and(|text| text.starts_with(start)));
-            found.is_some()
-        });
-        found.unwrap()
-    }
-
-    fn get(&self, path: &str) -> String {
-        let mut stream = TcpStream::connect(&self.http).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
-    }
-
-    /// Runs a command that must succeed, and returns its lines of JSON.
-    fn ask(&self, line: &str) -> Vec<Value> {
-        let output = run(&self.folder, &format!("{line} -o json --server {}", self.grpc));
-        assert!(output.status.success(), "{line}: {output:?}");
-        String::from_utf8(output.stdout)
-            .unwrap()
-            .lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect()
-    }
-
-    fn end(&mut self, signals: &[Signal]) {
-        for signal in signals {
-            kill_process(Pid::from_child(&self.process), *signal).unwrap();
-        }
-        wait_until("the node ends", || self.process.try_wait().unwrap().is_some());
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+/// Waits for a log record whose message begins with `prefix`.
+fn logged(node: &Node, prefix: &str) -> Value {
+    wait_for(prefix, || {
+        let log = node.log();
+        let mut records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        records.find(|record| record["message"].as_str().is_some_and(|text| text.starts_with(prefix)))
+    })
 }
 
 fn command(folder: &Path, line: &str) -> Command {
@@ -110,22 +55,26 @@ fn directories(folder: &Folder) -> usize {
 #[tokio::test]
 async fn chronosdbs_command_line_serves_partitions_as_its_client_expects() {
     let folder = Folder::new("chronosdb");
-    let node = Node::start(&folder, &format!("{GO} -partition-count=3 -fsync-mode=periodic"));
-    node.logged("-fsync-mode has no effect");
-    let mut partitions = PartitionServiceClient::connect(node.grpc.clone()).await.unwrap();
+    let node = start(&folder, &format!("{GO} -partition-count=3 -fsync-mode=periodic"));
+    logged(&node, "-fsync-mode has no effect");
+    let mut partitions = PartitionServiceClient::connect(node.server()).await.unwrap();
     let listed = partitions.list_partitions(pb::ListPartitionsRequest::default()).await.unwrap().into_inner();
     assert_eq!(Vec::from_iter(listed.partitions.iter().map(|row| row.partition_id)), [0, 1, 2]);
 
     // The partitions that the Go client computes for these keys.
     let keys = [("a", 1), ("b", 1), ("c", 0), ("d", 1), ("e", 0), ("f", 0), ("g", 2)];
     for (id, partition) in keys {
-        assert_eq!(node.ask(&format!("publish orders x --id {id}"))[0]["partition"], partition, "{id}");
+        assert_eq!(
+            node.json_lines(&format!("publish orders x --id {id}"))[0]["partition"],
+            partition,
+            "{id}"
+        );
     }
-    node.ask("topic create narrow --partitions 1");
-    node.ask("publish narrow x --id n");
-    assert_eq!(node.ask("subscribe orders --group all --count 7 --wait 30s").len(), 8);
+    node.json_lines("topic create narrow --partitions 1");
+    node.json_lines("publish narrow x --id n");
+    assert_eq!(node.json_lines("subscribe orders --group all --count 7 --wait 30s").len(), 8);
 
-    let mut events = EventServiceClient::connect(node.grpc.clone()).await.unwrap();
+    let mut events = EventServiceClient::connect(node.server()).await.unwrap();
     for partition_id in 0..3 {
         let expected = keys.iter().filter(|(_, of)| *of == partition_id).map(|(id, _)| (*id).to_owned());
         let narrow = (partition_id == 0).then(|| "n".to_owned());
@@ -152,9 +101,9 @@ async fn chronosdbs_command_line_serves_partitions_as_its_client_expects() {
 
     // Without the flag, partitions have Chronon's ids again, and every key keeps its partition.
     drop(node);
-    let node = Node::start(&folder, &format!("{DEV} --data-dir data"));
+    let node = start(&folder, &format!("{DEV} --data-dir data"));
     for (id, partition) in keys {
-        let again = &node.ask(&format!("publish orders x --id {id}"))[0];
+        let again = &node.json_lines(&format!("publish orders x --id {id}"))[0];
         assert_eq!(
             (&again["status"], &again["partition"]),
             (&"duplicate".into(), &(1000 + partition).into())
@@ -165,17 +114,17 @@ async fn chronosdbs_command_line_serves_partitions_as_its_client_expects() {
 #[test]
 fn a_backup_moves_between_clusters_that_hash_keys_differently() {
     let folder = Folder::new("rehash");
-    let node = Node::start(&folder, &format!("{DEV} --chronosdb --data-dir first"));
+    let node = start(&folder, &format!("{DEV} --chronosdb --data-dir first"));
     for id in 0..8 {
-        node.ask(&format!("publish t x --id {id} --in 1h"));
-        node.ask(&format!("publish u x --id {id} --in 1h"));
+        node.json_lines(&format!("publish t x --id {id} --in 1h"));
+        node.json_lines(&format!("publish u x --id {id} --in 1h"));
     }
-    node.ask("cluster backup saved");
+    node.json_lines("cluster backup saved");
     drop(node);
-    let node = Node::start(&folder, &format!("{DEV} --data-dir second"));
-    assert_eq!(node.ask("cluster restore saved")[0]["events"], 16);
+    let node = start(&folder, &format!("{DEV} --data-dir second"));
+    assert_eq!(node.json_lines("cluster restore saved")[0]["events"], 16);
     for id in 0..8 {
-        assert_eq!(node.ask(&format!("publish t x --id {id} --in 1h"))[0]["status"], "duplicate");
+        assert_eq!(node.json_lines(&format!("publish t x --id {id} --in 1h"))[0]["status"], "duplicate");
     }
 }
 
@@ -190,15 +139,16 @@ fn a_webhook_secret_is_in_no_encrypted_backup_and_no_output() {
     for name in ["right", "wrong"] {
         fs::write(folder.path().join(name), name.repeat(8)).unwrap();
     }
-    let node = Node::start(&folder, &format!("{DEV} --requests 127.0.0.1:0 --data-dir first"));
-    node.ask("publish t x --in 1h");
-    node.ask(&format!("endpoint set t hook http://127.0.0.1:9/ --secret whsec_{SECRET}"));
-    node.ask("cluster backup plain");
-    node.ask("cluster backup sealed --key-file right");
-    assert_eq!(["plain", "sealed", "log"].map(has_secret), [true, false, false]);
-    assert!(!node.ask("endpoint list t")[0].to_string().contains(SECRET));
+    let node = start(&folder, &format!("{DEV} --requests 127.0.0.1:0 --data-dir first"));
+    node.json_lines("publish t x --in 1h");
+    node.json_lines(&format!("endpoint set t hook http://127.0.0.1:9/ --secret whsec_{SECRET}"));
+    node.json_lines("cluster backup plain");
+    node.json_lines("cluster backup sealed --key-file right");
+    assert_eq!(["plain", "sealed"].map(has_secret), [true, false]);
+    assert!(!node.log().contains(SECRET));
+    assert!(!node.json_lines("endpoint list t")[0].to_string().contains(SECRET));
 
-    let requests = node.logged("serving")["requests"].as_str().unwrap().to_owned();
+    let requests = node.requests;
     let entry = |op| run(folder.path(), &format!("log entry --group 3 --op {op} --nodes {requests}"));
     let entries = (1..).map(entry).take_while(|output| output.status.success());
     let log = String::from_utf8(entries.flat_map(|output| output.stdout).collect()).unwrap();
@@ -207,16 +157,16 @@ fn a_webhook_secret_is_in_no_encrypted_backup_and_no_output() {
     assert!(shows("(hidden)") && !shows(SECRET), "{log}");
     drop(node);
 
-    let node = Node::start(&folder, &format!("{DEV} --data-dir second"));
+    let node = start(&folder, &format!("{DEV} --data-dir second"));
     for (arguments, cause) in [
         ("sealed", "give its key"),
         ("sealed --key-file wrong", "not the key of this backup"),
         ("plain --key-file right", "not an encrypted backup"),
     ] {
-        let output = run(folder.path(), &format!("cluster restore {arguments} --server {}", node.grpc));
+        let output = run(folder.path(), &format!("cluster restore {arguments} --server {}", node.server()));
         assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
     }
-    assert_eq!(node.ask("cluster restore sealed --key-file right")[0]["events"], 1);
+    assert_eq!(node.json_lines("cluster restore sealed --key-file right")[0]["events"], 1);
 }
 
 #[test]
@@ -233,27 +183,30 @@ fn a_flag_that_asks_for_protection_is_refused_before_anything_is_written() {
 fn temporary_data_is_removed_and_a_named_directory_is_kept() {
     let folder = Folder::new("temporary");
     for signals in [&[Signal::INT][..], &[Signal::TERM, Signal::INT]] {
-        let mut node = Node::start(&folder, DEV);
-        wait_until("it says so", || node.read("out").contains("temporary"));
+        let mut node = start(&folder, DEV);
+        wait_until("it says so", || node.printed().contains("temporary"));
         assert_eq!(directories(&folder), 1);
         node.end(signals);
         assert_eq!(directories(&folder), 0, "{signals:?}");
     }
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let failed = run(folder.path(), &format!("serve --dev --http {}", taken.local_addr().unwrap()));
+    let failed = run(
+        folder.path(),
+        &format!("serve --dev --kafka off --grpc 127.0.0.1:0 --http {}", taken.local_addr().unwrap()),
+    );
     assert_eq!((failed.status.code(), directories(&folder)), (Some(1), 0), "{failed:?}");
 
     fs::create_dir_all(folder.path().join("named/lost+found")).unwrap();
-    Node::start(&folder, &format!("{DEV} --data-dir named")).end(&[Signal::TERM]);
+    start(&folder, &format!("{DEV} --data-dir named")).end(&[Signal::TERM]);
     assert!(folder.path().join("named/manifest").is_file());
 }
 
 #[test]
 fn the_commands_of_the_invitation_work() {
     let folder = Folder::new("invitation");
-    let node = Node::start(&folder, DEV);
-    wait_until("the invitation is printed", || node.read("out").contains("/readyz"));
-    let invitation = node.read("out");
+    let node = start(&folder, DEV);
+    wait_until("the invitation is printed", || node.printed().contains("/readyz"));
+    let invitation = node.printed();
     let mut said = String::new();
     for line in invitation.lines().filter_map(|line| line.strip_prefix("  chronon ")) {
         let output = Command::new("sh").args(["-c", &format!("\"$0\" {line}"), CHRONON]).output().unwrap();
@@ -268,17 +221,13 @@ fn the_commands_of_the_invitation_work() {
 #[test]
 fn a_receiver_gets_users_text_in_ascii() {
     let folder = Folder::new("headers");
-    let node = Node::start(&folder, DEV);
+    let node = start(&folder, DEV);
     let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
     receiver.set_nonblocking(true).unwrap();
-    node.ask(&format!("endpoint set bücher shop.v2\n http://{}/in", receiver.local_addr().unwrap()));
-    node.ask("publish bücher x --id größe --meta für=one\ntwo");
-    let mut accepted = None;
-    wait_until("the event is posted", || {
-        accepted = receiver.accept().ok();
-        accepted.is_some()
-    });
-    let lines = BufReader::new(accepted.unwrap().0).lines().map(Result::unwrap);
+    node.json_lines(&format!("endpoint set bücher shop.v2\n http://{}/in", receiver.local_addr().unwrap()));
+    node.json_lines("publish bücher x --id größe --meta für=one\ntwo");
+    let (stream, _) = wait_for("the event is posted", || receiver.accept().ok());
+    let lines = BufReader::new(stream).lines().map(Result::unwrap);
     let head: BTreeSet<String> = lines.take_while(|line| !line.is_empty()).collect();
     for line in [
         "chronon-topic: b%C3%BCcher",
@@ -293,22 +242,25 @@ fn a_receiver_gets_users_text_in_ascii() {
 #[test]
 fn dropped_dead_letters_are_logged_and_counted_until_their_topic_is_deleted() {
     let folder = Folder::new("dropped");
-    let node = Node::start(&folder, DEV);
-    node.ask("topic create jobs --partitions 1");
-    node.ask("topic alter jobs --dead 1");
+    let node = start(&folder, DEV);
+    node.json_lines("topic create jobs --partitions 1");
+    node.json_lines("topic alter jobs --dead 1");
     for id in 0..2 {
-        node.ask(&format!("publish jobs x --id {id}"));
-        let claimed = node.ask("effect claim jobs w --worker anne --within 30s");
-        node.ask(&format!("effect fail {} broken --give-up", claimed[0][0]["delivery"].as_str().unwrap()));
+        node.json_lines(&format!("publish jobs x --id {id}"));
+        let claimed = node.json_lines("effect claim jobs w --worker anne --within 30s");
+        node.json_lines(&format!(
+            "effect fail {} broken --give-up",
+            claimed[0][0]["delivery"].as_str().unwrap()
+        ));
     }
-    let record = node.logged("dead letters were dropped");
+    let record = logged(&node, "dead letters were dropped");
     let fields = ["topic", "group", "count", "limit"].map(|field| record[field].to_string());
     assert_eq!(fields, ["\"jobs\"", "\"w\"", "1", "1"]);
     assert!(
         node.get("/metrics")
             .contains("chronon_dead_letters_dropped_total{topic=\"jobs\",consumer_group=\"w\"} 1\n")
     );
-    node.ask("topic delete jobs --confirm jobs");
+    node.json_lines("topic delete jobs --confirm jobs");
     wait_until("the series are gone", || !node.get("/metrics").contains("jobs"));
 }
 
@@ -320,9 +272,9 @@ fn a_ca_certificate_in_a_servers_place_is_explained_by_node_client_and_poster() 
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let pem = folder.path().join("ca.pem");
     fs::write(&pem, params.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();
-    let node = Node::start(&folder, &format!("{DEV} --grpc-certificate ca.pem --grpc-key ca.pem"));
-    assert!(node.read("log").contains("CA:FALSE"));
-    let server = node.grpc.replace("http:", "https:");
+    let node = start(&folder, &format!("{DEV} --grpc-certificate ca.pem --grpc-key ca.pem"));
+    assert!(node.log().contains("CA:FALSE"));
+    let server = node.tls_server();
     let refused = run(folder.path(), &format!("topic list --server {server} --tls-ca ca.pem"));
     assert!(
         String::from_utf8_lossy(&refused.stderr).contains("basicConstraints=critical,CA:FALSE"),
@@ -331,10 +283,10 @@ fn a_ca_certificate_in_a_servers_place_is_explained_by_node_client_and_poster() 
 
     let other = Folder::new("ca-as-leaf-poster");
     fs::copy(pem, other.path().join("ca.pem")).unwrap();
-    let poster = Node::start(&other, &format!("{DEV} --webhooks {server}/ --webhook-ca ca.pem"));
-    poster.ask(&format!("endpoint set t e {server}/in --attempts 1"));
-    poster.ask("publish t x");
+    let poster = start(&other, &format!("{DEV} --webhooks {server}/ --webhook-ca ca.pem"));
+    poster.json_lines(&format!("endpoint set t e {server}/in --attempts 1"));
+    poster.json_lines("publish t x");
     wait_until("the reason is given", || {
-        poster.ask("dlq list t endpoint:e")[0].to_string().contains("CA:FALSE")
+        poster.json_lines("dlq list t endpoint:e")[0].to_string().contains("CA:FALSE")
     });
 }

@@ -1,70 +1,11 @@
 //! Tests of how commands parse times, spans, zones and names, and how they escape users' text.
 
 use std::io::Write as _;
-use std::path::Path;
-use std::process::{Command, Output, Stdio};
-use std::time::Duration;
+use std::process::Stdio;
 
-use chronon::cli::local_cluster::LocalCluster;
-use serde_json::Value;
-
-use crate::folder::{CHRONON, Folder};
-
-/// One node. Commands are given as one string, with `|` between the arguments.
-struct Node {
-    cluster: LocalCluster,
-    _folder: Folder,
-}
-
-impl Node {
-    fn formatted(name: &str) -> Self {
-        let folder = Folder::new(name);
-        let cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events();
-        cluster.format_all().unwrap();
-        Self { cluster, _folder: folder }
-    }
-
-    /// Starts a node and creates the topic `t`.
-    fn start(name: &str) -> Self {
-        let mut node = Self::formatted(name);
-        node.cluster.start_all().unwrap();
-        node.cluster.wait_ready(Duration::from_secs(60)).unwrap();
-        node.text("topic|create|t|--partitions|1");
-        node
-    }
-
-    fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(CHRONON);
-        command.args(words.split('|')).env("CHRONON_WAIT", "1m").env("CHRONON_TIMEOUT", "PT1M");
-        command.env("CHRONON_SERVER", format!("http://{}", self.cluster.grpc_address(0)));
-        command.env("CHRONON_NODES", self.cluster.addresses()[0].to_string());
-        command
-    }
-
-    fn succeed(&self, words: &str) -> Output {
-        let output = self.command(words).output().unwrap();
-        assert!(output.status.success(), "{words:?}: {output:?}");
-        output
-    }
-
-    fn text(&self, words: &str) -> String {
-        String::from_utf8(self.succeed(words).stdout).unwrap()
-    }
-
-    fn json(&self, words: &str) -> Value {
-        serde_json::from_str(self.text(&format!("-o|json|{words}")).lines().last().unwrap()).unwrap()
-    }
-
-    fn warning(&self, words: &str) -> String {
-        String::from_utf8(self.succeed(words).stderr).unwrap()
-    }
-
-    fn error(&self, words: &str) -> String {
-        let output = self.command(words).output().unwrap();
-        assert!(matches!(output.status.code(), Some(1 | 2)), "{words:?}: {output:?}");
-        String::from_utf8(output.stderr).unwrap()
-    }
-}
+use crate::common::folder::Folder;
+use crate::common::launch::nodes;
+use crate::common::node::Node;
 
 #[track_caller]
 fn assert_has(text: &str, part: &str) {
@@ -83,28 +24,32 @@ fn every_command_that_takes_a_time_applies_offsets_and_zones() {
     let civil = jiff::tz::Offset::constant(11).to_datetime(jiff::Timestamp::now());
     let past = format!("{civil}|--zone|Etc/GMT-12");
     node.text("publish|t|x|--id|ready");
-    let delivery = node.json("effect|claim|t|g|--within|PT50S")[0]["delivery"].clone();
+    let delivery = node.last_json("effect|claim|t|g|--within|PT50S")[0]["delivery"].clone();
     node.text(&format!("effect|fail|{}|--give-up", delivery.as_str().unwrap()));
     for (time, count) in [(past.clone(), 1), (civil.to_string(), 0)] {
-        assert_eq!(node.json(&format!("replay|t|--from|{time}"))["events"], count);
-        assert_eq!(node.json(&format!("replay|t|--to|{time}"))["events"], 1 - count);
-        assert_eq!(node.json(&format!("dlq|redrive|t|g|--dry-run|--from|{time}"))["matched"], count);
-        assert_eq!(node.json(&format!("dlq|redrive|t|g|--dry-run|--before|{time}"))["matched"], 1 - count);
+        assert_eq!(node.last_json(&format!("replay|t|--from|{time}"))["events"], count);
+        assert_eq!(node.last_json(&format!("replay|t|--to|{time}"))["events"], 1 - count);
+        assert_eq!(node.last_json(&format!("dlq|redrive|t|g|--dry-run|--from|{time}"))["matched"], count);
+        assert_eq!(
+            node.last_json(&format!("dlq|redrive|t|g|--dry-run|--before|{time}"))["matched"],
+            1 - count
+        );
     }
-    let sought = |time: &str| node.json(&format!("consumers|seek|t|g|--to|{time}"))["partitions"][0].clone();
+    let sought =
+        |time: &str| node.last_json(&format!("consumers|seek|t|g|--to|{time}"))["partitions"][0].clone();
     assert_eq!(
         (&sought(&past)["ready_seq"], &sought(&civil.to_string())["ready_seq"]),
         (&0.into(), &1.into())
     );
-    assert_eq!(node.json(&format!("log|entry|--group|0|--time|{past}"))["op"], 1);
-    assert_eq!(node.json("replay|t|--to|1970-01-01")["events"], 0);
-    assert_eq!(node.json("replay|t|--to|9999-12-31T23:59:59Z")["events"], 1);
+    assert_eq!(node.last_json(&format!("log|entry|--group|0|--time|{past}"))["op"], 1);
+    assert_eq!(node.last_json("replay|t|--to|1970-01-01")["events"], 0);
+    assert_eq!(node.last_json("replay|t|--to|9999-12-31T23:59:59Z")["events"], 1);
     assert_has(&node.error("replay|t|--from|1969-12-31"), "before 1970");
 
     node.text("publish|t|x|--id|noon|--cron|0 12 * * *|--zone|Asia/Tokyo");
     let backfill = "schedule|backfill|t|noon|--from|2020-01-01 11:00|--to|2020-01-01 13:00";
-    assert_eq!(node.json(backfill)["published"], 0);
-    assert_eq!(node.json(&format!("{backfill}|--zone|Asia/Tokyo"))["published"], 1);
+    assert_eq!(node.last_json(backfill)["published"], 0);
+    assert_eq!(node.last_json(&format!("{backfill}|--zone|Asia/Tokyo"))["published"], 1);
 }
 
 #[test]
@@ -154,7 +99,7 @@ fn users_text_neither_controls_the_terminal_nor_forges_a_row() {
     ["schedule|run-now|$|$", "consumers|create|$|$", "subscribe|$|--group|s|--count|1"]
         .into_iter()
         .for_each(run);
-    let claimed = node.json(&"effect|claim|$|$|--within|50s".replace('$', TEXT));
+    let claimed = node.last_json(&"effect|claim|$|$|--within|50s".replace('$', TEXT));
     assert_eq!((&claimed[0]["id"], &claimed[0]["meta"][TEXT]), (&TEXT.into(), &TEXT.into()));
     node.text(&format!("effect|fail|{}|{TEXT}|--give-up", claimed[0]["delivery"].as_str().unwrap()));
     ["dlq|list|$|$", "effect|list|$|$", "event|show|$|$", "-o|json|dlq|list|$|$", "replay|$"]
@@ -177,12 +122,11 @@ fn users_text_neither_controls_the_terminal_nor_forges_a_row() {
 #[test]
 fn a_value_keeps_its_newlines_and_tabs() {
     let folder = Folder::new("typed-kv");
-    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 1).unwrap();
-    cluster.start_all().unwrap();
-    let node = Node { cluster, _folder: folder };
+    let mut node = Node::format(&folder, nodes(&folder, 1));
+    node.serve();
     assert_eq!(node.text("kv|get|a\nb"), "a\\nb is not set\n");
     node.text("kv|set|k|one\n\ttwo\x1b");
-    assert_eq!(node.json("kv|get|k")["value"], "one\n\ttwo\x1b");
+    assert_eq!(node.last_json("kv|get|k")["value"], "one\n\ttwo\x1b");
     assert_eq!(node.text("kv|get|k"), "one\n\ttwo\\u001b\n");
 }
 
@@ -223,7 +167,7 @@ fn a_command_waits_for_a_node_that_does_not_listen_yet() {
     let error = node.error("topic|list|--wait|500ms");
     assert_has(&error, "gave up after 500ms");
     assert_eq!(error.matches("tcp connect error").count(), 1, "{error}");
-    node.cluster.start_all().unwrap();
+    node.serve();
     assert!(early.wait().unwrap().success());
 }
 
@@ -241,8 +185,7 @@ fn publish_stops_reading_a_payload_at_its_limit() {
 #[test]
 fn a_command_that_gets_the_wrong_port_names_the_right_one() {
     let node = Node::start("typed-ports");
-    let (requests, grpc, http) =
-        (node.cluster.addresses()[0], node.cluster.grpc_address(0), node.cluster.http_address(0));
+    let Node { requests, grpc, http, .. } = &node;
     assert_eq!(node.text(&format!("topic|list|--server|{grpc}|--timeout|60")), "t\n");
     for (words, hint) in [
         (format!("topic|list|--server|{requests}"), "is a requests port, but --server needs"),
@@ -267,7 +210,7 @@ fn the_timeout_of_a_post_is_never_the_timeout_of_the_command() {
         ("endpoint|set|t|d|topic:u|--timeout|2s", 2000),
         ("effect|endpoint|set|t|e|topic:u|--timeout|4s", 4000),
     ] {
-        assert_eq!(node.json(words)["timeout_ms"], ms, "{words}");
+        assert_eq!(node.last_json(words)["timeout_ms"], ms, "{words}");
     }
     let unreachable = Node::formatted("typed-post-timeout-down");
     let mut set = unreachable.command("endpoint|set|t|a|topic:u|--timeout|20s");

@@ -1,12 +1,12 @@
 //! Tests of the errors for wrong usage and bad data directories, and of the demo commands.
 
-use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output};
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::node::Node;
+use crate::common::wait::wait_until;
 use chronon_core::types::Hash;
 use serde_json::Value;
 
@@ -93,12 +93,12 @@ fn set_format_version(path: &Path, version: u32) {
 fn a_half_deleted_directory_is_served_only_if_nothing_is_lost() {
     let folder = Folder::new("half-deleted");
     let path = folder.path().join("dev");
-    Dev::start(&folder).ask(&["kv", "set", "greeting", "hello"]);
+    Node::dev_in(&folder, &[]).json("kv set greeting hello");
     std::fs::remove_dir(path.join("snapshots")).unwrap();
-    let dev = Dev::start(&folder);
-    assert_eq!(dev.ask(&["kv", "get", "greeting"])["value"], "hello");
+    let dev = Node::dev_in(&folder, &[]);
+    assert_eq!(dev.json("kv get greeting")["value"], "hello");
     assert!(path.join("snapshots").is_dir());
-    let cluster = dev.ask(&["status"])[0]["cluster"].as_str().unwrap().to_owned();
+    let cluster = dev.json("status")[0]["cluster"].as_str().unwrap().to_owned();
     drop(dev);
     let aside = folder.path().join("aside");
     for (gone, why) in
@@ -172,159 +172,100 @@ fn a_variable_with_a_bad_value_is_named() {
     );
 }
 
-/// A `serve --dev` process that is killed on drop.
-struct Dev {
-    process: Child,
-    requests: String,
-    http: String,
-}
-
-impl Dev {
-    fn start(folder: &Folder) -> Self {
-        let free = "127.0.0.1:0";
-        let mut process = Command::new(CHRONON)
-            .args([
-                "serve",
-                "--dev",
-                "-o",
-                "json",
-                "--requests",
-                free,
-                "--http",
-                free,
-                "--grpc",
-                free,
-                "--data-dir",
-            ])
-            .arg(folder.path().join("dev"))
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let said: Value = serde_json::from_str(&line).unwrap();
-        let text = |key: &str| said[key].as_str().unwrap().to_owned();
-        Self { requests: text("requests"), http: text("http"), process }
-    }
-
-    /// Runs a command against this node, and returns its JSON output.
-    fn ask(&self, arguments: &[&str]) -> Value {
-        let output = chronon(&[arguments, &["--nodes", &self.requests, "-o", "json"]].concat());
-        assert!(output.status.success(), "{arguments:?}: {output:?}");
-        serde_json::from_slice(&output.stdout).unwrap()
-    }
-
-    fn get(&self, path: &str) -> (String, String) {
-        use std::io::{Read as _, Write as _};
-        let mut stream = std::net::TcpStream::connect(&self.http).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        (head.lines().next().unwrap().to_owned(), body.to_owned())
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+/// Returns the status line and the body of the response to a GET request.
+fn get(node: &Node, path: &str) -> (String, String) {
+    let response = node.get(path);
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (head.lines().next().unwrap().to_owned(), body.to_owned())
 }
 
 #[test]
 fn a_dev_node_needs_no_setup_and_keeps_its_data() {
     let folder = Folder::new("dev");
-    let dev = Dev::start(&folder);
-    assert_eq!(dev.ask(&["kv", "get", "greeting"])["value"], Value::Null);
-    assert_eq!(dev.ask(&["kv", "set", "greeting", "hello"])["written"], true);
-    assert_eq!(dev.ask(&["kv", "cas", "greeting", "goodbye", "--expected", "hello"])["written"], true);
-    dev.ask(&["bank", "open", "1", "100"]);
-    dev.ask(&["bank", "open", "2", "0"]);
-    dev.ask(&["bank", "transfer", "1", "2", "30"]);
-    assert_eq!(dev.ask(&["bank", "audit"])["total"], 100);
-    let balance = dev.ask(&["bank", "balance", "1"]);
+    let dev = Node::dev_in(&folder, &[]);
+    assert_eq!(dev.json("kv get greeting")["value"], Value::Null);
+    assert_eq!(dev.json("kv set greeting hello")["written"], true);
+    assert_eq!(dev.json("kv cas greeting goodbye --expected hello")["written"], true);
+    dev.json("bank open 1 100");
+    dev.json("bank open 2 0");
+    dev.json("bank transfer 1 2 30");
+    assert_eq!(dev.json("bank audit")["total"], 100);
+    let balance = dev.json("bank balance 1");
     assert_eq!(balance["balance"], 70);
     assert!(balance["op"].as_u64().unwrap() > 0, "an answer says what it reflects");
-    assert_eq!(dev.ask(&["bank", "balance", "1", "--stale"])["balance"], 70);
-    let missing = error(&["bank", "balance", "3", "--nodes", &dev.requests]);
+    assert_eq!(dev.json("bank balance 1 --stale")["balance"], 70);
+    let missing = error(&["bank", "balance", "3", "--nodes", &dev.requests.to_string()]);
     assert!(missing.contains("account 3"), "{missing}");
-    let sent = dev.ask(&["post", "send", &format!("http://{}/health", dev.http), "hello"]);
+    let sent = dev.json(&format!("post send http://{}/health hello", dev.http));
     let letter = sent["letter"].as_str().unwrap().to_owned();
-    let refused = dev.ask(&["post", "send", &format!("http://{}/nowhere", dev.http), "hello"]);
+    let refused = dev.json(&format!("post send http://{}/nowhere hello", dev.http));
     let refused = refused["letter"].as_str().unwrap().to_owned();
-    let state = |letter: &str| dev.ask(&["post", "show", letter])["state"].as_str().unwrap().to_owned();
-    let start = Instant::now();
-    while (state(&letter), state(&refused)) != ("delivered".to_owned(), "given_up".to_owned()) {
-        assert!(start.elapsed() < Duration::from_secs(10), "the letters are under way for ten seconds");
-    }
-    let told = dev.ask(&["post", "show", &refused]);
+    let state = |letter: &str| dev.json(&format!("post show {letter}"))["state"].as_str().unwrap().to_owned();
+    wait_until("both letters are settled", || state(&letter) == "delivered" && state(&refused) == "given_up");
+    let told = dev.json(&format!("post show {refused}"));
     assert!(told["why"].as_str().unwrap().contains("404"), "{told}");
-    assert!(error(&["post", "show", "x", "--nodes", &dev.requests]).contains("64 hex digits"));
-    let elsewhere = error(&["kv", "get", "greeting", "--group", "0", "--nodes", &dev.requests]);
+    assert!(error(&["post", "show", "x", "--nodes", &dev.requests.to_string()]).contains("64 hex digits"));
+    let elsewhere = error(&["kv", "get", "greeting", "--group", "0", "--nodes", &dev.requests.to_string()]);
     assert!(elsewhere.contains("group 0 holds no registers"), "{elsewhere}");
-    let refused = error(&["bank", "transfer", "1", "2", "71", "--nodes", &dev.requests]);
+    let refused = error(&["bank", "transfer", "1", "2", "71", "--nodes", &dev.requests.to_string()]);
     assert_eq!(refused, "error: account 1 holds 70, which is less than asked for");
-    let unknown = error(&["kv", "get", "x", "--group", "9", "--nodes", &dev.requests]);
+    let unknown = error(&["kv", "get", "x", "--group", "9", "--nodes", &dev.requests.to_string()]);
     assert_eq!(
         unknown,
         "error: group 9: the cluster has no such group; `chronon status` lists its consensus groups"
     );
     drop(dev);
 
-    let dev = Dev::start(&folder);
-    assert_eq!(dev.ask(&["kv", "get", "greeting"])["value"], "goodbye");
-    assert_eq!(dev.ask(&["bank", "balance", "2"])["balance"], 30);
-    assert_eq!(dev.ask(&["status"])[0]["incarnation"], 2);
+    let dev = Node::dev_in(&folder, &[]);
+    assert_eq!(dev.json("kv get greeting")["value"], "goodbye");
+    assert_eq!(dev.json("bank balance 2")["balance"], 30);
+    assert_eq!(dev.json("status")[0]["incarnation"], 2);
     let ok = ("HTTP/1.1 200 OK".to_owned(), "OK".to_owned());
     for path in ["/health", "/livez"] {
-        assert_eq!(dev.get(path), ok, "{path}");
+        assert_eq!(get(&dev, path), ok, "{path}");
     }
     // The HTTP port serves a cached status, which may lag briefly.
-    let start = Instant::now();
-    while dev.get("/readyz") != ok {
-        assert!(start.elapsed() < Duration::from_secs(10), "it answers requests and is not ready");
-    }
-    let (_, status) = dev.get("/status");
+    wait_until("HTTP is ready", || get(&dev, "/readyz") == ok);
+    let (_, status) = get(&dev, "/status");
     assert_eq!(serde_json::from_str::<Value>(&status).unwrap()["phase"], "running");
 }
 
 #[test]
 fn dead_side_effects_are_listed_redriven_and_discarded() {
     let folder = Folder::new("effect");
-    let dev = Dev::start(&folder);
-    let sent = dev.ask(&["post", "send", &format!("http://{}/nowhere", dev.http), "hello"]);
+    let dev = Node::dev_in(&folder, &[]);
+    let sent = dev.json(&format!("post send http://{}/nowhere hello", dev.http));
     let letter = sent["letter"].as_str().unwrap();
-    let dead = |dev: &Dev| dev.ask(&["effect", "list"])["dead"].as_array().unwrap().clone();
+    let dead = |dev: &Node| dev.json("effect list")["dead"].as_array().unwrap().clone();
     let wait_until_dead_after = |attempts: u64| {
-        let start = Instant::now();
-        while dead(&dev).first().is_none_or(|row| row["attempts"] != attempts) {
-            assert!(start.elapsed() < Duration::from_secs(10), "it is under way for ten seconds");
-        }
+        wait_until("the letter is dead", || {
+            dead(&dev).first().is_some_and(|row| row["attempts"] == attempts)
+        });
     };
     wait_until_dead_after(1);
     assert_eq!(dead(&dev)[0]["id"], letter);
     assert!(dead(&dev)[0]["why"].as_str().unwrap().contains("404"));
-    let shown = dev.ask(&["effect", "show", letter]);
+    let shown = dev.json(&format!("effect show {letter}"));
     assert_eq!((&shown["body"], &shown["attempts_max"]), (&"hello".into(), &20.into()));
-    assert!(dev.ask(&["effect", "redrive", letter])["redriven_by"].as_u64().unwrap() > 0);
+    assert!(dev.json(&format!("effect redrive {letter}"))["redriven_by"].as_u64().unwrap() > 0);
     wait_until_dead_after(2);
-    assert_eq!(dev.ask(&["status"])[0]["groups"][2]["dead"], 1);
+    assert_eq!(dev.json("status")[0]["groups"][2]["dead"], 1);
     drop(dev);
 
-    let dev = Dev::start(&folder);
+    let dev = Node::dev_in(&folder, &[]);
     assert_eq!(dead(&dev).len(), 1, "a start forgets none");
-    let words = chronon(&["effect", "list", "--nodes", &dev.requests]).stdout;
+    let words = chronon(&["effect", "list", "--nodes", &dev.requests.to_string()]).stdout;
     assert!(String::from_utf8(words).unwrap().contains(letter));
-    assert!(dev.ask(&["effect", "discard", letter])["discarded_by"].as_u64().unwrap() > 0);
+    assert!(dev.json(&format!("effect discard {letter}"))["discarded_by"].as_u64().unwrap() > 0);
     assert_eq!(dead(&dev), Vec::<Value>::new());
     for verb in ["redrive", "discard", "show"] {
-        let words = error(&["effect", verb, letter, "--nodes", &dev.requests]);
+        let words = error(&["effect", verb, letter, "--nodes", &dev.requests.to_string()]);
         assert!(words.contains(letter) && words.contains("chronon effect list"), "{words}");
-        assert!(error(&["effect", verb, "x", "--nodes", &dev.requests]).contains("64 hex digits"));
+        assert!(
+            error(&["effect", verb, "x", "--nodes", &dev.requests.to_string()]).contains("64 hex digits")
+        );
     }
-    let words = error(&["effect", "list", "--group", "9", "--nodes", &dev.requests]);
+    let words = error(&["effect", "list", "--group", "9", "--nodes", &dev.requests.to_string()]);
     assert_eq!(
         words,
         "error: group 9: the cluster has no such group; `chronon status` lists its consensus groups"

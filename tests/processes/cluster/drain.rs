@@ -1,6 +1,5 @@
 //! Graceful shutdown, as in a rolling upgrade: a node's work moves to other nodes without delay.
 
-use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,9 +10,10 @@ use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Events, NewEvent, Subscribe};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, nodes_of, program_after, started};
+use crate::common::wait::{WAIT_MAX, block_on};
 use crate::support::nemesis::assert_runs;
-use crate::support::program_after;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// A consumer whose gateway crashed stays a member of its group for this long.
@@ -21,10 +21,7 @@ const LEASE: Duration = Duration::from_secs(15);
 const EVENTS: usize = 20;
 
 fn cluster_for_events(folder: &Folder) -> LocalCluster {
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap().for_events();
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(TIMEOUT).unwrap();
+    let cluster = started(nodes(folder, 3).for_events());
     let server = format!("http://{}", cluster.grpc_address(0));
     let made = ["topic", "create", "t", "--server", &server];
     assert!(Command::new(CHRONON).args(made).output().unwrap().status.success());
@@ -94,7 +91,7 @@ fn publishers_notice_nothing_while_all_nodes_are_restarted_in_turn() {
         let ended = cluster.terminate(index).unwrap();
         assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
         cluster.start(index).unwrap();
-        cluster.wait_ready(TIMEOUT).unwrap();
+        cluster.wait_ready(WAIT_MAX).unwrap();
     }
     restarted.store(true, Ordering::Relaxed);
     let published = publishing.join().unwrap();
@@ -117,9 +114,7 @@ fn publishers_notice_nothing_while_all_nodes_are_restarted_in_turn() {
 fn a_node_started_with_sighup_ignored_survives_a_hangup() {
     let folder = Folder::new("hangup");
     let program = program_after(&folder, "trap '' HUP");
-    let mut cluster = LocalCluster::format(&program, folder.path(), 1).unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(TIMEOUT).unwrap();
+    let mut cluster = started(nodes_of(&program, folder.path(), 1));
     let process = Pid::from_raw(cluster.process(0).unwrap().try_into().unwrap()).unwrap();
     kill_process(process, Signal::HUP).unwrap();
     thread::sleep(Duration::from_secs(1));
@@ -138,8 +133,4 @@ async fn publish(servers: Vec<String>, restarted: &AtomicBool) -> usize {
         number += 1;
     }
     number
-}
-
-fn block_on<T>(what: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(what)
 }

@@ -11,10 +11,11 @@ use chronon::server::protocol::{CLIENTS, HELLO, Hello, write_one};
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::{ClusterId, NodeId};
 
-use crate::folder::{CHRONON, Folder, log_of};
+use crate::common::folder::{CHRONON, Folder, log_of};
+use crate::common::launch::{cluster_of_three, nodes_of, program_after, started};
+use crate::common::wait::block_on;
 use crate::support::load;
 use crate::support::nemesis::assert_runs;
-use crate::support::{cluster_of_three, program_after};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -101,16 +102,11 @@ fn crc_of_header(frame: &[u8]) -> [u8; 4] {
 fn a_node_survives_more_connections_than_its_open_file_limit() {
     let folder = Folder::new("flood");
     let program = program_after(&folder, "ulimit -n 500");
-    let mut cluster = LocalCluster::at(&program, folder.path(), 1).unwrap().for_events();
     // Small chunks make the node open new files often.
-    cluster = cluster.with_archive("65536:16");
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(TIMEOUT).unwrap();
+    let mut cluster = started(nodes_of(&program, folder.path(), 1).for_events().with_archive("65536:16"));
     let made = ["topic", "create", "t", "--server", &format!("http://{}", cluster.grpc_address(0))];
     assert!(Command::new(CHRONON).args(made).output().unwrap().status.success());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
+    block_on(async {
         let events = Events::connect([format!("http://{}", cluster.grpc_address(0))], TIMEOUT).await.unwrap();
         let ports = [cluster.grpc_address(0), cluster.http_address(0), cluster.addresses()[0]];
         let connect = |port| (0..300).map(move |_| TcpStream::connect(port).unwrap());

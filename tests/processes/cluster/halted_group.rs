@@ -3,8 +3,6 @@
 //! The group resumes once an operator skips the event, from a snapshot that some node still has.
 //! Other groups are not affected.
 
-use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::thread;
@@ -19,7 +17,9 @@ use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, GroupInit};
 use serde_json::{Value, json};
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{ANY_PORTS, nodes_of, started, write_script};
+use crate::common::wait::WAIT_MAX;
 use crate::support::{assert_logged, flip_snapshots};
 
 /// An application that adds `1000 / b` to a sum, where `b` is a command's first byte. It panics on
@@ -79,15 +79,12 @@ fn a_node() {
 
 /// Writes a script that serves the application by running `a_node` of this test binary.
 fn program(folder: &Folder) -> PathBuf {
-    let path = folder.path().join("divides");
     let tests = std::env::current_exe().unwrap();
     let script = format!(
-        "#!/bin/sh\n{ARGUMENTS_VARIABLE}=$(printf '%s\\n' \"$@\") exec '{}' --ignored --exact cluster::halted_group::a_node --nocapture\n",
+        "{ARGUMENTS_VARIABLE}=$(printf '%s\\n' \"$@\") exec '{}' --ignored --exact cluster::halted_group::a_node --nocapture",
         tests.display()
     );
-    fs::write(&path, script).unwrap();
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-    path
+    write_script(folder.path().join("divides"), &script)
 }
 
 const GROUP: GroupId = GroupId::new(0);
@@ -141,16 +138,13 @@ fn wait_for_halt(cluster: &LocalCluster) -> (u64, u64) {
             assert!(what.contains("divide by zero"), "{what}");
             return (*op, *index);
         }
-        assert!(start.elapsed() < Duration::from_secs(30), "{halts:?}");
+        assert!(start.elapsed() < WAIT_MAX, "{halts:?}");
+        thread::sleep(Duration::from_millis(100));
     }
 }
 
 fn running(folder: &Folder) -> LocalCluster {
-    let mut cluster = LocalCluster::at(&program(folder), folder.path(), 3).unwrap().with_own_groups();
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
-    cluster
+    started(nodes_of(&program(folder), folder.path(), 3).with_own_groups())
 }
 
 /// Sends large commands that each add 1000, until every node has a snapshot of the group. Returns
@@ -182,11 +176,16 @@ fn a_program_serves_no_groups_of_another_application() {
     let own = program(&folder);
     let refused = |formats: &Path, serves: &Path, of: &str| {
         let folder = folder.path().join(of);
-        let cluster = LocalCluster::at(formats, &folder, 1).unwrap().with_own_groups();
+        let cluster = nodes_of(formats, &folder, 1).with_own_groups();
         cluster.format_all().unwrap();
         let path = folder.join("node-1");
         let given = ["serve", "--cluster", "c1", "--node", "1", "--data-dir", path.to_str().unwrap()];
-        let output = Command::new(serves).args(given).output().unwrap();
+        let output = Command::new(serves)
+            .args(given)
+            .args(ANY_PORTS)
+            .arg("--peers-listen=127.0.0.1:0")
+            .output()
+            .unwrap();
         assert!(!output.status.success(), "{output:?}");
         String::from_utf8(output.stderr).unwrap()
     };
@@ -225,7 +224,7 @@ fn a_group_stands_still_over_a_panic_until_its_event_is_skipped() {
     divide(&cluster, GROUP, 5, 30).unwrap();
     cluster.kill(1);
     cluster.start(1).unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     for index in 0..3 {
         assert_eq!((sum(&cluster, index, GROUP), sum(&cluster, index, ANOTHER)), (Ok(300), Ok(500)));
     }

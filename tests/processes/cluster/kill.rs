@@ -6,10 +6,12 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::folder::Folder;
+use crate::common::folder::Folder;
+use crate::common::launch::{cluster_of_three, nodes, started};
+use crate::common::wait::{WAIT_MAX, wait_until};
 use crate::support::load::{self, Load};
 use crate::support::nemesis::{FaultCounts, inject_faults};
-use crate::support::{assert_replicas_converge, cluster_of_three, metric, nodes, started, wait_until};
+use crate::support::{assert_replicas_converge, metric};
 use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::types::{Prng, Protocol};
@@ -57,9 +59,9 @@ fn kill_under_load(cluster: &mut LocalCluster, folder: &Folder) {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
     let faults = inject_faults(cluster, &mut Prng::from_key(seed), Instant::now() + span(), |faults| {
-        faults.kills >= 4
+        enough_was_tried(&shared, faults)
     });
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     // The cluster must make progress after the last fault.
     let answered = shared.history.answered();
     wait_until("answers, now that all nodes run", || shared.history.answered() > answered + 100);
@@ -72,7 +74,7 @@ fn kill_under_load(cluster: &mut LocalCluster, folder: &Folder) {
     assert_eq!(audit, BankAnswer::Audit { accounts: load::ACCOUNTS, total }, "money came or went");
     assert_replicas_converge(cluster);
     print_summary(&shared, &faults);
-    assert_enough_was_tried(&shared, &faults);
+    assert!(enough_was_tried(&shared, &faults), "too few faults or operations; see the summary");
     assert_linearizable(&shared, folder);
 }
 
@@ -92,13 +94,12 @@ fn print_summary(load: &Load, faults: &FaultCounts) {
     );
 }
 
-/// Fails if the run had too few faults or operations to be meaningful.
-fn assert_enough_was_tried(load: &Load, faults: &FaultCounts) {
-    assert!(faults.kills >= 4, "only {} kills", faults.kills);
-    let answered = load.history.answered();
-    assert!(answered >= 1000, "only {answered} register operations were answered");
-    assert!(load.transfers.load(Ordering::Relaxed) >= 100, "hardly a transfer took place");
-    assert!(load.audits.load(Ordering::Relaxed) >= 10, "hardly an audit took place");
+/// Returns true if the run had enough faults and operations to be meaningful.
+fn enough_was_tried(load: &Load, faults: &FaultCounts) -> bool {
+    faults.kills >= 4
+        && load.history.answered() >= 1000
+        && load.transfers.load(Ordering::Relaxed) >= 100
+        && load.audits.load(Ordering::Relaxed) >= 10
 }
 
 fn assert_linearizable(load: &Load, folder: &Folder) {

@@ -9,8 +9,9 @@ use chronon::cli::local_cluster::LocalCluster;
 use chronon::client;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 
-use crate::folder::{Folder, log_of};
-use crate::support::cluster_of_three;
+use crate::common::folder::{Folder, log_of};
+use crate::common::launch::cluster_of_three;
+use crate::common::wait::WAIT_MAX;
 use crate::support::load;
 
 #[test]
@@ -22,7 +23,7 @@ fn a_node_detects_that_its_disk_was_rolled_back() {
     cluster.kill(2);
     copy_dir(&disk, &copy);
     cluster.start(2).unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
 
     cluster.kill(2);
     std::fs::remove_dir_all(&disk).unwrap();
@@ -44,7 +45,7 @@ fn a_node_detects_that_its_disk_was_wiped_and_formatted() {
     load::open_accounts(&mut load::client(cluster.addresses()));
     cluster.kill(2);
     cluster.start(2).unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
 
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.data_dir(2)).unwrap();
@@ -65,11 +66,11 @@ fn assert_rollback_detected(cluster: &LocalCluster, why: &str) {
             assert!(!report.ready);
             break;
         }
-        assert!(start.elapsed() < Duration::from_secs(20), "it is not mute: {report:?}");
+        assert!(start.elapsed() < WAIT_MAX, "it is not mute: {report:?}");
         thread::sleep(Duration::from_millis(20));
     }
     while !log_of(cluster, 2).contains(why) {
-        assert!(start.elapsed() < Duration::from_secs(20), "not logged: {}", log_of(cluster, 2));
+        assert!(start.elapsed() < WAIT_MAX, "not logged: {}", log_of(cluster, 2));
         thread::sleep(Duration::from_millis(20));
     }
 }

@@ -2,17 +2,17 @@
 //! acknowledged write is lost.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::types::Protocol;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::{load, wait_until};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, started};
+use crate::common::wait::{WAIT_MAX, wait_until};
+use crate::support::load;
 
 /// Runs a `chronon cluster` subcommand against `nodes`. Returns its JSON output or its error text.
 fn cluster_command(nodes: &[SocketAddr], words: &[&str]) -> Result<Value, String> {
@@ -45,7 +45,7 @@ fn total(addresses: Vec<SocketAddr>) -> u64 {
     loop {
         match load::client(addresses.clone()).bank(load::BANK, &BankCommand::Audit) {
             Ok(BankAnswer::Audit { total, .. }) => return total,
-            other => assert!(start.elapsed() < Duration::from_secs(30), "{other:?}"),
+            other => assert!(start.elapsed() < WAIT_MAX, "{other:?}"),
         }
     }
 }
@@ -62,10 +62,7 @@ fn raft_members_are_added_replaced_and_removed() {
 
 fn join_replace_and_leave(protocol: Protocol) {
     let folder = Folder::new(&format!("membership-{protocol}"));
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 5)
-        .unwrap()
-        .founded_with(3)
-        .with_consensus(protocol);
+    let mut cluster = nodes(&folder, 5).founded_with(3).with_consensus(protocol);
     (0..5).for_each(|index| cluster.format_node(index).unwrap());
     (0..4).for_each(|index| cluster.start(index).unwrap());
     let all = cluster.addresses();
@@ -117,10 +114,8 @@ fn join_replace_and_leave(protocol: Protocol) {
 #[test]
 fn a_voter_is_not_removed_if_the_quorum_would_then_need_a_dead_node() {
     let folder = Folder::new("no-majority");
-    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 3).unwrap();
-    cluster.start_all().unwrap();
+    let mut cluster = started(nodes(&folder, 3));
     let alive = cluster.addresses()[..2].to_vec();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
     load::open_accounts(&mut load::client(alive.clone()));
     let paid_in = total(alive.clone());
     cluster.kill(2);
@@ -135,16 +130,15 @@ fn a_voter_is_not_removed_if_the_quorum_would_then_need_a_dead_node() {
 
 /// Waits until a newly started node reports all three groups.
 fn wait_for_answer(node: &[SocketAddr]) {
-    let start = Instant::now();
-    while !cluster_command(node, &["status"]).is_ok_and(|groups| groups.as_array().unwrap().len() == 3) {
-        assert!(start.elapsed() < Duration::from_secs(30), "{node:?} does not answer");
-    }
+    wait_until(&format!("{node:?} answers"), || {
+        cluster_command(node, &["status"]).is_ok_and(|groups| groups.as_array().unwrap().len() == 3)
+    });
 }
 
 #[test]
 fn forced_reconfiguration_lets_one_of_two_voters_continue_alone() {
     let folder = Folder::new("survivor");
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap().founded_with(2);
+    let mut cluster = nodes(&folder, 3).founded_with(2);
     (0..3).for_each(|index| cluster.format_node(index).unwrap());
     (0..2).for_each(|index| cluster.start(index).unwrap());
     let all = cluster.addresses();
@@ -182,18 +176,14 @@ fn forced_reconfiguration_lets_one_of_two_voters_continue_alone() {
     std::fs::rename(folder.path().join("found-again"), cluster.data_dir(0)).unwrap();
     cluster.start(0).unwrap();
     wait_for_answer(&all[..1]);
-    let start = Instant::now();
-    while members(&all[..1]) != vec![vec![(2, true), (3, true)]; 3] {
-        assert!(start.elapsed() < Duration::from_secs(30), "{:?}", members(&all[..1]));
-    }
+    wait_until("node 1 learns the new members", || members(&all[..1]) == vec![vec![(2, true), (3, true)]; 3]);
     assert_eq!(total(all.clone()), paid_in);
 }
 
 #[test]
 fn a_backup_fails_over_from_a_node_that_is_not_a_member() {
     let folder = Folder::new("backup-failover");
-    let mut cluster =
-        LocalCluster::at(Path::new(CHRONON), folder.path(), 2).unwrap().founded_with(1).for_events();
+    let mut cluster = nodes(&folder, 2).founded_with(1).for_events();
     cluster.format_all().unwrap();
     cluster.start_all().unwrap();
     let backup = |nodes: &[usize], timeout: &str| {

@@ -11,8 +11,10 @@ use chronon_core::demos::bank::BankCommand;
 use chronon_core::types::Protocol;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::{assert_replicas_converge, http_body, load, metric, nodes, started, wait_until};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, started};
+use crate::common::wait::wait_until;
+use crate::support::{assert_replicas_converge, http_body, load, metric};
 
 /// Runs a command against one node, in the cluster's folder. Returns its output, with its errors if
 /// it failed.

@@ -1,10 +1,10 @@
 //! gRPC and webhooks over TLS. Each side rejects a peer without a certificate from the trusted CA.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,10 +13,11 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::wait_until;
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{Running, serve_dev};
+use crate::common::node::Node;
+use crate::common::wait::wait_until;
 
 /// A certificate authority that writes its certificates to a folder.
 pub(super) struct Authority<'a> {
@@ -59,85 +60,16 @@ fn text(path: PathBuf) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// A running node. `server` is its `https://` URL, even if the node does not serve TLS.
-struct Node {
-    _process: Running,
-    server: String,
-    grpc: String,
-    http: SocketAddr,
-    requests: String,
-    log: PathBuf,
-}
-
-impl Node {
-    fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
-    }
-
-    /// Returns the value of a Prometheus series.
-    fn metric(&self, series: &str) -> f64 {
-        let mut stream = TcpStream::connect(self.http).unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        let value = answer.lines().find_map(|line| line.strip_prefix(series));
-        value.unwrap_or_else(|| panic!("{series} is not in\n{answer}")).trim().parse().unwrap()
-    }
-}
-
-/// A child process that is killed on drop.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn serve(folder: &Folder, flags: &[&str]) -> Command {
-    let mut serve = Command::new(CHRONON);
-    let free = "127.0.0.1:0";
-    serve
-        .args([
-            "serve",
-            "--dev",
-            "-o",
-            "json",
-            "--requests",
-            free,
-            "--http",
-            free,
-            "--grpc",
-            free,
-            "--data-dir",
-        ])
-        .arg(folder.path().join("dev"))
-        .args(flags);
-    serve
-}
-
-fn start(folder: &Folder, flags: &[&str]) -> Node {
-    spawn(folder, &mut serve(folder, flags))
-}
-
-fn spawn(folder: &Folder, serve: &mut Command) -> Node {
-    let log = folder.path().join("node.log");
-    let stderr = File::create(&log).unwrap();
-    let mut process = Running(serve.stdout(Stdio::piped()).stderr(stderr).spawn().unwrap());
-    let mut line = String::new();
-    BufReader::new(process.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
-    let said: Value = serde_json::from_str(&line).unwrap();
-    let [grpc, http, requests] =
-        ["grpc", "http", "requests"].map(|key| said[key].as_str().unwrap().to_owned());
-    let (server, http) = (format!("https://{grpc}"), http.parse().unwrap());
-    Node { _process: process, server, grpc, http, requests, log }
+/// Returns the value of a Prometheus series.
+fn metric(node: &Node, series: &str) -> f64 {
+    let response = node.get("/metrics");
+    let value = response.lines().find_map(|line| line.strip_prefix(series));
+    value.unwrap_or_else(|| panic!("{series} is not in\n{response}")).trim().parse().unwrap()
 }
 
 /// Publishes one event, which needs a response from the node.
 fn ask(node: &Node, flags: &[&str]) -> Output {
-    let verb = ["publish", "t", "hello", "--wait", "5s", "--server", &node.server];
+    let verb = ["publish", "t", "hello", "--wait", "1m", "--server", &node.tls_server()];
     Command::new(CHRONON).args(verb).args(flags).output().unwrap()
 }
 
@@ -156,7 +88,7 @@ fn a_node_and_its_clients_authenticate_each_other() {
     let (own, foreign) = (Authority::new(&folder, "ca.pem"), Authority::new(&folder, "foreign.pem"));
     let ([certificate, key], ca) = (own.sign("node"), own.file());
     let shown = ["--grpc-certificate", &certificate, "--grpc-key", &key];
-    let node = start(&folder, &shown);
+    let node = Node::dev_in(&folder, &shown);
     assert_answered(&ask(&node, &["--tls-ca", &ca]));
     let refused = refusal(&ask(&node, &["--tls-ca", &foreign.file()]));
     assert!(refused.contains("certificate"), "{refused}");
@@ -164,7 +96,7 @@ fn a_node_and_its_clients_authenticate_each_other() {
     assert!(refused.contains("give the certificate of the authority"), "{refused}");
     drop(node);
 
-    let node = start(&folder, &[&shown[..], &["--grpc-client-ca", &ca]].concat());
+    let node = Node::dev_in(&folder, &[&shown[..], &["--grpc-client-ca", &ca]].concat());
     let [certificate, key] = own.sign("client");
     let known = ["--tls-ca", &ca, "--tls-certificate", &certificate, "--tls-key", &key];
     assert_answered(&ask(&node, &known));
@@ -188,7 +120,7 @@ fn an_unusable_certificate_is_reported_before_serving() {
     ];
     for (certificate, key, why) in cases {
         let output =
-            serve(&folder, &["--grpc-certificate", certificate, "--grpc-key", key]).output().unwrap();
+            serve_dev(&folder, &["--grpc-certificate", certificate, "--grpc-key", key]).output().unwrap();
         let refused = refusal(&output);
         assert!(refused.contains(why), "{refused}");
         assert!(output.stdout.is_empty(), "it invites nobody");
@@ -201,7 +133,7 @@ fn a_rejected_client_gets_the_reason_and_does_not_retry() {
     let (own, foreign) = (Authority::new(&folder, "ca.pem"), Authority::new(&folder, "foreign.pem"));
     let ([certificate, key], ca) = (own.sign("node"), own.file());
     let served = ["--grpc-certificate", &certificate, "--grpc-key", &key, "--grpc-client-ca", &ca];
-    let node = start(&folder, &served);
+    let node = Node::dev_in(&folder, &served);
     let ([stranger, stranger_key], [late, late_key]) =
         (foreign.sign("stranger"), own.sign_until("late", 2020));
     let cases = [
@@ -213,7 +145,10 @@ fn a_rejected_client_gets_the_reason_and_does_not_retry() {
         for verb in [["subscribe", "t", "--group=g"], ["publish", "t", "hello"]] {
             let begun = Instant::now();
             let mut asking = Command::new(CHRONON);
-            asking.args(verb).args(["--wait", "1m", "--server", &node.server, "--tls-ca", &ca]).args(&shown);
+            asking
+                .args(verb)
+                .args(["--wait", "1m", "--server", &node.tls_server(), "--tls-ca", &ca])
+                .args(&shown);
             let refused = refusal(&asking.output().unwrap());
             assert!(refused.contains(why), "{verb:?}: {refused}");
             assert!(begun.elapsed() < Duration::from_secs(20), "{verb:?} waited");
@@ -225,7 +160,8 @@ fn a_rejected_client_gets_the_reason_and_does_not_retry() {
     for (reason, least, most) in
         [("no_certificate", 2.0, 20.0), ("bad_certificate", 4.0, 40.0), ("other", 0.0, 0.0)]
     {
-        let counted = || node.metric(&format!("chronon_tls_handshakes_failed_total{{reason=\"{reason}\"}}"));
+        let counted =
+            || metric(&node, &format!("chronon_tls_handshakes_failed_total{{reason=\"{reason}\"}}"));
         // The last client may exit before the node counts its failure.
         wait_until(reason, || counted() >= least);
         assert!(counted() <= most, "{reason}: {}", counted());
@@ -244,19 +180,19 @@ fn a_tls_client_never_falls_back_to_plain_text() {
             .output();
         refusal(&asking.unwrap())
     };
-    let node = start(&folder, &[]);
-    let plain = format!("http://{}", node.grpc);
+    let node = Node::dev_in(&folder, &[]);
+    let plain = node.server();
     for server in [plain.clone(), format!("https://127.0.0.1:1,{plain}")] {
         let refused = asked(&server, &["--tls-ca", &ca]);
         assert!(refused.contains(&format!("{plain} is not reached over TLS")), "{refused}");
     }
-    let refused = asked(&node.server, &["--tls-ca", &ca]);
+    let refused = asked(&node.tls_server(), &["--tls-ca", &ca]);
     assert!(refused.contains("the server may speak without TLS"), "{refused}");
     assert!(node.log().contains("grpc_over=\"plain TCP\""), "{}", node.log());
     drop(node);
 
-    let node = start(&folder, &["--grpc-certificate", &certificate, "--grpc-key", &key]);
-    let refused = asked(&format!("http://{}", node.grpc), &[]);
+    let node = Node::dev_in(&folder, &["--grpc-certificate", &certificate, "--grpc-key", &key]);
+    let refused = asked(&node.server(), &[]);
     assert!(refused.contains("the server speaks TLS"), "{refused}");
     assert!(node.log().contains("grpc_over=\"TLS\""), "{}", node.log());
 }
@@ -266,14 +202,22 @@ fn replaced_certificates_are_reloaded_without_dropping_connections() {
     let folder = Folder::new("renewed");
     let (before, after) = (Authority::new(&folder, "before.pem"), Authority::new(&folder, "after.pem"));
     let [certificate, key] = before.sign_until("node", 2020);
-    let node = start(&folder, &["--grpc-certificate", &certificate, "--grpc-key", &key]);
+    let node = Node::dev_in(&folder, &["--grpc-certificate", &certificate, "--grpc-key", &key]);
     wait_until("it warns", || node.log().contains("the certificate for gRPC has expired"));
-    assert_eq!(node.metric("chronon_tls_certificate_expiry_timestamp_seconds{}"), 1_577_836_800.0);
+    assert_eq!(metric(&node, "chronon_tls_certificate_expiry_timestamp_seconds{}"), 1_577_836_800.0);
 
     before.sign("node");
     wait_until("it is renewed", || ask(&node, &["--tls-ca", &before.file()]).status.success());
     let mut subscribing = Command::new(CHRONON);
-    subscribing.args(["subscribe", "t", "--group=g", "--server", &node.server, "--tls-ca", &before.file()]);
+    subscribing.args([
+        "subscribe",
+        "t",
+        "--group=g",
+        "--server",
+        &node.tls_server(),
+        "--tls-ca",
+        &before.file(),
+    ]);
     let mut subscribed = Running(subscribing.stdout(Stdio::piped()).spawn().unwrap());
     let mut deliveries = BufReader::new(subscribed.0.stdout.take().unwrap()).lines();
     let mut is_delivered = || deliveries.next().is_some_and(|line| line.unwrap().ends_with("hello"));
@@ -297,9 +241,10 @@ fn webhooks_reach_receivers_with_a_private_ca() {
     let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://{}/in", receiver.local_addr().unwrap());
     let receiving = thread::spawn(move || receive_over_tls(receiver.accept().unwrap().0, &files));
-    let node = start(&folder, &["--webhooks", "https://127.0.0.1:*/", "--webhook-ca", &own.file()]);
-    let sent =
-        Command::new(CHRONON).args(["post", "send", &url, "hello", "--nodes", &node.requests]).output();
+    let node = Node::dev_in(&folder, &["--webhooks", "https://127.0.0.1:*/", "--webhook-ca", &own.file()]);
+    let sent = Command::new(CHRONON)
+        .args(["post", "send", &url, "hello", "--nodes", &node.requests.to_string()])
+        .output();
     assert_answered(&sent.unwrap());
     assert!(receiving.join().unwrap().ends_with("hello"));
 }
@@ -321,9 +266,11 @@ fn webhooks_tunnel_through_a_proxy_and_trust_the_systems_authorities() {
     });
     let via = format!("http://user:pass@{via}");
     let flags = ["--webhooks", "https://127.0.0.1:*/", "--webhook-proxy", &via, "--webhook-system-ca"];
-    let node =
-        spawn(&folder, serve(&folder, &flags).env("SSL_CERT_FILE", own.file()).env_remove("SSL_CERT_DIR"));
-    let send = ["post", "send", &format!("https://{to}/in"), "hello", "--nodes", &node.requests];
+    let node = Node::spawn(
+        &folder,
+        serve_dev(&folder, &flags).env("SSL_CERT_FILE", own.file()).env_remove("SSL_CERT_DIR"),
+    );
+    let send = ["post", "send", &format!("https://{to}/in"), "hello", "--nodes", &node.requests.to_string()];
     assert_answered(&Command::new(CHRONON).args(send).output().unwrap());
     let (head, request) = receiving.join().unwrap();
     assert!(head.starts_with(&format!("CONNECT {to} ")) && head.contains("Proxy-Authorization"), "{head}");

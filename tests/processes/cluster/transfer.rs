@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::thread;
-use std::time::Duration;
 
 use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::demos::register::RegisterCommand;
@@ -11,10 +10,12 @@ use chronon_core::engine::EngineConfig;
 use chronon_core::types::Blob;
 use rustix::process::Signal;
 
-use crate::folder::Folder;
+use crate::common::folder::Folder;
+use crate::common::launch::cluster_of_three;
+use crate::common::wait::WAIT_MAX;
 use crate::support::load;
 use crate::support::nemesis::signal;
-use crate::support::{assert_logged, assert_replicas_converge, cluster_of_three, flip_snapshots};
+use crate::support::{assert_logged, assert_replicas_converge, flip_snapshots};
 
 const VALUE_BYTES: u64 = 60 << 10;
 const WRITERS: u64 = 16;
@@ -67,6 +68,6 @@ fn write_more_than_a_journal_holds(addresses: &[SocketAddr]) {
 /// Restarts the killed node and checks that it applies the same log as the others.
 fn assert_catches_up(cluster: &mut LocalCluster) {
     cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     assert_replicas_converge(cluster);
 }

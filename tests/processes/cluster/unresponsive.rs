@@ -7,8 +7,8 @@ use chronon_core::kernel::DeadQuery;
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
 use chronon_core::types::{GroupId, NodeId};
 
-use crate::folder::Folder;
-use crate::support::cluster_of_three;
+use crate::common::folder::Folder;
+use crate::common::launch::cluster_of_three;
 
 #[test]
 fn queries_and_admin_requests_start_at_the_node_that_last_responded() {

@@ -13,7 +13,7 @@ use chronon_core::codec::frame::{Frame, ProtocolVersion, read_timeless_frame};
 use chronon_core::node::Message;
 use chronon_core::node::versions::read_messages;
 
-use crate::folder::{CHRONON, Folder, log_of};
+use crate::common::folder::{CHRONON, Folder, log_of};
 
 fn next_frame(stream: &mut TcpStream, incoming: &mut BytesMut) -> Frame {
     let mut scratch = [0; 4096];

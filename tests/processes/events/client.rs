@@ -1,7 +1,6 @@
 //! The events client library against real nodes, including failover when its node is killed.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use chronon::cli::local_cluster::LocalCluster;
@@ -10,17 +9,12 @@ use chronon::gateway::proto::cronos_db::AckRequest;
 use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::folder::{CHRONON, Folder};
-
-pub(super) fn on_a_runtime<T>(work: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
-}
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, started};
+use crate::common::wait::block_on;
 
 pub(super) fn cluster(folder: &Folder, size: u16) -> LocalCluster {
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), size).unwrap().for_events();
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    let cluster = started(nodes(folder, size).for_events());
     let server = format!("http://{}", cluster.grpc_address(0));
     let made =
         std::process::Command::new(CHRONON).args(["topic", "create", "t", "--server", &server]).output();
@@ -37,7 +31,7 @@ pub(super) async fn events(cluster: &LocalCluster) -> Events {
 fn a_publisher_and_a_subscription_fail_over_to_another_gateway() {
     let folder = Folder::new("client-events");
     let mut cluster = cluster(&folder, 3);
-    on_a_runtime(async {
+    block_on(async {
         let events = events(&cluster).await;
         let (publisher, mut sent) = (events.publisher(), Vec::new());
         let mut deliveries = events.subscribe(Subscribe::new("t", "g")).unwrap();
@@ -73,7 +67,7 @@ fn a_publisher_and_a_subscription_fail_over_to_another_gateway() {
 fn an_ack_at_another_gateway_returns_a_credit() {
     let folder = Folder::new("acks-elsewhere");
     let cluster = cluster(&folder, 3);
-    on_a_runtime(async {
+    block_on(async {
         let [here, there] = [0, 1].map(|node| format!("http://{}", cluster.grpc_address(node)));
         let here = Events::connect([here], Duration::from_secs(30)).await.unwrap();
         let there = Events::connect([there], Duration::from_secs(30)).await.unwrap();
@@ -98,7 +92,7 @@ fn an_ack_at_another_gateway_returns_a_credit() {
 fn batched_acks_are_answered_individually_and_in_order() {
     let folder = Folder::new("acks-together");
     let cluster = cluster(&folder, 1);
-    on_a_runtime(async {
+    block_on(async {
         let address = format!("http://{}", cluster.grpc_address(0));
         let events = Events::connect([address], Duration::from_secs(30)).await.unwrap();
         let event = |number| NewEvent::new("t", "x").named(format!("e{number}"));
@@ -128,7 +122,7 @@ fn batched_acks_are_answered_individually_and_in_order() {
 fn the_library_returns_typed_results_and_errors() {
     let folder = Folder::new("client-words");
     let cluster = cluster(&folder, 1);
-    on_a_runtime(async {
+    block_on(async {
         let events = events(&cluster).await;
         let batch = ["a", "b", "a", ""].map(|id| {
             let payload = if id.is_empty() { "" } else { "x" };

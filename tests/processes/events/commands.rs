@@ -9,7 +9,9 @@ use std::time::{Duration, Instant, SystemTime};
 use chronon::cli::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, nodes_of, started};
+use crate::common::wait::WAIT_MAX;
 
 /// Runs a command against one node. Returns one JSON value per output line, or the error text.
 fn run(cluster: &LocalCluster, node: usize, words: &[&str]) -> Result<Vec<Value>, String> {
@@ -32,10 +34,7 @@ fn now_ms() -> i64 {
 #[test]
 fn an_event_is_scheduled_at_one_node_and_consumed_at_another_after_a_third_was_killed() {
     let folder = Folder::new("events");
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap().for_events();
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    let mut cluster = started(nodes(&folder, 3).for_events());
 
     let missing = run(&cluster, 0, &["publish", "orders", "one"]).unwrap_err();
     assert!(missing.contains("no such topic: orders; create it with `chronon topic create`"), "{missing}");
@@ -79,7 +78,7 @@ fn an_event_is_scheduled_at_one_node_and_consumed_at_another_after_a_third_was_k
     assert!(late.contains("not scheduled any more: it is ready"), "{late}");
 
     cluster.start(0).unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     let topic = &run(&cluster, 0, &["topic", "describe", "orders"]).unwrap()[0];
     assert_eq!((&topic["groups"][0]["group"], &topic["groups"][0]["lag"]), (&"g".into(), &0.into()));
     let published = topic["partitions"].as_array().unwrap().iter();
@@ -89,10 +88,7 @@ fn an_event_is_scheduled_at_one_node_and_consumed_at_another_after_a_third_was_k
 #[test]
 fn a_worker_settles_claims_at_other_nodes_after_its_node_was_killed() {
     let folder = Folder::new("effects");
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap().for_events();
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    let mut cluster = started(nodes(&folder, 3).for_events());
     run(&cluster, 0, &["topic", "create", "jobs"]).unwrap();
     for id in ["a", "b", "c"] {
         run(&cluster, 0, &["publish", "jobs", "work", "--id", id]).unwrap();
@@ -134,11 +130,7 @@ fn a_backup_of_three_nodes_is_restored_to_one_and_delivers_nothing_twice() {
     let cluster = |name: &str, nodes| {
         let path = folder.path().join(name);
         std::fs::create_dir(&path).unwrap();
-        let mut cluster = LocalCluster::at(Path::new(CHRONON), &path, nodes).unwrap().for_events();
-        cluster.format_all().unwrap();
-        cluster.start_all().unwrap();
-        cluster.wait_ready(Duration::from_secs(30)).unwrap();
-        cluster
+        started(nodes_of(Path::new(CHRONON), &path, nodes).for_events())
     };
     let (from, to) = (cluster("from", 3), cluster("to", 1));
     run(&from, 0, &["topic", "create", "jobs"]).unwrap();
@@ -217,10 +209,7 @@ fn a_backup_of_three_nodes_is_restored_to_one_and_delivers_nothing_twice() {
 
 /// Starts a single node with a topic of two partitions.
 fn single_node(folder: &Folder, topic: &str) -> LocalCluster {
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events();
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    let cluster = started(nodes(folder, 1).for_events());
     run(&cluster, 0, &["topic", "create", topic, "--partitions", "2"]).unwrap();
     cluster
 }
@@ -251,7 +240,7 @@ fn an_endpoint_resumes_after_a_restart_and_unsent_events_use_no_attempt() {
 
     cluster.kill(0);
     cluster.start(0).unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     publish_all(&cluster, "jobs", 4..20);
     // Use a new consumer group, because the earlier consumer may still be a member of the first.
     let words = ["subscribe", "copies", "--group", "h", "--count", "20", "--wait", "30s"];

@@ -1,13 +1,14 @@
 //! Archive compaction. A pending event keeps its payload while more is published than the archives
 //! hold, and the archives stay bounded.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Due, Events, NewEvent, Subscribe};
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, started};
+use crate::common::wait::{WAIT_MAX, block_on};
 
 /// Four chunks of 64 KiB for each group.
 const ARCHIVE: &str = "65536:4";
@@ -42,17 +43,13 @@ fn chunks(cluster: &LocalCluster) -> usize {
 #[test]
 fn a_pending_event_survives_compaction_and_does_not_pin_the_archive() {
     let folder = Folder::new("carrying");
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap();
-    cluster = cluster.for_events().with_archive(ARCHIVE);
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    let cluster = started(nodes(&folder, 1).for_events().with_archive(ARCHIVE));
     let server = format!("http://{}", cluster.grpc_address(0));
     for topic in ["t", "waits"] {
         let made = ["topic", "create", topic, "--server", &server];
         assert!(std::process::Command::new(CHRONON).args(made).output().unwrap().status.success());
     }
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+    block_on(async {
         let events = Events::connect([server.as_str()], Duration::from_secs(30)).await.unwrap();
         let (began, due) = (Instant::now(), Duration::from_secs(12));
         events.publish(NewEvent::new("waits", "for its time").due(Due::In(due))).await.unwrap();
@@ -62,11 +59,7 @@ fn a_pending_event_survives_compaction_and_does_not_pin_the_archive() {
         // The archive exceeds its limit until the pending events are re-appended and new chunks
         // follow.
         while chunks(&cluster) > 3 * 8 {
-            assert!(
-                began.elapsed() < Duration::from_secs(60),
-                "{} chunks after {round} rounds",
-                chunks(&cluster)
-            );
+            assert!(began.elapsed() < 2 * WAIT_MAX, "{} chunks after {round} rounds", chunks(&cluster));
             round += 1;
             noise(&events, round, LITTLE_NOISE).await;
         }

@@ -1,11 +1,6 @@
 //! The status reported for an event matches what happened to it, also when several events share an
 //! id.
 
-use std::path::Path;
-use std::process::{Command, Output};
-use std::time::Duration;
-
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::gateway::proto::cronos_db as pb;
 use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon::gateway::proto::ext;
@@ -14,101 +9,56 @@ use chronon::gateway::proto::ext::lifecycle_service_client::LifecycleServiceClie
 use chronon::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::wait_until;
+use crate::common::node::Node;
+use crate::common::wait::wait_until;
 
-/// One node with the topic `t`.
-struct Node {
-    cluster: LocalCluster,
-    folder: Folder,
+fn status_of(node: &Node, id: &str) -> String {
+    node.json(&format!("event show t {id}"))["status"].as_str().unwrap().to_owned()
 }
 
-impl Node {
-    fn start(name: &str, partitions: u32) -> Self {
-        let folder = Folder::new(name);
-        let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events();
-        cluster.format_all().unwrap();
-        cluster.start_all().unwrap();
-        cluster.wait_ready(Duration::from_secs(60)).unwrap();
-        let node = Self { cluster, folder };
-        node.text(&format!("topic create t --partitions {partitions}"));
-        node
-    }
+fn scheduled(node: &Node) -> usize {
+    node.json("schedule list t").as_array().unwrap().len()
+}
 
-    fn server(&self) -> String {
-        format!("http://{}", self.cluster.grpc_address(0))
-    }
+/// Claims one delivery of group `g`, and returns its id.
+fn claim(node: &Node) -> String {
+    let claimed = node.json("effect claim t g --worker w --within 20s");
+    claimed.get(0).unwrap_or(&claimed)["delivery"].as_str().unwrap().to_owned()
+}
 
-    fn run(&self, line: &str) -> Output {
-        let mut command = Command::new(CHRONON);
-        command.args(line.split(' ')).current_dir(self.folder.path());
-        command.env("CHRONON_SERVER", self.server()).env("CHRONON_WAIT", "1m").output().unwrap()
-    }
+fn back_up_and_restore(node: &Node) {
+    node.text("cluster backup backup");
+    node.text("topic delete t --confirm t");
+    node.text("cluster restore backup");
+}
 
-    fn text(&self, line: &str) -> String {
-        let output = self.run(line);
-        assert!(output.status.success(), "{line}: {output:?}");
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    fn error(&self, line: &str) -> String {
-        let output = self.run(line);
-        assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
-        String::from_utf8(output.stderr).unwrap()
-    }
-
-    fn json(&self, line: &str) -> Value {
-        serde_json::from_str(self.text(&format!("-o json {line}")).lines().next().unwrap()).unwrap()
-    }
-
-    fn status(&self, id: &str) -> String {
-        self.json(&format!("event show t {id}"))["status"].as_str().unwrap().to_owned()
-    }
-
-    fn scheduled(&self) -> usize {
-        self.json("schedule list t").as_array().unwrap().len()
-    }
-
-    /// Claims one delivery of group `g`, and returns its id.
-    fn claim(&self) -> String {
-        let claimed = self.json("effect claim t g --worker w --within 20s");
-        claimed.get(0).unwrap_or(&claimed)["delivery"].as_str().unwrap().to_owned()
-    }
-
-    fn back_up_and_restore(&self) {
-        self.text("cluster backup backup");
-        self.text("topic delete t --confirm t");
-        self.text("cluster restore backup");
-    }
-
-    async fn publish(
-        &self,
-        id: &str,
-        bytes: usize,
-        delay_ms: i64,
-        allow_duplicate: bool,
-    ) -> pb::PublishResponse {
-        let (topic, message_id, payload) = ("t".to_owned(), id.to_owned(), vec![b'x'; bytes].into());
-        let event =
-            Some(pb::Event { topic, message_id, payload, delay_ms: Some(delay_ms), ..Default::default() });
-        let mut client = EventServiceClient::connect(self.server()).await.unwrap();
-        client.publish(pb::PublishRequest { event, allow_duplicate }).await.unwrap().into_inner()
-    }
+async fn publish(
+    node: &Node,
+    id: &str,
+    bytes: usize,
+    delay_ms: i64,
+    allow_duplicate: bool,
+) -> pb::PublishResponse {
+    let (topic, message_id, payload) = ("t".to_owned(), id.to_owned(), vec![b'x'; bytes].into());
+    let event =
+        Some(pb::Event { topic, message_id, payload, delay_ms: Some(delay_ms), ..Default::default() });
+    let mut client = EventServiceClient::connect(node.server()).await.unwrap();
+    client.publish(pb::PublishRequest { event, allow_duplicate }).await.unwrap().into_inner()
 }
 
 #[test]
 fn only_an_acknowledged_event_is_processed_even_after_eviction_and_restore() {
-    let node = Node::start("fates-true", 1);
+    let node = Node::start("fates-true");
     node.text("topic alter t --dead 1");
     node.text("consumers create t g --filter region=eu");
     node.text("publish t x --id filtered --meta region=us");
     for id in ["processed", "dropped", "discarded"] {
         node.text(&format!("publish t x --id {id} --meta region=eu"));
     }
-    node.text(&format!("effect complete {}", node.claim()));
-    node.text(&format!("effect fail {} broken --give-up", node.claim()));
+    node.text(&format!("effect complete {}", claim(&node)));
+    node.text(&format!("effect fail {} broken --give-up", claim(&node)));
     assert!(node.text("event show t dropped").contains("(dead)"));
-    let delivery = node.claim();
+    let delivery = claim(&node);
     assert_eq!(node.json("event list t --state open --group g")[0]["id"], "discarded");
     node.text(&format!("effect fail {delivery} broken --give-up"));
     node.text(&format!("dlq discard t g {}", node.json("dlq list t g")[0]["letter"].as_str().unwrap()));
@@ -116,7 +66,7 @@ fn only_an_acknowledged_event_is_processed_even_after_eviction_and_restore() {
     let statuses = ["filtered", "processed", "dropped", "discarded"];
     let check = |when: &str| {
         for status in statuses {
-            assert_eq!(node.status(status), status, "{when}");
+            assert_eq!(status_of(&node, status), status, "{when}");
             let text = node.text(&format!("event show t {status}"));
             assert_eq!(text.starts_with("PROCESSED"), status == "processed", "{when}: {text}");
             assert!(text.to_lowercase().contains(status), "{when}: {text}");
@@ -128,78 +78,78 @@ fn only_an_acknowledged_event_is_processed_even_after_eviction_and_restore() {
             let listed = node.json(&format!("event list t --state {status}"));
             assert_eq!(listed.as_array().unwrap().iter().map(|row| &row["id"]).collect::<Vec<_>>(), [status]);
         }
-        node.back_up_and_restore();
+        back_up_and_restore(&node);
     }
     node.text("topic alter t --kept 0");
     wait_until("the events are evicted", || {
         node.json("event show t dropped")["deliveries"] == serde_json::json!([])
     });
     check("evicted");
-    node.back_up_and_restore();
+    back_up_and_restore(&node);
     check("evicted and restored");
 }
 
 #[test]
 fn an_event_from_before_its_only_group_is_skipped() {
-    let node = Node::start("fates-skipped", 1);
+    let node = Node::start("fates-skipped");
     node.text("publish t x --id early");
     node.text("endpoint set t copy topic:other");
-    assert_eq!(node.status("early"), "skipped");
+    assert_eq!(status_of(&node, "early"), "skipped");
 }
 
 #[test]
 fn a_cancelled_id_says_so_and_can_be_replaced() {
-    let node = Node::start("fates-replace", 0);
+    let node = Node::formatted("fates-replace").start_with_topic(0);
     node.text("publish t old --id a --in 1h");
     assert_eq!(node.json("publish t newer --id a --in 2h --key other --replace")["replaced"], 1);
-    assert_eq!((node.scheduled(), node.json("schedule show t a")["payload"].clone()), (1, "newer".into()));
+    assert_eq!((scheduled(&node), node.json("schedule show t a")["payload"].clone()), (1, "newer".into()));
     node.text("schedule cancel t a");
     assert!(node.text("publish t again --id a --key other").contains("it was cancelled"));
     assert_eq!(node.json("publish t again --id a --key other --replace")["status"], "accepted");
-    assert_eq!(node.json("subscribe t --group g --count 1")["payload"], "again");
+    assert_eq!(node.json_lines("subscribe t --group g --count 1")[0]["payload"], "again");
     assert_eq!(node.json("publish t late --id a --key other --replace")["status"], "duplicate");
 }
 
 #[tokio::test]
 async fn every_event_of_an_id_is_shown_moved_restored_and_cancelled() {
-    let node = Node::start("fates-shared-id", 0);
-    node.publish("same", 1, 7_200_000, false).await;
-    assert!(node.publish("same", 1, 3_600_000, true).await.success);
+    let node = Node::formatted("fates-shared-id").start_with_topic(0);
+    publish(&node, "same", 1, 7_200_000, false).await;
+    assert!(publish(&node, "same", 1, 3_600_000, true).await.success);
     for key in ["a", "b", "c", "d", "e", "f"] {
         node.text(&format!("publish t x --id same --key {key} --in 1h"));
     }
-    let count = node.scheduled();
+    let count = scheduled(&node);
     assert!(count > 2, "no key chose another partition");
-    node.back_up_and_restore();
+    back_up_and_restore(&node);
     assert_eq!(node.json("event show t same")["others"].as_array().unwrap().len(), count - 1);
     node.text("schedule reschedule t same --at 2099-01-01T00:00:00Z");
     assert_eq!(node.text("schedule list t").matches("2099-01-01").count(), count);
     assert!(node.text("schedule cancel t same").contains(&format!("{count} events")));
-    assert_eq!((node.scheduled(), node.status("same").as_str()), (0, "cancelled"));
-    assert_eq!(node.publish("same", 1, 0, false).await.error, "duplicate message_id: it was cancelled");
-    assert!(node.publish("same", 1, 3_600_000, true).await.success);
-    assert_eq!(node.status("same"), "scheduled");
+    assert_eq!((scheduled(&node), status_of(&node, "same").as_str()), (0, "cancelled"));
+    assert_eq!(publish(&node, "same", 1, 0, false).await.error, "duplicate message_id: it was cancelled");
+    assert!(publish(&node, "same", 1, 3_600_000, true).await.success);
+    assert_eq!(status_of(&node, "same"), "scheduled");
 }
 
 #[test]
 fn a_missing_partition_key_is_named() {
-    let node = Node::start("fates-partition-key", 0);
+    let node = Node::formatted("fates-partition-key").start_with_topic(0);
     node.text("publish t x --id k --meta partition_key=u --in 1h");
-    assert!(node.error("event show t k").contains("--partition-key \"u\""));
-    assert!(node.error("publish t x --id k --in 1h --replace").contains("partition key \"u\""));
+    assert!(node.failure("event show t k").contains("--partition-key \"u\""));
+    assert!(node.failure("publish t x --id k --in 1h --replace").contains("partition key \"u\""));
     node.text("publish t x --id k --in 1h");
-    assert!(node.error("schedule cancel t k").contains("--partition-key \"u\""));
-    assert_eq!(node.scheduled(), 2);
+    assert!(node.failure("schedule cancel t k").contains("--partition-key \"u\""));
+    assert_eq!(scheduled(&node), 2);
     node.text("schedule cancel t k --partition-key u");
     node.text("schedule cancel t k");
-    assert_eq!(node.scheduled(), 0);
+    assert_eq!(scheduled(&node), 0);
 }
 
 #[test]
 fn a_schedule_loses_no_occurrence_to_the_limits_of_its_topic() {
-    let node = Node::start("fates-plan", 1);
+    let node = Node::start("fates-plan");
     node.text("topic alter t --pending 2 --payload-bytes 4");
-    assert!(node.error("publish t large --id s --every 1h").contains("payload"));
+    assert!(node.failure("publish t large --id s --every 1h").contains("payload"));
     node.text("publish t x --id s --every 100ms");
     let delivered = node.text("-o json subscribe t --group g --count 8");
     let due = |line| serde_json::from_str::<Value>(line).unwrap()["due"].as_i64();
@@ -209,9 +159,9 @@ fn a_schedule_loses_no_occurrence_to_the_limits_of_its_topic() {
 
 #[test]
 fn a_flag_that_would_be_lost_or_misread_is_reported() {
-    let node = Node::start("fates-flags", 1);
+    let node = Node::start("fates-flags");
     let warning = |line| String::from_utf8(node.run(line).stderr).unwrap();
-    assert!(node.error("consumers create t g --filter a=1 --filter a=2").contains("several values"));
+    assert!(node.failure("consumers create t g --filter a=1 --filter a=2").contains("several values"));
     assert!(warning("publish t x --meta a=1 --meta a=2").contains("the last one counts"));
     assert!(warning("topic create t --partitions 1 --pending 5").contains("--pending has no effect"));
     assert!(warning("replay t --from 1798300800").contains("looks like a Unix time"));
@@ -222,24 +172,24 @@ fn a_flag_that_would_be_lost_or_misread_is_reported() {
 
 #[test]
 fn a_time_to_live_moves_with_its_event_after_a_restore_too() {
-    let node = Node::start("fates-ttl", 1);
+    let node = Node::start("fates-ttl");
     node.text("publish t x --id a --in 1h --ttl 200ms");
     node.text("publish t x --id past --at 2020-01-01T00:00:00Z --ttl 1h");
-    node.back_up_and_restore();
-    assert_eq!(node.status("past"), "ready");
+    back_up_and_restore(&node);
+    assert_eq!(status_of(&node, "past"), "ready");
     node.text("schedule reschedule t a --in 2h");
     node.text("schedule run-now t a");
-    wait_until("it expires 200 ms after its new due time", || node.status("a") == "expired");
+    wait_until("it expires 200 ms after its new due time", || status_of(&node, "a") == "expired");
 }
 
 #[tokio::test]
 async fn pages_of_large_events_fit_a_default_client_and_miss_nothing() {
-    let node = Node::start("fates-pages", 0);
+    let node = Node::formatted("fates-pages").start_with_topic(0);
     node.text("consumers create t g");
     for number in 0..4 {
-        assert!(node.publish(&format!("later-{number}"), 1_500_000, 3_600_000, false).await.success);
-        assert!(node.publish(&format!("dead-{number}"), 1_500_000, 0, false).await.success);
-        node.text(&format!("effect fail {} broken --give-up", node.claim()));
+        assert!(publish(&node, &format!("later-{number}"), 1_500_000, 3_600_000, false).await.success);
+        assert!(publish(&node, &format!("dead-{number}"), 1_500_000, 0, false).await.success);
+        node.text(&format!("effect fail {} broken --give-up", claim(&node)));
     }
     let channel = tonic::transport::Endpoint::new(node.server()).unwrap().connect().await.unwrap();
     let (topic, group) = (|| "t".to_owned(), || "g".to_owned());

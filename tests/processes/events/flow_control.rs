@@ -12,7 +12,10 @@ use tokio::time::sleep;
 use tokio_stream::StreamExt as _;
 use tonic::transport::Endpoint;
 
-use super::node::{Node, next};
+use crate::common::folder::Folder;
+use crate::common::launch::{nodes_of, program_after};
+use crate::common::node::Node;
+use crate::common::wait::next;
 
 #[test]
 fn a_consumer_that_is_too_slow_for_its_credits_settles_a_backlog() {
@@ -34,12 +37,16 @@ fn a_consumer_that_is_too_slow_for_its_credits_settles_a_backlog() {
 
 #[test]
 fn subscribers_that_never_read_are_disconnected_when_another_needs_their_memory() {
-    let (node, payload) = (Node::start_small("stuck-subscribers"), vec![7; 1 << 20]);
+    let folder = Folder::new("stuck-subscribers");
+    // This is the smallest memory budget.
+    let program = program_after(&folder, "export CHRONON_BUFFER_MEMORY=128MiB");
+    let node = Node::format(&folder, nodes_of(&program, folder.path(), 1).for_events()).start_with_topic(1);
+    let payload = vec![7; 1 << 20];
     node.with_events(&[&payload[..]; 4], async |events| {
         // Each holds one event, and the share of responses has room for 32.
         let mut stuck = Vec::new();
         for number in 0..40 {
-            let endpoint = Endpoint::new(node.server.clone()).unwrap().initial_stream_window_size(1 << 16);
+            let endpoint = Endpoint::new(node.server()).unwrap().initial_stream_window_size(1 << 16);
             let mut client = EventServiceClient::new(endpoint.connect().await.unwrap());
             let (topic, consumer_group) = ("t".to_owned(), format!("stuck-{number}"));
             let request =
@@ -53,7 +60,7 @@ fn subscribers_that_never_read_are_disconnected_when_another_needs_their_memory(
             delivered.ack().await.unwrap();
         }
     });
-    let log = std::fs::read_to_string(node.cluster.log(0)).unwrap();
+    let log = node.log();
     assert!(log.contains("a client that reads nothing"), "{log}");
 }
 

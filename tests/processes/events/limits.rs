@@ -1,7 +1,7 @@
 //! Size, count and time limits, as seen by gRPC clients with default settings and by health probes.
 
 use std::collections::BTreeSet;
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -33,27 +33,24 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::{program_after, wait_until};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes_of, program_after, started};
+use crate::common::node::http_get;
+use crate::common::wait::{WAIT_MAX, block_on, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MIB: usize = 1 << 20;
 const CONTENT_BYTES_MAX: usize = 4 * MIB - 2048;
 
 fn start(program: &Path, folder: &Folder, nodes: u16) -> LocalCluster {
-    let mut cluster = LocalCluster::at(program, folder.path(), nodes).unwrap().for_events();
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(TIMEOUT).unwrap();
-    cluster
+    started(nodes_of(program, folder.path(), nodes).for_events())
 }
 
 /// Runs `test` against the first of `nodes` nodes, which have a topic `t` of one partition.
 fn with_nodes(name: &str, nodes: u16, test: impl AsyncFnOnce(Channel, &mut LocalCluster)) {
     let folder = Folder::new(name);
     let mut cluster = start(Path::new(CHRONON), &folder, nodes);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
+    block_on(async {
         let events = Events::connect([format!("http://{}", cluster.grpc_address(0))], TIMEOUT).await.unwrap();
         let topic = ext::CreateTopicRequest { topic: "t".to_owned(), partitions: 1, ..Default::default() };
         let create = |channel, topic| async { TopicServiceClient::new(channel).create_topic(topic).await };
@@ -98,17 +95,6 @@ fn claim(count: u32) -> ext::ClaimRequest {
         lease_ms: 600_000,
         ..Default::default()
     }
-}
-
-/// Sends a GET request and returns the raw HTTP response.
-fn get(address: SocketAddr, path: &str) -> String {
-    let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    stream
-        .write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").as_bytes())
-        .unwrap();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
 }
 
 #[test]
@@ -308,18 +294,18 @@ fn health_follows_readiness_and_open_streams_end_as_unavailable() {
         let mut watch = health.watch(of("cronos_db.EventService")).await.unwrap().into_inner();
         let mut becomes = async |status| while watch.message().await.unwrap().unwrap().status() != status {};
         becomes(ServingStatus::Serving).await;
-        wait_until("ready", || get(http, "/health/ready").contains(r#""status":"ready""#));
+        wait_until("ready", || http_get(http, "/health/ready").contains(r#""status":"ready""#));
 
         cluster.kill(1);
         cluster.kill(2);
         becomes(ServingStatus::NotServing).await;
         assert_eq!(health.check(of("")).await.unwrap().get_ref().status(), ServingStatus::NotServing);
         for path in ["/health/ready", "/health/deep"] {
-            assert!(get(http, path).starts_with("HTTP/1.1 503"), "{path}");
+            assert!(http_get(http, path).starts_with("HTTP/1.1 503"), "{path}");
         }
         cluster.start(1).unwrap();
         cluster.start(2).unwrap();
-        cluster.wait_ready(TIMEOUT).unwrap();
+        cluster.wait_ready(WAIT_MAX).unwrap();
         becomes(ServingStatus::Serving).await;
 
         let mut results = EventStreamClient::new(channel.clone()).publish_stream(pending()).await.unwrap();
@@ -342,7 +328,7 @@ fn ports_that_are_full_of_idle_connections_still_answer_and_keep_subscriptions()
     // This limit allows 66 gRPC connections, and fewer on the other ports.
     let cluster = start(&program_after(&folder, "ulimit -n 500"), &folder, 1);
     // The HTTP port reports readiness slightly later than the request port.
-    wait_until("HTTP is ready", || get(cluster.http_address(0), "/readyz").starts_with("HTTP/1.1 200"));
+    wait_until("HTTP is ready", || http_get(cluster.http_address(0), "/readyz").starts_with("HTTP/1.1 200"));
     let server = format!("http://{}", cluster.grpc_address(0));
     assert!(
         Command::new(CHRONON)
@@ -352,8 +338,7 @@ fn ports_that_are_full_of_idle_connections_still_answer_and_keep_subscriptions()
             .status
             .success()
     );
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
+    block_on(async {
         let mut client = EventServiceClient::connect(server.clone()).await.unwrap();
         let mut deliveries = client.subscribe(iter([subscription(1)])).await.unwrap().into_inner();
         let connect = |port| (0..100).map(move |_| TcpStream::connect(port).unwrap());
@@ -363,7 +348,7 @@ fn ports_that_are_full_of_idle_connections_still_answer_and_keep_subscriptions()
         idle[199].write_all(b"GET /health HTTP/1.1\r\n").unwrap();
 
         for path in ["/readyz", "/health", "/health/ready"] {
-            assert!(get(cluster.http_address(0), path).starts_with("HTTP/1.1 200"), "{path}");
+            assert!(http_get(cluster.http_address(0), path).starts_with("HTTP/1.1 200"), "{path}");
         }
         assert!(client::status(cluster.addresses()[0], TIMEOUT).unwrap().ready);
         let events = Events::connect([server], TIMEOUT).await.unwrap();

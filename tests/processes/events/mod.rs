@@ -8,7 +8,6 @@ mod dev;
 mod fates;
 mod flow_control;
 mod limits;
-mod node;
 mod renewal;
 mod split;
 mod transactions;

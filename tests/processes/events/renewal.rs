@@ -8,13 +8,13 @@ use chronon::client::events::Subscribe;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use super::node::{Node, PATIENCE, next};
-use crate::support::wait_until;
+use crate::common::node::Node;
+use crate::common::wait::{WAIT_MAX, next, wait_until};
 
 #[test]
 fn a_held_delivery_is_renewed_and_a_buffered_one_uses_no_attempt() {
     Node::start("renewal-held").with_events(&[b"a", b"b"], async |events| {
-        let wanted = Subscribe::new("t", "g").ack_timeout(ACK_TIMEOUT).renew_for(PATIENCE);
+        let wanted = Subscribe::new("t", "g").ack_timeout(ACK_TIMEOUT).renew_for(WAIT_MAX);
         let mut deliveries = events.subscribe(wanted).unwrap();
         let held = next(&mut deliveries).await;
         sleep(ACK_TIMEOUT * 4 / 3).await;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use chronon::client::events::{Events, NewEvent, SplitOptions, Subscribe};
 
-use super::client::{cluster, events, on_a_runtime};
-use crate::folder::Folder;
+use super::client::{cluster, events};
+use crate::common::folder::Folder;
+use crate::common::wait::block_on;
 
 /// Every third event has one of five ordering keys.
 fn event(number: u32) -> NewEvent {
@@ -18,7 +19,7 @@ fn event(number: u32) -> NewEvent {
 fn splits_keep_deduplication_and_key_order_and_reach_a_running_subscriber() {
     let folder = Folder::new("split");
     let mut cluster = cluster(&folder, 3);
-    on_a_runtime(async {
+    block_on(async {
         // The users' node learns of each split only from a fence or from its replica of the catalog.
         let address = format!("http://{}", cluster.grpc_address(2));
         let (operator, users) =

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use chronon::client::events::{EventsError, NewEvent, Subscribe, TransactError};
 
-use super::node::{Node, PATIENCE, next};
+use crate::common::node::Node;
+use crate::common::wait::{WAIT_MAX, next};
 
 #[test]
 fn a_delivery_gives_its_output_once_and_returns_its_credit() {
@@ -32,7 +33,7 @@ fn a_delivery_gives_its_output_once_and_returns_its_credit() {
 #[test]
 fn an_invalid_event_is_named_and_the_renewal_ends() {
     Node::start("transact-invalid").with_events(&[b"a"], async |events| {
-        let wanted = Subscribe::new("t", "g").ack_timeout(Duration::from_secs(1)).renew_for(PATIENCE * 2);
+        let wanted = Subscribe::new("t", "g").ack_timeout(Duration::from_secs(1)).renew_for(WAIT_MAX * 2);
         let mut inputs = events.subscribe(wanted).unwrap();
         let held = next(&mut inputs).await;
         let outputs = [NewEvent::new("t", "b"), NewEvent::new("t", "c").named("x".repeat(9999))];

@@ -14,9 +14,11 @@ use chronon_core::demos::post::{PostAnswer, PostCommand};
 use chronon_core::kernel::{Retry, SideEffectId};
 use chronon_core::types::{Blob, GroupId, Nanos, Prng};
 
-use crate::folder::Folder;
+use crate::common::folder::Folder;
+use crate::common::launch::cluster_of_three;
+use crate::common::wait::WAIT_MAX;
 use crate::support::nemesis::{FaultCounts, inject_faults};
-use crate::support::{assert_delivered, assert_replicas_converge, cluster_of_three};
+use crate::support::{assert_delivered, assert_replicas_converge};
 
 const POST: GroupId = GroupId::new(2);
 
@@ -34,8 +36,10 @@ fn every_letter_takes_effect_once_while_nodes_are_killed_and_paused() {
         .collect();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let enough =
-        |faults: &FaultCounts| faults.kills > 2 && receiver.seen.lock().unwrap().effects.len() >= 100;
+    let enough = |faults: &FaultCounts| {
+        let seen = receiver.seen.lock().unwrap();
+        faults.kills > 2 && seen.effects.len() >= 100 && seen.repeated > 0
+    };
     let faults = inject_faults(
         &mut cluster,
         &mut Prng::from_key(seed),
@@ -43,7 +47,7 @@ fn every_letter_takes_effect_once_while_nodes_are_killed_and_paused() {
         enough,
     );
     stop.store(true, Ordering::Relaxed);
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     let letters: BTreeMap<SideEffectId, Vec<u8>> =
         posting.into_iter().flat_map(|posting| posting.join().unwrap()).collect();
     letters.keys().for_each(|letter| assert_delivered(&cluster.addresses(), *letter));

@@ -14,9 +14,11 @@ use chronon_core::demos::post::{PostAnswer, PostCommand};
 use chronon_core::kernel::{Attempt, Retry, SideEffectId};
 use chronon_core::types::{Blob, GroupId, Nanos, Prng};
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::cluster_of_three;
+use crate::common::wait::WAIT_MAX;
 use crate::support::nemesis::{FaultCounts, inject_faults};
-use crate::support::{assert_delivered, assert_replicas_converge, cluster_of_three};
+use crate::support::{assert_delivered, assert_replicas_converge};
 
 const POST: GroupId = GroupId::new(2);
 
@@ -64,7 +66,10 @@ fn every_job_takes_effect_once_while_nodes_are_killed_and_leases_expire() {
     };
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let enough = |_: &FaultCounts| sink.lock().unwrap().recorded >= 40;
+    let enough = |_: &FaultCounts| {
+        let sink = sink.lock().unwrap();
+        sink.recorded >= 40 && sink.repeated > 0 && sink.stale > 0
+    };
     let faults = inject_faults(
         &mut cluster,
         &mut Prng::from_key(seed),
@@ -72,7 +77,7 @@ fn every_job_takes_effect_once_while_nodes_are_killed_and_leases_expire() {
         enough,
     );
     done.store(true, Ordering::Relaxed);
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     let jobs = posting.join().unwrap();
     jobs.keys().for_each(|job| assert_delivered(&cluster.addresses(), *job));
     stop.store(true, Ordering::Relaxed);

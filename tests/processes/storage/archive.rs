@@ -12,7 +12,9 @@ use chronon_core::demos::register::RegisterCommand;
 use chronon_core::types::Blob;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::nodes;
+use crate::common::wait::WAIT_MAX;
 use crate::support::load;
 
 fn chronon(arguments: &[&str]) -> (Output, Value) {
@@ -23,7 +25,7 @@ fn chronon(arguments: &[&str]) -> (Output, Value) {
 
 /// Starts three nodes that use small archive chunks.
 fn archiving_cluster(folder: &Folder) -> LocalCluster {
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap();
+    let mut cluster = nodes(folder, 3);
     for index in 0..3 {
         let (path, node) = (cluster.data_dir(index), (index + 1).to_string());
         let words = [
@@ -43,7 +45,7 @@ fn archiving_cluster(folder: &Folder) -> LocalCluster {
         assert!(output.status.success(), "{output:?}");
     }
     cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     cluster
 }
 
@@ -68,7 +70,7 @@ fn entry(address: SocketAddr, at: &[&str]) -> Value {
         if output.status.success() {
             return report;
         }
-        assert!(start.elapsed() < Duration::from_secs(20), "{output:?}");
+        assert!(start.elapsed() < WAIT_MAX, "{output:?}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -117,7 +119,7 @@ fn archived_entries_are_found_on_every_node_and_repaired_when_corrupt() {
     assert!(!output.status.success() && words.contains("chunk 4 of the archive of group 1"), "{words}");
 
     cluster.start(2).unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     // A lookup detects the corruption, and succeeds once the chunk has been repaired.
     for op in chunk["first"].as_u64().unwrap()..=chunk["last"].as_u64().unwrap() {
         let op = op.to_string();

@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use memchr::memmem;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
-use crate::support::cluster_of_three;
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::cluster_of_three;
+use crate::common::wait::{WAIT_MAX, wait_until};
 
 /// Runs `chronon log verify` on a data directory.
 fn verify(path: &Path) -> (Output, Value) {
@@ -33,20 +35,11 @@ fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// Returns the positions of `text` in a segment. It skips the zeros at the end, because searching
-/// them in a debug build can take longer than the test's timeouts.
-fn positions(segment: &[u8], text: &[u8]) -> Vec<usize> {
-    const ZEROS: [u8; 4096] = [0; 4096];
-    let blocks = segment.chunks(ZEROS.len()).rposition(|block| block != ZEROS).map_or(0, |last| last + 1);
-    let windows = segment.windows(text.len()).take(blocks * ZEROS.len());
-    windows.enumerate().filter(|(_, window)| *window == text).map(|(at, _)| at).collect()
-}
-
 /// Flips a bit in each occurrence of `text` in the journal under `path`. Returns their number.
 fn corrupt(path: &Path, text: &[u8]) -> usize {
     let mut places = 0;
     for (file, mut bytes) in contents(&path.join("journal")) {
-        let found = positions(&bytes, text);
+        let found = Vec::from_iter(memmem::find_iter(&bytes, text));
         for at in &found {
             bytes[*at] ^= 1;
         }
@@ -69,15 +62,11 @@ fn a_corrupt_entry_is_reported_and_repaired_from_a_peer() {
     }
     // Wait until this disk has the entry and a later flush.
     let path = cluster.data_dir(2);
-    let start = Instant::now();
     let holds = |text: &str| {
         let files = contents(&path.join("journal"));
-        files.values().any(|bytes| !positions(bytes, text.as_bytes()).is_empty())
+        files.values().any(|bytes| memmem::find(bytes, text.as_bytes()).is_some())
     };
-    while !holds("and-after-that") {
-        assert!(start.elapsed() < Duration::from_secs(10), "a backup does not get the entry");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("the backup has the entry", || holds("and-after-that"));
     let (output, _) = verify(&path);
     assert!(String::from_utf8_lossy(&output.stderr).contains("another process is using it"), "{output:?}");
     cluster.kill(2);
@@ -96,12 +85,8 @@ fn a_corrupt_entry_is_reported_and_repaired_from_a_peer() {
     assert!(contents(&path) == before, "looking at it changed it");
 
     cluster.start(2).unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
-    let start = Instant::now();
-    while !holds("a-rotten-apple") {
-        assert!(start.elapsed() < Duration::from_secs(10), "the entry is not repaired");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    cluster.wait_ready(WAIT_MAX).unwrap();
+    wait_until("the entry is repaired", || holds("a-rotten-apple"));
     std::thread::sleep(Duration::from_millis(200));
     cluster.kill(2);
     let (output, report) = verify(&path);

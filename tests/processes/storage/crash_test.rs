@@ -1,36 +1,17 @@
-//! Tests of `chronon crash-test`. No acknowledged write is lost on either disk backend, damage is
-//! reported, and the command removes only its own directories.
+//! Tests of `chronon crash-test`. No acknowledged write is lost, damage is reported, and
+//! the command removes only its own directories.
 
 use std::process::{Command, Output};
 
-use chronon::server::backend::Backend;
 use chronon::server::disk::DataDirectory;
 use serde_json::Value;
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
 
 fn crash_test(arguments: &[&str]) -> (Output, Value) {
     let output = Command::new(CHRONON).args(["-o", "json", "crash-test"]).args(arguments).output().unwrap();
     let report = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
     (output, report)
-}
-
-#[test]
-fn acknowledged_writes_survive_kills_on_either_disk() {
-    let folder = Folder::new("crash-test");
-    let dir = folder.path().to_str().unwrap();
-    let (output, report) = crash_test(&["test", "--dir", dir, "--rounds", "3"]);
-    assert!(output.status.success(), "{output:?}");
-    let disks = report["disks"].as_array().unwrap();
-    let tested: Vec<Backend> =
-        disks.iter().map(|disk| disk["disk"].as_str().unwrap().parse().unwrap()).collect();
-    assert_eq!(tested, Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap());
-    for disk in disks {
-        assert!(disk["acknowledged"].as_u64().unwrap() > 0, "{disk}");
-        let in_flight = disk["survived"].as_u64().unwrap() + disk["gone"].as_u64().unwrap();
-        assert!(in_flight > 0, "it was killed in the middle of writes: {disk}");
-    }
-    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "it tidies up");
 }
 
 #[test]

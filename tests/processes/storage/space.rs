@@ -1,16 +1,18 @@
 //! A data directory shrinks once nothing refers to its contents.
 
-use std::path::Path;
 use std::time::Duration;
 
 use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Due, NewEvent};
 
-use crate::folder::{CHRONON, Folder};
-use crate::space_load::{BATCH_EVENTS, BATCH_MIB, assert_shrinks, mib_in, publish, settle, start, topic};
+use crate::common::folder::Folder;
+use crate::common::launch::nodes;
+use crate::common::space_load::{
+    BATCH_EVENTS, BATCH_MIB, assert_shrinks, mib_in, publish, settle, start, topic,
+};
 
 fn single_node(folder: &Folder) -> LocalCluster {
-    LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events()
+    nodes(folder, 1).for_events()
 }
 
 #[tokio::test]

@@ -5,10 +5,9 @@ pub(super) mod load;
 pub(super) mod nemesis;
 
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::net::SocketAddr;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -21,26 +20,10 @@ use chronon_core::kernel::SideEffectId;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
-use crate::folder::{CHRONON, Folder, log_of};
+use crate::common::folder::log_of;
+use crate::common::node::http_get;
+use crate::common::wait::WAIT_MAX;
 use crate::support::nemesis::assert_runs;
-
-/// Starts three nodes and waits until they are ready.
-pub fn cluster_of_three(folder: &Folder) -> LocalCluster {
-    started(nodes(folder, 3))
-}
-
-/// Returns a cluster that is neither formatted nor started.
-pub fn nodes(folder: &Folder, size: u16) -> LocalCluster {
-    LocalCluster::at(Path::new(CHRONON), folder.path(), size).unwrap()
-}
-
-/// Formats and starts all nodes, and waits until they are ready.
-pub fn started(mut cluster: LocalCluster) -> LocalCluster {
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
-    cluster
-}
 
 /// Waits until all replicas of each group have the same applied op and digest. The load must have
 /// stopped.
@@ -50,9 +33,8 @@ pub fn assert_replicas_converge(cluster: &mut LocalCluster) {
         for index in 0..cluster.size() {
             assert_runs(cluster, index);
         }
-        let timeout = Duration::from_secs(5);
         let reports: Vec<StatusReport> =
-            cluster.addresses().iter().map(|address| client::status(*address, timeout).unwrap()).collect();
+            cluster.addresses().iter().map(|address| client::status(*address, WAIT_MAX).unwrap()).collect();
         let applied = |report: &StatusReport| -> Vec<(u32, u64, String)> {
             let groups = report.groups.iter();
             groups.map(|group| (group.group, group.applied, group.digest.clone())).collect()
@@ -62,7 +44,7 @@ pub fn assert_replicas_converge(cluster: &mut LocalCluster) {
             assert!(all[0].iter().any(|(_, applied, _)| *applied > 0), "nothing was applied: {all:?}");
             return;
         }
-        assert!(start.elapsed() < Duration::from_secs(30), "replicas differ for 30 s: {all:#?}");
+        assert!(start.elapsed() < WAIT_MAX, "replicas differ for {WAIT_MAX:?}: {all:#?}");
         thread::sleep(Duration::from_millis(50));
     }
 }
@@ -85,11 +67,7 @@ pub fn assert_delivered(addresses: &[SocketAddr], letter: SideEffectId) {
 
 /// Returns the body of the response to a GET request.
 pub fn http_body(address: SocketAddr, path: &str) -> String {
-    let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
-    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
-    stream.read_to_string(&mut response).unwrap();
-    response.split_once("\r\n\r\n").unwrap().1.to_owned()
+    http_get(address, path).split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
 /// Returns the value of a series, or 0 if the node does not export it.
@@ -98,28 +76,11 @@ pub fn metric(cluster: &LocalCluster, index: usize, series: &str) -> u64 {
     text.lines().find_map(|line| line.strip_prefix(&name)).map_or(0, |value| value.parse().unwrap())
 }
 
-/// Writes a script that runs the shell command `line` and then `chronon`. Returns its path.
-pub fn program_after(folder: &Folder, line: &str) -> PathBuf {
-    let program = folder.path().join("program");
-    fs::write(&program, format!("#!/bin/sh\n{line}\nexec '{CHRONON}' \"$@\"\n")).unwrap();
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-    program
-}
-
-/// Waits until the condition is true. Fails after 30 seconds.
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < Duration::from_secs(30), "not within half a minute: {what}");
-        thread::sleep(Duration::from_millis(100));
-    }
-}
-
 /// Waits until a node has logged `line`. Nodes log state changes periodically, not at once.
 pub fn assert_logged(cluster: &LocalCluster, index: usize, line: &str) {
     let start = Instant::now();
     while !log_of(cluster, index).contains(line) {
-        assert!(start.elapsed() < Duration::from_secs(30), "not logged: {line}: {}", log_of(cluster, index));
+        assert!(start.elapsed() < WAIT_MAX, "not logged: {line}: {}", log_of(cluster, index));
         thread::sleep(Duration::from_millis(50));
     }
 }

@@ -9,7 +9,7 @@ use chronon_core::types::NodeId;
 use chronon_wire::tls::{self, Identity};
 
 use super::setup::{assert_refused, run};
-use crate::folder::Folder;
+use crate::common::folder::Folder;
 
 fn files(folder: &Folder) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(folder.path().join("tls")).unwrap().map(|entry| entry.unwrap().path());

@@ -13,9 +13,11 @@ use chronon_core::types::Blob;
 use super::setup::{
     AS_ADMIN, TIMEOUT, assert_refused, client_config, command, connector, dial, give, protect, run, security,
 };
-use crate::folder::{Folder, log_of};
+use crate::common::folder::{Folder, log_of};
+use crate::common::launch::{nodes, started};
+use crate::common::wait::{WAIT_MAX, wait_until};
+use crate::support::assert_logged;
 use crate::support::load::REGISTERS;
-use crate::support::{assert_logged, nodes, started, wait_until};
 
 fn wait_for_tls_links(cluster: &LocalCluster, admin: &Connector) {
     for address in cluster.addresses() {
@@ -108,9 +110,9 @@ fn a_running_cluster_moves_to_tls_node_by_node() {
     let restart = |cluster: &mut LocalCluster, index| {
         assert!(cluster.terminate(index).unwrap().unwrap().success());
         cluster.start(index).unwrap();
-        cluster.wait_ready(TIMEOUT).unwrap();
+        cluster.wait_ready(WAIT_MAX).unwrap();
         wait_until("the node has both links", || {
-            cluster.wait_ready(TIMEOUT).unwrap()[index].peers.iter().all(|peer| peer.linked)
+            cluster.wait_ready(WAIT_MAX).unwrap()[index].peers.iter().all(|peer| peer.linked)
         });
         topic(cluster, index, "topic describe orders");
         topic(cluster, index, "publish orders hello");

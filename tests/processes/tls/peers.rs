@@ -13,8 +13,10 @@ use chronon_wire::tls;
 use rustls::{ServerConfig, ServerConnection};
 
 use super::setup::{AS_ADMIN, client_config, connector, dial, files_of, give, plain, protect, run, security};
-use crate::folder::Folder;
-use crate::support::{assert_logged, nodes, wait_until};
+use crate::common::folder::Folder;
+use crate::common::launch::nodes;
+use crate::common::wait::wait_until;
+use crate::support::assert_logged;
 
 /// Greets node 1 as node 2. Returns the reason if the answer is not a hello.
 fn greet(mut stream: impl Read + Write) -> Result<(), String> {

@@ -9,8 +9,10 @@ use chronon_core::types::Protocol;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use super::setup::{connector, files_of, protect};
-use crate::folder::Folder;
-use crate::support::{assert_logged, load, metric, nodes, started, wait_until};
+use crate::common::folder::Folder;
+use crate::common::launch::{nodes, started};
+use crate::common::wait::wait_until;
+use crate::support::{assert_logged, load, metric};
 
 #[tokio::test]
 async fn nodes_replicate_over_the_service_and_nobody_speaks_for_another() {

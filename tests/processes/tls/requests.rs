@@ -3,12 +3,13 @@
 use std::io::{Read as _, Write as _};
 use std::time::{Duration, Instant};
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::Reader;
 
 use super::setup::{AS_ADMIN, TIMEOUT, assert_refused, command, connector, plain, protect, run};
-use crate::folder::Folder;
-use crate::support::{assert_logged, nodes, program_after, started, wait_until};
+use crate::common::folder::Folder;
+use crate::common::launch::{nodes, nodes_of, program_after, started};
+use crate::common::wait::{WAIT_MAX, wait_until};
+use crate::support::assert_logged;
 
 #[test]
 fn every_kind_of_request_needs_an_administrator() {
@@ -20,7 +21,7 @@ fn every_kind_of_request_needs_an_administrator() {
     let (cluster, late) = (started(cluster), connector(&folder, "tls/admin-late"));
     let address = cluster.addresses()[0];
     wait_until("the certificate expires", || late.status(address, TIMEOUT).is_err());
-    let applied = || cluster.wait_ready(TIMEOUT).unwrap()[0].groups[1].applied;
+    let applied = || cluster.wait_ready(WAIT_MAX).unwrap()[0].groups[1].applied;
     run(&folder, &format!("kv set key before --nodes {address} {AS_ADMIN}"));
     let (before, start) = (applied(), Instant::now());
 
@@ -54,7 +55,7 @@ fn every_kind_of_request_needs_an_administrator() {
 fn handshakes_are_limited_in_number_and_time_and_displace_no_client() {
     let folder = Folder::new("tls-handshakes");
     // This leaves 44 connections for the port, 11 of them for handshakes.
-    let cluster = LocalCluster::at(&program_after(&folder, "ulimit -n 500"), folder.path(), 1).unwrap();
+    let cluster = nodes_of(&program_after(&folder, "ulimit -n 500"), folder.path(), 1);
     let cluster = started(protect(cluster, &folder, &["node"]));
     let (address, admin) = (cluster.addresses()[0], connector(&folder, "tls/admin"));
     let mut admitted = Reader::connect_over(admin.clone(), address, TIMEOUT).unwrap();

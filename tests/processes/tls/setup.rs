@@ -14,7 +14,7 @@ use chronon::server::status::SecurityReport;
 use chronon_wire::tls;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The flags of the administrator that `tls init` creates.

@@ -5,9 +5,11 @@ use std::fs;
 use chronon::cli::local_cluster::LocalCluster;
 use chronon_wire::tls;
 
-use super::setup::{AS_ADMIN, TIMEOUT, assert_refused, files_of, give, protect, run};
-use crate::folder::{Folder, log_of};
-use crate::support::{assert_logged, nodes, started, wait_until};
+use super::setup::{AS_ADMIN, assert_refused, files_of, give, protect, run};
+use crate::common::folder::{Folder, log_of};
+use crate::common::launch::{nodes, started};
+use crate::common::wait::{WAIT_MAX, wait_until};
+use crate::support::assert_logged;
 
 /// Starts node 1, and checks that it exits with `reason` in its log.
 fn assert_does_not_start(cluster: &mut LocalCluster, reason: &str) {
@@ -75,7 +77,7 @@ fn client_certificates_on_grpc_make_a_cluster_choose() {
     let mut cluster = protect(nodes(&folder, 2).for_events(), &folder, &["grpc"]);
     cluster.format_all().unwrap();
     cluster.start_all().unwrap();
-    cluster.wait_ready(TIMEOUT).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     let status = format!("status --timeout 2s --nodes {}", cluster.addresses()[0]);
     assert_refused(&folder, &status, "the requests port requires TLS");
 

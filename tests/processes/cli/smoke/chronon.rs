@@ -1,13 +1,11 @@
 //! The scripts for `chronon`.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
-
-use serde_json::Value;
+use std::process::Command;
 
 use super::coverage::{Elsewhere, assert_complete};
 use super::script::{Format, Program, Runner, Step, plain, refused, run, set};
-use crate::folder::{CHRONON, Folder};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::node::Node;
 
 /// Steps against one `serve --dev` node, whose HTTP port is `{http}`. They depend on their order.
 #[rustfmt::skip]
@@ -229,19 +227,18 @@ fn standalone_commands_answer_in_json() {
 }
 
 fn run_with_a_node(folder: &Folder, format: Format) {
-    let (node, addresses) = DevNode::start(folder);
-    let address = |key: &str| addresses[key].as_str().unwrap().to_owned();
+    let node = Node::dev_in(folder, &[]);
     let program = Chronon {
         environment: vec![
-            ("CHRONON_NODES", address("requests")),
-            ("CHRONON_SERVER", format!("http://{}", address("grpc"))),
+            ("CHRONON_NODES", node.requests.to_string()),
+            ("CHRONON_SERVER", node.server()),
             ("CHRONON_TIMEOUT", "60".to_owned()),
             ("CHRONON_WAIT", "60s".to_owned()),
             ("CHRONON_CONTEXTS", "contexts.toml".to_owned()),
         ],
     };
     let mut runner = Runner::new(&program, folder.path());
-    runner.define("http", address("http"));
+    runner.define("http", node.http.to_string());
     runner.run(WITH_A_NODE, format);
     drop(node);
     runner.run(AFTER_THE_NODE, format);
@@ -260,32 +257,5 @@ impl Program for Chronon {
         }
         command.args(arguments).envs(self.environment.iter().cloned());
         command
-    }
-}
-
-/// A `serve --dev` process, killed on drop.
-struct DevNode(Child);
-
-impl DevNode {
-    /// Starts the node on free ports, and returns it with the addresses that it prints.
-    fn start(folder: &Folder) -> (Self, Value) {
-        let mut command = Command::new(CHRONON);
-        command.args(["-o", "json", "serve", "--dev", "--data-dir"]).arg(folder.path().join("dev"));
-        for flag in ["--requests", "--http", "--grpc"] {
-            command.args([flag, "127.0.0.1:0"]);
-        }
-        let log = std::fs::File::create(folder.path().join("dev.log")).unwrap();
-        let mut node = Self(command.stdout(Stdio::piped()).stderr(log).spawn().unwrap());
-        let mut line = String::new();
-        BufReader::new(node.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-        (node, serde_json::from_str(&line).expect("the node prints its addresses; see dev.log"))
-    }
-}
-
-impl Drop for DevNode {
-    fn drop(&mut self) {
-        if let Err(error) = self.0.kill().and_then(|()| self.0.wait()) {
-            eprintln!("cannot stop the node: {error}");
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::script::{DEADLINE, Format, Program, Runner, Step};
-use crate::folder::Folder;
+use crate::common::folder::Folder;
 
 /// A subcommand that another test runs, and that test as `folder::module::function` in this test
 /// binary, or as `folder/file.py::function` under `tests/`.

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::common::wait::wait_for;
+
 /// One command line. Spaces separate its words, and `{name}` stands for a variable.
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
@@ -145,15 +147,10 @@ impl<'a> Runner<'a> {
     }
 
     fn poll(&self, step: &Step, pointer: &str) -> String {
-        let began = Instant::now();
-        loop {
+        wait_for(&format!("`{}` prints {pointer}", step.line), || {
             let done = self.finish(step, Format::Json);
-            if let Some(Value::String(value)) = find(step.line, &done, pointer) {
-                return value;
-            }
-            assert!(began.elapsed() < DEADLINE, "`{}` never has {pointer}: {done:#?}", step.line);
-            thread::sleep(POLL_INTERVAL);
-        }
+            find(step.line, &done, pointer)?.as_str().map(str::to_owned)
+        })
     }
 
     /// Runs a step and checks its exit status.

@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 
 use super::coverage::assert_complete;
 use super::script::{Format, Program, Runner, Step, refused, run};
-use crate::folder::Folder;
+use crate::common::folder::Folder;
 
 /// The steps depend on their order and on [`FILES`]. `{root}` is the root of the repository.
 #[rustfmt::skip]
@@ -120,7 +120,7 @@ impl Program for Simulator {
 #[test]
 #[ignore = "not a test: the other tests of this module run it as `chronon-sim`"]
 fn as_the_simulator() {
-    let Ok(arguments) = std::env::var(ARGUMENTS) else { return };
+    let arguments = std::env::var(ARGUMENTS).expect("another test gives the arguments");
     print!("{MARKER}");
     let code = chronon_sim::cli::main_with(arguments.lines().map(OsString::from));
     let status = (0..=u8::MAX).find(|status| ExitCode::from(*status) == code).unwrap();

@@ -17,8 +17,9 @@ use tonic::Code::{
 };
 use tonic::Status;
 
-use crate::folder::Folder;
-use crate::support::{nodes, wait_until};
+use crate::common::folder::Folder;
+use crate::common::launch::nodes;
+use crate::common::wait::{WAIT_MAX, wait_until};
 
 /// A change to a valid request, with the code and a part of the text that it must cause.
 type Case<R> = (fn(&mut R), Code, &'static str);
@@ -112,7 +113,7 @@ async fn a_bad_call_gets_its_reason_and_changes_nothing() {
     cluster.format_all().unwrap();
     let identity = DataDirectory::open_to_serve(&cluster.data_dir(0)).unwrap().identity().unwrap();
     cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     // The test takes the place of node 2. Node 1 alone can change no term and commit nothing.
     cluster.kill(1);
     let status = || client::status(cluster.addresses()[0], Duration::from_secs(10)).unwrap();

@@ -13,8 +13,10 @@ use chronon::server::protocol::{HELLO, Hello, write_one};
 use chronon_core::codec::frame::{ProtocolVersion, read_timeless_frame};
 use chronon_core::types::{NodeId, Protocol};
 
-use crate::folder::{CHRONON, Folder, log_of};
-use crate::support::{assert_logged, nodes, wait_until};
+use crate::common::folder::{CHRONON, Folder, log_of};
+use crate::common::launch::nodes;
+use crate::common::wait::{WAIT_MAX, wait_until};
+use crate::support::assert_logged;
 
 /// Greets node 2 as a node of protocol 4. Returns the kinds of all frames that node 2 sends.
 fn greet_as_older(mut stream: TcpStream, node: u64) -> Vec<u16> {
@@ -83,6 +85,6 @@ fn nodes_with_different_protocols_refuse_each_other_until_one_is_formatted_again
     std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     cluster.format_node(0).unwrap();
     cluster.start(0).unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster.wait_ready(WAIT_MAX).unwrap();
     assert!(!status(&cluster, 1).contains("was formatted"));
 }

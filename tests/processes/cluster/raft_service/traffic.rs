@@ -10,8 +10,10 @@ use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::types::Protocol;
 
 use crate::cluster::tls::Authority;
-use crate::folder::{CHRONON, Folder};
-use crate::support::{assert_logged, assert_replicas_converge, http_body, load, nodes, started, wait_until};
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, started};
+use crate::common::wait::wait_until;
+use crate::support::{assert_logged, assert_replicas_converge, http_body, load};
 
 fn metric(cluster: &LocalCluster, index: usize, series: &str) -> u64 {
     let (text, name) =

@@ -2,9 +2,11 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::super::node::Node;
-use super::node::DevNode;
+use rustix::process::Signal;
+
 use super::receiver::{Post, Receiver};
+use crate::common::launch::ANY_PORTS;
+use crate::common::node::Node;
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -21,10 +23,10 @@ fn at_noon(node: &DevNode) -> i64 {
 
 #[test]
 fn a_month_of_schedules_and_events_arrives_in_order_before_the_advance_returns() {
-    let (mut node, receiver) = (DevNode::start("dev-month"), Receiver::start());
+    let (mut node, receiver) = (Node::dev("dev-month"), Receiver::start());
     let (start, url) = (at_noon(&node), &receiver.url);
     node.text(&format!("endpoint set reports hook {url}/reports"));
-    node.text("publish reports run --id daily --cron 0~9~*~*~*");
+    node.text("publish|reports|run|--id|daily|--cron|0 9 * * *");
     for day in [3, 17, 29, 31] {
         node.text(&format!("webhook {url}/once --in {day}d"));
     }
@@ -43,7 +45,8 @@ fn a_month_of_schedules_and_events_arrives_in_order_before_the_advance_returns()
         assert!((0..120_000).contains(&(due - now - delay)), "{timing}");
     }
 
-    node.restart();
+    node.end(&[Signal::KILL]);
+    let node = Node::dev_in(&node.folder, &[]);
     assert_eq!(node.json("dev clock")["ahead_ms"], advanced["ahead_ms"]);
     node.text("dev advance 25h");
     let paths: Vec<String> = receiver.arrived().into_iter().map(|post| post.path).collect();
@@ -52,7 +55,7 @@ fn a_month_of_schedules_and_events_arrives_in_order_before_the_advance_returns()
 
 #[test]
 fn retries_leases_and_lifetimes_follow_the_advanced_clock() {
-    let (node, receiver) = (DevNode::start("dev-timeouts"), Receiver::start());
+    let (node, receiver) = (Node::dev("dev-timeouts"), Receiver::start());
     let topic = node.json(&format!("webhook {}/500 --id failing", receiver.url))["topic"].clone();
     node.text("publish jobs x --id held");
     node.text("effect claim jobs crew --within 30s --lease 10m");
@@ -71,7 +74,7 @@ fn retries_leases_and_lifetimes_follow_the_advanced_clock() {
 
 #[test]
 fn a_schedule_keeps_to_its_start_count_and_jitter_also_in_a_restored_cluster() {
-    let (node, receiver) = (DevNode::start("dev-options"), Receiver::start());
+    let (node, receiver) = (Node::dev("dev-options"), Receiver::start());
     let start = at_noon(&node) / DAY_MS * DAY_MS + 3 * DAY_MS;
     let from = jiff::Timestamp::from_millisecond(start).unwrap();
     let declare = format!(
@@ -103,11 +106,11 @@ fn a_schedule_keeps_to_its_start_count_and_jitter_also_in_a_restored_cluster() {
 
 #[test]
 fn an_advanced_directory_runs_only_with_dev() {
-    let mut node = DevNode::start("dev-advanced");
+    let mut node = Node::dev("dev-advanced");
     node.text("dev advance 1d");
-    node.stop();
-    let ports = "--requests 127.0.0.1:0 --http 127.0.0.1:0 --grpc 127.0.0.1:0";
-    let error = node.error(&format!("serve --chronosdb --data-dir data {ports}"));
+    node.end(&[Signal::KILL]);
+    let ports = ANY_PORTS.join(" ");
+    let error = node.error(&format!("serve --chronosdb --data-dir dev {ports}"));
     assert!(error.contains("only `serve --dev` can run it"), "{error}");
 }
 

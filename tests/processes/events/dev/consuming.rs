@@ -2,24 +2,17 @@
 
 use std::time::Duration;
 
-use chronon::client::events::{Events, NewEvent, Subscribe};
+use chronon::client::events::{NewEvent, Subscribe};
 use chronon::gateway::proto::ext;
 use chronon::gateway::proto::ext::multi_topic_service_client::MultiTopicServiceClient;
 
-use super::super::node::{PATIENCE, next};
-use super::node::DevNode;
-
-fn with_client(node: &DevNode, work: impl AsyncFnOnce(Events)) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        work(Events::connect([format!("http://{}", node.server)], PATIENCE).await.unwrap()).await
-    });
-}
+use crate::common::node::Node;
+use crate::common::wait::next;
 
 #[test]
 fn a_pattern_follows_new_topics_and_outlasts_deleted_ones() {
-    let node = DevNode::start("dev-pattern");
-    with_client(&node, async |events| {
+    let node = Node::dev("dev-pattern");
+    node.with_events(&[], async |events| {
         events.publish(NewEvent::new("shopping", "never")).await.unwrap();
         let mut deliveries = events.subscribe(Subscribe::to_topics(["shop.*", "audit"], "g")).unwrap();
         for topic in ["audit", "shop.a", "shop.b", "shop.a"] {
@@ -47,8 +40,8 @@ fn a_pattern_follows_new_topics_and_outlasts_deleted_ones() {
 
 #[test]
 fn an_advance_waits_for_a_subscriber_and_leaves_one_behind_that_does_not_acknowledge() {
-    let node = DevNode::start("dev-subscriber");
-    with_client(&node, async |events| {
+    let node = Node::dev("dev-subscriber");
+    node.with_events(&[], async |events| {
         let mut deliveries = events.subscribe(Subscribe::to_topics(["a", "b"], "g")).unwrap();
         let mut stuck = events.subscribe(Subscribe::new("a", "stuck")).unwrap();
         for topic in ["a", "b"] {
@@ -73,7 +66,7 @@ fn an_advance_waits_for_a_subscriber_and_leaves_one_behind_that_does_not_acknowl
 
 #[test]
 fn a_debounced_id_fires_once_for_each_burst_and_may_have_no_payload() {
-    let node = DevNode::start("dev-debounce");
+    let node = Node::dev("dev-debounce");
     for burst in 0..2 {
         for call in 0..3 {
             assert_eq!(

@@ -2,6 +2,5 @@
 
 mod clock;
 mod consuming;
-mod node;
 mod receiver;
 mod webhooks;

@@ -7,7 +7,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc;
 use std::thread;
 
-use super::super::node::PATIENCE;
+use crate::common::wait::DELIVERY_WAIT_MAX;
 
 pub(super) struct Receiver {
     /// Without a path.
@@ -32,7 +32,7 @@ impl Receiver {
     }
 
     pub(super) fn next(&self) -> Post {
-        self.posts.recv_timeout(PATIENCE).expect("a post in time")
+        self.posts.recv_timeout(DELIVERY_WAIT_MAX).expect("a post in time")
     }
 
     /// Returns the posts that have arrived since the last call.

@@ -2,21 +2,21 @@
 
 use std::net::TcpListener;
 
-use super::node::DevNode;
 use super::receiver::Receiver;
+use crate::common::node::Node;
 
-const HEADER: &str = "--header Authorization:~Bearer~s3cret-value";
+const HEADER: &str = "--header|Authorization: Bearer s3cret-value";
 
 #[test]
 fn a_webhook_needs_no_setup_and_its_attempts_are_shown() {
-    let (node, receiver) = (DevNode::start("dev-webhook"), Receiver::start());
+    let (node, receiver) = (Node::dev("dev-webhook"), Receiver::start());
     // It accepts connections and never answers.
     let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
     for _ in 0..10 {
         node.text(&format!("webhook http://{}/", hanging.local_addr().unwrap()));
     }
     let call = format!(
-        "webhook {}/503,201 hello --id one --in 1h {HEADER} --header Content-Type:text/plain",
+        "webhook|{}/503,201|hello|--id|one|--in|1h|{HEADER}|--header|Content-Type:text/plain",
         receiver.url
     );
     let topic = node.json(&call)["topic"].as_str().unwrap().to_owned();
@@ -47,7 +47,7 @@ fn a_webhook_needs_no_setup_and_its_attempts_are_shown() {
 
 #[test]
 fn a_publisher_cannot_choose_where_an_event_is_posted() {
-    let (node, receiver, other) = (DevNode::start("dev-forged"), Receiver::start(), Receiver::start());
+    let (node, receiver, other) = (Node::dev("dev-forged"), Receiver::start(), Receiver::start());
     let topic =
         node.json(&format!("webhook {}/own --in 1d", receiver.url))["topic"].as_str().unwrap().to_owned();
     node.text(&format!("endpoint set t hook {}/fixed", receiver.url));
@@ -63,17 +63,17 @@ fn a_publisher_cannot_choose_where_an_event_is_posted() {
 
 #[test]
 fn only_the_receiver_and_a_backup_see_the_values_of_headers() {
-    let (node, receiver) = (DevNode::start("dev-headers"), Receiver::start());
+    let (node, receiver) = (Node::dev("dev-headers"), Receiver::start());
     let url = &receiver.url;
-    node.text(&format!("endpoint set t hook {url}/t {HEADER}"));
+    node.text(&format!("endpoint|set|t|hook|{url}/t|{HEADER}"));
     node.text(&format!("endpoint set t hook {url}/moved --concurrency 2"));
     let renamed = url.replace("127.0.0.1", "localhost");
     assert!(node.error(&format!("endpoint set t hook {renamed}/")).contains("another host"));
     let topic =
-        node.json(&format!("webhook {url}/410 --id gone {HEADER}"))["topic"].as_str().unwrap().to_owned();
-    node.text(&format!("webhook {url}/later --id later --in 1h {HEADER}"));
+        node.json(&format!("webhook|{url}/410|--id|gone|{HEADER}"))["topic"].as_str().unwrap().to_owned();
+    node.text(&format!("webhook|{url}/later|--id|later|--in|1h|{HEADER}"));
     let start = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(2);
-    node.text(&format!("webhook {url}/daily --id daily --every 24h --start {start} --count 1 {HEADER}"));
+    node.text(&format!("webhook|{url}/daily|--id|daily|--every|24h|--start|{start}|--count|1|{HEADER}"));
     node.text("dev advance 1ms");
     assert_eq!(node.json("endpoint list t")[0]["headers"], serde_json::json!(["Authorization"]));
 

@@ -1,20 +1,20 @@
 //! Both backends obey the [`VirtualDisk`] contract and signal their [`Wake`] for every completion.
 
-use std::time::Duration;
-
+use bytes::Bytes;
+use chronon::server::backend::Backend;
+#[cfg(all(feature = "io_uring", target_os = "linux"))]
+use chronon::server::disk::io_uring_disk::{FILES_MAX, LONG_READ_BYTES};
+use chronon::server::disk::{DataDirectory, HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
+use chronon::server::wake::Wake;
 use chronon_core::engine::{
     BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, Gather, VirtualDisk,
 };
 use chronon_core::types::{Blob, GroupId};
+use libtest_mimic::Trial;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::Backend;
-use crate::disk::DataDirectory;
-use crate::disk::aligned::AlignedBuffer;
-use crate::disk::durability_worker::{HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
-#[cfg(all(feature = "io_uring", target_os = "linux"))]
-use crate::disk::io_uring_disk::{FILES_MAX, LONG_READ_BYTES};
-use crate::wake::Wake;
+use crate::common::trials::{granted_backends, on_granted_backends};
+use crate::common::wait::WAIT_MAX;
 
 const SEGMENT: FileId = FileId::Segment(3);
 #[cfg(not(all(feature = "io_uring", target_os = "linux")))]
@@ -48,7 +48,7 @@ impl Bench {
         self.disk.kick();
         let mut done = Vec::new();
         while done.len() < count {
-            let patience = Timespec::try_from(Duration::from_secs(20)).unwrap();
+            let patience = Timespec::try_from(WAIT_MAX).unwrap();
             let woken = poll(&mut [PollFd::new(&self.wake, PollFlags::IN)], Some(&patience)).unwrap();
             assert!(woken > 0, "{} of {count} operations completed, and no wakeup came", done.len());
             self.wake.wait().unwrap();
@@ -65,23 +65,9 @@ impl Bench {
 
 /// Runs `test` on each available backend.
 fn on_both(test: impl Fn(&mut Bench)) {
-    for backend in granted() {
+    for backend in granted_backends() {
         test(&mut Bench::new(backend));
     }
-}
-
-fn granted() -> Vec<Backend> {
-    Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap()
-}
-
-#[test]
-#[cfg(not(all(feature = "io_uring", target_os = "linux")))]
-fn a_build_without_io_uring_defaults_to_sync_and_does_not_fall_back() {
-    assert_eq!((Backend::default(), granted()), (Backend::Sync, vec![Backend::Sync]));
-    let folder = tempfile::tempdir().unwrap();
-    let data = DataDirectory::create(folder.path()).unwrap();
-    let error = Backend::IoUring.start_with_fallback(data, Wake::new().unwrap()).err().unwrap();
-    assert!(error.to_string().starts_with("this build has no io_uring: it needs Linux"), "{error}");
 }
 
 fn allocate(id: u64, blocks: u64) -> DiskOp {
@@ -102,7 +88,22 @@ fn read(id: u64, block: u64, blocks: u32) -> DiskOp {
     DiskOp::Read { id: DiskOpId(id), file: SEGMENT, offset: block * BLOCK_BYTES as u64, bytes }
 }
 
-#[test]
+pub fn trials() -> Vec<Trial> {
+    let mut trials = Vec::new();
+    trials.extend(on_granted_backends(an_allocated_file_holds_zeros_and_then_what_was_written));
+    trials.extend(on_granted_backends(allocating_again_wipes_what_was_there));
+    trials.extend(on_granted_backends(a_missing_file_is_missing_and_a_short_one_fails));
+    trials.extend(on_granted_backends(a_barrier_does_not_cover_a_failed_write));
+    trials.extend(on_granted_backends(more_operations_than_the_bound_wait_for_their_turn));
+    trials.extend(on_granted_backends(vectored_writes_are_contiguous_for_any_number_and_alignment_of_pieces));
+    trials.extend(on_granted_backends(more_files_than_are_kept_open_hold_what_was_written_to_each));
+    #[cfg(target_os = "linux")]
+    trials.extend(on_granted_backends(however_many_chunks_are_read_few_stay_open));
+    trials.extend(on_granted_backends(a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it));
+    trials.extend(on_granted_backends(a_boot_removes_unfinished_files));
+    trials
+}
+
 fn an_allocated_file_holds_zeros_and_then_what_was_written() {
     on_both(|disk| {
         assert_eq!(disk.one(allocate(1, 4)), DiskOutcome::Done);
@@ -121,7 +122,6 @@ fn an_allocated_file_holds_zeros_and_then_what_was_written() {
     });
 }
 
-#[test]
 fn allocating_again_wipes_what_was_there() {
     on_both(|disk| {
         for op in [allocate(1, 2), write(2, 0, b'x'), allocate(3, 1)] {
@@ -133,7 +133,6 @@ fn allocating_again_wipes_what_was_there() {
     });
 }
 
-#[test]
 fn a_missing_file_is_missing_and_a_short_one_fails() {
     on_both(|disk| {
         assert_eq!(disk.one(read(1, 0, 1)), DiskOutcome::Missing);
@@ -143,7 +142,6 @@ fn a_missing_file_is_missing_and_a_short_one_fails() {
     });
 }
 
-#[test]
 fn a_barrier_does_not_cover_a_failed_write() {
     on_both(|disk| {
         assert_eq!(disk.one(write(1, 0, b'x')), DiskOutcome::Missing);
@@ -152,7 +150,6 @@ fn a_barrier_does_not_cover_a_failed_write() {
     });
 }
 
-#[test]
 fn more_operations_than_the_bound_wait_for_their_turn() {
     on_both(|disk| {
         let count = 3 * OPERATIONS_IN_FLIGHT_MAX;
@@ -164,15 +161,14 @@ fn more_operations_than_the_bound_wait_for_their_turn() {
     });
 }
 
-#[test]
 fn vectored_writes_are_contiguous_for_any_number_and_alignment_of_pieces() {
     on_both(|disk| {
         let piece = |index: usize| {
             let (off_the_block, bytes) = (index % 3 * 8, (1 + index % 2) * BLOCK_BYTES);
-            let mut buffer = AlignedBuffer::new(off_the_block + bytes);
-            buffer.as_mut_slice()[off_the_block..]
-                .copy_from_slice(&(index as u32).to_le_bytes().repeat(bytes / 4));
-            buffer.into_bytes().slice(off_the_block..)
+            let mut buffer = vec![0_u8; BLOCK_BYTES + off_the_block + bytes];
+            let start = buffer.as_ptr().align_offset(BLOCK_BYTES) + off_the_block;
+            buffer[start..start + bytes].copy_from_slice(&(index as u32).to_le_bytes().repeat(bytes / 4));
+            Bytes::from(buffer).slice(start..start + bytes)
         };
         // One system call takes at most 1024 pieces.
         for pieces in [2, 7, 2500] {
@@ -186,7 +182,6 @@ fn vectored_writes_are_contiguous_for_any_number_and_alignment_of_pieces() {
     });
 }
 
-#[test]
 fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
     on_both(|disk| {
         let files = FILES_MAX + 40;
@@ -208,7 +203,6 @@ fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
     });
 }
 
-#[test]
 #[cfg(target_os = "linux")]
 fn however_many_chunks_are_read_few_stay_open() {
     on_both(|disk| {
@@ -228,7 +222,6 @@ fn however_many_chunks_are_read_few_stay_open() {
     });
 }
 
-#[test]
 fn a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it() {
     on_both(|disk| {
         let chunk = |(group, number)| FileId::Archive { group: GroupId::new(group), number };
@@ -255,9 +248,8 @@ fn a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it() {
     });
 }
 
-#[test]
 fn a_boot_removes_unfinished_files() {
-    for backend in granted() {
+    for backend in granted_backends() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node");
         let data = DataDirectory::create(&path).unwrap();

@@ -8,18 +8,18 @@ use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Events, NewEvent, Subscribe};
 use tokio::time::sleep;
 
-use crate::folder::CHRONON;
+use super::folder::CHRONON;
+use super::launch::start_nodes;
+use super::wait::WAIT_MAX;
 
 /// The size of one batch.
 pub const BATCH_MIB: usize = 2;
 pub const BATCH_EVENTS: usize = 16;
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Formats and starts the cluster's only node, and returns a client of it.
 pub async fn start(cluster: &mut LocalCluster) -> Events {
     cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(TIMEOUT).unwrap();
+    start_nodes(cluster);
     Events::connect([server(cluster)], Duration::from_secs(20)).await.unwrap()
 }
 
@@ -59,7 +59,7 @@ pub fn mib_in(path: &Path) -> u64 {
 pub async fn assert_shrinks(path: &Path, mib: u64) {
     let began = Instant::now();
     while mib_in(path) > mib {
-        assert!(began.elapsed() < TIMEOUT, "{} still takes {} MiB", path.display(), mib_in(path));
+        assert!(began.elapsed() < WAIT_MAX, "{} still takes {} MiB", path.display(), mib_in(path));
         sleep(Duration::from_millis(100)).await;
     }
 }

@@ -158,4 +158,17 @@ cfg_select! {
 }
 
 #[cfg(test)]
-mod tests;
+#[cfg(not(all(feature = "io_uring", target_os = "linux")))]
+mod tests {
+    use super::{Backend, DataDirectory, Wake};
+
+    #[test]
+    fn a_build_without_io_uring_defaults_to_sync_and_does_not_fall_back() {
+        let granted = Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap();
+        assert_eq!((Backend::default(), granted), (Backend::Sync, vec![Backend::Sync]));
+        let folder = tempfile::tempdir().unwrap();
+        let data = DataDirectory::create(folder.path()).unwrap();
+        let error = Backend::IoUring.start_with_fallback(data, Wake::new().unwrap()).err().unwrap();
+        assert!(error.to_string().starts_with("this build has no io_uring: it needs Linux"), "{error}");
+    }
+}

@@ -1,28 +1,33 @@
 //! The binary under test, its temporary folders and its logs.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use chronon::cli::local_cluster::LocalCluster;
 
 /// The binary under test.
 pub const CHRONON: &str = env!("CARGO_BIN_EXE_chronon");
 
-/// A new folder on a real disk. It is removed afterwards unless the test failed.
-pub struct Folder(PathBuf);
+/// A new folder on a real disk. It is removed with its last clone, unless the test failed.
+#[derive(Clone)]
+pub struct Folder(Arc<Directory>);
+
+struct Directory(PathBuf);
 
 impl Folder {
     pub fn new(name: &str) -> Self {
-        let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
+        let parent = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        std::fs::create_dir_all(parent).unwrap();
+        let directory = tempfile::Builder::new().prefix(&format!("{name}-")).tempdir_in(parent).unwrap();
+        Self(Arc::new(Directory(directory.keep())))
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
+        &self.0.0
     }
 }
 
-impl Drop for Folder {
+impl Drop for Directory {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("logs and data are kept in {}", self.0.display());
