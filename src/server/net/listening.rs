@@ -260,7 +260,7 @@ impl AsyncWrite for Accepted {
     }
 }
 
-/// Limits a warning about a full port to one in [`WARNING_INTERVAL`].
+/// Limits a warning about a full port to one in `WARNING_INTERVAL`.
 pub fn is_warning_due(last: &mut Option<Instant>) -> bool {
     let is_due = last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL);
     if is_due {
