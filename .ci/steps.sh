@@ -143,8 +143,10 @@ step_smoke() {
 step_python_lints() {
   use_environment python-lints
   ruff check .
+  export MYPYPATH=tests/support
   find . \( -name target -o -name '.?*' -o -name tests -o -name clients -o -name node_modules \) -prune \
-    -o -name '*.py' ! -name 'test_*' -exec mypy --strict --cache-dir target/mypy tests/compat/tools {} +
+    -o -name '*.py' ! -name 'test_*' -exec mypy --strict --cache-dir target/mypy tests/compat/tools \
+    tests/docs/generate.py {} +
 }
 
 # Works on a copy, so that node_modules stays out of the source tree.
@@ -161,11 +163,11 @@ step_client_lints() {
   require_python
   require_node
   bounded "$SUITE_SECONDS_MAX" clients/check --prepare
+  tests/compat/tools/clients/interfaces
 }
 
 step_clients() {
   bounded "$SUITE_SECONDS_MAX" clients/check --test "$NODE"
-  tests/compat/tools/clients/interfaces
 }
 
 # suite SCRIPT ARGUMENT...

@@ -1,4 +1,4 @@
-//! Chronon is a replicated, timestamp-triggered event database: schedule it, and it happens once.
+//! Chronon is a replicated, timestamp-triggered event database.
 //!
 //! This package holds the `chronon` binary and re-exports the crates that it is built from. A program
 //! that only talks to a cluster can depend on `chronon-client` alone.

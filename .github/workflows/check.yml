@@ -50,4 +50,6 @@ jobs:
       - uses: ./.github/actions/rust
       - run: cargo check --locked --lib --bins ${{ matrix.flags }}
       - name: Test the server without io_uring
-        run: cargo test --locked -p chronon-server --no-default-features --lib
+        run: |
+          cargo test --locked -p chronon-server --no-default-features --lib
+          cargo test --locked --no-default-features --features lab --test disks backends::

@@ -1,6 +1,6 @@
 //! Runs each call that is a sequence of steps as a task. `publisher` and `consumer` serve the others.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::Viewer;
 use crate::api::{CallId, Refused, Request, Response, Stage, event_bytes};
@@ -19,7 +19,7 @@ use crate::{cluster, consumer, jobs, logs, placement};
 #[derive(Clone)]
 pub(crate) struct Calls {
     tasks: Tasks<(CallId, Result<Response, Refused>)>,
-    running: BTreeMap<CallId, (TaskId, Kind)>,
+    running: SortedMap<CallId, (TaskId, Kind)>,
     watchers: usize,
     log_readers: usize,
 }
@@ -43,7 +43,7 @@ enum Kind {
 
 impl Calls {
     pub(crate) fn new() -> Self {
-        Self { tasks: Tasks::new(Owner::Calls), running: BTreeMap::new(), watchers: 0, log_readers: 0 }
+        Self { tasks: Tasks::new(Owner::Calls), running: SortedMap::new(), watchers: 0, log_readers: 0 }
     }
 
     pub(crate) fn start(&mut self, shared: &mut Shared, call: CallId, viewer: Viewer, request: Request) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::TopicConfig;
 use chronon_core::types::{Archiving, GroupId, GroupInit, Hash, NodeId};
 
@@ -154,7 +155,7 @@ impl Config {
     pub fn groups_of(&self, kind: &str) -> Vec<GroupId> {
         let of_kind = self.groups.iter().filter(|init| init.kind == kind);
         let mut groups: Vec<GroupId> = of_kind.map(|init| init.group).collect();
-        groups.sort_unstable();
+        groups.order();
         groups
     }
 

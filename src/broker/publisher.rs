@@ -4,10 +4,11 @@
 //! All consensus groups share one budget. A stalled group keeps only a part of it, and only for the
 //! request timeout, so that publishes to the other groups go on.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::NewEvent;
 use chronon_core::types::GroupId;
 
@@ -29,14 +30,14 @@ pub(crate) struct Publisher {
     /// Single events that wait for the memory budget, in order of arrival.
     overflow: VecDeque<(String, Single)>,
     /// Single events whose topic is being looked up.
-    unrouted: BTreeMap<String, Vec<Single>>,
-    lanes: BTreeMap<GroupId, Lane>,
+    unrouted: SortedMap<String, Vec<Single>>,
+    lanes: SortedMap<GroupId, Lane>,
     is_flush_due: bool,
     /// The calls of each command in flight, and the bytes that they are charged.
-    commands: BTreeMap<u64, (Vec<CallId>, usize)>,
-    batches: BTreeMap<CallId, Batch>,
+    commands: SortedMap<u64, (Vec<CallId>, usize)>,
+    batches: SortedMap<CallId, Batch>,
     /// The calls of any kind whose clients have left since the last sweep.
-    cancelled: BTreeSet<CallId>,
+    cancelled: SortedSet<CallId>,
 }
 
 #[derive(Clone)]
@@ -50,7 +51,7 @@ struct Single {
 /// The single events for one consensus group.
 #[derive(Clone, Default)]
 struct Lane {
-    queues: BTreeMap<i32, (Partition, Batches<Single>)>,
+    queues: SortedMap<i32, (Partition, Batches<Single>)>,
     /// The partitions that have a queue, in the order in which they are served.
     turns: VecDeque<i32>,
     queued_bytes: usize,
@@ -64,7 +65,7 @@ struct Batch {
     events: Vec<(String, NewEvent)>,
     results: Vec<Result<Receipt, String>>,
     /// The indexes of the events of each partition that has not answered.
-    parts: BTreeMap<i32, Vec<usize>>,
+    parts: SortedMap<i32, Vec<usize>>,
     failure: Option<Refused>,
     bytes: usize,
 }
@@ -76,7 +77,7 @@ enum Event {
     Flush,
     TopicFound(String, Found),
     Published { command: u64, group: GroupId, receipts: Result<Vec<Receipt>, Refused> },
-    BatchTopicsFound(CallId, Result<BTreeMap<String, Found>, Refused>),
+    BatchTopicsFound(CallId, Result<SortedMap<String, Found>, Refused>),
     BatchPublished { call: CallId, partition: i32, bytes: usize, receipts: Result<Vec<Receipt>, Refused> },
 }
 
@@ -91,7 +92,7 @@ impl Publisher {
             is_flush_due: false,
             commands,
             batches,
-            cancelled: BTreeSet::new(),
+            cancelled: SortedSet::new(),
         }
     }
 
@@ -118,9 +119,9 @@ impl Publisher {
         if let Err(full) = shared.admit_publish(bytes) {
             return respond(shared, call, Err(full));
         }
-        let names: BTreeSet<&String> = events.iter().map(|(topic, _)| topic).collect();
+        let names: SortedSet<&String> = events.iter().map(|(topic, _)| topic).collect();
         let names: Vec<String> = names.into_iter().cloned().collect();
-        let batch = Batch { events, results: Vec::new(), parts: BTreeMap::new(), failure: None, bytes };
+        let batch = Batch { events, results: Vec::new(), parts: SortedMap::new(), failure: None, bytes };
         self.batches.insert(call, batch);
         self.tasks.spawn(
             shared,
@@ -290,10 +291,10 @@ impl Publisher {
         &mut self,
         shared: &mut Shared,
         call: CallId,
-        found: Result<BTreeMap<String, Found>, Refused>,
+        found: Result<SortedMap<String, Found>, Refused>,
     ) {
         let Some(batch) = self.batches.get_mut(&call) else { return };
-        let mut parts: BTreeMap<i32, (Partition, Vec<usize>, Vec<NewEvent>)> = BTreeMap::new();
+        let mut parts: SortedMap<i32, (Partition, Vec<usize>, Vec<NewEvent>)> = SortedMap::new();
         match found {
             Ok(found) => {
                 batch.results = vec![Err(String::new()); batch.events.len()];
@@ -360,7 +361,7 @@ impl Publisher {
 }
 
 impl Lane {
-    fn sweep(&mut self, shared: &mut Shared, group: GroupId, cancelled: &BTreeSet<CallId>) {
+    fn sweep(&mut self, shared: &mut Shared, group: GroupId, cancelled: &SortedSet<CallId>) {
         let bytes_max = queue_bytes_max(shared, group);
         if bytes_max.is_none() && cancelled.is_empty() {
             return;

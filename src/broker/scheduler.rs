@@ -3,10 +3,11 @@
 //! A task waits for one thing at a time. Each wait has its own [`Waiter`], so a task can register
 //! with several sources, and every outcome after the first is ignored.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::node::Answer;
 use chronon_core::types::{Blob, Entry, Hash, NodeId, Now, Op};
 use chronon_status::StatusReport;
@@ -25,8 +26,8 @@ pub(crate) struct Scheduler {
     pub ahead: Duration,
     pub effects: Vec<Effect>,
     pub ready: VecDeque<(Waiter, Outcome)>,
-    timers: BTreeSet<(Duration, Waiter)>,
-    gathers: BTreeMap<u64, Gather>,
+    timers: SortedSet<(Duration, Waiter)>,
+    gathers: SortedMap<u64, Gather>,
     entropy: [u8; 32],
     last_number: u64,
 }
@@ -47,7 +48,7 @@ struct Gather {
     count: usize,
     until: Option<Duration>,
     /// The answers so far, by index.
-    answers: BTreeMap<u64, Answered>,
+    answers: SortedMap<u64, Answered>,
 }
 
 /// The op and the application's answer for a command or query.
@@ -87,7 +88,7 @@ pub(crate) enum Outcome {
 }
 
 /// The status of every node; `None` for one that did not answer in time.
-pub(crate) type Statuses = Arc<BTreeMap<NodeId, Option<StatusReport>>>;
+pub(crate) type Statuses = Arc<SortedMap<NodeId, Option<StatusReport>>>;
 
 /// The reason why a request to the cluster failed.
 #[derive(Clone, Debug)]
@@ -141,13 +142,15 @@ impl Scheduler {
         let (Owner::Gather, Outcome::Answered(answer)) = (waiter.owner, &outcome) else {
             return self.ready.push_back((waiter, outcome));
         };
-        let btree_map::Entry::Occupied(mut gather) = self.gathers.entry(waiter.task) else { return };
-        gather.get_mut().answers.insert(waiter.turn, answer.clone());
-        if gather.get().answers.len() == gather.get().count {
-            if let Some(at) = gather.get().until {
+        let Some(gather) = self.gathers.get_mut(&waiter.task) else { return };
+        gather.answers.insert(waiter.turn, answer.clone());
+        if gather.answers.len() == gather.count
+            && let Some(gather) = self.gathers.remove(&waiter.task)
+        {
+            if let Some(at) = gather.until {
                 self.timers.remove(&(at, Waiter { turn: 0, ..waiter }));
             }
-            let Gather { waiter, answers, .. } = gather.remove();
+            let Gather { waiter, answers, .. } = gather;
             self.ready.push_back((waiter, Outcome::Gathered(answers.into_values().collect())));
         }
     }
@@ -161,7 +164,7 @@ impl Scheduler {
         until: Option<Duration>,
     ) -> impl Iterator<Item = Waiter> + use<> {
         let task = self.number();
-        self.gathers.insert(task, Gather { waiter, count, until, answers: BTreeMap::new() });
+        self.gathers.insert(task, Gather { waiter, count, until, answers: SortedMap::new() });
         if let Some(at) = until {
             self.set_timer(at, Waiter { owner: Owner::Gather, task, turn: 0 });
         }

@@ -4,8 +4,6 @@
 //! Only chunks written by the running process are checked. A node may skip chunks that a peer no
 //! longer retains.
 
-use std::collections::BTreeMap;
-
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::node::{Input, Message};
@@ -31,7 +29,7 @@ struct Archive {
     /// reports nothing, but its chunks are still repaired.
     reaches: Option<u64>,
     /// The chunks beyond that op, by number.
-    coming: BTreeMap<u64, Coming>,
+    coming: SortedMap<u64, Coming>,
     /// Some peer retains no chunk below this number.
     gone_below: u64,
 }
@@ -80,8 +78,7 @@ impl Oracle for ArchiveDurable {
                     let reaches = status.archived.get();
                     let archive = self.archives.entry((*node, status.group)).or_default();
                     archive.reaches = Some(reaches);
-                    for (number, chunk) in archive.coming.extract_if(.., |_, chunk| chunk.last_op <= reaches)
-                    {
+                    for (number, chunk) in archive.coming.remove_where(|_, chunk| chunk.last_op <= reaches) {
                         self.compared += 1;
                         if !chunk.is_durable && number >= archive.gone_below {
                             let what = format!(

@@ -1,8 +1,7 @@
 //! The audit trail: reports administrative calls, their failures, and refusals.
 
-use std::collections::BTreeMap;
-
 use chronon_core::catalog::access::{Action, TokenId};
+use chronon_core::collections::sorted::SortedMap;
 
 use super::bucket::Bucket;
 use super::check::{Principal, authenticate};
@@ -19,7 +18,7 @@ pub(super) struct Audit {
     refusals: Limiter,
     /// For callers other than administrators, whose records are never dropped.
     calls: Limiter,
-    running: BTreeMap<CallId, AuditRecord>,
+    running: SortedMap<CallId, AuditRecord>,
 }
 
 #[derive(Clone, Debug, Default)]

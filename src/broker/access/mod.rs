@@ -20,7 +20,6 @@ mod successors;
 mod tests;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::api::{CallId, ConnectionId, Credential, Refused, Request, WhenFull, event_bytes};
@@ -32,6 +31,7 @@ use crate::topics;
 use audit::Audit;
 pub(crate) use check::Viewer;
 use check::{check, names_unknown_partition, stale, wall_time};
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 use quotas::Quotas;
 pub(crate) use refresh::refresh;
 use shares::Shares;
@@ -50,11 +50,11 @@ pub(crate) struct Guard {
     read_below: u64,
     /// The number of calls that have had to wait.
     arrivals: u64,
-    waiting: BTreeMap<CallId, Waiting>,
+    waiting: SortedMap<CallId, Waiting>,
     /// The number of reads that had completed when the waiting calls were last judged.
     judged_reads: u64,
     /// The calls that can stay open. It also holds ended ones, until it has `open_max` entries.
-    open: BTreeMap<CallId, (Credential, Request)>,
+    open: SortedMap<CallId, (Credential, Request)>,
     open_max: usize,
     /// The revision by which the open calls were last judged.
     reviewed_revision: u64,
@@ -101,9 +101,9 @@ impl Guard {
             read_due: Duration::ZERO,
             read_below: 0,
             arrivals: 0,
-            waiting: BTreeMap::new(),
+            waiting: SortedMap::new(),
             judged_reads: 0,
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             open_max: 0,
             reviewed_revision: 0,
             review_due: Duration::ZERO,
@@ -149,7 +149,7 @@ impl Guard {
             return released;
         }
         let mut waiting: Vec<_> = std::mem::take(&mut self.waiting).into_iter().collect();
-        waiting.sort_by_key(|(_, waiting)| waiting.arrival);
+        waiting.order_by_key(|(_, waiting)| waiting.arrival);
         for (call, waiting) in waiting {
             match self.try_accept(shared, call, &waiting.credential, &waiting.request) {
                 Ok(viewer) => {
@@ -213,7 +213,7 @@ impl Guard {
         {
             self.tasks.spawn(shared, refresh::check_replica, Read::Local);
         }
-        let late: Vec<_> = self.waiting.extract_if(.., |_, waiting| now >= waiting.since + timeout).collect();
+        let late: Vec<_> = self.waiting.remove_where(|_, waiting| now >= waiting.since + timeout).collect();
         late.into_iter().for_each(|(call, waiting)| self.refuse(shared, call, &waiting, stale()));
         let is_due = shared.access.needs_quorum() && now >= self.read_due;
         if is_due || shared.access.current_at.is_none() || !self.waiting.is_empty() {

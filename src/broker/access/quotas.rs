@@ -1,10 +1,10 @@
 //! Enforces the quotas of identities at this broker. The counts are soft state: each node has its
 //! own, and a restart clears them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronon_core::catalog::access::{AccessState, Action, Quota};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::LOG_KEPT_MAX;
 
 use super::bucket::Bucket;
@@ -15,7 +15,7 @@ use crate::units::u64_of;
 
 /// The usage of each identity that has a quota.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Quotas(BTreeMap<String, Usage>);
+pub(super) struct Quotas(SortedMap<String, Usage>);
 
 #[derive(Clone, Debug, Default)]
 struct Usage {
@@ -23,7 +23,7 @@ struct Usage {
     quota: Quota,
     requests: Bucket,
     bytes: Bucket,
-    connections: BTreeSet<ConnectionId>,
+    connections: SortedSet<ConnectionId>,
     /// The number of the survey that was last counted, and its pending events.
     pending: (u64, u64),
 }

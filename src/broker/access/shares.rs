@@ -1,6 +1,6 @@
 //! Limits each identity to a share of the broker's open calls, so that none can use them all up.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::check::Principal;
 use crate::api::Refused;
@@ -8,7 +8,7 @@ use crate::shared::Shared;
 
 /// The open calls of each identity. Calls that have ended count until the guard's next review.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Shares(BTreeMap<String, usize>);
+pub(super) struct Shares(SortedMap<String, usize>);
 
 impl Shares {
     /// Fails if the caller may open no further call. Administrators have no limit.

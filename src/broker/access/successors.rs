@@ -5,17 +5,17 @@
 //! of a running job moves: an expired JWT begins nothing, and all other checks still apply.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::Timestamp;
 
 use crate::api::{Claims, Credential};
 
 /// The time that each subject has covered with valid JWTs without a gap.
 #[derive(Clone, Default)]
-pub(super) struct Successors(BTreeMap<String, Range<Timestamp>>);
+pub(super) struct Successors(SortedMap<String, Range<Timestamp>>);
 
 impl Successors {
     /// Records a JWT that has just passed the check.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{
     DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, NewEvent, Settled, Settlement, Start,
 };
@@ -309,7 +310,7 @@ impl GroupRequest {
     pub(crate) fn resolve(&self, existing: Option<&GroupOptions>) -> GroupOptions {
         let base = existing.unwrap_or(&DEFAULT_OPTIONS);
         let mut filter = if self.filter.is_empty() { &base.filter } else { &self.filter }.clone();
-        filter.sort();
+        filter.order();
         GroupOptions {
             mode: self.mode.unwrap_or(base.mode),
             start: self.start.unwrap_or(Start::Earliest),

@@ -1,9 +1,9 @@
 //! Reads whether the grants that wait in a broker may still be sent. A pause, an expiry, a seek or a
 //! lost lease changes only the partition.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{EventsQuery, EventsView, GrantId};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
@@ -18,7 +18,7 @@ pub(crate) struct Check {
     pub began_at: Duration,
     pub is_paused: bool,
     /// The open deliveries. The set is complete for the grants up to `op`.
-    open: BTreeSet<GrantId>,
+    open: SortedSet<GrantId>,
     op: Op,
 }
 
@@ -33,13 +33,13 @@ impl Check {
             }
             _ => false,
         };
-        let mut open = BTreeSet::new();
+        let mut open = SortedSet::new();
         loop {
             let query = join.deliveries_after(open.last().copied().unwrap_or_default());
             let (op, view) = topics::read(cx, join.partition.group, freshness, query)?;
             let EventsView::Deliveries(page) = &*view else {
                 // The member, its consumer group or the topic is gone.
-                return Ok(Self { began_at, is_paused, open: BTreeSet::new(), op });
+                return Ok(Self { began_at, is_paused, open: SortedSet::new(), op });
             };
             open.extend(page.deliveries.iter().map(|delivery| delivery.grant));
             if !page.more {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::builtin::BuiltinQuery;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{
     CLAIM_MAX, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions,
     Settlement, Start,
@@ -287,7 +288,7 @@ fn rotate_randomly(cx: &mut Context<'_>, joins: &mut [Join]) -> Step<()> {
 fn make_missing(cx: &mut Context<'_>, joins: &[Join], views: &[EventsView]) -> Step<()> {
     let missing = joins.iter().zip(views).filter(|(_, view)| **view == EventsView::Unknown);
     let mut missing: Vec<&Join> = missing.map(|(join, _)| join).collect();
-    missing.sort_by_key(|join| join.partition.id);
+    missing.order_by_key(|join| join.partition.id);
     let by_topic: Vec<_> =
         missing.chunk_by(|one, next| one.partition.topic.name == next.partition.topic.name).collect();
     cx.each(&by_topic, |cx, joins| {

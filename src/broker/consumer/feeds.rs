@@ -4,10 +4,11 @@
 //! Grants are part of the replicated state, so a feed reads them from the local replica with a long
 //! poll. It holds no payloads: its owner asks for the event of the oldest grant when it can use it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{Delivery, EventsView, GrantId, GroupOptions, NewEvent, Stored};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Op, Timestamp};
@@ -26,7 +27,7 @@ use crate::units::nanos;
 #[derive(Clone)]
 pub(crate) struct Feeds<K> {
     tasks: Tasks<(FeedId, Event)>,
-    feeds: BTreeMap<FeedId, Feed<K>>,
+    feeds: SortedMap<FeedId, Feed<K>>,
 }
 
 /// The id of a feed.
@@ -103,7 +104,7 @@ enum Event {
 
 impl<K: Clone> Feeds<K> {
     pub(crate) fn new(owner: Owner) -> Self {
-        Self { tasks: Tasks::new(owner), feeds: BTreeMap::new() }
+        Self { tasks: Tasks::new(owner), feeds: SortedMap::new() }
     }
 
     /// Returns the number of feeds, including those that are leaving their groups.

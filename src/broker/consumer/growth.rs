@@ -1,7 +1,6 @@
 //! Extends consumers of whole topics to the partitions that splits add.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{GroupOptions, Start};
 
 use super::joining::Join;
@@ -10,7 +9,7 @@ use crate::task::{Context, Next, Step};
 
 /// Returns the member in each cached partition that follows those of `joins` in its topic.
 pub(super) fn added_joins<'a>(shared: &Shared, joins: impl Iterator<Item = &'a Join>) -> Vec<Join> {
-    let mut lasts: BTreeMap<u32, &Join> = BTreeMap::new();
+    let mut lasts: SortedMap<u32, &Join> = SortedMap::new();
     for join in joins {
         let last = lasts.entry(join.partition.topic.topic.number).or_insert(join);
         if join.partition.id > last.partition.id {

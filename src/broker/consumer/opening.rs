@@ -1,7 +1,6 @@
 //! Validates the request of a subscription, and finds the partitions that it joins.
 
-use std::collections::BTreeSet;
-
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{CREDITS_MAX, MemberId, Start};
 
 use super::joining::{Join, member_id, resolve_options};
@@ -36,7 +35,7 @@ pub(super) fn await_matches(
     cx: &mut Context<'_>,
     request: &SubscribeTopics,
     member: MemberId,
-    joined: &BTreeSet<u32>,
+    joined: &SortedSet<u32>,
 ) -> Step<Vec<Join>> {
     // All events of a new topic are later than the subscription, also those from before the join.
     let start =

@@ -14,9 +14,9 @@
 //! its expired deliveries are forgotten. So the limit also halves for each lease in which it settles
 //! nothing that is known here, while its consumer group sends settlements that are too late.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::GrantId;
 
 /// A delivery, identified by its partition and grant.
@@ -28,8 +28,8 @@ pub(super) struct Pace {
     /// `None` while the consumer keeps up.
     limit: Option<usize>,
     /// The deliveries that have expired without an answer, by number and by key.
-    overdue: BTreeMap<u64, DeliveryKey>,
-    overdue_numbers: BTreeMap<DeliveryKey, u64>,
+    overdue: SortedMap<u64, DeliveryKey>,
+    overdue_numbers: SortedMap<DeliveryKey, u64>,
     /// The highest number that was settled.
     newest_settled: u64,
     last_settled_at: Option<Duration>,
@@ -154,8 +154,10 @@ impl Pace {
     }
 
     fn forget_overdue(&mut self, up_to: u64) {
-        while let Some(oldest) = self.overdue.first_entry().filter(|oldest| *oldest.key() <= up_to) {
-            self.overdue_numbers.remove(&oldest.remove());
+        while self.overdue.first_key_value().is_some_and(|(number, _)| *number <= up_to)
+            && let Some((_, key)) = self.overdue.pop_first()
+        {
+            self.overdue_numbers.remove(&key);
         }
     }
 }

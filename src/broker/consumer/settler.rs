@@ -1,9 +1,9 @@
 //! Sends settlements (ack, nack, term and others) to partitions. Each member has one command in
 //! flight, and settlements that arrive meanwhile are combined into the next.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantId, Settled, Settlement,
 };
@@ -21,7 +21,7 @@ use crate::topics;
 pub(crate) struct Settler<K> {
     tasks: Tasks<(Arc<Membership>, Option<Answer>)>,
     /// A member has a queue exactly while it has a task.
-    queues: BTreeMap<Arc<Membership>, Queue<K>>,
+    queues: SortedMap<Arc<Membership>, Queue<K>>,
     /// True if renewals come from clients, which must learn of a changed ack timeout.
     serves_clients: bool,
 }
@@ -70,7 +70,7 @@ impl<K> Settler<K> {
     pub(crate) fn new(owner: Owner) -> Self {
         Self {
             tasks: Tasks::new(owner),
-            queues: BTreeMap::new(),
+            queues: SortedMap::new(),
             serves_clients: owner == Owner::SubscriptionSettler,
         }
     }

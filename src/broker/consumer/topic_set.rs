@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{MemberId, NAME_BYTES_MAX};
 
 use super::joining::{Join, resolve_options};
@@ -19,7 +20,7 @@ pub(super) fn resolve(cx: &mut Context<'_>, set: &[String]) -> Step<Vec<Arc<Know
     if has_pattern(set) {
         found.extend(topics::list(cx)?.iter().filter(|known| matches_pattern(set, &known.name)).cloned());
     }
-    found.sort_by_key(|known| known.topic.number);
+    found.order_by_key(|known| known.topic.number);
     found.dedup_by_key(|known| known.topic.number);
     check_count(found.len())?;
     Ok(found)

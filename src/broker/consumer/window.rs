@@ -4,9 +4,9 @@
 //! there are fewer credits than partitions. A partition revokes a delivery that is not settled in
 //! time, and the window mirrors that: a delivery occupies a slot until its lease ends.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Deliveries, GrantId};
 use chronon_core::types::Op;
 
@@ -20,7 +20,7 @@ pub(super) struct Window {
     pub lease: Duration,
     /// The number of further deliveries that the stream may receive.
     remaining: u64,
-    open: BTreeMap<DeliveryKey, Open>,
+    open: SortedMap<DeliveryKey, Open>,
     /// A lower bound on the ends of the leases. Nearly all deliveries are settled long before, so
     /// they are not sorted by expiry.
     soonest: Option<Duration>,
@@ -92,7 +92,7 @@ impl Window {
             return false;
         }
         let before = self.open.len();
-        for (key, open) in self.open.extract_if(.., |_, open| open.since + lease <= now) {
+        for (key, open) in self.open.remove_where(|_, open| open.since + lease <= now) {
             self.pace.on_expired(now, lease, key, open.number);
         }
         self.soonest = self.open.values().map(|open| open.since + lease).min();
@@ -133,7 +133,7 @@ impl Window {
     /// Frees the slots of a partition's deliveries that were no longer open as of `op`, because they
     /// were settled through another node. Returns true if there were any.
     pub(super) fn recount(&mut self, now: Duration, partition: i32, op: Op, still: &Deliveries) -> bool {
-        let open: BTreeSet<GrantId> = still.deliveries.iter().map(|delivery| delivery.grant).collect();
+        let open: SortedSet<GrantId> = still.deliveries.iter().map(|delivery| delivery.grant).collect();
         let listed_to = open.last().filter(|_| still.more).copied();
         let is_over = |grant: GrantId| {
             grant.op <= op && listed_to.is_none_or(|last| grant <= last) && !open.contains(&grant)

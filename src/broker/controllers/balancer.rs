@@ -2,8 +2,7 @@
 //! on the catalog's primary transfers one group at a time, until the nodes' counts differ by at most
 //! one. Under placement, the placement controller does this instead.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::{GroupReport, StatusReport};
 
@@ -38,8 +37,8 @@ pub(super) fn run(cx: &mut Context<'_>) -> Step<()> {
 
 /// Returns the groups that each voter leads, or `None` if a node is unreachable or a voter is not
 /// ready.
-fn led(reports: &BTreeMap<NodeId, Option<StatusReport>>) -> Option<BTreeMap<NodeId, Vec<Led>>> {
-    let mut all = BTreeMap::new();
+fn led(reports: &SortedMap<NodeId, Option<StatusReport>>) -> Option<SortedMap<NodeId, Vec<Led>>> {
+    let mut all = SortedMap::new();
     for (node, report) in reports {
         let report = report.as_ref()?;
         let is_voter =
@@ -64,7 +63,7 @@ fn led(reports: &BTreeMap<NodeId, Option<StatusReport>>) -> Option<BTreeMap<Node
 
 /// Picks a group to move from the node that leads the most to the node that leads the fewest, if
 /// their counts differ by two or more.
-fn next_move(led: &BTreeMap<NodeId, Vec<Led>>) -> Option<(GroupId, NodeId)> {
+fn next_move(led: &SortedMap<NodeId, Vec<Led>>) -> Option<(GroupId, NodeId)> {
     let (fewest, few) = led.iter().min_by_key(|(_, groups)| groups.len())?;
     let (_, most) = led.iter().max_by_key(|(_, groups)| groups.len())?;
     // Search from the end: the catalog comes first, and should stay where it is.

@@ -13,8 +13,7 @@ mod recurring;
 mod schema;
 mod topic;
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::GroupId;
 
 use crate::api::Refused;
@@ -28,7 +27,7 @@ pub(crate) use endpoint::Endpoints;
 pub(crate) struct Controllers {
     tasks: Tasks<Result<(), Refused>>,
     /// The tasks for each events group that the local node holds.
-    of_groups: BTreeMap<GroupId, Vec<TaskId>>,
+    of_groups: SortedMap<GroupId, Vec<TaskId>>,
     /// The version of the placement map that `of_groups` follows.
     version: Option<u64>,
 }
@@ -51,7 +50,7 @@ impl Controllers {
                 tasks.spawn(shared, task, |ended| ended);
             }
         }
-        let mut controllers = Self { tasks, of_groups: BTreeMap::new(), version: None };
+        let mut controllers = Self { tasks, of_groups: SortedMap::new(), version: None };
         controllers.follow_groups(shared);
         controllers
     }
@@ -62,7 +61,7 @@ impl Controllers {
             return;
         }
         let groups = shared.local_event_groups();
-        let ended = self.of_groups.extract_if(.., |group, _| !groups.contains(group));
+        let ended = self.of_groups.remove_where(|group, _| !groups.contains(group));
         ended.flat_map(|(_, tasks)| tasks).for_each(|task| self.tasks.cancel(shared, task));
         for &group in groups.iter() {
             let all = [

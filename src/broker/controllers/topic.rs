@@ -5,10 +5,10 @@
 //! The primary of each partition therefore applies any newer configuration, and the catalog's primary
 //! finishes any deletion or split.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsQuery, EventsView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
@@ -88,7 +88,7 @@ pub(super) fn reconcile_partitions(cx: &mut Context<'_>, group: GroupId) -> Step
 /// Reads partitions periodically: those of the local replicas for the metrics, and all for the quotas. A
 /// group that is unchanged or unavailable keeps its last survey.
 pub(super) fn survey(cx: &mut Context<'_>) -> Step<()> {
-    cx.repeat(Arc::new(BTreeMap::<GroupId, (Op, GroupSurvey)>::new()), |cx, last| {
+    cx.repeat(Arc::new(SortedMap::<GroupId, (Op, GroupSurvey)>::new()), |cx, last| {
         let (local, groups) = cx.once(|shared| {
             let has_quotas = shared.access.state.is_enabled();
             (

@@ -10,10 +10,10 @@
 //!
 //! If an event is recorded twice, the last record is the correct one.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
     Due, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
     FateQuery, FateView, NewEvent, Rule, Stored,
@@ -38,7 +38,7 @@ struct Reading<'a> {
     call: CallId,
     partition: &'a Partition,
     /// The planned occurrences of recurring schedules, each with its schedule's name.
-    planned: Arc<BTreeMap<EventName, String>>,
+    planned: Arc<SortedMap<EventName, String>>,
     /// True if a restore must keep the Kafka offsets.
     is_numbered: bool,
 }
@@ -110,7 +110,7 @@ fn write_topic(
 fn write_groups(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) -> Step<()> {
     let records = cx.scope(|cx| {
         let views = topics::partition_views(cx, partitions)?;
-        let mut groups = BTreeMap::new();
+        let mut groups = SortedMap::new();
         for group in views.iter().flatten().flat_map(|view| &view.groups) {
             // A group that is paused in any partition is reported as paused.
             groups.entry(&group.name).or_insert((&group.options, false)).1 |= group.is_paused;
@@ -141,7 +141,7 @@ fn write_schedules(
     cx: &mut Context<'_>,
     call: CallId,
     partition: &Partition,
-) -> Step<Arc<BTreeMap<EventName, String>>> {
+) -> Step<Arc<SortedMap<EventName, String>>> {
     let view = topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
     let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
     cx.each(rows, |cx, row| {
@@ -271,7 +271,7 @@ impl Reading<'_> {
                 }
                 Ok(Next::Again)
             })?;
-            Ok(names.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect::<Arc<[_]>>())
+            Ok(names.iter().cloned().collect::<SortedSet<_>>().into_iter().collect::<Arc<[_]>>())
         })?;
         cx.each(&names, |cx, event| {
             let view = topics::fates(

@@ -8,10 +8,10 @@
 //! longer stops at its timeouts and backoffs. The leases of members expire at each long jump, and
 //! their brokers attach them again.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Activity, FateQuery, FateView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Timestamp};
@@ -32,8 +32,8 @@ struct Advance {
     jumps: u32,
     /// The groups that have had a consumer or an endpoint during the call, and the time that each
     /// gets to make progress.
-    served: BTreeMap<Consumers, Duration>,
-    left_behind: BTreeSet<Consumers>,
+    served: SortedMap<Consumers, Duration>,
+    left_behind: SortedSet<Consumers>,
     /// The state of each consensus group at the last reading.
     seen: Arc<Vec<Activity>>,
     /// The monotonic times of the last jump, and of the last change of `seen`.

@@ -3,9 +3,9 @@
 //! Committed offsets are read before the events and restored after them. A restored group may therefore
 //! read a record again, but skips none.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::coordinator::MemberRef;
 use chronon_core::events::{
     EventStatus, LOG_KEPT_MAX, LogCommand, NewEvent, PlacedEvent, RECORD_META_KEY, RestoredEvent,
@@ -46,7 +46,7 @@ pub(super) fn committed_offsets(
 }
 
 /// Returns the topics whose offsets a restore keeps: logs, and those in which a group has committed.
-pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaRecord]) -> BTreeSet<String> {
+pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaRecord]) -> SortedSet<String> {
     let logs =
         topics.iter().filter(|known| known.topic.config.kept_max == LOG_KEPT_MAX).map(|known| &known.name);
     let offsets = committed

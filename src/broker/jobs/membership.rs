@@ -1,9 +1,9 @@
 //! Adds a node to every consensus group or removes it from every group, one change at a time. Under
 //! placement it changes the map instead, and waits for the controller.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::node::{AdminOp, AdminRequest, Answer};
 use chronon_core::placement::Change;
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
@@ -20,7 +20,7 @@ pub(crate) fn change_nodes(cx: &mut Context<'_>, call: CallId, request: &ChangeN
     }
     let statuses = cx.statuses()?;
     let reports = statuses.values().flatten().flat_map(|report| &report.groups);
-    let groups: BTreeSet<GroupId> = reports.map(|report| GroupId::new(report.group)).collect();
+    let groups: SortedSet<GroupId> = reports.map(|report| GroupId::new(report.group)).collect();
     if groups.is_empty() {
         let why = "no node has reported its groups; check that the nodes are running";
         return Err(Refused::Unavailable(why.to_owned()).into());

@@ -3,10 +3,10 @@
 //! All letters are selected before the first is redriven. Letters that die during the redrive
 //! therefore stay dead, however long it takes, and no clock is needed to exclude them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::DeadView;
 
 use crate::api::{CallId, Item, LetterId, Partition, RedriveMatching, RedriveProgress, Refused, Resolution};
@@ -58,7 +58,7 @@ fn choose(
     request: &RedriveMatching,
     partitions: &[Partition],
 ) -> Step<Arc<Vec<LetterId>>> {
-    let named = cx.once(|_| Arc::new(request.letters.iter().copied().collect::<BTreeSet<_>>()))?;
+    let named = cx.once(|_| Arc::new(request.letters.iter().copied().collect::<SortedSet<_>>()))?;
     let ((), chosen) =
         scan(cx, (partitions, &request.group), (0, 0), (), |cx, partition, dead, (), chosen| {
             let is_named = |seq| {

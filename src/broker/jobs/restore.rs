@@ -1,9 +1,9 @@
 //! Restores the records of a backup by executing the calls that they stand for.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Due, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedCommand, LogAnswer, LogCommand, NewEvent,
     PastName, Published, Refusal, RestoredEvent, TopicConfig,
@@ -151,7 +151,7 @@ fn restore_events(
 ) -> Step<()> {
     let (known, now_ms) = (topics::get(cx, topic)?, cx.wall_ms()?);
     let by_partition = cx.scope(|cx| {
-        let mut by_partition: BTreeMap<i32, (Partition, Vec<Prepared>)> = BTreeMap::new();
+        let mut by_partition: SortedMap<i32, (Partition, Vec<Prepared>)> = SortedMap::new();
         for record in events.iter().filter(|record| !restored_schedules::is_planned_again(record, now_ms)) {
             let partition = if !progress.repartitioned.contains_key(&known.name) {
                 original_partition(cx, &known, record.partition_id)?

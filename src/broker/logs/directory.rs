@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::access::Action;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId};
 
@@ -103,7 +104,7 @@ fn closest(shared: &mut Shared, addresses: &Addresses, group: GroupId) -> Vec<No
     let primary = reported.unwrap_or_else(|| shared.router.likely_primary(group));
     let mut nodes = shared.router.holders_of(group);
     nodes.retain(|node| addresses.contains_key(node) && is_reachable(shared, *node));
-    nodes.sort_by_key(|node| *node != primary);
+    nodes.order_by_key(|node| *node != primary);
     if nodes.is_empty() { vec![shared.config.node] } else { nodes }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronon_core::catalog::access::{
     AccessAnswer, AccessCommand, AccessError, Identity, JwtIssuer, Token, TokenId,
 };
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::node::Answer;
 use chronon_core::placement::Change;
 use chronon_core::types::{Blob, NodeId};
@@ -113,7 +114,7 @@ pub(crate) fn scram_keys(cx: &mut Context<'_>, GetScramKeys { user }: &GetScramK
     let is_usable =
         |token: &&Token| !token.scram.0.is_empty() && token.expires.is_none_or(|at| millis(at) > now_ms);
     let mut tokens: Vec<Token> = own.map(|(_, token)| token).filter(is_usable).cloned().collect();
-    tokens.sort_by_key(|token| std::cmp::Reverse(token.created));
+    tokens.order_by_key(|token| std::cmp::Reverse(token.created));
     Ok(tokens)
 }
 

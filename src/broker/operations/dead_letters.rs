@@ -1,8 +1,8 @@
 //! Lists, redrives and discards the dead letters of a consumer group.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{BATCH_MAX, DeadView, EventsAnswer, EventsCommand, EventsQuery, EventsView};
 
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
@@ -86,7 +86,7 @@ pub(crate) fn resolve(cx: &mut Context<'_>, request: &ResolveDead) -> Step<u32> 
         return Ok(count);
     }
     let commands = cx.once(|_| {
-        let mut by_partition: BTreeMap<i32, Vec<u64>> = BTreeMap::new();
+        let mut by_partition: SortedMap<i32, Vec<u64>> = SortedMap::new();
         letters
             .iter()
             .for_each(|letter| by_partition.entry(letter.partition_id).or_default().push(letter.seq));

@@ -3,9 +3,9 @@
 //! An event's ordering key chooses its partition, so the events of an id may be in any of them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::events::{
     BATCH_MAX, Due, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError, Expires,
     ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published, SplitKey, Stored,
@@ -148,7 +148,7 @@ pub(super) fn find(cx: &mut Context<'_>, topic: &str, event: &EventName) -> Step
             named.events.extend(here.events.iter().map(|report| (partition.clone(), report.clone())));
             named.under_other_keys.extend(here.under_other_keys.iter().map(|at| (partition.clone(), *at)));
         }
-        named.events.sort_by_key(|(_, report)| {
+        named.events.order_by_key(|(_, report)| {
             let due_ms = report.view.open.filter(|_| is_scheduled(report)).map(|(due_ms, _)| due_ms);
             (due_ms.is_none(), due_ms, report.statuses.event.is_final(), Reverse(report.view.accepted_at))
         });
@@ -183,7 +183,7 @@ pub(super) fn other_keys(cx: &mut Context<'_>, named: &Named) -> Step<Vec<String
     let some = &named.under_other_keys[..named.under_other_keys.len().min(DESCRIBED_MAX)];
     let keys =
         cx.each(some, |cx, (partition, stored)| Ok(cx.event(partition.group, *stored)?.name.partition_key))?;
-    Ok(keys.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect())
+    Ok(keys.iter().cloned().collect::<SortedSet<_>>().into_iter().collect())
 }
 
 pub(crate) fn is_scheduled(report: &FateReport) -> bool {
@@ -272,7 +272,7 @@ impl Named {
     fn partitions_with_scheduled(&self) -> Vec<&Partition> {
         let scheduled = self.events.iter().filter(|(_, report)| is_scheduled(report));
         let mut partitions: Vec<&Partition> = scheduled.map(|(partition, _)| partition).collect();
-        partitions.sort_by_key(|partition| partition.id);
+        partitions.order_by_key(|partition| partition.id);
         partitions.dedup_by_key(|partition| partition.id);
         partitions
     }

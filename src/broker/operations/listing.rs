@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{
     DeliveryState, EventStatus, EventsQuery, EventsView, FateQuery, FateView, KeptFrom, KeptView, Statuses,
     Stored,
@@ -75,7 +76,7 @@ pub(super) fn scheduled_in(
             let EventsView::Scheduled(scheduled) = view else { continue };
             rows.extend(scheduled.iter().take(limit).map(|row| (partition.clone(), row.clone())));
         }
-        rows.sort_by_key(|(partition, row)| (row.due_ms, partition.id, row.offset));
+        rows.order_by_key(|(partition, row)| (row.due_ms, partition.id, row.offset));
         rows.truncate(limit);
         *index += 1;
         Ok(Next::Again)

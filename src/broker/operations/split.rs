@@ -1,9 +1,9 @@
 //! Validates and begins the split of a topic's partitions. `topics/split.rs` takes the further steps.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronon_core::catalog::{LayoutCommand, LayoutError, PARTITIONS_MAX};
+use chronon_core::collections::sorted::SortedSet;
 
 use super::access;
 use super::topics::prepare_partitions;
@@ -51,7 +51,7 @@ fn positions(known: &KnownTopic, ids: &[i32], count: u32) -> Result<Vec<u32>, Re
     if ids.is_empty() {
         return Ok((0..count).collect());
     }
-    let mut positions = BTreeSet::new();
+    let mut positions = SortedSet::new();
     for id in ids {
         let own =
             u32::try_from(*id).ok().filter(|id| [0, known.topic.number].contains(&(id / PARTITIONS_MAX)));

@@ -3,10 +3,9 @@
 //! The event of a record has a private meta pair with the exact key, headers and timestamp. The record
 //! therefore survives archive compaction, forwarding and backups, which all copy events.
 
-use std::collections::BTreeMap;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MarkedRecord, NewEvent, RECORD_META_KEY};
 
 use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, is_header};
@@ -108,7 +107,7 @@ fn plain_meta(record: &Record<'_>) -> Vec<(String, String)> {
     // In gRPC and in backups, the meta key `partition_key` is part of an event's name.
     let is_reserved = |name: &[u8]| is_own(name) || name.starts_with(&[0]) || name == b"partition_key";
     let others = record.headers.iter().filter(|(name, _)| !is_reserved(name));
-    let texts: BTreeMap<_, _> = others
+    let texts: SortedMap<_, _> = others
         .filter_map(|(name, value)| Some((str::from_utf8(name).ok()?, str::from_utf8(value?).ok()?)))
         .collect();
     let mut room = PLAIN_BYTES_MAX;

@@ -1,7 +1,7 @@
 //! Validates the seven fields of an expression and rewrites them as plain lists for croner, which
 //! knows no `5/15`, `FRI-MON`, `L-2` or full names, and accepts any name in any field.
 
-use std::collections::BTreeSet;
+use chronon_core::collections::sorted::SortedSet;
 
 use super::calendar::Calendar;
 
@@ -113,7 +113,7 @@ fn weekdays(text: &str, numbering: Numbering) -> Result<String, String> {
         return Ok("*".to_owned());
     }
     let field = if numbering == Numbering::SundayIsOne { &WEEKDAY_FROM_ONE } else { &WEEKDAY };
-    let mut list = BTreeSet::new();
+    let mut list = SortedSet::new();
     for item in field.items(text)? {
         let (range, nth) = match item.split_once('#') {
             Some((range, "L")) => (range, "L".to_owned()),
@@ -160,7 +160,7 @@ impl Field {
         if text == "*" {
             return Ok("*".to_owned());
         }
-        let mut values = BTreeSet::new();
+        let mut values = SortedSet::new();
         for item in self.items(text)? {
             values.extend(self.expand(item)?);
         }

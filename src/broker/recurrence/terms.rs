@@ -2,6 +2,7 @@
 //!
 //! All times are milliseconds since the Unix epoch.
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{NewEvent, Rule};
 use chronon_core::types::Hash;
 
@@ -173,7 +174,7 @@ impl Series<'_> {
             let dues = instants.iter().map(|at| (*at, self.terms.due_ms((self.topic, self.name), *at)));
             found.extend(dues.filter(|(_, due_ms)| *due_ms > after_ms));
         }
-        found.sort_by_key(|(_, due_ms)| *due_ms);
+        found.order_by_key(|(_, due_ms)| *due_ms);
         Ok(found)
     }
 

@@ -1,8 +1,8 @@
 //! Chooses the nodes to ask about a group. Without placement, every node holds every group.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::placement::Map;
 use chronon_core::types::{GroupId, NodeId, Op};
 use chronon_status::GroupReport;
@@ -15,11 +15,11 @@ use crate::io::LocalStatus;
 pub(super) struct Holders {
     map: Arc<Map>,
     /// The groups whose local replica votes and reaches its primary and a majority.
-    local: BTreeSet<GroupId>,
+    local: SortedSet<GroupId>,
     /// The nodes whose peer links are down.
-    unlinked: BTreeSet<NodeId>,
+    unlinked: SortedSet<NodeId>,
     /// The highest op in any answer to a query, by group.
-    pub seen: BTreeMap<GroupId, Op>,
+    pub seen: SortedMap<GroupId, Op>,
 }
 
 impl Router {

@@ -4,10 +4,11 @@
 //! entry share one lookup. A lookup that every node has refused goes to the back of the queue, so
 //! that an unreadable entry does not hold up the readable ones.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::engine::{At, LogLookup, LookupResult};
 use chronon_core::types::{Entry, GroupId, NodeId, Op};
 
@@ -18,10 +19,10 @@ use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
 /// The lookups that run or wait.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lookups {
-    waiters: BTreeMap<(GroupId, Op), Vec<Waiter>>,
+    waiters: SortedMap<(GroupId, Op), Vec<Waiter>>,
     queue: VecDeque<LookupJob>,
     /// The group and op of each running lookup.
-    running: BTreeSet<(GroupId, Op)>,
+    running: SortedSet<(GroupId, Op)>,
     /// The remote node that served the last lookup. It is tried right after the local one, because
     /// an unresponsive node costs a whole timeout.
     last_source: Option<NodeId>,
@@ -139,7 +140,7 @@ impl Router {
 /// Orders nodes for popping: the local one, the last source, then the rest.
 fn in_turn(nodes: &[NodeId], local: NodeId, last_source: Option<NodeId>) -> Vec<NodeId> {
     let mut nodes = nodes.to_vec();
-    nodes.sort_by_key(|node| (*node != local, Some(*node) != last_source));
+    nodes.order_by_key(|node| (*node != local, Some(*node) != last_source));
     nodes.reverse();
     nodes
 }

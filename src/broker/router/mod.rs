@@ -10,10 +10,10 @@ mod lookups;
 mod queries;
 mod stalls;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::node::AdminRequest;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::StatusReport;
@@ -37,14 +37,14 @@ pub(crate) struct Router {
     nodes: Vec<NodeId>,
     /// `Some` once the cluster is known to use placement.
     holders: Option<Holders>,
-    pending: BTreeMap<RequestId, Pending>,
-    deadlines: BTreeSet<(Duration, RequestId)>,
-    pools: BTreeMap<GroupId, SessionPool>,
+    pending: SortedMap<RequestId, Pending>,
+    deadlines: SortedSet<(Duration, RequestId)>,
+    pools: SortedMap<GroupId, SessionPool>,
     /// The tasks that share a long poll, by its group and encoded query.
-    shared_polls: BTreeMap<(GroupId, Vec<u8>), Vec<Waiter>>,
+    shared_polls: SortedMap<(GroupId, Vec<u8>), Vec<Waiter>>,
     lookups: Lookups,
     /// The answers so far to each request for the status of all nodes, and the number that is missing.
-    surveys: BTreeMap<Waiter, (BTreeMap<NodeId, Option<StatusReport>>, usize)>,
+    surveys: SortedMap<Waiter, (SortedMap<NodeId, Option<StatusReport>>, usize)>,
 }
 
 #[derive(Clone, Debug)]
@@ -91,13 +91,13 @@ impl Router {
     }
 
     pub(crate) fn set_nodes(&mut self, nodes: &[NodeId]) {
-        let all: BTreeSet<NodeId> = nodes.iter().copied().chain([self.config.node]).collect();
+        let all: SortedSet<NodeId> = nodes.iter().copied().chain([self.config.node]).collect();
         self.nodes = all.into_iter().collect();
     }
 
     /// Asks every node for its status.
     pub(crate) fn statuses(&mut self, scheduler: &mut Scheduler, waiter: Waiter) {
-        self.surveys.insert(waiter, (BTreeMap::new(), self.nodes.len()));
+        self.surveys.insert(waiter, (SortedMap::new(), self.nodes.len()));
         for node in self.nodes.clone() {
             self.send(scheduler, node, NodeRequest::Status, Duration::ZERO, Job::Status(waiter));
         }

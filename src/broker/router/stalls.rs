@@ -3,9 +3,9 @@
 //! Only commands and linearizable queries count, because a lone replica answers the others. The
 //! verdict lapses soon after the last request has timed out, since nothing would then show a recovery.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::GroupId;
 
 use crate::config::Timeouts;
@@ -14,7 +14,7 @@ use crate::config::Timeouts;
 #[derive(Clone, Debug)]
 pub(crate) struct Stalls {
     timeouts: Timeouts,
-    unanswered: BTreeMap<GroupId, Unanswered>,
+    unanswered: SortedMap<GroupId, Unanswered>,
 }
 
 /// The starts of a group's first and last unanswered requests.
@@ -26,7 +26,7 @@ struct Unanswered {
 
 impl Stalls {
     pub(super) fn new(timeouts: Timeouts) -> Self {
-        Self { timeouts, unanswered: BTreeMap::new() }
+        Self { timeouts, unanswered: SortedMap::new() }
     }
 
     /// Returns the silence after which a group is stalled. It allows for one node that does not answer.

@@ -1,9 +1,9 @@
 //! The cache of the topic catalog, and the placement of partitions in consensus groups.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{NewEvent, SplitKey};
 use chronon_core::types::{GroupId, Op};
 
@@ -16,13 +16,13 @@ use crate::units::usize_of;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
     /// `None` records that a topic does not exist.
-    topics: BTreeMap<String, (Op, Option<Arc<KnownTopic>>)>,
-    by_number: BTreeMap<u32, Arc<KnownTopic>>,
+    topics: SortedMap<String, (Op, Option<Arc<KnownTopic>>)>,
+    by_number: SortedMap<u32, Arc<KnownTopic>>,
     /// The op of the last complete listing.
     listed_at: Op,
     /// The split partitions that have forgotten all ids of moved keys, by topic number and position, with
     /// the topic's partition count for which that holds.
-    drained: BTreeMap<(u32, u32), u32>,
+    drained: SortedMap<(u32, u32), u32>,
 }
 
 /// Maps topics to partitions.
@@ -90,7 +90,7 @@ impl Catalog {
             return;
         }
         listed.iter().for_each(|known| self.note(op, &known.name, Some(known)));
-        let names: BTreeSet<&str> = listed.iter().map(|known| known.name.as_str()).collect();
+        let names: SortedSet<&str> = listed.iter().map(|known| known.name.as_str()).collect();
         self.topics.retain(|name, (at, _)| *at > op || names.contains(name.as_str()));
         let topics = self.topics.values().filter_map(|(_, known)| known.as_ref());
         self.by_number = topics.map(|known| (known.topic.number, Arc::clone(known))).collect();
@@ -108,7 +108,7 @@ impl Placement {
 
     /// Resolves the routes of a topic that the catalog has returned.
     pub(crate) fn known(&self, name: String, topic: Topic, layout: Layout) -> Arc<KnownTopic> {
-        let (positions, mut used) = (0..layout.planned_count(topic.partitions), BTreeSet::new());
+        let (positions, mut used) = (0..layout.planned_count(topic.partitions), SortedSet::new());
         let group =
             |position| layout.group(topic.number, position, &self.groups).expect("a broker has a group");
         let routes = positions.map(group).map(|group| (group, used.insert(group))).collect();

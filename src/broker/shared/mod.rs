@@ -6,10 +6,10 @@ mod map;
 mod payloads;
 mod responses;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Delivery, NewEvent, Published};
 use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 
@@ -45,14 +45,14 @@ pub(crate) struct Shared {
     /// The bytes of published events that are not committed yet.
     pub publish_bytes: usize,
     /// The groups in which schema 2 is known to be active.
-    pub tracking_fates: BTreeSet<GroupId>,
+    pub tracking_fates: SortedSet<GroupId>,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
-    pub ack_timeouts: BTreeMap<(i32, String), Nanos>,
+    pub ack_timeouts: SortedMap<(i32, String), Nanos>,
     /// The topics and names of the endpoints that calls are changing.
-    pub changing_endpoints: BTreeSet<(String, String)>,
+    pub changing_endpoints: SortedSet<(String, String)>,
     pub dev_clock: DevClock,
     /// The last time at which each node was reachable or new. Empty without a `kafka_address`.
-    pub reached_at: BTreeMap<NodeId, Duration>,
+    pub reached_at: SortedMap<NodeId, Duration>,
     /// The deliveries that transactions have taken over in this step, for their subscriptions' windows.
     pub staged_acks: Vec<Acknowledgement>,
     /// The host and port at which Kafka clients reach this node.
@@ -66,7 +66,7 @@ pub(crate) struct DevClock {
     /// The last time at which a plan of a schedule was committed.
     pub planned_at: Duration,
     /// The topics and consumer groups of the claims that wait for events. Some may have ended.
-    pub claims: BTreeMap<CallId, Vec<(String, String)>>,
+    pub claims: SortedMap<CallId, Vec<(String, String)>>,
 }
 
 /// A cache of the driver's time zone table.
@@ -74,8 +74,8 @@ pub(crate) struct DevClock {
 pub(crate) struct Zones {
     /// The name and version of the table.
     pub table: Arc<str>,
-    loaded: BTreeMap<String, Zone>,
-    waiters: BTreeMap<String, Vec<Waiter>>,
+    loaded: SortedMap<String, Zone>,
+    waiters: SortedMap<String, Vec<Waiter>>,
 }
 
 impl Shared {
@@ -97,12 +97,12 @@ impl Shared {
             responses: Responses::new(&config),
             zones: Zones::default(),
             publish_bytes: 0,
-            tracking_fates: BTreeSet::new(),
-            ack_timeouts: BTreeMap::new(),
-            changing_endpoints: BTreeSet::new(),
+            tracking_fates: SortedSet::new(),
+            ack_timeouts: SortedMap::new(),
+            changing_endpoints: SortedSet::new(),
             dev_clock: DevClock::default(),
             staged_acks: Vec::new(),
-            reached_at: BTreeMap::new(),
+            reached_at: SortedMap::new(),
             kafka_address: None,
             config,
         })

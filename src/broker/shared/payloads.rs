@@ -1,10 +1,11 @@
 //! A cache of log entries, from which the broker reads published events. The replicated state holds
 //! only their locations.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     EventsCommand, ExtendedCommand, LogCommand, NewEvent, PublishedEvents, RecordBatch, Stored,
 };
@@ -18,7 +19,7 @@ use crate::units::{u32_of, usize_of};
 /// The most recently read log entries. It always holds the last one, however large that is.
 #[derive(Clone, Debug)]
 pub(crate) struct PayloadCache {
-    entries: BTreeMap<(GroupId, Op), Arc<CachedEntry>>,
+    entries: SortedMap<(GroupId, Op), Arc<CachedEntry>>,
     order: VecDeque<(GroupId, Op)>,
     bytes: usize,
     bytes_max: usize,
@@ -53,7 +54,7 @@ struct CachedBatch {
 
 impl PayloadCache {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { entries: BTreeMap::new(), order: VecDeque::new(), bytes: 0, bytes_max }
+        Self { entries: SortedMap::new(), order: VecDeque::new(), bytes: 0, bytes_max }
     }
 
     /// Returns an event and the time at which it was accepted, if its entry is cached.

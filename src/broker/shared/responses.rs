@@ -8,8 +8,9 @@
 //! * All calls together stay within the share. If a call has to wait for it, the clients that have
 //!   read nothing for the longest time are disconnected.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 
 use crate::api::{CallId, Item, Refused, Response};
 use crate::config::Config;
@@ -20,9 +21,9 @@ use crate::scheduler::{Outcome, Scheduler, Waiter};
 /// The calls that are open or have unwritten bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct Responses {
-    accounts: BTreeMap<CallId, Account>,
+    accounts: SortedMap<CallId, Account>,
     /// The calls that wait for the share.
-    starved: BTreeSet<CallId>,
+    starved: SortedSet<CallId>,
     used: usize,
     max: usize,
     window: usize,
@@ -45,8 +46,8 @@ struct Account {
 impl Responses {
     pub(super) fn new(config: &Config) -> Self {
         Self {
-            accounts: BTreeMap::new(),
-            starved: BTreeSet::new(),
+            accounts: SortedMap::new(),
+            starved: SortedSet::new(),
             used: 0,
             max: config.buffers.responses,
             window: config.limits.stream_window_bytes,
@@ -189,7 +190,7 @@ impl Responses {
         };
         let mut stalled: Vec<_> =
             self.accounts.iter_mut().filter(|(_, account)| is_stalled(account)).collect();
-        stalled.sort_by_key(|(call, account)| (account.written_at, **call));
+        stalled.order_by_key(|(call, account)| (account.written_at, **call));
         for (call, account) in stalled {
             if shortfall == 0 {
                 return;

@@ -23,13 +23,13 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::Refused;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
+use chronon_core::collections::sorted::SortedMap;
 pub(crate) use concurrent::Patience;
 pub(crate) use journal::{Catch, Context, Next, Step, Value};
 use journal::{Journal, Wait};
@@ -39,7 +39,7 @@ pub(crate) use requests::{encoded, refused};
 #[derive(Clone)]
 pub(crate) struct Tasks<T> {
     owner: Owner,
-    running: BTreeMap<TaskId, Task<T>>,
+    running: SortedMap<TaskId, Task<T>>,
 }
 
 /// The id of a task.
@@ -58,7 +58,7 @@ type Function<T> = Arc<dyn Fn(&mut Context<'_>) -> Option<T> + Send + Sync>;
 
 impl<T> Tasks<T> {
     pub(crate) fn new(owner: Owner) -> Self {
-        Self { owner, running: BTreeMap::new() }
+        Self { owner, running: SortedMap::new() }
     }
 
     /// Starts a task within the current step. `end` turns its result into the owner's event.

@@ -1,12 +1,12 @@
 //! Looks up and changes topics in the catalog, and keeps the broker's cache of it current.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::catalog::{
     CatalogCommand, CatalogError, CatalogQuery, Layout, LayoutCommand, LayoutError, PARTITIONS_MAX, Topic,
 };
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
@@ -96,7 +96,7 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
     let name_bytes_max = usize_of(NAME_BYTES_MAX) - format!("{POSITION_MARK}{}", PARTITIONS_MAX - 1).len();
     let (groups, topics, held) = cx.once(|Shared { catalog, placed, .. }| {
         let others = || catalog.topics().filter(|known| known.name != name);
-        let mut held = BTreeMap::<GroupId, usize>::new();
+        let mut held = SortedMap::<GroupId, usize>::new();
         others().flat_map(|known| &known.routes).for_each(|(group, _)| *held.entry(*group).or_default() += 1);
         (
             placed.map.shared_groups().count().max(formatted),

@@ -1,10 +1,10 @@
 //! Commands and queries that use partitions as logs.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::{
     EventsError, FateQuery, FateView, LogAnswer, LogCommand, LogId, LogPage, LogRead,
@@ -80,7 +80,7 @@ pub(crate) fn read_logs(
             Some(FateView::Logs(pages)) => Ok(pages.into_iter().map(Arc::new).collect::<Vec<_>>()),
             _ => Err(Refused::unexpected(&view)),
         })?;
-        let mut pages: BTreeMap<_, _> = queries
+        let mut pages: SortedMap<_, _> = queries
             .iter()
             .zip(answers.iter())
             .map(|((group, _), of)| (*group, of.as_ref().map(|all| all.iter())))
@@ -110,7 +110,7 @@ pub(crate) fn log_queries(
     reads: impl Iterator<Item = (GroupId, LogRead)>,
     bytes_max: u32,
 ) -> Vec<(GroupId, BuiltinQuery)> {
-    let mut groups = BTreeMap::<GroupId, Vec<LogRead>>::new();
+    let mut groups = SortedMap::<GroupId, Vec<LogRead>>::new();
     reads.for_each(|(group, read)| groups.entry(group).or_default().push(read));
     groups
         .into_iter()

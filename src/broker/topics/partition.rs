@@ -1,12 +1,12 @@
 //! Sends commands and queries to partitions. The first command opens a partition in its group.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::Topic;
 use chronon_core::codec;
 use chronon_core::codec::wire::Decode;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
     EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, GroupView, PartitionView,
 };
@@ -103,7 +103,7 @@ pub(crate) fn open_all(cx: &mut Context<'_>, partitions: &[Partition]) -> Step<(
     if let Some(Err(failure)) = opened.iter().find(|result| result.is_err()) {
         return Err(refused(failure).into());
     }
-    let groups: BTreeSet<GroupId> = partitions.iter().map(|partition| partition.group).collect();
+    let groups: SortedSet<GroupId> = partitions.iter().map(|partition| partition.group).collect();
     groups.into_iter().try_for_each(|group| track_fates(cx, group))
 }
 

@@ -1,9 +1,9 @@
 //! Publishes events that were routed to one partition, and turns the results into receipts.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
     NewEvent, Published, PublishedEvents, RestoredEvent, SplitKey,
@@ -162,12 +162,12 @@ fn cancelled_duplicates(
     cx: &mut Context<'_>,
     partition: &Partition,
     results: &[Published],
-) -> Step<BTreeSet<u64>> {
+) -> Step<SortedSet<u64>> {
     let offset =
         |result: &Published| if let Published::Duplicate { offset } = result { Some(*offset) } else { None };
     let offsets: Vec<u64> = results.iter().filter_map(offset).collect();
     if offsets.is_empty() {
-        return Ok(BTreeSet::new());
+        return Ok(SortedSet::new());
     }
     // The receipts are correct without this detail, and other events of a batch are stored.
     let query = FateQuery::Cancelled { topic: partition.state_name(), offsets };
@@ -176,7 +176,7 @@ fn cancelled_duplicates(
         .as_deref()
     {
         Some(FateView::Cancelled(offsets)) => Ok(offsets.iter().copied().collect()),
-        _ => Ok(BTreeSet::new()),
+        _ => Ok(SortedSet::new()),
     }
 }
 

@@ -4,9 +4,9 @@
 //! that it is a duplicate or that it has moved. Its fence makes the second answer final, so a query
 //! can stand in for most of these commands.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{FateQuery, FateView, MovedEvent, Source, SplitKey};
 
 use super::schema::fates;
@@ -40,7 +40,7 @@ struct Walk<R> {
     topic: Arc<KnownTopic>,
     results: Vec<Option<R>>,
     /// The events without a result, by the position of the partition that they visit next.
-    waiting: BTreeMap<u32, Vec<usize>>,
+    waiting: SortedMap<u32, Vec<usize>>,
 }
 
 /// Returns the result of each event. `target` is their partition by the cached layout.
@@ -58,7 +58,7 @@ pub(crate) fn route<E: Routed>(cx: &mut Context<'_>, target: &Partition, events:
     }
     let keys = cx.once(|_| Arc::new(events.keys()))?;
     results.resize(keys.len(), None);
-    let waiting = BTreeMap::from([(original, (0..keys.len()).collect())]);
+    let waiting = SortedMap::from([(original, (0..keys.len()).collect())]);
     let walk = cx.repeat(Walk { topic: Arc::clone(&target.topic), results, waiting }, |cx, walk| {
         let Some((position, mut here)) = walk.waiting.pop_first() else { return Ok(Next::Done) };
         here.sort_unstable();

@@ -241,7 +241,7 @@ impl GatewayMetrics {
         );
         to.register(
             "tls_handshakes_failed",
-            "Failed TLS handshakes on the gRPC port, by reason",
+            "Failed TLS handshakes of clients, by reason",
             self.handshakes_failed.clone(),
         );
         to.register_with_unit(

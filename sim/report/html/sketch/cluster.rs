@@ -1,6 +1,5 @@
 //! Draws Chronon nodes that ran outside the simulator, with the recorder of simulated runs.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::hash::Hash;
 
@@ -27,7 +26,7 @@ pub(crate) struct ClusterSketch {
     pub(crate) is_skipping: bool,
     recorder: Recorder,
     /// The latest status of each replica, by lane and group.
-    replicas: BTreeMap<(u32, GroupId), GroupStatus>,
+    replicas: SortedMap<(u32, GroupId), GroupStatus>,
     has_node_steps: bool,
     /// The number of unanswered requests of each lane and group.
     waiting: SortedMap<(u32, u32), usize>,
@@ -68,7 +67,7 @@ impl ClusterSketch {
     /// Ends the bands of a node whose state is unknown from now on.
     pub(crate) fn lose_sight(&mut self, at: u64, lane: u32) {
         let mut record = self.recorder.record();
-        for ((_, group), _) in self.replicas.extract_if(.., |(of, _), _| *of == lane) {
+        for ((_, group), _) in self.replicas.remove_where(|(of, _), _| *of == lane) {
             record.bands.end(at, (lane, Self::id_of(group)));
         }
         record.bands.end(at, (lane, 0));

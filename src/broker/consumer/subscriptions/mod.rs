@@ -5,10 +5,11 @@
 mod pump;
 mod recount;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Disposition, EventsView, GrantId, MemberId, Settled};
 use chronon_core::types::Op;
 
@@ -37,12 +38,12 @@ pub(crate) struct Subscriptions {
     feeds: Feeds<CallId>,
     settler: Settler<CallId>,
     /// The calls whose topic and options are being resolved.
-    opening: BTreeMap<CallId, Arc<Subscribe>>,
-    open: BTreeMap<CallId, Subscription>,
+    opening: SortedMap<CallId, Arc<Subscribe>>,
+    open: SortedMap<CallId, Subscription>,
     /// The subscription that each member belongs to.
     members: BTreeMap<Arc<Membership>, CallId>,
     /// The subscriptions that have a pattern.
-    following: BTreeMap<CallId, Following>,
+    following: SortedMap<CallId, Following>,
     /// The number of clients' settlements that are not answered yet.
     settling: usize,
     /// True while a task waits for the catalog to change, because a topic may be split.
@@ -76,7 +77,7 @@ struct Subscription {
 struct Following {
     request: Arc<SubscribeTopics>,
     /// The numbers of the topics that it has joined, and that still exist.
-    joined: BTreeSet<u32>,
+    joined: SortedSet<u32>,
     member: MemberId,
     /// The task that waits for further topics.
     search: TaskId,
@@ -104,10 +105,10 @@ impl Subscriptions {
             tasks: Tasks::new(Owner::Subscriptions),
             feeds: Feeds::new(Owner::SubscriptionFeeds),
             settler: Settler::new(Owner::SubscriptionSettler),
-            opening: BTreeMap::new(),
-            open: BTreeMap::new(),
+            opening: SortedMap::new(),
+            open: SortedMap::new(),
             members: BTreeMap::new(),
-            following: BTreeMap::new(),
+            following: SortedMap::new(),
             settling: 0,
             is_watching: false,
         }
@@ -374,7 +375,7 @@ impl Subscriptions {
         shared: &mut Shared,
         call: CallId,
         (request, member): (Arc<SubscribeTopics>, MemberId),
-        joined: BTreeSet<u32>,
+        joined: SortedSet<u32>,
     ) {
         let (wanted, known) = (Arc::clone(&request), joined.clone());
         let search = self.tasks.spawn(

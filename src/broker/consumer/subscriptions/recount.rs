@@ -3,10 +3,10 @@
 //! While grants wait for a slot, the subscription runs rounds. A round pauses, and then reads each
 //! partition that occupies a slot. Its cost thus depends on the window, and not on the topic's size.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsView, GrantId};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
@@ -26,7 +26,7 @@ pub(super) struct Recount {
     timer: Option<TaskId>,
     unread: Vec<Arc<Join>>,
     /// The reads in flight, by partition.
-    reads: BTreeMap<i32, TaskId>,
+    reads: SortedMap<i32, TaskId>,
 }
 
 impl Recount {

@@ -6,6 +6,7 @@ mod plan;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::engine::Overlong;
 use chronon_core::events::{Carried, EventsCommand, EventsQuery, EventsView, Held, HeldPlace, Holder};
 use chronon_core::node::{Freshness, PinnedArchive};
@@ -95,7 +96,7 @@ fn held(
     cx.scope(|cx| match &*topics::read(cx, group, Freshness::Stale, EventsQuery::Held { below, after })?.1 {
         EventsView::Held { held, next } => {
             let mut held = held.clone();
-            held.sort_by(|one, other| place(one).cmp(&place(other)));
+            held.order_by(|one, other| place(one).cmp(&place(other)));
             Ok((Arc::new(held), *next))
         }
         other => Err(Refused::unexpected(other).into()),

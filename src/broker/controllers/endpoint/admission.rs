@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::Disposition;
 
 use super::delivery::{Attempt, Ticket, Unsent};
@@ -67,7 +68,7 @@ impl Endpoints {
     pub(super) fn share_room(&mut self, shared: &mut Shared, key: &Key) {
         self.starved.insert(key.clone());
         let mut keys = Vec::from_iter(std::mem::take(&mut self.starved));
-        keys.sort_by_key(|key| self.served.get(key).map(|served| (served.load.count, served.turn)));
+        keys.order_by_key(|key| self.served.get(key).map(|served| (served.load.count, served.turn)));
         for key in &keys {
             self.pump(shared, key);
         }

@@ -8,9 +8,9 @@
 //! A receiver that answers 500 may be choking on a run of bad events. The breaker then *searches*: it
 //! probes with one untried event after the other, which costs each only its first attempt.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_status::BreakerReport;
 
 use super::queue::{Kind, Pick};
@@ -24,10 +24,10 @@ pub(super) struct Breaker {
     has_single_attempt: bool,
     failures: u32,
     /// The events whose first attempt is among `failures`. At most `failures_max`.
-    witnesses: BTreeSet<EventId>,
+    witnesses: SortedSet<EventId>,
     witness_failures: u32,
     /// Empty while the circuit is closed.
-    gates: BTreeMap<Kind, Gate>,
+    gates: SortedMap<Kind, Gate>,
     is_probing: bool,
     /// The probes that the search has brought forward.
     searched: u32,
@@ -70,9 +70,9 @@ impl Breaker {
             failures_max,
             has_single_attempt,
             failures: 0,
-            witnesses: BTreeSet::new(),
+            witnesses: SortedSet::new(),
             witness_failures: 0,
-            gates: BTreeMap::new(),
+            gates: SortedMap::new(),
             is_probing: false,
             searched: 0,
         }

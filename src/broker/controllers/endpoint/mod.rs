@@ -19,11 +19,11 @@ mod recheck;
 mod throttle;
 mod webhook;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Disposition, GrantId, GroupOptions, MemberId, Stored};
 use chronon_core::types::Hash;
 use chronon_status::EndpointReport;
@@ -51,14 +51,14 @@ pub(crate) struct Endpoints {
     feeds: Feeds<Key>,
     settler: Settler<Ticket>,
     forwarder: Forwarder,
-    served: BTreeMap<Key, Served>,
+    served: SortedMap<Key, Served>,
     /// The posts and forwards in flight, which may outlive their lanes.
-    attempts: BTreeMap<PostId, InFlight>,
+    attempts: SortedMap<PostId, InFlight>,
     /// Their deliveries, until the outcome is committed. A new lane does not post these again.
-    started: BTreeSet<(MemberId, GrantId)>,
+    started: SortedSet<(MemberId, GrantId)>,
     load: Load,
     /// The endpoints that wait for the node's limits.
-    starved: BTreeSet<Key>,
+    starved: SortedSet<Key>,
     is_enabled: bool,
 }
 
@@ -75,7 +75,7 @@ struct Served {
     breaker: Breaker,
     throttle: Throttle,
     paths: Paths,
-    lanes: BTreeMap<i32, Lane>,
+    lanes: SortedMap<i32, Lane>,
     load: Load,
     /// The part of `load` that is not fresh.
     suspect_load: Load,
@@ -140,11 +140,11 @@ impl Endpoints {
             feeds: Feeds::new(Owner::EndpointFeeds),
             settler: Settler::new(Owner::EndpointSettler),
             forwarder: Forwarder::new(),
-            served: BTreeMap::new(),
-            attempts: BTreeMap::new(),
-            started: BTreeSet::new(),
+            served: SortedMap::new(),
+            attempts: SortedMap::new(),
+            started: SortedSet::new(),
             load: Load::default(),
-            starved: BTreeSet::new(),
+            starved: SortedSet::new(),
             is_enabled: true,
         }
     }
@@ -225,7 +225,7 @@ impl Endpoints {
     fn reconcile(&mut self, shared: &mut Shared) {
         let with_endpoints =
             shared.catalog.topics().filter(|known| self.is_enabled && !known.topic.endpoints.is_empty());
-        let mut wanted = BTreeMap::new();
+        let mut wanted = SortedMap::new();
         for topic in with_endpoints {
             let mut led = shared.placement.partitions(topic);
             led.retain(|partition| shared.status.leads(partition.group));
@@ -282,7 +282,7 @@ impl Endpoints {
             throttle: Throttle::default(),
             paths: Paths::default(),
             endpoint: Arc::new(endpoint.clone()),
-            lanes: BTreeMap::new(),
+            lanes: SortedMap::new(),
             load: Load::default(),
             is_pausing: false,
             suspect_load: Load::default(),

@@ -7,7 +7,7 @@
 //!
 //! All times are milliseconds since the Unix epoch.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 
 use crate::recurrence::Timetable;
 
@@ -53,7 +53,7 @@ pub(super) fn judge(planned: &[i64], timetable: &Timetable, now_ms: i64) -> Verd
         || timetable.after(next - MOVE_MS_MAX - 1).next().is_some_and(|at| at <= now_ms);
     let mut ahead = [future, meant.as_slice()].concat();
     ahead.push(timetable.after(last).next().unwrap_or(i64::MAX));
-    ahead.sort_unstable();
+    ahead.order();
     // A rule without such gaps is an interval. One uneven step is unavoidable, as when clocks
     // change.
     let has_gap = ahead.windows(2).any(|pair| pair[1] - pair[0] > MOVE_MS_MAX);
@@ -67,8 +67,8 @@ pub(super) fn carry_over(
     exceptions: &[(i64, Exception)],
     new: &[i64],
     after_ms: i64,
-) -> BTreeMap<i64, i64> {
-    let mut plan: BTreeMap<i64, i64> = new.iter().map(|at| (*at, *at)).collect();
+) -> SortedMap<i64, i64> {
+    let mut plan: SortedMap<i64, i64> = new.iter().map(|at| (*at, *at)).collect();
     for &(at, exception) in exceptions {
         let moved_here = |new: &i64| *new == at || (!old.contains(new) && (new - at).abs() <= MOVE_MS_MAX);
         let successor = new.iter().copied().filter(moved_here).min_by_key(|new| (new - at).abs());

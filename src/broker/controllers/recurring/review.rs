@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::internal::Declaration;
 use chronon_core::events::{EventState, EventView, EventsQuery, EventsView, RecurringView, Rule};
 use chronon_core::node::Freshness;
@@ -195,7 +196,7 @@ fn verdict(cx: &mut Context<'_>, schedule: &RecurringView) -> Step<Result<Verdic
 
 fn planned(schedule: &RecurringView) -> Vec<i64> {
     let mut instants: Vec<i64> = schedule.planned.iter().filter_map(instant_of).collect();
-    instants.sort_unstable();
+    instants.order();
     instants
 }
 

@@ -1,5 +1,6 @@
 //! Completes a partial change of a schedule with the stored values.
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{Expires, Rule};
 
 use crate::api::{CatchUp, ScheduleOptions, SetSchedule, UpdateSchedule};
@@ -30,7 +31,7 @@ pub(super) fn merged(stored: &Definition, change: &UpdateSchedule) -> SetSchedul
     if !event.meta.iter().any(is_content_type) {
         event.meta.extend(content_type);
     }
-    event.meta.sort();
+    event.meta.order();
     event.ordering_key = change.ordering_key.clone().unwrap_or(event.ordering_key);
     event.expires = change.ttl_ms.map(Expires::After).or(event.expires);
 

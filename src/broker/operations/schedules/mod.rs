@@ -4,6 +4,7 @@ mod declare;
 mod merge;
 mod stored;
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{
     Due, EventsCommand, EventsQuery, EventsView, META_BYTES_MAX, NewEvent, Published, RecurringView, Refusal,
     Rule,
@@ -105,7 +106,7 @@ pub(crate) fn list(cx: &mut Context<'_>, ListSchedules { topic }: &ListSchedules
         _ => Ok(Default::default()),
     })?;
     let mut schedules: Vec<Schedule> = by_partition.iter().flat_map(|rows| rows.iter().cloned()).collect();
-    schedules.sort_by(|a, b| a.name.cmp(&b.name));
+    schedules.order_by(|a, b| a.name.cmp(&b.name));
     Ok(schedules)
 }
 

@@ -89,13 +89,24 @@ impl<K, V> SortedMap<K, V> {
     }
 
     pub fn retain(&mut self, mut keeps: impl FnMut(&K, &mut V) -> bool) {
+        self.sweep(&mut keeps, &mut drop);
+    }
+
+    /// Removes the entries that `matches` accepts, and returns them in order.
+    pub fn remove_where(&mut self, mut matches: impl FnMut(&K, &mut V) -> bool) -> vec::IntoIter<(K, V)> {
+        let mut removed = Vec::new();
+        self.sweep(&mut |key, value| !matches(key, value), &mut |entry| removed.push(entry));
+        removed.into_iter()
+    }
+
+    fn sweep(&mut self, keeps: &mut dyn FnMut(&K, &mut V) -> bool, removed: &mut dyn FnMut((K, V))) {
         let mut position = Position::default();
         while position.chunk < self.chunks.len() {
             let (key, value) = self.at_mut(position);
             if keeps(key, value) {
                 position.index += 1;
             } else {
-                self.remove_at(position);
+                removed(self.remove_at(position));
             }
             position = self.normalized(position);
         }

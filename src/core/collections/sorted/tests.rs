@@ -48,7 +48,11 @@ proptest! {
                     }
                 }
                 8 => assert!(map.iter_mut_from(&key).eq(model.range_mut(key..))),
-                9..16 => assert_eq!(map.remove(&key), model.remove(&key)),
+                9 => {
+                    let matches = |held: &u64, _: &mut u64| held.abs_diff(key) < 40;
+                    assert!(map.remove_where(matches).eq(model.extract_if(.., matches)));
+                }
+                10..16 => assert_eq!(map.remove(&key), model.remove(&key)),
                 16..24 => assert_eq!(map.entry(key).or_insert(value), model.entry(key).or_insert(value)),
                 _ => assert_eq!(map.insert(key, value), model.insert(key, value)),
             }
