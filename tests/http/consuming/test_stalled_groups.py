@@ -66,8 +66,8 @@ class StalledGroups(unittest.TestCase):
         api.put(TOPIC, {"partitions": PARTITIONS})
         api.put(f"{TOPIC}/groups/g", {"lease": "5m"}, 204)
         groups = api.get("/v1/placement")["groups"]
-        holders = {group["group"]: group["voters"][0] for group in groups}
-        [survivor] = [group["voters"][0] for group in groups if group["kind"] == "catalog"]
+        holders = {group["group"]: int(group["voters"][0]) for group in groups}
+        [survivor] = [int(group["voters"][0]) for group in groups if group["kind"] == "catalog"]
         partitions = api.get(f"{TOPIC}/layout")["partitions"]
         victim = min({holders[partition["group"]] for partition in partitions} - {survivor})
         cls.is_down = [holders[partition["group"]] == victim for partition in partitions]
