@@ -82,8 +82,11 @@ impl Api {
         &self,
         ack: pb::AckRequest,
     ) -> Result<(pb::AckResponse, Option<Nanos>), Status> {
+        // A worker stops renewing a lease that it was told is lost, so an outage must not look like that.
+        let is_renewal = ack.disposition() == pb::Disposition::InProgress;
+        let outage = if is_renewal { Outage::FailsCall } else { Outage::InAnswer };
         let burst = self.begin_to_settle(vec![shortened(ack)]);
-        let (mut answers, ack_timeout) = self.settled(burst).await?;
+        let (mut answers, ack_timeout) = self.settled(burst, outage).await?;
         Ok((answers.remove(0), ack_timeout))
     }
 
@@ -105,7 +108,7 @@ impl Api {
             return Box::pin(self.stage_acks(id, acks));
         }
         let (api, burst) = (self.clone(), self.begin_to_settle(acks));
-        Box::pin(async move { Ok(api.settled(burst).await?.0) })
+        Box::pin(async move { Ok(api.settled(burst, Outage::InAnswer).await?.0) })
     }
 
     fn begin_to_settle(&self, acks: Vec<pb::AckRequest>) -> Burst {
@@ -139,6 +142,7 @@ impl Api {
     async fn settled(
         &self,
         Burst { mut answers, by_member }: Burst,
+        outage: Outage,
     ) -> Result<(Vec<pb::AckResponse>, Option<Nanos>), Status> {
         let mut last_ack_timeout = None;
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
@@ -146,6 +150,11 @@ impl Api {
             let Settlements { results: settled, floor, ack_timeout } = match begun.reply().await {
                 Ok(ends) => ends,
                 Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => {
+                    return Err(status(&error));
+                }
+                Err(error @ (Refused::Unavailable(_) | Refused::Overloaded(_)))
+                    if outage == Outage::FailsCall =>
+                {
                     return Err(status(&error));
                 }
                 Err(error) => {
@@ -167,6 +176,13 @@ impl Api {
         counts.into_iter().for_each(|(how, count)| self.0.metrics.settled(how, count));
         Ok((answers, last_ack_timeout))
     }
+}
+
+/// The way in which a caller learns that a partition could not take a settlement.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Outage {
+    InAnswer,
+    FailsCall,
 }
 
 /// Truncates the texts of an acknowledgement. The state retains no longer reason, and an oversized
