@@ -143,10 +143,9 @@ step_smoke() {
 step_python_lints() {
   use_environment python-lints
   ruff check .
-  export MYPYPATH=tests/support
   find . \( -name target -o -name '.?*' -o -name tests -o -name clients -o -name node_modules \) -prune \
     -o -name '*.py' ! -name 'test_*' -exec mypy --strict --cache-dir target/mypy tests/compat/tools \
-    tests/docs/generate.py {} +
+    tests/docs/generate.py tests/support {} +
 }
 
 # Works on a copy, so that node_modules stays out of the source tree.
@@ -174,6 +173,10 @@ step_clients() {
 suite() {
   require_python
   bounded "$SUITE_SECONDS_MAX" python3 "$@"
+}
+
+step_launcher() {
+  suite tests/support/test_support.py
 }
 
 step_grpc() {

@@ -1,7 +1,6 @@
 //! Plans made with one zone table and judged with another.
 
-use std::collections::BTreeMap;
-
+use chronon_core::collections::sorted::SortedMap;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 
@@ -109,12 +108,12 @@ fn cancelled_moved_and_overdue_occurrences_carry_over() {
     let new = [DAY + HOUR, 2 * DAY + HOUR, 3 * DAY + HOUR];
     let exceptions =
         [(0, Exception::Due(9 * HOUR)), (DAY, Exception::Gone), (2 * DAY, Exception::Due(5 * DAY))];
-    let expected = BTreeMap::from([(0, 9 * HOUR), (new[1], 5 * DAY), (new[2], new[2])]);
+    let expected = SortedMap::from([(0, 9 * HOUR), (new[1], 5 * DAY), (new[2], new[2])]);
     assert_eq!(carry_over(&old, &exceptions, &new, 5 * HOUR), expected);
 }
 
 #[test]
 fn cancelling_the_second_of_a_doubled_occurrence_leaves_the_first() {
     let plan = carry_over(&[DAY, DAY + HOUR], &[(DAY + HOUR, Exception::Gone)], &[DAY], 0);
-    assert_eq!(plan, BTreeMap::from([(DAY, DAY)]));
+    assert_eq!(plan, SortedMap::from([(DAY, DAY)]));
 }

@@ -15,7 +15,7 @@ fn due(post: &Post) -> i64 {
 }
 
 /// Advances the clock to noon, so that no daily instant is near.
-fn at_noon(node: &DevNode) -> i64 {
+fn at_noon(node: &Node) -> i64 {
     let now = node.json("dev clock")["now"].as_i64().unwrap();
     let to_noon = DAY_MS - (now + DAY_MS / 2) % DAY_MS;
     node.json(&format!("dev advance {to_noon}ms"))["now"].as_i64().unwrap()
