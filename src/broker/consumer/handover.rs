@@ -25,15 +25,21 @@ pub(super) struct Leased {
 pub(super) fn hand_over(cx: &mut Context<'_>, mut batches: Vec<Leased>) -> Step<Vec<Delivered>> {
     let now = cx.now()?;
     if batches.iter().any(|batch| batch.is_aged(now)) {
-        batches = cx.repeat(batches, |cx, batches| {
+        let (renewed, unrenewed) = cx.collect(batches, |cx, batches, unrenewed| {
             let count = batches.len();
             let renewed = cx.each(batches, |cx, batch| {
                 cx.attempt("renew the leases of a slow claim", |cx| batch.renew(cx))
             })?;
+            let failed = batches.iter().zip(renewed.iter()).filter(|(_, renewed)| renewed.is_none());
+            unrenewed.extend(failed.map(|(batch, _)| batch.clone()));
             *batches = renewed.iter().flatten().cloned().collect();
             // The other leases have aged again while a renewal timed out.
             Ok(Next::again_if(batches.len() < count))
         })?;
+        // Leaving out a delivery whose lease still runs would spend an attempt that no worker sees.
+        let now = cx.now()?;
+        batches = renewed;
+        batches.extend(unrenewed.iter().filter(|batch| batch.is_running(now)).cloned());
     }
     Ok(batches.into_iter().flat_map(|batch| batch.deliveries).collect())
 }
@@ -44,6 +50,10 @@ impl Leased {
         self.deliveries
             .first()
             .is_some_and(|first| now >= self.asked_at + age_max(duration(first.ack_timeout)))
+    }
+
+    fn is_running(&self, now: Duration) -> bool {
+        self.deliveries.first().is_some_and(|first| now < self.asked_at + duration(first.ack_timeout))
     }
 
     fn renew(&self, cx: &mut Context<'_>) -> Step<Self> {
