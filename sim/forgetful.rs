@@ -12,6 +12,7 @@ use crate::config::{Ahead, Asks, Fork, WorldConfig};
 use crate::faults::plan::{Fault, FaultKind};
 use crate::random::Draw;
 use crate::run::Simulation;
+use crate::run::toy::{Toy, ToyWorkload, toy};
 use crate::scenario::{nodes_up_to, quiet_config};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::{Asking, Workload};
@@ -70,7 +71,7 @@ impl Workload<Forgetful> for Counts {
 
 /// Returns the simulation and a run that exposes the bug amid noise. Only one late crash of its
 /// eleven faults is needed, and its fork is irrelevant.
-pub(crate) fn failing() -> (Simulation<Forgetful, Counts>, WorldConfig) {
+pub(crate) fn failing() -> (Simulation<Toy, ToyWorkload>, WorldConfig) {
     let mut config = quiet_config(&nodes_up_to(4), &["count", "count"]);
     config.engine.segment_bytes = 112 << 10;
     config.engine.flush_bytes_max = 32 << 10;
@@ -95,5 +96,5 @@ pub(crate) fn failing() -> (Simulation<Forgetful, Counts>, WorldConfig) {
     config.plan.push(Fault { at: WorldTime::from_nanos(4_345_678_901), what: crash });
     config.plan.order_by_key(|fault| fault.at);
     config.fork(Fork { at: WorldTime::from_nanos(SECOND), branch: 1 }, Ahead::Planned);
-    (Simulation::new(Forgetful, Counts), config)
+    (toy(Forgetful, Counts), config)
 }

@@ -575,3 +575,5 @@ impl Report {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+pub(crate) mod toy;

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use chronon_core::types::GroupInit;
 
-use super::{Cause, Report, Simulation, gravest};
+use super::toy::toy;
+use super::{Cause, Report, gravest};
 use crate::oracle::Violation;
 use crate::random::Draw;
 use crate::report::explain::explain;
@@ -97,7 +98,7 @@ impl Workload<Clocked> for Asks {
 
 #[test]
 fn a_failure_that_does_not_repeat_is_reported_as_nondeterminism() {
-    let simulation = Simulation::new(Clocked, Asks);
+    let simulation = toy(Clocked, Asks);
     let mut config = quiet_config(&nodes_up_to(3), &["clocked"]);
     config.faults_ns = 5 * SECOND;
     // Skip runs in which the clock ticks during an oracle's own check, which detects the cause
@@ -116,7 +117,7 @@ fn a_failure_that_does_not_repeat_is_reported_as_nondeterminism() {
 
 #[test]
 fn an_aborted_run_ends_at_once() {
-    let simulation = Simulation::new(Clocked, Asks);
+    let simulation = toy(Clocked, Asks);
     let config = quiet_config(&nodes_up_to(3), &["clocked"]);
     let looks = std::cell::Cell::new(0);
     let report = simulation.run_unless(config, || looks.replace(looks.get() + 1) == 20);

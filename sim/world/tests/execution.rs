@@ -11,7 +11,8 @@ use chronon_core::types::{GroupId, GroupInit, Mark};
 
 use crate::random::Draw;
 use crate::record::marks::MarkCounts;
-use crate::run::{Cause, Simulation};
+use crate::run::Cause;
+use crate::run::toy::{Toy, ToyWorkload, toy};
 use crate::scenario::{nodes_up_to, quiet_config};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::{Asking, Workload};
@@ -114,7 +115,7 @@ impl Workload<Sums> for Numbers {
 fn found(bug: Bug) -> (Option<Cause>, u64) {
     let mut config = quiet_config(&nodes_up_to(3), &["sums"]);
     config.faults_ns = 5 * SECOND;
-    let report = Simulation::new(Sums(bug), Numbers(None)).run(config, None);
+    let report = toy(Sums(bug), Numbers(None)).run(config, None);
     let kept = report.counts.iter().find(|(name, _)| *name == "ErrorKeepsState");
     (report.cause, kept.map_or(0, |(_, count)| count))
 }
@@ -171,10 +172,10 @@ fn a_panic_is_found_with_its_op() {
 fn a_panic_halts_every_replica_of_its_group_and_no_other_group() {
     let mut config = quiet_config(&nodes_up_to(3), &["sums", "sums"]);
     config.faults_ns = 60 * SECOND;
-    let simulation = Simulation::new(Sums(Bug::Panics), Numbers(Some(1000 * SECOND)));
+    let simulation = toy(Sums(Bug::Panics), Numbers(Some(1000 * SECOND)));
     let mut world = simulation.world(config, false).expect("the cluster configuration is valid");
-    let shown = |world: &World<Sums, Numbers>, group: u32| -> Vec<GroupStatus> {
-        let node = |machine: &Machine<Sums>| {
+    let shown = |world: &World<Toy, ToyWorkload>, group: u32| -> Vec<GroupStatus> {
+        let node = |machine: &Machine<Toy>| {
             machine.process.as_ref().and_then(|process| process.node.group_status(GroupId::new(group)))
         };
         world.machines.iter().filter_map(node).collect()
@@ -193,7 +194,7 @@ fn a_panic_halts_every_replica_of_its_group_and_no_other_group() {
 
 #[test]
 fn a_group_goes_on_after_a_skip_whatever_else_goes_wrong() {
-    let simulation = Simulation::new(Sums(Bug::Panics), Numbers(Some(300 * MILLISECOND)));
+    let simulation = toy(Sums(Bug::Panics), Numbers(Some(300 * MILLISECOND)));
     let mut marks = MarkCounts::default();
     for seed in 1..=12 {
         let report = simulation.run(simulation.config_of_seed(seed), None);

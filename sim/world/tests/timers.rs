@@ -10,7 +10,8 @@ use chronon_core::kernel::{
 use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Timestamp};
 
 use crate::random::Draw;
-use crate::run::{Cause, Simulation};
+use crate::run::Cause;
+use crate::run::toy::toy;
 use crate::scenario::{nodes_up_to, quiet_config};
 use crate::time::SECOND;
 use crate::workload::{Asking, Workload};
@@ -173,7 +174,7 @@ impl Workload<Clocks> for Listener {
 fn broken(bug: Bug) -> (&'static str, String) {
     let mut config = quiet_config(&nodes_up_to(3), &["clocks"]);
     (config.faults_ns, config.heal_ns) = (5 * SECOND, 10 * SECOND);
-    match Simulation::new(Clocks(bug), Listener(3000, SortedSet::new())).run(config, None).cause {
+    match toy(Clocks(bug), Listener(3000, SortedSet::new())).run(config, None).cause {
         Some(Cause::World(Failure::Violation(violation))) => (violation.invariant, violation.what),
         other => panic!("{other:?}"),
     }
@@ -182,7 +183,7 @@ fn broken(bug: Bug) -> (&'static str, String) {
 /// Timers are still pending after the clients finish, and fire during the final checks.
 #[test]
 fn final_checks_run_on_quiescent_replicas() {
-    let simulation = Simulation::new(Clocks(Bug::None), Listener(30_000, SortedSet::new()));
+    let simulation = toy(Clocks(Bug::None), Listener(30_000, SortedSet::new()));
     for seed in 1..=12 {
         let report = simulation.run(simulation.config_of_seed(seed), None);
         assert_eq!(report.cause, None, "seed {seed}");
