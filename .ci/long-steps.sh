@@ -28,8 +28,10 @@ step_release_node() {
   cargo build -q --locked --release --workspace --bin chronon
 }
 
+# This also lints the core and the simulator as they ship, without their unit tests.
 step_no_features() {
-  cargo check -q --locked --no-default-features
+  use_clippy
+  cargo check -q --locked --no-default-features -p chronon -p chronon-sim
 }
 
 # The fuzz workspace has a lock file of its own, and its library runs anywhere.
@@ -53,7 +55,7 @@ step_semver() {
   require_releases
   PATH=$PATH:$PWD/target/tools/bin
   has cargo-semver-checks \
-    || cargo install -q --locked --debug --root target/tools cargo-semver-checks --version "$SEMVER_CHECKS_VERSION" \
+    || bounded 2400 cargo install -q --locked --debug --root target/tools cargo-semver-checks --version "$SEMVER_CHECKS_VERSION" \
     || skip "cargo-semver-checks could not be installed"
   for release in "${RELEASES[@]}"; do
     cargo semver-checks --baseline-rev "$release" --release-type minor --default-features -p chronon-core -p chronon-sim

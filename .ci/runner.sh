@@ -70,7 +70,7 @@ run_steps() {
 
 stop_lanes() {
   local lane
-  for lane in $(jobs -pr); do kill -- "-$lane"; done
+  for lane in $(jobs -pr); do kill -- "-$lane" || echo "check: a lane had ended already" >&2; done
   wait
   rm -rf "$RESULTS"
 }
@@ -78,6 +78,10 @@ stop_lanes() {
 run_lane() {
   local name lane
   set +m
+  # Other lanes would wait for ever for the steps of a lane that has died.
+  trap '[ $? = 0 ] || kill $$' EXIT
+  trap 'exit 1' PIPE
+  trap 'exit 0' TERM
   case $1 in
     # The bash of macOS has no BASHPID.
     cargo | compute) sh -c 'renice 19 -p "$PPID"' >/dev/null || echo "check: lane $1 keeps its priority" ;;
@@ -124,21 +128,22 @@ processor_seconds() {
   awk -F '[ms]' '{ sum += ($1 + $3) * 60 + $2 + $4 } END { printf "%d", sum }' "$1"
 }
 
-# Fails if a step has failed. A failed or skipped step without test counts stands for one test.
+# Fails if a step has failed, or if one that only --full has was skipped.
+# A failed or skipped step without test counts stands for one test.
 summarize() {
-  local name result seconds processor passed failed skipped
+  local name scope result seconds processor passed failed skipped
   local all_passed=0 all_failed=0 all_skipped=0 failures=''
   local row='%-18s %-8s %7s %7s %7s %7s %7s\n'
   echo
   # shellcheck disable=SC2059
   printf "$row" step result "time s" "cpu s" passed failed skipped
-  while read -r name _; do
+  while read -r name scope _; do
     is_selected "$name" || continue
     read -r result seconds processor <"$RESULTS/$name"
     read -r passed failed skipped < <(awk -f .ci/count-tests.awk "$LOGS/$name.log")
     if [ "$result" = skipped ] && [ "$skipped" = 0 ]; then skipped=1; fi
     if [ "$result" = FAILED ] && [ "$failed" = 0 ]; then failed=1; fi
-    [ "$failed" = 0 ] || failures="$failures $name"
+    if [ "$failed" != 0 ] || [ "$scope $result" = "full skipped" ]; then failures="$failures $name"; fi
     # shellcheck disable=SC2059
     printf "$row" "$name" "$result" "$seconds" "$processor" "$passed" "$failed" "$skipped"
     sed -n 's/^skipped: /    &/p' "$LOGS/$name.log"

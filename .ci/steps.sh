@@ -19,7 +19,12 @@ readonly KAFKA_START=0xcafca00000000000
 
 # Every cargo command resolves the same features, so that each crate is compiled once. For that it
 # must also name a test or an example, because dev-dependencies add features.
-readonly WORKSPACE=(--locked --workspace --features 'chronon/real-faults,chronon/unit-tests')
+WORKSPACE=(--locked --workspace --features 'chronon/real-faults,chronon/unit-tests')
+# Each codegen unit optimizes its own copy of inlined functions, so more units than cores are waste.
+if [ "$CARGO_INCREMENTAL" = 0 ]; then
+  WORKSPACE+=("--config=profile.dev.package.chronon-core.codegen-units=$(((CORES + 1) / 2))")
+  WORKSPACE+=("--config=profile.dev.package.chronon-sim.codegen-units=$CORES")
+fi
 # The examples of the releases need only their types checked.
 readonly PRODUCT=("${WORKSPACE[@]}" --exclude 'released-examples*')
 # The unit tests of these two are inside their libraries, and `tests/units.rs` runs them.

@@ -68,3 +68,15 @@ fn the_workflows_run_every_step() {
         }
     }
 }
+
+/// Cargo runs the tests of an example only if the manifest asks for it.
+#[test]
+fn the_tests_of_every_example_run() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the manifest exists");
+    for entry in fs::read_dir(root().join("examples")).expect("the folder exists") {
+        let entry = entry.expect("an example");
+        let has_tests = fs::read_to_string(entry.path()).expect("its source").contains("#[cfg(test)]");
+        let setting = format!("examples/{}\"\ntest = true", entry.file_name().display());
+        assert!(!has_tests || manifest.contains(&setting), "Cargo.toml lacks: {setting}");
+    }
+}

@@ -178,9 +178,12 @@ fn tree(package: &str, edges: &str) -> BTreeSet<String> {
 
 fn cargo_tree(package: &str, options: &[&str]) -> BTreeSet<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    // The only further dependencies of these are those of `unit-tests`, which no shipped build has.
+    let has_unit_tests = ["chronon-core", "chronon-sim"].contains(&package);
     let output = Command::new(cargo)
         .current_dir(root())
-        .args(["tree", "--locked", "--all-features", "--prefix", "none", "-p", package])
+        .args(["tree", "--locked", "--prefix", "none", "-p", package])
+        .args((!has_unit_tests).then_some("--all-features"))
         .args(options)
         .output()
         .expect("cargo can be started");

@@ -47,8 +47,11 @@ fn only_tests_use_std() {
 #[test]
 fn the_table_lists_exactly_the_modules_that_exist() {
     let files = product_files(CORE);
-    let modules: BTreeSet<&str> =
-        files.iter().filter_map(|file| Some(file.module.first()?.as_str())).collect();
+    let modules: BTreeSet<&str> = files
+        .iter()
+        .filter_map(|file| Some(file.module.first()?.as_str()))
+        .filter(|name| *name != "build")
+        .collect();
     assert_eq!(modules, LAYERS.iter().map(|(module, _)| *module).collect());
 }
 

@@ -39,6 +39,16 @@ fn every_mark_is_used_in_the_core() {
     assert_eq!(unused, Vec::<(&str, &str)>::new());
 }
 
+/// As a unit test of the core, this would bring the texts into the binary that `./check` builds.
+#[test]
+fn mark_texts_are_unique_and_name_a_component() {
+    for (index, mark) in Mark::ALL.iter().enumerate() {
+        assert!(!Mark::ALL[..index].iter().any(|other| other.text() == mark.text()), "{}", mark.text());
+        let component = mark.text().split_once(": ").map(|(component, _)| component);
+        assert!(matches!(component, Some("engine" | "vsr" | "kernel" | "node")), "{}", mark.text());
+    }
+}
+
 /// Parses a line `Name => "text",` of the list.
 fn variant(line: &str) -> Option<(&str, &str)> {
     let (name, text) = line.trim().split_once(" => \"")?;

@@ -289,19 +289,10 @@ marks! {
 
 #[cfg(test)]
 mod tests {
-    use super::{Mark, NoMarks};
+    use super::NoMarks;
 
     #[test]
     fn disabled_marks_are_zero_sized() {
         assert_eq!(size_of::<NoMarks>(), 0);
-    }
-
-    #[test]
-    fn mark_texts_are_unique_and_name_a_component() {
-        for (index, mark) in Mark::ALL.iter().enumerate() {
-            assert!(!Mark::ALL[..index].iter().any(|other| other.text() == mark.text()), "{}", mark.text());
-            let component = mark.text().split_once(": ").map(|(component, _)| component);
-            assert!(matches!(component, Some("engine" | "vsr" | "kernel" | "node")), "{}", mark.text());
-        }
     }
 }

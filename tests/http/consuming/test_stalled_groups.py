@@ -1,66 +1,32 @@
 """A consensus group without a quorum holds up neither claims, fetches nor publishes of the others."""
 
-import contextlib
-import socket
 import struct
-import subprocess
-import tempfile
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import kafka_requests as kafka
 import nodes
 from api_client import Client
-from nodes import Node, chronon, until
+from launcher import Node, cluster
+from nodes import chronon, until
 
 TOPIC = "/v1/topics/jobs"
 PARTITIONS = 8
 REQUEST_TIMEOUT_SECONDS = 8
 
 
-class Member(Node):
-    """One of three nodes."""
-
-    def __init__(self, folder: str, number: int, peers: dict[int, str]) -> None:
-        identity = ["--data-dir", f"{folder}/{number}", "--cluster", "test", "--node", str(number)]
-        chronon("format", *identity, "--voters", "1,2,3")
-        flags = [f"--{port}=127.0.0.1:0" for port in ("http", "grpc", "requests", "kafka")]
-        flags += ["--http-api", "--buffer-memory=128MiB", f"--peers-listen={peers[number]}"]
-        flags += ["--peers", ",".join(f"{node}={address}" for node, address in peers.items())]
-        self.log = Path(folder, f"{number}.log")
-        with self.log.open("w") as log:
-            command = [nodes.BINARY, "serve", *identity, *flags]
-            self.process = subprocess.Popen(command, env=nodes.ENVIRONMENT, stdout=log, stderr=log)
-
-    def connect(self) -> Client:
-        api = Client(int(self.address("http").split(":")[1]))
-        until(lambda: api.exchange("GET", "/readyz").status == 200)
-        return api
-
-
-def free_addresses() -> dict[int, str]:
-    with contextlib.ExitStack() as stack:
-        servers = {node: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for node in (1, 2, 3)}
-        return {node: f"127.0.0.1:{server.getsockname()[1]}" for node, server in servers.items()}
-
-
 class StalledGroups(unittest.TestCase):
-    node: Member
+    node: Node
     api: Client
     is_down: list[bool]
     keys: dict[bool, str]
 
     @classmethod
     def setUpClass(cls) -> None:
-        folder = cls.enterClassContext(tempfile.TemporaryDirectory())
-        peers = free_addresses()
-        members = {}
-        for number in peers:
-            members[number] = Member(folder, number, peers)
-            cls.addClassCleanup(members[number].kill)
-        api, *_ = [member.connect() for member in members.values()]
+        flags = ["--http-api", "--buffer-memory=128MiB", "--kafka=127.0.0.1:0"]
+        members = dict(enumerate(cls.enterClassContext(cluster(nodes.BINARY, 3, *flags)), 1))
+        api = Client(members[1].ports["http"])
         requests = ",".join(member.address("requests") for member in members.values())
         chronon("cluster", "placement", "--replicas=1", "--replicas-per-node=4", "--nodes", requests)
         api.put(TOPIC, {"partitions": PARTITIONS})
@@ -72,7 +38,7 @@ class StalledGroups(unittest.TestCase):
         victim = min({holders[partition["group"]] for partition in partitions} - {survivor})
         cls.is_down = [holders[partition["group"]] == victim for partition in partitions]
         cls.node = members[survivor]
-        cls.api = cls.node.connect()
+        cls.api = Client(cls.node.ports["http"])
         batch = {"events": [{"key": str(key)} for key in range(200)]}
         receipts = cls.api.post(f"{TOPIC}/batch", batch)["results"]
         ids = sorted({receipt["partition"] for receipt in receipts})
