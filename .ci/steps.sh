@@ -43,12 +43,11 @@ step_quick() {
 }
 
 step_build() {
-  cargo build -q --timings "${PRODUCT[@]}" --bins --test units --message-format json-render-diagnostics \
-    | sed -n 's|.*"executable":"\([^"]*/units-[0-9a-f]*\)".*|\1|p' >"$RESULTS/units-binary"
+  cargo build -q "${PRODUCT[@]}" --bins --test units
 }
 
 step_build_tests() {
-  cargo build -q --timings "${PRODUCT[@]}" "${TESTS[@]}"
+  cargo build -q "${PRODUCT[@]}" "${TESTS[@]}"
   if has cargo-nextest; then
     # With this list, nextest does not wait for the lock that Clippy holds on target/.
     cargo nextest list --cargo-quiet "${PRODUCT[@]}" "${TESTS[@]}" --list-type binaries-only --message-format json \
@@ -78,6 +77,9 @@ use_clippy() {
 }
 
 step_units() {
+  # A test writes the HTML report of a failing run here, for the step `report`.
+  export CHRONON_PICTURE=$PWD/target/report.html
+  rm -f "$CHRONON_PICTURE"
   if has cargo-nextest; then
     nextest "$CORES" 'binary(=units)'
   else
@@ -106,7 +108,7 @@ step_real_faults() {
 # nextest THREADS FILTER
 nextest() {
   without_long_tests cargo nextest run --binaries-metadata "$RESULTS/binaries.json" --test-threads "$1" -E "$2" \
-    --no-fail-fast --status-level skip --final-status-level fail
+    --no-fail-fast --status-level fail --final-status-level fail
 }
 
 # Runs a test command. Unless the check is --full, it skips the tests in .ci/long-tests.
@@ -221,11 +223,9 @@ step_console() {
   suite tests/browser/console/run.py "$(browser)" "$NODE"
 }
 
-# Opens the reports of a failing run and of a run with brokers. Only a unit test has a run that fails.
+# Opens the reports of a failing run and of a run with brokers.
 step_report() {
   use_browser
-  rm -f target/report.html
-  CHRONON_PICTURE=$PWD/target/report.html "$(<"$RESULTS/units-binary")" the_page_names_the_violation >"$LOGS/report-source.log"
   suite tests/browser/picture.py "$(browser)" "$PWD/target/report.html"
   "$SIMULATOR" replay scenarios/broker/delayed-event-survives-the-primary.toml --html target/event.html
   suite tests/browser/event_steps.py "$(browser)" target/event.html
