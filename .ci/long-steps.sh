@@ -19,13 +19,12 @@ require_releases() {
   done
 }
 
-# With --workspace, both programs get the same features and share the core and the broker.
 step_release_sim() {
-  cargo build -q --locked --release --workspace --bin chronon-sim
+  cargo build -q --locked --release -p chronon-sim
 }
 
 step_release_node() {
-  cargo build -q --locked --release --workspace --bin chronon
+  cargo build -q --locked --release -p chronon
 }
 
 # This also lints the core and the simulator as they ship, without their unit tests.
