@@ -88,7 +88,8 @@ impl History {
             "register" => Kind::Register,
             _ => return None,
         };
-        let (by_command, order) = (SortedMap::new(), Vec::new());
+        let by_command = SortedMap::new();
+        let order = Vec::new();
         Some(Self {
             kind,
             events: 0,

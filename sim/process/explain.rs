@@ -19,7 +19,8 @@ pub(super) fn timeline(scenario: &Scenario, report: &Report) -> Vec<(u64, String
         let is_evidence = report.failure.as_ref().is_some_and(|failure| failure.requests.contains(id));
         is_evidence || (is_small && scenario.requests.iter().any(|request| request.id == *id))
     };
-    let (mut lines, mut roles) = (Vec::new(), SortedMap::new());
+    let mut lines = Vec::new();
+    let mut roles = SortedMap::new();
     for step in &report.steps {
         let is_told = match &step.event {
             Event::Fault(_) | Event::Healed => true,

@@ -118,7 +118,8 @@ impl<A: ChrApplication> Execution<A> {
         let executor =
             Executor::new(DoubleApply { application, invariant, words }, init.clone()).guarded(GUARD);
         let digests = vec![executor.digest()];
-        let (ordered, halts) = (SortedSet::new(), SortedSet::new());
+        let ordered = SortedSet::new();
+        let halts = SortedSet::new();
         let (looked_to, memberships) = (Op::GENESIS, Vec::new());
         Self {
             executor,

@@ -128,7 +128,9 @@ impl Customer {
                 self.webhooks.entry(call.id.clone()).or_insert_with(new);
             }
             Request::SetSchedule(call) => {
-                let (every_ms, options, occurred) = (call.every_ms as i64, call.options, SortedMap::new());
+                let every_ms = call.every_ms as i64;
+                let options = call.options;
+                let occurred = SortedMap::new();
                 let new = Schedule { every_ms, options, first_ms: None, is_refused: false, occurred };
                 self.schedules.entry((call.topic.clone(), call.name.clone())).or_insert(new);
             }

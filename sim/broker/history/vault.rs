@@ -221,7 +221,8 @@ impl Vault {
         is_required: impl Fn(&Kept) -> bool,
         findings: &mut Findings,
     ) {
-        let (start, mut ids) = (&self.start, SortedSet::new());
+        let start = &self.start;
+        let mut ids = SortedSet::new();
         for (event, due_ms) in shown {
             let id = &event.name.message_id;
             let is_changed = start.get(id).is_some_and(|before| before.is_changed);

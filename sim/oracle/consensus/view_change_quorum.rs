@@ -33,7 +33,9 @@ impl ViewChangeRequests {
         let requested: SortedMap<NodeId, u64> = init.voters.iter().map(|voter| (*voter, 0)).collect();
         // The first view, 1 + g mod N, starts without a view change.
         let highest = 1 + u64::from(init.group.get()) % requested.len() as u64;
-        let (asked, leaving, handed_over) = (SortedMap::new(), SortedSet::new(), SortedSet::new());
+        let asked = SortedMap::new();
+        let leaving = SortedSet::new();
+        let handed_over = SortedSet::new();
         Self { requested, asked, leaving, handed_over, highest, compared: 0 }
     }
 

@@ -53,7 +53,8 @@ impl Recorder {
     pub(super) fn new(config: &WorldConfig, steps_to_skip: u64, words: Words) -> Self {
         let (nodes, clients) = (config.nodes.clone(), config.client_ids());
         let (tape, bands) = (Tape::default(), Bands::default());
-        let (known, disk_ops) = (SortedMap::new(), SortedMap::new());
+        let known = SortedMap::new();
+        let disk_ops = SortedMap::new();
         let (versions, stepping) = (HashMap::new(), None);
         let record =
             Record { nodes, clients, tape, bands, steps_to_skip, known, disk_ops, versions, stepping, words };

@@ -108,7 +108,8 @@ impl Placement {
 
     /// Resolves the routes of a topic that the catalog has returned.
     pub(crate) fn known(&self, name: String, topic: Topic, layout: Layout) -> Arc<KnownTopic> {
-        let (positions, mut used) = (0..layout.planned_count(topic.partitions), SortedSet::new());
+        let positions = 0..layout.planned_count(topic.partitions);
+        let mut used = SortedSet::new();
         let group =
             |position| layout.group(topic.number, position, &self.groups).expect("a broker has a group");
         let routes = positions.map(group).map(|group| (group, used.insert(group))).collect();

@@ -55,7 +55,8 @@ pub(in crate::node) struct Comparison {
 impl Comparison {
     /// Creates the state for a replica that continues from `start`.
     pub(in crate::node) fn new(start: Checkpoint) -> Self {
-        let (reported, differing) = (SortedMap::new(), SortedMap::new());
+        let reported = SortedMap::new();
+        let differing = SortedMap::new();
         Self { own: Vec::from([start]), second: None, reported, differing, asked_at: Monotonic::default() }
     }
 

@@ -35,7 +35,8 @@ struct Staged {
 impl LogWriter {
     /// Creates a writer that continues after `last`. All records up to `last` are durable.
     pub fn after(last: Ordinal) -> Self {
-        let (staged, commits) = (VecDeque::new(), SortedMap::new());
+        let staged = VecDeque::new();
+        let commits = SortedMap::new();
         Self { staged, staged_bytes: 0, next: last.next(), durable: last, commits }
     }
 

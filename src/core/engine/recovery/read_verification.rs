@@ -41,7 +41,8 @@ pub(in crate::engine) enum Next {
 
 impl ReadVerifier {
     pub(in crate::engine) fn new(reader: LogReader, flush_bytes: usize) -> Self {
-        let (assembled, confirmed) = (None, SortedSet::new());
+        let assembled = None;
+        let confirmed = SortedSet::new();
         Self { reader, flush_bytes, assembled, confirmed, suspect: Vec::new(), twice_more: None }
     }
 
