@@ -6,11 +6,12 @@ Python that has requirements.txt; the client is taken from the source tree.
 
 import argparse
 import json
+import multiprocessing
 import socket
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -33,6 +34,8 @@ WORKERS = 4
 REJECT_EVERY = 20
 COUNT_MIN = 100
 COUNT_MAX = 1_000_000
+# An open circuit holds deliveries for at least a second.
+DELAY_SECONDS_MAX = 0.9
 
 
 @dataclass(frozen=True)
@@ -71,7 +74,7 @@ def main() -> None:
     parser.add_argument("binary", type=Path)
     parser.add_argument("count", type=int, nargs="?", default=10_000)
     parser.add_argument(
-        "--delay-max", type=float, help="the seconds that a webhook may be late (5 on an idle machine)"
+        "--delay-max", type=float, help="the seconds that a webhook may be late (0.9 on an idle machine)"
     )
     arguments = parser.parse_args()
     if not COUNT_MIN <= arguments.count <= COUNT_MAX:
@@ -81,13 +84,18 @@ def main() -> None:
 
 def run(binary: Path, count: int, delay_max: float | None) -> None:
     # The load is read before this test adds its own.
-    delay_max = 5 * slowdown() if delay_max is None else delay_max
+    delay_max = DELAY_SECONDS_MAX * slowdown() if delay_max is None else delay_max
     with (
         PickyReceiver() as receiver,
         cluster(binary, 3, "--http-api", f"--webhooks={receiver.url}/") as nodes,
     ):
-        with gunicorn([f"http://{node.address('http')}" for node in nodes], receiver.url) as url:
-            scheduled = schedule(url, count)
+        # In this process, the customers would starve the receiver of the interpreter lock, and posts would
+        # wait for seconds in its accept queue.
+        with (
+            gunicorn([f"http://{node.address('http')}" for node in nodes], receiver.url) as url,
+            ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as customers,
+        ):
+            scheduled = customers.submit(schedule, url, count).result()
         deadline = time.monotonic() + WAIT_SECONDS_MAX
         while len(receiver.posts) < count and time.monotonic() < deadline:
             time.sleep(0.1)
