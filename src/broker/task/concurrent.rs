@@ -26,6 +26,7 @@ pub(crate) enum Patience {
 impl Context<'_> {
     /// Makes a linearizable query for each item. Returns the selected part of each answer, or the
     /// first failure.
+    #[track_caller]
     pub(crate) fn query_each<I, T: Value>(
         &mut self,
         items: &[I],
@@ -38,6 +39,7 @@ impl Context<'_> {
     }
 
     /// Like [`Self::query_each`], with a result for each item.
+    #[track_caller]
     pub(crate) fn try_query_each<I, T: Value>(
         &mut self,
         items: &[I],
@@ -52,6 +54,7 @@ impl Context<'_> {
 
     /// Executes a command for each item, in any order. Returns each answer, or the application's
     /// refusal. After any other failure, further commands are not begun.
+    #[track_caller]
     pub(crate) fn execute_each<I, A: Decode<()> + Value>(
         &mut self,
         items: &[I],
@@ -65,6 +68,7 @@ impl Context<'_> {
     }
 
     /// Like [`Self::execute_each`], but it goes on after every failure.
+    #[track_caller]
     pub(crate) fn try_execute_each<I, A: Decode<()> + Value>(
         &mut self,
         items: &[I],
@@ -75,6 +79,7 @@ impl Context<'_> {
         })
     }
 
+    #[track_caller]
     fn in_rounds<I, T: Value>(
         &mut self,
         items: &[I],

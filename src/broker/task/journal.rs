@@ -1,6 +1,10 @@
 //! The journal of a task, and the primitives that replay it: one-time actions, waits and loops.
+//!
+//! Each entry names the call that made it. A run that reaches the entry from another call has taken
+//! another path, and panics before it can use the wrong value.
 
 use std::any::Any;
+use std::panic::Location;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,24 +53,31 @@ pub(crate) struct Context<'a> {
 pub(super) type Journal = Vec<Entry>;
 
 #[derive(Clone)]
-pub(super) enum Entry {
-    Done(Arc<dyn Any + Send + Sync>),
-    /// The task waits here. It is the last entry.
-    Waiting,
-    /// The task waits inside this [`Loop`]. It is the last entry.
-    Looping(Arc<dyn Any + Send + Sync>),
+pub(super) struct Entry {
+    site: &'static Location<'static>,
+    state: EntryState,
 }
-
-type Round<'a, S, T> = dyn FnMut(&mut Context<'_>, &mut S, &mut Vec<T>) -> Step<Next> + 'a;
 
 #[derive(Clone)]
-struct Loop<S, T> {
-    /// The state at the start of the current round.
-    state: S,
-    /// The output of the finished rounds.
-    output: Vec<T>,
-    journal: Journal,
+enum EntryState {
+    Done(Erased),
+    /// The task waits here. It is the last entry.
+    Waiting,
+    /// The task waits in the round of a loop that has this journal. It is the last entry.
+    Looping(Progress, Journal),
 }
+
+/// A [`Value`] without its type, so that the journal's logic is compiled once and not for each type.
+type Erased = Arc<dyn Any + Send + Sync>;
+
+/// The state and the output of a loop after its finished rounds.
+#[derive(Clone, Default)]
+struct Progress {
+    state: Option<Erased>,
+    output: Option<Erased>,
+}
+
+type Round<'a> = dyn FnMut(&mut Context<'_>, &mut Progress) -> Step<Next> + 'a;
 
 /// The current wait of a task.
 #[derive(Clone)]
@@ -112,7 +123,8 @@ impl Wait {
             scheduler.clear_timer(at, self.waiter);
         }
         self.waiter.turn += 1;
-        (self.is_waiting, self.outcome) = (false, outcome);
+        self.is_waiting = false;
+        self.outcome = outcome;
     }
 }
 
@@ -134,36 +146,43 @@ impl<'a> Context<'a> {
     }
 
     /// Runs `action` in the first run that gets here. Later runs get the same result.
+    #[track_caller]
     pub(crate) fn once<T: Value>(&mut self, action: impl FnOnce(&mut Shared) -> T) -> Step<T> {
-        if let Some(value) = self.replay()? {
-            return Ok(value);
+        if self.wait.is_waiting {
+            return Err(Stop::Waiting);
         }
-        let value = action(self.shared);
-        Ok(self.record(value))
+        if self.entry().is_none() {
+            let value = erase(action(self.shared));
+            self.push(EntryState::Done(value));
+        }
+        Ok(restore(self.pass()))
     }
 
     /// Calls `start`, which must pass the waiter to a source of outcomes or return the time for a
     /// timer, or both. Once the task is woken, `finish` makes the result.
+    #[track_caller]
     pub(super) fn wait<T: Value>(
         &mut self,
         start: impl FnOnce(&mut Shared, Waiter) -> Option<Duration>,
         finish: impl FnOnce(&mut Shared, Outcome) -> T,
     ) -> Step<T> {
-        if let Some(value) = self.replay()? {
-            return Ok(value);
+        if self.wait.is_waiting {
+            return Err(Stop::Waiting);
         }
-        if self.take_unfinished().is_some() {
-            let outcome = self.wait.outcome.take().expect("a waiting task runs only with an outcome");
-            let value = finish(self.shared, outcome);
-            return Ok(self.record(value));
+        match self.entry() {
+            None => {
+                let timer = start(self.shared, self.wait.waiter);
+                self.begin_wait(timer);
+                return Err(Stop::Waiting);
+            }
+            Some(EntryState::Waiting) => {
+                let outcome = self.end_wait();
+                let value = erase(finish(self.shared, outcome));
+                self.push(EntryState::Done(value));
+            }
+            Some(EntryState::Done(_) | EntryState::Looping(..)) => {}
         }
-        self.wait.timer = start(self.shared, self.wait.waiter);
-        if let Some(at) = self.wait.timer {
-            self.shared.scheduler.set_timer(at, self.wait.waiter);
-        }
-        self.journal.push(Entry::Waiting);
-        self.wait.is_waiting = true;
-        Err(Stop::Waiting)
+        Ok(restore(self.pass()))
     }
 
     /// Runs rounds until one is the last or fails. Returns the final state and everything that the
@@ -171,106 +190,190 @@ impl<'a> Context<'a> {
     ///
     /// A round that waits is run again on a clone of the state that it started with, so the state
     /// should be cheap to clone. The output is not cloned.
+    #[track_caller]
     pub(crate) fn collect<S: Value, T: Value>(
         &mut self,
         state: S,
         mut round: impl FnMut(&mut Context<'_>, &mut S, &mut Vec<T>) -> Step<Next>,
     ) -> Step<(S, Arc<Vec<T>>)> {
-        self.run_rounds(state, &mut round)
-    }
-
-    /// The body of [`Self::collect`], compiled once for each pair of types and not for each loop.
-    #[inline(never)]
-    fn run_rounds<S: Value, T: Value>(
-        &mut self,
-        state: S,
-        round: &mut Round<'_, S, T>,
-    ) -> Step<(S, Arc<Vec<T>>)> {
-        if let Some(result) = self.replay::<Result<_, Refused>>()? {
-            return Ok(result?);
-        }
-        let mut current = match self.take_unfinished() {
-            Some(Entry::Looping(saved)) => Arc::unwrap_or_clone(saved.downcast().expect(DIVERGED)),
-            Some(Entry::Done(_) | Entry::Waiting) => panic!("{DIVERGED}"),
-            None => Loop { state, output: Vec::new(), journal: Journal::new() },
-        };
-        let result = loop {
-            let (mut state, finished) = (current.state.clone(), current.output.len());
-            let mut cx = Context::new(self.shared, &mut current.journal, self.wait);
-            match round(&mut cx, &mut state, &mut current.output) {
-                Ok(Next::Again) => {
-                    current.state = state;
-                    current.journal.clear();
-                }
-                Ok(Next::Done) => break Ok((state, Arc::new(current.output))),
-                Err(Stop::Refused(refused)) => break Err(refused),
-                Err(Stop::Waiting) => {
-                    current.output.truncate(finished);
-                    self.journal.push(Entry::Looping(Arc::new(current)));
-                    return Err(Stop::Waiting);
-                }
-            }
-        };
-        Ok(self.record(result)?)
+        let progress = self.run_rounds(&mut |cx, progress| {
+            let mut state = progress.state_or(&state);
+            let output = progress.output_mut();
+            let finished = output.len();
+            let next = round(cx, &mut state, output).inspect_err(|_| output.truncate(finished))?;
+            progress.set_state(state);
+            Ok(next)
+        })?;
+        Ok((progress.state(), progress.output()))
     }
 
     /// Like [`Self::collect`], without output.
+    #[track_caller]
     pub(crate) fn repeat<S: Value>(
         &mut self,
         state: S,
         mut round: impl FnMut(&mut Context<'_>, &mut S) -> Step<Next>,
     ) -> Step<S> {
-        Ok(self.collect(state, |cx, state, _: &mut Vec<()>| round(cx, state))?.0)
+        let progress = self.run_rounds(&mut |cx, progress| {
+            let mut state = progress.state_or(&state);
+            let next = round(cx, &mut state)?;
+            progress.set_state(state);
+            Ok(next)
+        })?;
+        Ok(progress.state())
     }
 
     /// Maps the items one after the other, and stops at the first failure.
+    #[track_caller]
     pub(crate) fn each<I, T: Value>(
         &mut self,
         items: &[I],
         mut map: impl FnMut(&mut Context<'_>, &I) -> Step<T>,
     ) -> Step<Arc<Vec<T>>> {
-        let round = |cx: &mut Context<'_>, index: &mut usize, output: &mut Vec<T>| {
-            let Some(item) = items.get(*index) else { return Ok(Next::Done) };
+        let progress = self.run_rounds(&mut |cx, progress| {
+            let output = progress.output_mut();
+            let Some(item) = items.get(output.len()) else { return Ok(Next::Done) };
             output.push(map(cx, item)?);
-            *index += 1;
             Ok(Next::Again)
-        };
-        Ok(self.collect(0, round)?.1)
+        })?;
+        Ok(progress.output())
     }
 
     /// Runs `part` as one entry of the journal, which then holds only its result. Use it for a part
     /// with large intermediate results that is followed by many waits.
+    #[track_caller]
     pub(crate) fn scope<T: Value>(&mut self, mut part: impl FnMut(&mut Context<'_>) -> Step<T>) -> Step<T> {
-        let result = self.repeat(None, |cx, result| {
-            *result = Some(part(cx)?);
+        let progress = self.run_rounds(&mut |cx, progress| {
+            progress.set_state(part(cx)?);
             Ok(Next::Done)
         })?;
-        Ok(result.expect("the only round has set the result"))
+        Ok(progress.state())
     }
 
-    /// Returns the journal's next result, if an earlier run has got that far.
+    /// Runs or replays a loop. A round that waits must leave the progress as it found it.
+    #[track_caller]
     #[inline(never)]
-    fn replay<T: Value>(&mut self) -> Step<Option<T>> {
+    fn run_rounds(&mut self, round: &mut Round<'_>) -> Step<&Progress> {
         if self.wait.is_waiting {
             return Err(Stop::Waiting);
         }
-        let Some(Entry::Done(value)) = self.journal.get(self.position) else { return Ok(None) };
-        self.position += 1;
-        Ok(Some(value.downcast_ref::<T>().expect(DIVERGED).clone()))
+        match self.entry() {
+            None => self.continue_loop(Progress::default(), Journal::new(), round)?,
+            Some(EntryState::Looping(progress, journal)) => {
+                let progress = std::mem::take(progress);
+                let journal = std::mem::take(journal);
+                self.journal.pop();
+                self.continue_loop(progress, journal, round)?;
+            }
+            Some(EntryState::Done(_) | EntryState::Waiting) => {}
+        }
+        let result: &Result<Progress, Refused> = self.pass().downcast_ref().expect(DIVERGED);
+        result.as_ref().map_err(|refused| refused.clone().into())
     }
 
-    /// Removes the entry at which the last run stopped, if this run has reached it.
-    fn take_unfinished(&mut self) -> Option<Entry> {
-        if self.position < self.journal.len() { self.journal.pop() } else { None }
+    #[track_caller]
+    fn continue_loop(
+        &mut self,
+        mut progress: Progress,
+        mut journal: Journal,
+        round: &mut Round<'_>,
+    ) -> Step<()> {
+        let result = loop {
+            match round(&mut Context::new(self.shared, &mut journal, self.wait), &mut progress) {
+                Ok(Next::Again) => journal.clear(),
+                Ok(Next::Done) => break Ok(progress),
+                Err(Stop::Refused(refused)) => break Err(refused),
+                Err(Stop::Waiting) => {
+                    self.push(EntryState::Looping(progress, journal));
+                    return Err(Stop::Waiting);
+                }
+            }
+        };
+        self.push(EntryState::Done(erase(result)));
+        Ok(())
+    }
+
+    #[track_caller]
+    #[inline(never)]
+    fn begin_wait(&mut self, timer: Option<Duration>) {
+        self.wait.timer = timer;
+        if let Some(at) = timer {
+            self.shared.scheduler.set_timer(at, self.wait.waiter);
+        }
+        self.push(EntryState::Waiting);
+        self.wait.is_waiting = true;
     }
 
     #[inline(never)]
-    fn record<T: Value>(&mut self, value: T) -> T {
-        assert_eq!(self.position, self.journal.len(), "{DIVERGED}");
-        self.journal.push(Entry::Done(Arc::new(value.clone())));
+    fn end_wait(&mut self) -> Outcome {
+        self.journal.pop();
+        self.wait.outcome.take().expect("a waiting task runs only with an outcome")
+    }
+
+    /// Returns the entry of this call, if an earlier run has got that far.
+    #[track_caller]
+    #[inline(never)]
+    fn entry(&mut self) -> Option<&mut EntryState> {
+        let entry = self.journal.get_mut(self.position)?;
+        let site = Location::caller();
+        let is_same_call = std::ptr::eq(entry.site, site) || entry.site == site;
+        assert!(is_same_call, "{DIVERGED}: it went to {} and now to {site}", entry.site);
+        Some(&mut entry.state)
+    }
+
+    #[track_caller]
+    #[inline(never)]
+    fn push(&mut self, state: EntryState) {
+        assert_eq!(self.position, self.journal.len(), "only the last entry can be unfinished");
+        self.journal.push(Entry { site: Location::caller(), state });
+    }
+
+    /// Moves past a finished entry, and returns its result.
+    #[inline(never)]
+    fn pass(&mut self) -> &Erased {
+        let EntryState::Done(value) = &self.journal[self.position].state else { panic!("{DIVERGED}") };
         self.position += 1;
         value
     }
+}
+
+impl Progress {
+    fn state<S: Value>(&self) -> S {
+        restore(self.state.as_ref().expect("a round has finished"))
+    }
+
+    fn state_or<S: Value>(&self, initial: &S) -> S {
+        self.state.as_ref().map_or(initial, |state| state.downcast_ref().expect(DIVERGED)).clone()
+    }
+
+    fn set_state<S: Value>(&mut self, state: S) {
+        self.state = Some(erase(state));
+    }
+
+    #[inline(never)]
+    fn output<T: Value>(&self) -> Arc<Vec<T>> {
+        self.output.clone().expect("a round has finished").downcast().expect(DIVERGED)
+    }
+
+    #[inline(never)]
+    fn output_mut<T: Value>(&mut self) -> &mut Vec<T> {
+        let output = self.output.get_or_insert_with(|| erase(Vec::<T>::new()));
+        // A clone of the broker shares the output until either appends to it.
+        if Arc::get_mut(output).is_none() {
+            *output = erase(restore::<Vec<T>>(output));
+        }
+        Arc::get_mut(output).and_then(|output| output.downcast_mut()).expect(DIVERGED)
+    }
+}
+
+#[inline(never)]
+fn erase<T: Value>(value: T) -> Erased {
+    Arc::new(value)
+}
+
+#[inline(never)]
+fn restore<T: Value>(value: &Erased) -> T {
+    value.downcast_ref::<T>().expect(DIVERGED).clone()
 }
 
 const DIVERGED: &str =

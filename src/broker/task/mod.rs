@@ -21,7 +21,7 @@ mod concurrent;
 mod journal;
 mod requests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

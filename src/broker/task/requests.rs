@@ -19,25 +19,30 @@ use crate::scheduler::{Answered, Failure, Outcome, Statuses};
 use crate::shared::{CachedEntry, Shared};
 
 impl Context<'_> {
+    #[track_caller]
     pub(crate) fn now(&mut self) -> Step<Duration> {
         self.once(|shared| shared.now())
     }
 
     /// Returns this machine's time in milliseconds since the Unix epoch.
+    #[track_caller]
     pub(crate) fn wall_ms(&mut self) -> Step<i64> {
         self.once(|shared| shared.scheduler.wall_ms())
     }
 
     /// Returns true if the local node is the primary of `group`.
+    #[track_caller]
     pub(crate) fn leads(&mut self, group: GroupId) -> Step<bool> {
         self.once(|shared| shared.status.leads(group))
     }
 
+    #[track_caller]
     pub(crate) fn report(&mut self, report: Report) -> Step<()> {
         self.once(|shared| shared.scheduler.report(report))
     }
 
     /// Runs `part`. If it fails, reports that the action will be retried, and returns `None`.
+    #[track_caller]
     pub(crate) fn attempt<T>(
         &mut self,
         action: &'static str,
@@ -50,15 +55,18 @@ impl Context<'_> {
     }
 
     /// Waits for `span`. Even a zero span lets the broker take other inputs.
+    #[track_caller]
     pub(crate) fn sleep(&mut self, span: Duration) -> Step<()> {
         self.wait(|shared, _| Some(shared.now().saturating_add(span)), |_, _| ())
     }
 
+    #[track_caller]
     pub(crate) fn sleep_until(&mut self, at: Duration) -> Step<()> {
         self.wait(|_, _| Some(at), |_, _| ())
     }
 
     /// Executes a command. Returns its op and the application's answer.
+    #[track_caller]
     pub(crate) fn execute<A: Decode<()> + Value>(
         &mut self,
         group: GroupId,
@@ -75,6 +83,7 @@ impl Context<'_> {
 
     /// Queries a replica of a group. Returns the op that the answer reflects, and the part
     /// of the answer that `select` takes.
+    #[track_caller]
     pub(crate) fn query<T: Value>(
         &mut self,
         (group, freshness): (GroupId, Freshness),
@@ -94,6 +103,7 @@ impl Context<'_> {
     }
 
     /// Waits until one of the long polls ends, or until `deadline`.
+    #[track_caller]
     pub(crate) fn long_poll_any(
         &mut self,
         polls: &[(GroupId, BuiltinQuery)],
@@ -118,22 +128,26 @@ impl Context<'_> {
     }
 
     /// Reads the log entry at `op`, and those that follow within the read-ahead.
+    #[track_caller]
     pub(crate) fn entries(&mut self, group: GroupId, op: Op) -> Step<Arc<Vec<Entry>>> {
         let read_ahead = self.config().limits.read_ahead_bytes;
         self.look_up((group, op), read_ahead, |_, entries| Ok(entries))
     }
 
     /// Reads one event.
+    #[track_caller]
     pub(crate) fn event(&mut self, group: GroupId, stored: Stored) -> Step<NewEvent> {
         Ok(self.read_event(group, stored, 0)?.1)
     }
 
     /// Reads an event and the time at which it was accepted, with read-ahead for sequential readers.
+    #[track_caller]
     pub(crate) fn next_event(&mut self, group: GroupId, stored: Stored) -> Step<(Timestamp, NewEvent)> {
         self.read_event(group, stored, self.config().limits.read_ahead_bytes)
     }
 
     /// Reads the events of a log entry, with read-ahead.
+    #[track_caller]
     pub(crate) fn payloads(&mut self, group: GroupId, op: Op) -> Step<Arc<CachedEntry>> {
         if let Some(cached) = self.once(|shared| shared.payloads.entry(group, op))? {
             return Ok(cached);
@@ -147,6 +161,7 @@ impl Context<'_> {
         })
     }
 
+    #[track_caller]
     pub(crate) fn read_event(
         &mut self,
         group: GroupId,
@@ -163,6 +178,7 @@ impl Context<'_> {
         })
     }
 
+    #[track_caller]
     fn look_up<T: Value>(
         &mut self,
         at: (GroupId, Op),
@@ -182,6 +198,7 @@ impl Context<'_> {
     }
 
     /// Fetches every node's status.
+    #[track_caller]
     pub(crate) fn statuses(&mut self) -> Step<Statuses> {
         self.wait(
             |shared, waiter| {
@@ -196,6 +213,7 @@ impl Context<'_> {
     }
 
     /// Sends an admin request to a node once. The inner error says why there is no answer.
+    #[track_caller]
     pub(crate) fn admin(&mut self, to: NodeId, request: AdminRequest) -> Step<Result<Answer, String>> {
         self.wait(
             |shared, waiter| {
@@ -210,6 +228,7 @@ impl Context<'_> {
     }
 
     /// Sends any request to a node once.
+    #[track_caller]
     pub(crate) fn ask(&mut self, to: NodeId, request: NodeRequest) -> Step<NodeReply> {
         let reply = self.wait(
             |shared, waiter| {
@@ -224,6 +243,7 @@ impl Context<'_> {
         Ok(reply.map_err(Refused::Unavailable)?)
     }
 
+    #[track_caller]
     pub(crate) fn zone(&mut self, name: &str) -> Step<Zone> {
         self.wait(
             |shared, waiter| {
@@ -238,12 +258,14 @@ impl Context<'_> {
     }
 
     /// Reserves memory for the call's next item or its reply, if the budget has room now.
+    #[track_caller]
     pub(crate) fn try_reserve(&mut self, call: CallId, bytes: usize) -> Step<bool> {
         self.once(|shared| shared.responses.try_reserve(call, bytes))
     }
 
     /// Waits until the budget may have room for `bytes`, or with 0, until the call's stream may take
     /// another item. Fails if the client has gone.
+    #[track_caller]
     pub(crate) fn await_room(&mut self, call: CallId, bytes: usize) -> Step<()> {
         if !self.once(|shared| shared.responses.is_open(call))? {
             return Err(Refused::Unavailable("the client has disconnected".to_owned()).into());
@@ -264,6 +286,7 @@ impl Context<'_> {
 
     /// Makes a value and reserves its bytes for the call. While the budget has no room, the task
     /// does not hold the value, but makes it again later.
+    #[track_caller]
     pub(crate) fn reserved<T: Value>(
         &mut self,
         call: CallId,
@@ -282,6 +305,7 @@ impl Context<'_> {
     }
 
     /// Waits until the call's stream may take another item.
+    #[track_caller]
     pub(crate) fn await_window(&mut self, call: CallId) -> Step<()> {
         if self.once(|shared| shared.responses.has_window(call))? {
             return Ok(());
@@ -290,11 +314,13 @@ impl Context<'_> {
     }
 
     /// Adds an item to the call's stream, with the bytes that were reserved for it.
+    #[track_caller]
     pub(crate) fn send(&mut self, call: CallId, item: Item) -> Step<()> {
         self.once(|shared| shared.responses.send(&mut shared.scheduler, call, item))
     }
 
     /// Makes an item of the given size and streams it, as soon as the window and the budget allow.
+    #[track_caller]
     pub(crate) fn emit(
         &mut self,
         call: CallId,

@@ -1,5 +1,6 @@
 //! Tests of the journal: a task does each thing once, however often its function runs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::types::{ClusterId, GroupId, GroupInit, NodeId};
@@ -12,7 +13,8 @@ use crate::shared::Shared;
 
 type Machine = (Shared, Tasks<Result<Vec<u64>, Refused>>);
 
-fn start(function: fn(&mut Context<'_>) -> Step<Vec<u64>>) -> Machine {
+/// Returns the state of a broker on a single node.
+pub(crate) fn shared() -> Shared {
     let node = NodeId::new(1);
     let group = |(group, kind): (u32, &str)| GroupInit {
         cluster: ClusterId::new(1),
@@ -23,7 +25,12 @@ fn start(function: fn(&mut Context<'_>) -> Step<Vec<u64>>) -> Machine {
         archive: None,
     };
     let config = Config::new(node, [(0, "catalog"), (1, "events")].map(group).into(), TopicPolicy::default());
-    let (mut shared, mut tasks) = (Shared::new(config, [0; 32]).unwrap(), Tasks::new(Owner::Calls));
+    Shared::new(config, [0; 32]).unwrap()
+}
+
+fn start(function: fn(&mut Context<'_>) -> Step<Vec<u64>>) -> Machine {
+    let mut shared = shared();
+    let mut tasks = Tasks::new(Owner::Calls);
     tasks.spawn(&mut shared, function, |result| result);
     (shared, tasks)
 }
@@ -84,4 +91,17 @@ fn a_caught_failure_of_a_loop_is_replayed_without_running_the_loop_again() {
 #[should_panic(expected = "must pass `Stop::Waiting` on")]
 fn swallowing_a_wait_is_caught() {
     step(&mut start(|cx| Ok(cx.sleep(Duration::ZERO).map_or_else(|_| Vec::new(), |()| vec![1]))));
+}
+
+#[test]
+#[should_panic(expected = "took another path")]
+fn another_path_is_caught_even_if_its_results_have_the_same_type() {
+    let mut machine = start(|cx| {
+        let number = if cx.config().clock_ahead.is_none() { cx.once(|_| 1)? } else { cx.once(|_| 2)? };
+        cx.sleep(Duration::ZERO)?;
+        Ok(vec![number])
+    });
+    step(&mut machine);
+    Arc::make_mut(&mut machine.0.config).clock_ahead = Some(Duration::ZERO);
+    step(&mut machine);
 }
