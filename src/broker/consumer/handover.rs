@@ -86,3 +86,102 @@ fn age_max(lease: Duration) -> Duration {
 /// A lease that is shorter than a commit cannot be renewed in time. Its delivery must still reach the
 /// worker, whose late acknowledgement counts.
 const USUAL_AGE_MAX: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use chronon_core::catalog::{Layout, Topic};
+    use chronon_core::events::{
+        Deliveries, Delivery, Due, EventName, GrantId, MemberId, NewEvent, Stored, TopicConfig,
+    };
+    use chronon_core::types::{Blob, Op, Timestamp};
+
+    use super::{Delivered, Duration, EventsAnswer, Leased, Settled, hand_over, nanos};
+    use crate::api::Membership;
+    use crate::scheduler::{Answered, Failure, Outcome, Owner, Waiter};
+    use crate::shared::Shared;
+    use crate::task::{Tasks, encoded, tests::shared};
+
+    const LEASE: Duration = Duration::from_secs(10);
+
+    /// Returns the offsets 0 and 1, granted at time 0.
+    fn leased(shared: &mut Shared) -> Leased {
+        let config = TopicConfig::default();
+        let topic = Topic { number: 1, partitions: 1, config, endpoints: Vec::new(), is_going: false };
+        let topic = shared.placement.known("t".to_owned(), topic, Layout::default());
+        shared.catalog.note(Op::new(1), "t", Some(&topic));
+        let partition = shared.placement.nth(&topic, 0);
+        let delivered = |offset| Delivered {
+            partition: partition.clone(),
+            membership: Arc::new(Membership {
+                partition: partition.id,
+                group: "g".to_owned(),
+                member: MemberId(1),
+            }),
+            delivery: Delivery {
+                grant: GrantId { op: Op::new(2), seq: offset },
+                attempt: 1,
+                until: Timestamp::default().after(nanos(LEASE)),
+                offset,
+                due_ms: 0,
+                stored: Stored { op: Op::new(1), index: 0, item: 0 },
+            },
+            ack_timeout: nanos(LEASE),
+            accepted: Timestamp::default(),
+            event: NewEvent {
+                name: EventName { partition_key: String::new(), message_id: offset.to_string() },
+                ordering_key: String::new(),
+                due: Due::In(0),
+                expires: None,
+                payload: Blob::from(Vec::new()),
+                meta: Vec::new(),
+                allow_duplicate: false,
+            },
+        };
+        Leased {
+            deliveries: vec![delivered(0), delivered(1)],
+            asked_at: Duration::ZERO,
+            answered_at: Duration::ZERO,
+        }
+    }
+
+    /// Returns the offset of each delivery that the worker gets, and the second at which its lease ends.
+    fn handed_over(second: u64, renewal: Option<Answered>) -> Vec<(u64, u64)> {
+        let mut shared = shared();
+        let batch = leased(&mut shared);
+        let mut tasks = Tasks::new(Owner::Calls);
+        shared.scheduler.now = Duration::from_secs(second);
+        tasks.spawn(&mut shared, move |cx| hand_over(cx, vec![batch.clone()]), Result::unwrap);
+        let (waiter, outcome) = shared.scheduler.ready.pop_front().unwrap();
+        let mut result = tasks.resume(&mut shared, waiter, outcome);
+        if let Some(answer) = renewal {
+            result = tasks.resume(&mut shared, Waiter { turn: 1, ..waiter }, Outcome::Answered(answer));
+        }
+        let deliveries = result.unwrap().into_iter().map(|delivered| delivered.delivery);
+        deliveries.map(|delivery| (delivery.offset, delivery.until.as_nanos() / 1_000_000_000)).collect()
+    }
+
+    #[test]
+    fn a_young_lease_needs_no_command() {
+        assert_eq!(handed_over(4, None), [(0, 10), (1, 10)]);
+    }
+
+    #[test]
+    fn an_aged_lease_is_renewed_and_a_lost_one_is_left_out() {
+        let answer = EventsAnswer::Settled {
+            results: vec![Settled::Stale { why: String::new() }, Settled::Done],
+            granted: Deliveries::default(),
+            floor: 0,
+            in_hand: GrantId::default(),
+        };
+        assert_eq!(handed_over(6, Some(Ok((Op::new(3), encoded(&answer))))), [(1, 16)]);
+    }
+
+    #[test]
+    fn after_a_failed_renewal_only_running_leases_are_handed_over() {
+        let outage = || Some(Err(Failure::Unavailable(String::new())));
+        assert_eq!(handed_over(6, outage()), [(0, 10), (1, 10)]);
+        assert_eq!(handed_over(10, outage()), []);
+    }
+}
