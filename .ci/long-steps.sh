@@ -128,6 +128,14 @@ step_scenario_crashes() {
   simulator exhaust scenarios/crashes/forced-reconfiguration.toml --from 1490ms --crashes 1
 }
 
+step_sim_bench() {
+  simulator bench
+}
+
+step_mutant() {
+  simulator mutants quorum-one-short
+}
+
 step_upgrades() {
   local release upgrade=(python3 tests/compat/tools/rolling_upgrade.py "$NODE")
   require_python

@@ -30,7 +30,7 @@ jobs:
           - { name: long-tests, steps: units tests real-faults seeds grpc http ingest kafka stored-kafka packages }
           - { name: other-builds, steps: no-features fuzz-targets guest peers-bench semver }
           - { name: install, steps: install }
-          - { name: swarms, steps: same-trace swarm kafka-swarm }
+          - { name: swarms, steps: same-trace swarm kafka-swarm sim-bench mutant }
           - { name: scenarios, steps: all-scenarios days scale crashes scenario-crashes }
           - { name: clusters, steps: upgrades growth kafka-kills }
           - { name: load, steps: instructions gunicorn schedules }

@@ -117,7 +117,6 @@ impl<'a> Runner<'a> {
     pub fn run(&mut self, steps: &[Step], format: Format) {
         let is_full = std::env::var_os("CHRONON_FULL").is_some_and(|value| value == "1");
         for step in steps.iter().filter(|step| is_full || !step.is_long) {
-            let _turn = step.is_long.then(take_turn);
             let began = Instant::now();
             self.check(step, format);
             eprintln!("{:6.2} s  {}", began.elapsed().as_secs_f64(), step.line);
@@ -203,10 +202,3 @@ fn find(line: &str, done: &Finished, pointer: &str) -> Option<Value> {
 pub const DEADLINE: Duration = Duration::from_secs(300);
 const DEADLINE_LONG: Duration = Duration::from_secs(3600);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// Waits until no other test runs a long step. Two runs of `mutants` cannot share their work folder.
-fn take_turn() -> File {
-    let lock = File::create(concat!(env!("CARGO_TARGET_TMPDIR"), "/long-step.lock")).unwrap();
-    lock.lock().unwrap();
-    lock
-}

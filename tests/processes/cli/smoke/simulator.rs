@@ -11,7 +11,8 @@ use super::coverage::assert_complete;
 use super::script::{Format, Program, Runner, Step, refused, run};
 use crate::common::folder::Folder;
 
-/// The steps depend on their order and on [`FILES`]. `{root}` is the root of the repository.
+/// The steps depend on their order and on [`FILES`]. The default `bench` and a real mutant need a release
+/// build, so they are steps of `./check --full`.
 #[rustfmt::skip]
 const STEPS: &[Step] = &[
     run("list", "/faults/0", "power_loss"),
@@ -33,14 +34,12 @@ const STEPS: &[Step] = &[
     run("merge volume volume/lost+found", "/covered/0", "results.jsonl"),
 
     run("bench --seconds 1", "/core_share_of_seeds", "steps").long(),
-    run("bench", "/core_share_of_seeds", "steps").long(),
     // Without --row the bench starts its own executable for each row, which here is the test
     // binary.
     run("bench checker --histories 1 --row 0", "/linearizable", "cas-register"),
 
     // The only mutant of this tree has no `exhaust` key, so nothing is built or compared.
     run("mutants --root tree --exhaust", "/type", "0 of 0").exits(14),
-    run("mutants --root {root} quorum-one-short", "/type", "quorum-one-short").long(),
 ];
 
 const FILES: &[(&str, &str)] = &[
@@ -84,9 +83,7 @@ fn run_steps(folder: &Folder, format: Format) {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
-    let mut runner = Runner::new(&Simulator, folder.path());
-    runner.define("root", env!("CARGO_MANIFEST_DIR").to_owned());
-    runner.run(STEPS, format);
+    Runner::new(&Simulator, folder.path()).run(STEPS, format);
 }
 
 /// Runs `chronon-sim`. Returns its exit status, its output and its error output.
