@@ -21,6 +21,7 @@ class StalledGroups(unittest.TestCase):
     api: Client
     is_down: list[bool]
     keys: dict[bool, str]
+    stalled_delivery: str
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -43,7 +44,16 @@ class StalledGroups(unittest.TestCase):
         receipts = cls.api.post(f"{TOPIC}/batch", batch)["results"]
         ids = sorted({receipt["partition"] for receipt in receipts})
         cls.keys = {cls.is_down[ids.index(row["partition"])]: str(key) for key, row in enumerate(receipts)}
+        claimed = cls.api.post(f"{TOPIC}/groups/renewing/claim", {"count": 200})["deliveries"]
+        stalled = [row for row in claimed if cls.is_down[ids.index(row["partition"])]]
+        cls.stalled_delivery = stalled[0]["delivery_id"]
         members[victim].kill()
+
+    def test_an_outage_does_not_tell_a_worker_that_its_lease_is_lost(self) -> None:
+        server = f"--server=http://{self.node.address('grpc')}"
+        timeout = f"--timeout={REQUEST_TIMEOUT_SECONDS + 4}s"
+        with self.assertRaisesRegex(AssertionError, "^error: no answer within"):
+            chronon("effect", "renew", self.stalled_delivery, server, timeout)
 
     def test_claims_go_on_with_the_other_partitions(self) -> None:
         for options in [{}, {"lease": "5m"}] * 4:
