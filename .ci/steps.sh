@@ -25,8 +25,12 @@ if [ "$CARGO_INCREMENTAL" = 0 ]; then
   WORKSPACE+=("--config=profile.dev.package.chronon-core.codegen-units=$(((CORES + 1) / 2))")
   WORKSPACE+=("--config=profile.dev.package.chronon-sim.codegen-units=$CORES")
 fi
+LINTING=("${WORKSPACE[@]}")
+if clippy-driver --version &>/dev/null; then
+  LINTING+=(--config 'build.rustc-workspace-wrapper=".ci/compile"')
+fi
 # The examples of the releases need only their types checked.
-readonly PRODUCT=("${WORKSPACE[@]}" --exclude 'released-examples*')
+readonly PRODUCT=("${LINTING[@]}" --exclude 'released-examples*')
 # The unit tests of these two are inside their libraries, and `tests/units.rs` runs them.
 readonly TESTS=(--exclude chronon-core --exclude chronon-sim --tests)
 
@@ -60,14 +64,27 @@ step_doctests() {
 }
 
 step_clippy() {
-  use_clippy
-  cargo check -q "${WORKSPACE[@]}" --lib --bins --examples
-  cargo check -q "${PRODUCT[@]}" "${TESTS[@]}"
+  if [[ ${LINTING[*]} == *.ci/compile* ]] && is_selected build-tests; then
+    without_warnings cargo build -q "${LINTING[@]}" --lib --bins --examples
+    without_warnings cargo build -q "${PRODUCT[@]}" "${TESTS[@]}"
+  else
+    use_clippy
+    cargo check -q "${WORKSPACE[@]}" --lib --bins --examples
+    cargo check -q "${WORKSPACE[@]}" "${TESTS[@]}"
+  fi
 }
 
 step_rustdoc() {
-  use_clippy
-  RUSTDOCFLAGS='-D warnings' cargo doc -q --no-deps "${PRODUCT[@]}" --lib --example wallet
+  if is_selected build; then
+    RUSTDOC=$PWD/.ci/document cargo test -q --doc "${PRODUCT[@]}"
+  else
+    use_clippy
+    RUSTDOCFLAGS='-D warnings' cargo doc -q --no-deps "${WORKSPACE[@]}" --lib --example wallet
+  fi
+}
+
+without_warnings() {
+  "$@" --color never 2>&1 | awk '{ print } /^warning/ { found = 1 } END { exit found }'
 }
 
 # Sets what `cargo clippy -- -Dwarnings` sets, so that `cargo doc` can reuse the checked crates.
