@@ -3,7 +3,7 @@
 use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::Viewer;
-use crate::api::{CallId, Refused, Request, Response, Stage, event_bytes};
+use crate::api::{CallId, Refused, Request, Response, Span};
 
 use crate::coordination::{groups as kafka_groups, producers, transactions};
 use crate::operations::{
@@ -19,26 +19,17 @@ use crate::{cluster, consumer, jobs, logs, placement};
 #[derive(Clone)]
 pub(crate) struct Calls {
     tasks: Tasks<(CallId, Result<Response, Refused>)>,
-    running: SortedMap<CallId, (TaskId, Kind)>,
+    running: SortedMap<CallId, Running>,
     watchers: usize,
     log_readers: usize,
 }
 
-/// The resources that a call holds, and its response to a cancellation.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Kind {
-    /// It runs to its end even if its client has gone, so that it leaves no work half done.
-    Unary,
-    /// Like `Unary`, and it holds these bytes of the budget for publishes.
-    Publish(usize),
-    /// It stops when its client has gone.
-    Stream,
-    /// Like `Stream`, and it counts against the limit of event watchers.
-    Watcher,
-    /// Like `Stream`, and it uses log positions long after it has learned them.
-    LogReader,
-    /// Like `Stream`, and only one runs at a time.
-    ClockAdvance,
+#[derive(Clone, Copy)]
+struct Running {
+    task: TaskId,
+    span: Span,
+    /// The bytes that it holds of the memory for publishes.
+    bytes: Option<usize>,
 }
 
 impl Calls {
@@ -47,23 +38,10 @@ impl Calls {
     }
 
     pub(crate) fn start(&mut self, shared: &mut Shared, call: CallId, viewer: Viewer, request: Request) {
-        let kind = match &request {
-            Request::ReplaceEvent(replace) => Kind::Publish(event_bytes(&replace.event)),
-            Request::ScheduleWebhook(webhook) => Kind::Publish(webhook.bytes()),
-            Request::Produce(call) => Kind::Publish(call.bytes()),
-            Request::Transact(work) | Request::Stage(Stage { work, .. }) => Kind::Publish(work.bytes()),
-            Request::Fetch(_)
-            | Request::ListOffset(_)
-            | Request::JoinKafkaGroup(_)
-            | Request::SyncKafkaGroup(_) => Kind::Stream,
-            Request::AdvanceClock(_) => Kind::ClockAdvance,
-            Request::WatchEvent(_) | Request::Tail(_) => Kind::Watcher,
-            Request::Replay(_) | Request::Backup(_) | Request::SyncPartition(_) => Kind::LogReader,
-            Request::RedriveMatching(_) | Request::ChangeNodes(_) => Kind::Stream,
-            _ => Kind::Unary,
-        };
+        let span = request.span();
+        let bytes = request.budget().memory();
         shared.responses.open(call);
-        if let Err(error) = self.acquire(shared, kind) {
+        if let Err(error) = self.acquire(shared, span, bytes) {
             return shared.responses.respond(&mut shared.scheduler, call, Err(error));
         }
         let task = self.tasks.spawn(
@@ -71,14 +49,14 @@ impl Calls {
             move |cx| serve(cx, call, &viewer, &request),
             move |result| (call, result),
         );
-        self.running.insert(call, (task, kind));
+        self.running.insert(call, Running { task, span, bytes });
     }
 
     /// Handles the departure of a client. Does nothing for a call that runs elsewhere.
     pub(crate) fn cancel(&mut self, shared: &mut Shared, call: CallId) {
-        let Some((task, kind)) = self.running.get(&call).copied() else { return };
+        let Some(Running { task, span, .. }) = self.running.get(&call).copied() else { return };
         shared.responses.close(&mut shared.scheduler, call);
-        if !matches!(kind, Kind::Unary | Kind::Publish(_)) {
+        if span.ends_with_client() {
             self.tasks.cancel(shared, task);
             self.release(shared, call);
         }
@@ -91,43 +69,47 @@ impl Calls {
         }
     }
 
-    fn acquire(&mut self, shared: &mut Shared, kind: Kind) -> Result<(), Refused> {
+    fn acquire(&mut self, shared: &mut Shared, span: Span, bytes: Option<usize>) -> Result<(), Refused> {
         let watchers_max = shared.config.limits.event_watchers;
-        match kind {
-            Kind::Publish(bytes) => shared.admit_publish(bytes)?,
-            Kind::Watcher if self.watchers >= watchers_max => {
+        if let Some(bytes) = bytes {
+            assert_eq!(span, Span::Unary, "a refusal below would not free the memory");
+            shared.admit_publish(bytes)?;
+        }
+        match span {
+            Span::Watcher if self.watchers >= watchers_max => {
                 return Err(Refused::at_limit(watchers_max, "watchers of events"));
             }
-            Kind::Watcher => self.watchers += 1,
-            Kind::LogReader => {
+            Span::Watcher => self.watchers += 1,
+            Span::LogReader => {
                 self.log_readers += 1;
                 if self.log_readers == 1 {
                     shared.set_reading_logs(true);
                 }
             }
-            Kind::ClockAdvance if shared.dev_clock.is_advancing => {
+            Span::ClockAdvance if shared.dev_clock.is_advancing => {
                 return Err(Refused::Overloaded(
                     "another call is advancing the clock; wait for it".to_owned(),
                 ));
             }
-            Kind::ClockAdvance => shared.dev_clock.is_advancing = shared.config.clock_ahead.is_some(),
-            Kind::Unary | Kind::Stream => {}
+            Span::ClockAdvance => shared.dev_clock.is_advancing = shared.config.clock_ahead.is_some(),
+            Span::Unary | Span::Poll | Span::Search | Span::Open => {}
         }
         Ok(())
     }
 
     fn release(&mut self, shared: &mut Shared, call: CallId) {
-        match self.running.remove(&call).map(|(_, kind)| kind) {
-            Some(Kind::Publish(bytes)) => shared.publish_bytes -= bytes,
-            Some(Kind::Watcher) => self.watchers -= 1,
-            Some(Kind::LogReader) => {
+        let Running { span, bytes, .. } = self.running.remove(&call).expect("a call ends once");
+        shared.publish_bytes -= bytes.unwrap_or_default();
+        match span {
+            Span::Watcher => self.watchers -= 1,
+            Span::LogReader => {
                 self.log_readers -= 1;
                 if self.log_readers == 0 {
                     shared.set_reading_logs(false);
                 }
             }
-            Some(Kind::ClockAdvance) => shared.dev_clock.is_advancing = false,
-            Some(Kind::Unary | Kind::Stream) | None => {}
+            Span::ClockAdvance => shared.dev_clock.is_advancing = false,
+            Span::Unary | Span::Poll | Span::Search | Span::Open => {}
         }
     }
 }
@@ -151,110 +133,110 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         };
     }
     dispatch! {
-            CreateTopic(request) => topics::create(cx, request),
-            ListTopics(_) => topics::list(cx, viewer),
-            DescribeTopics(request) => topics::describe(cx, viewer, request),
-            AlterTopic(request) => topics::alter(cx, request),
-            PauseTopic(request) => topics::pause(cx, request),
-            DeleteTopic(request) => topics::delete(cx, request),
-            SplitTopic(request) => split::split(cx, request),
-            SelectPartition(request) => partitions::select(cx, viewer, request),
-            DescribePartitions(request) => partitions::describe(cx, viewer, request),
-            RunRetention(request) => partitions::run_retention(cx, request),
+        CreateTopic(request) => topics::create(cx, request),
+        ListTopics(_) => topics::list(cx, viewer),
+        DescribeTopics(request) => topics::describe(cx, viewer, request),
+        AlterTopic(request) => topics::alter(cx, request),
+        PauseTopic(request) => topics::pause(cx, request),
+        DeleteTopic(request) => topics::delete(cx, request),
+        SplitTopic(request) => split::split(cx, request),
+        SelectPartition(request) => partitions::select(cx, viewer, request),
+        DescribePartitions(request) => partitions::describe(cx, viewer, request),
+        RunRetention(request) => partitions::run_retention(cx, request),
 
-            ReplaceEvent(request) => ids::replace(cx, request),
-            CancelEvents(request) => ids::cancel(cx, request),
-            RescheduleEvents(request) => ids::reschedule(cx, request),
-            GetScheduled(request) => ids::get_scheduled(cx, call, request),
-            ListScheduled(request) => listing::scheduled(cx, call, request),
-            ListEvents(request) => listing::by_status(cx, call, request),
-            DescribeEvents(request) => fates::describe(cx, request),
-            WatchEvent(request) => fates::watch(cx, call, request),
-            Replay(request) => jobs::replay(cx, call, request),
-            SyncPartition(request) => jobs::sync(cx, call, request),
-            InspectEvent(request) => search::inspect(cx, call, request),
-            FindEvents(request) => search::find(cx, viewer, request),
-            ListDue(request) => search::due(cx, call, viewer, request),
-            Tail(request) => jobs::tail(cx, call, request),
+        ReplaceEvent(request) => ids::replace(cx, request),
+        CancelEvents(request) => ids::cancel(cx, request),
+        RescheduleEvents(request) => ids::reschedule(cx, request),
+        GetScheduled(request) => ids::get_scheduled(cx, call, request),
+        ListScheduled(request) => listing::scheduled(cx, call, request),
+        ListEvents(request) => listing::by_status(cx, call, request),
+        DescribeEvents(request) => fates::describe(cx, request),
+        WatchEvent(request) => fates::watch(cx, call, request),
+        Replay(request) => jobs::replay(cx, call, request),
+        SyncPartition(request) => jobs::sync(cx, call, request),
+        InspectEvent(request) => search::inspect(cx, call, request),
+        FindEvents(request) => search::find(cx, viewer, request),
+        ListDue(request) => search::due(cx, call, viewer, request),
+        Tail(request) => jobs::tail(cx, call, request),
 
-            CreateGroup(request) => groups::create(cx, request),
-            AlterGroup(request) => groups::alter(cx, request),
-            PauseGroup(request) => groups::pause(cx, request),
-            SeekGroup(request) => groups::seek(cx, request),
-            DeleteGroup(request) => groups::delete(cx, request),
-            Claim(request) => consumer::claim(cx, call, request),
-            ClaimTopics(request) => consumer::claim_topics(cx, call, request),
-            ListDead(request) => dead_letters::list(cx, call, request),
-            GetDead(request) => dead_letters::get(cx, call, request),
-            ResolveDead(request) => dead_letters::resolve(cx, request),
-            RedriveMatching(request) => jobs::redrive(cx, call, request),
+        CreateGroup(request) => groups::create(cx, request),
+        AlterGroup(request) => groups::alter(cx, request),
+        PauseGroup(request) => groups::pause(cx, request),
+        SeekGroup(request) => groups::seek(cx, request),
+        DeleteGroup(request) => groups::delete(cx, request),
+        Claim(request) => consumer::claim(cx, call, request),
+        ClaimTopics(request) => consumer::claim_topics(cx, call, request),
+        ListDead(request) => dead_letters::list(cx, call, request),
+        GetDead(request) => dead_letters::get(cx, call, request),
+        ResolveDead(request) => dead_letters::resolve(cx, request),
+        RedriveMatching(request) => jobs::redrive(cx, call, request),
 
-            SetSchedule(request) => schedules::set(cx, request),
-            UpdateSchedule(request) => schedules::update(cx, request),
-            GetSchedule(request) => schedules::get(cx, request),
-            ListSchedules(request) => schedules::list(cx, request),
-            PauseSchedule(request) => schedules::pause(cx, request),
-            DeleteSchedule(request) => schedules::delete(cx, request),
-            TriggerSchedule(request) => schedules::trigger(cx, request),
-            Backfill(request) => schedules::backfill(cx, request),
+        SetSchedule(request) => schedules::set(cx, request),
+        UpdateSchedule(request) => schedules::update(cx, request),
+        GetSchedule(request) => schedules::get(cx, request),
+        ListSchedules(request) => schedules::list(cx, request),
+        PauseSchedule(request) => schedules::pause(cx, request),
+        DeleteSchedule(request) => schedules::delete(cx, request),
+        TriggerSchedule(request) => schedules::trigger(cx, request),
+        Backfill(request) => schedules::backfill(cx, request),
 
-            SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request)),
-            RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),
-            ListEndpoints(request) => endpoints::list(cx, viewer, request),
-            ScheduleWebhook(request) => webhooks::schedule(cx, request),
-            GetClock(_) => jobs::cluster_time(cx),
-            AdvanceClock(request) => jobs::advance_clock(cx, request),
+        SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request)),
+        RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),
+        ListEndpoints(request) => endpoints::list(cx, viewer, request),
+        ScheduleWebhook(request) => webhooks::schedule(cx, request),
+        GetClock(_) => jobs::cluster_time(cx),
+        AdvanceClock(request) => jobs::advance_clock(cx, request),
 
-            ClusterStatus(_) => cluster::state(cx),
-            TransferLeader(request) => cluster::transfer(cx, request.group, request.to),
-            ChangeNodes(request) => jobs::change_nodes(cx, call, request),
-            DescribePlacement(_) => placement::describe(cx),
-            ChangePlacement(request) => access::activate_for_placement(cx, request).and_then(|()| placement::change(cx, &request.change)),
-            Backup(request) => jobs::back_up(cx, call, request),
-            Restore(request) => jobs::restore(cx, request),
+        ClusterStatus(_) => cluster::state(cx),
+        TransferLeader(request) => cluster::transfer(cx, request.group, request.to),
+        ChangeNodes(request) => jobs::change_nodes(cx, call, request),
+        DescribePlacement(_) => placement::describe(cx),
+        ChangePlacement(request) => access::activate_for_placement(cx, request).and_then(|()| placement::change(cx, &request.change)),
+        Backup(request) => jobs::back_up(cx, call, request),
+        Restore(request) => jobs::restore(cx, request),
 
-            GetJwtIssuer(_) => access::jwt_issuer(cx),
-            SetJwtIssuer(request) => access::set_jwt_issuer(cx, request),
-            EnableAccess(request) => access::enable(cx, request),
-            DisableAccess(_) => access::disable(cx),
-            DescribeAccess(_) => access::describe(cx, viewer),
-            SetIdentity(request) => access::set_identity(cx, request),
-            ListIdentities(request) => access::list_identities(cx, request),
-            DeleteIdentity(request) => access::delete_identity(cx, request),
-            CreateToken(request) => access::create_token(cx, request),
-            ListTokens(_) => access::list_tokens(cx),
-            RevokeToken(request) => access::revoke_token(cx, request),
-            SetScramKeys(request) => access::set_scram_keys(cx, request),
-            GetScramKeys(request) => access::scram_keys(cx, request),
+        GetJwtIssuer(_) => access::jwt_issuer(cx),
+        SetJwtIssuer(request) => access::set_jwt_issuer(cx, request),
+        EnableAccess(request) => access::enable(cx, request),
+        DisableAccess(_) => access::disable(cx),
+        DescribeAccess(_) => access::describe(cx, viewer),
+        SetIdentity(request) => access::set_identity(cx, request),
+        ListIdentities(request) => access::list_identities(cx, request),
+        DeleteIdentity(request) => access::delete_identity(cx, request),
+        CreateToken(request) => access::create_token(cx, request),
+        ListTokens(_) => access::list_tokens(cx),
+        RevokeToken(request) => access::revoke_token(cx, request),
+        SetScramKeys(request) => access::set_scram_keys(cx, request),
+        GetScramKeys(request) => access::scram_keys(cx, request),
 
-            AdvertiseKafka(at) => cx.once(|shared| shared.kafka_address = Some((at.host.clone(), at.port))),
-            DescribeLogs(request) => logs::describe(cx, viewer, request),
-            CreateLog(request) => logs::admin::create(cx, request),
-            ConfigureLog(request) => logs::admin::configure(cx, request),
-            GrowLog(request) => logs::admin::grow(cx, request),
-            TruncateLog(request) => logs::admin::truncate(cx, request),
-            Produce(request) => logs::produce(cx, viewer, request),
-            Fetch(request) => logs::fetch(cx, call, viewer, request),
-            ListOffset(request) => logs::list_offset(cx, request),
+        AdvertiseKafka(at) => cx.once(|shared| shared.kafka_address = Some((at.host.clone(), at.port))),
+        DescribeLogs(request) => logs::describe(cx, viewer, request),
+        CreateLog(request) => logs::admin::create(cx, request),
+        ConfigureLog(request) => logs::admin::configure(cx, request),
+        GrowLog(request) => logs::admin::grow(cx, request),
+        TruncateLog(request) => logs::admin::truncate(cx, request),
+        Produce(request) => logs::produce(cx, viewer, request),
+        Fetch(request) => logs::fetch(cx, call, viewer, request),
+        ListOffset(request) => logs::list_offset(cx, request),
 
-            JoinKafkaGroup(request) => kafka_groups::join(cx, viewer, request),
-            SyncKafkaGroup(request) => kafka_groups::sync(cx, viewer, request),
-            KafkaHeartbeat(request) => kafka_groups::heartbeat(cx, request),
-            LeaveKafkaGroup(request) => kafka_groups::leave(cx, viewer, request),
-            CommitOffsets(request) => kafka_groups::commit(cx, viewer, request),
-            DescribeKafkaGroup(request) => kafka_groups::describe(cx, viewer, request),
-            ListKafkaGroups(_) => kafka_groups::list(cx, viewer),
-            DeleteKafkaGroup(request) => kafka_groups::delete(cx, viewer, request),
+        JoinKafkaGroup(request) => kafka_groups::join(cx, viewer, request),
+        SyncKafkaGroup(request) => kafka_groups::sync(cx, viewer, request),
+        KafkaHeartbeat(request) => kafka_groups::heartbeat(cx, request),
+        LeaveKafkaGroup(request) => kafka_groups::leave(cx, viewer, request),
+        CommitOffsets(request) => kafka_groups::commit(cx, viewer, request),
+        DescribeKafkaGroup(request) => kafka_groups::describe(cx, viewer, request),
+        ListKafkaGroups(_) => kafka_groups::list(cx, viewer),
+        DeleteKafkaGroup(request) => kafka_groups::delete(cx, viewer, request),
 
-            Transact(request) => transactions::transact(cx, viewer, request),
-            BeginTransaction(request) => transactions::begin(cx, viewer, request),
-            Stage(request) => transactions::stage(cx, viewer, request),
-            EndTransaction(request) => transactions::end(cx, viewer, request),
-            ListPrepared(_) => transactions::list_prepared(cx, viewer),
-    Handshake(_) => producers::handshake(cx),
-            InitProducer(request) => producers::init(cx, viewer, request),
-            AddToTransaction(request) => producers::add(cx, viewer, request),
-            StageOffsets(request) => producers::stage_offsets(cx, viewer, request),
-            EndKafkaTransaction(request) => producers::end(cx, viewer, request),
-        }
+        Transact(request) => transactions::transact(cx, viewer, request),
+        BeginTransaction(request) => transactions::begin(cx, viewer, request),
+        Stage(request) => transactions::stage(cx, viewer, request),
+        EndTransaction(request) => transactions::end(cx, viewer, request),
+        ListPrepared(_) => transactions::list_prepared(cx, viewer),
+        Handshake(_) => producers::handshake(cx),
+        InitProducer(request) => producers::init(cx, viewer, request),
+        AddToTransaction(request) => producers::add(cx, viewer, request),
+        StageOffsets(request) => producers::stage_offsets(cx, viewer, request),
+        EndKafkaTransaction(request) => producers::end(cx, viewer, request),
+    }
 }

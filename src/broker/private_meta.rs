@@ -56,23 +56,9 @@ pub(crate) fn hide_in_item(item: &mut Item) {
     }
 }
 
-/// Removes the headers from the events of a reply. A new call that returns events belongs here.
+/// Removes the headers from the events of a reply.
 pub(crate) fn hide_in_response(response: &mut Response) {
-    match response {
-        Response::GetScheduled(stored) => hide(&mut stored.event),
-        Response::InspectEvent(found) => found.event.iter_mut().for_each(|stored| hide(&mut stored.event)),
-        Response::ListScheduled(page) | Response::ListDue(page) => {
-            page.rows.iter_mut().for_each(|row| hide(&mut row.event))
-        }
-        Response::ListEvents(page) => page.rows.iter_mut().for_each(|row| hide(&mut row.event.event)),
-        Response::GetSchedule((_, template)) => hide(template),
-        Response::Claim(claimed) | Response::ClaimTopics(claimed) => {
-            claimed.deliveries.iter_mut().for_each(|delivered| hide(&mut delivered.event))
-        }
-        Response::ListDead(page) => page.rows.iter_mut().for_each(|row| hide(&mut row.event.event)),
-        Response::GetDead(letter) => hide(&mut letter.event.event),
-        _ => {}
-    }
+    response.redact(hide);
 }
 
 fn hide(event: &mut NewEvent) {

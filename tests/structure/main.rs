@@ -10,5 +10,6 @@ mod layers;
 mod marks;
 mod module;
 mod mutants;
+mod purity;
 mod sources;
 mod style;

@@ -5,8 +5,7 @@ use chronon_core::collections::sorted::SortedMap;
 
 use super::bucket::Bucket;
 use super::check::{Principal, authenticate};
-use super::needs::{Need, find_need};
-use crate::api::{CallId, Credential, Refused, Request};
+use crate::api::{CallId, Credential, Need, Refused, Request};
 use crate::io::Effect;
 use crate::report::{AuditOutcome, AuditRecord, Report};
 use crate::scheduler::Scheduler;
@@ -42,7 +41,7 @@ impl Audit {
         let dropped_before = match caller {
             None => access_change(request).map(|_| 0)?,
             Some(caller) => {
-                find_need(request, changes)?;
+                request.find_need(changes)?;
                 if caller.identity.is_admin { 0 } else { self.calls.pass(shared, CALLS_PER_S)? }
             }
         };
@@ -143,7 +142,7 @@ fn access_change(request: &Request) -> Option<String> {
 
 /// Names the thing that a call concerns. It quotes no payload, URL or signing secret.
 fn subject(request: &Request) -> String {
-    match (request, find_need(request, |_| true)) {
+    match (request, request.find_need(|_| true)) {
         (Request::CreateTopic(call), _) => format!("topic {:.255}", call.topic),
         (Request::Authorize(call), _) => call.method.clone(),
         (Request::Administer(call), _) => format!("the requests port, from {}", call.client),

@@ -8,8 +8,7 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::catalog::access::{AccessState, Action, Identity};
 use chronon_core::types::{Nanos, Timestamp};
 
-use super::needs::{Need, OVERVIEW, Target, each_need, find_need};
-use crate::api::{Claims, Credential, Refused, Request, WebhookUrl};
+use crate::api::{Claims, Credential, Need, OVERVIEW, Refused, Request, Target, WebhookUrl};
 use crate::shared::Shared;
 use crate::units::{nanos, usize_of};
 
@@ -45,7 +44,7 @@ pub(super) fn check<'a>(
     if is_usable && !access.state.is_enabled() {
         return Ok(None);
     }
-    let Some(first) = find_need(request, |_| true) else { return Ok(None) };
+    let Some(first) = request.find_need(|_| true) else { return Ok(None) };
     if !is_usable {
         // A node that has started without a quorum can still report its status, unless it has any
         // sign of access control.
@@ -57,7 +56,9 @@ pub(super) fn check<'a>(
         };
     }
     let caller = authenticate(shared, credential)?;
-    each_need(request, |need| authorize(shared, caller, need))?;
+    if let Some(unmet) = request.find_need(|need| authorize(shared, caller, *need).is_err()) {
+        authorize(shared, caller, unmet)?;
+    }
     Ok(Some(caller))
 }
 
@@ -120,7 +121,7 @@ pub(super) fn names_unknown_partition(shared: &Shared, request: &Request) -> boo
         Need::Sight(target) | Need::Right(_, target, _) => topic_of(shared, *target).is_err(),
         Need::Identity | Need::Somewhere(..) | Need::Worker | Need::Admin => false,
     };
-    find_need(request, is_unknown).is_some()
+    request.find_need(is_unknown).is_some()
 }
 
 fn check_claims(state: &AccessState, claims: &Claims, now: Timestamp) -> Result<(), &'static str> {

@@ -11,7 +11,6 @@
 mod audit;
 mod bucket;
 mod check;
-mod needs;
 mod quotas;
 mod refresh;
 mod shares;
@@ -22,7 +21,7 @@ mod tests;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::api::{CallId, ConnectionId, Credential, Refused, Request, WhenFull, event_bytes};
+use crate::api::{CallId, ConnectionId, Credential, Refused, Request};
 use crate::io::Effect;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::{AccessUse, Shared};
@@ -126,7 +125,8 @@ impl Guard {
         if let Ok(viewer) = self.try_accept(shared, call, &credential, &request) {
             return viewer.map(|viewer| (viewer, request));
         }
-        let (max, bytes) = (shared.config.limits.calls, budget_bytes(&request));
+        let max = shared.config.limits.calls;
+        let bytes = request.budget().memory().unwrap_or_default();
         if self.waiting.len() >= max {
             respond(shared, call, Refused::at_limit(max, "calls that wait for the access rules"));
         } else if let Some(Err(full)) = (bytes > 0).then(|| shared.admit_publish(bytes)) {
@@ -282,8 +282,9 @@ impl Guard {
         {
             self.successors.note(wall_time(shared), claims);
         }
+        let can_stay_open = request.span().can_stay_open();
         let charge = |caller| {
-            if can_stay_open(request) {
+            if can_stay_open {
                 self.shares.check(shared, caller)?;
             }
             self.quotas.charge(shared, caller, request)
@@ -295,9 +296,9 @@ impl Guard {
         }
         let record = self.audit.accepted(shared, (call, credential, request), caller);
         let viewer = Viewer::of(caller.filter(|_| has_listing(request)));
-        caller.filter(|_| can_stay_open(request)).into_iter().for_each(|caller| self.shares.count(caller));
+        caller.filter(|_| can_stay_open).into_iter().for_each(|caller| self.shares.count(caller));
         record.into_iter().for_each(|record| shared.scheduler.report(record));
-        if can_stay_open(request) {
+        if can_stay_open {
             self.open.insert(call, (credential.clone(), request.clone()));
         }
         Ok(Some(viewer))
@@ -326,44 +327,6 @@ impl Guard {
         let arrivals = self.arrivals;
         self.tasks.spawn(shared, read, move |result| Read::Linearizable(result.map(|_| arrivals)));
     }
-}
-
-/// Returns the size of a call's events, unless its front end bounds the calls that wait.
-fn budget_bytes(request: &Request) -> usize {
-    match request {
-        Request::Publish(call) if call.when_full == WhenFull::Refuse => event_bytes(&call.event),
-        Request::PublishBatch(call) => call.events.iter().map(|(_, event)| event_bytes(event)).sum(),
-        Request::ReplaceEvent(call) => event_bytes(&call.event),
-        Request::ScheduleWebhook(call) => call.bytes(),
-        Request::Produce(call) => call.bytes(),
-        Request::Transact(work) => work.bytes(),
-        Request::Stage(call) => call.work.bytes(),
-        _ => 0,
-    }
-}
-
-/// Returns true if a call may go on for longer than a request timeout.
-fn can_stay_open(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Subscribe(_)
-            | Request::Claim(_)
-            | Request::Fetch(_)
-            | Request::JoinKafkaGroup(_)
-            | Request::SyncKafkaGroup(_)
-            | Request::SubscribeTopics(_)
-            | Request::ClaimTopics(_)
-            | Request::AdvanceClock(_)
-            | Request::WatchEvent(_)
-            | Request::Replay(_)
-            | Request::Tail(_)
-            | Request::SyncPartition(_)
-            | Request::RedriveMatching(_)
-            | Request::ChangeNodes(_)
-            | Request::Backup(_)
-            | Request::WatchCredential(_)
-            | Request::Administer(_)
-    )
 }
 
 /// Returns false for the frequent calls, which list nothing and thus need no copy of the identity.

@@ -9,7 +9,7 @@ use chronon_core::events::LOG_KEPT_MAX;
 
 use super::bucket::Bucket;
 use super::check::Principal;
-use crate::api::{ConnectionId, Refused, Request, Stage, event_bytes, topic_of};
+use crate::api::{Budget, ConnectionId, Refused, Request, topic_of};
 use crate::shared::Shared;
 use crate::units::u64_of;
 
@@ -48,36 +48,20 @@ impl Quotas {
             why: format!("identity {} has reached its quota of {max} {what}", caller.name),
             retry_after,
         };
-        let published = match request {
-            Request::Authorize(call)
-                if quota.connections > 0 && !usage.connections.contains(&call.connection) =>
-            {
-                if u64_of(usage.connections.len()) >= quota.connections {
-                    return Err(over(quota.connections, "connections to this node", CONNECTION_RETRY));
-                }
-                usage.connections.insert(call.connection);
-                return Ok(());
+        if let Request::Authorize(call) = request
+            && quota.connections > 0
+            && !usage.connections.contains(&call.connection)
+        {
+            if u64_of(usage.connections.len()) >= quota.connections {
+                return Err(over(quota.connections, "connections to this node", CONNECTION_RETRY));
             }
-            // These belong to other calls. A refused settlement would only cause more deliveries.
-            Request::Authorize(_)
-            | Request::WatchCredential(_)
-            | Request::SetCredits(_)
-            | Request::GetClock(_)
-            | Request::Settle(_) => {
-                return Ok(());
-            }
-            Request::Publish(call) => Some(event_bytes(&call.event)),
-            Request::ReplaceEvent(call) => Some(event_bytes(&call.event)),
-            Request::ScheduleWebhook(call) => Some(call.bytes()),
-            Request::Produce(call) => Some(call.bytes()),
-            Request::Transact(work) | Request::Stage(Stage { work, .. }) => {
-                (!work.events.is_empty()).then(|| work.bytes())
-            }
-            Request::PublishBatch(call) => {
-                Some(call.events.iter().map(|(_, event)| event_bytes(event)).sum())
-            }
-            Request::TriggerSchedule(_) | Request::Backfill(_) => Some(0),
-            _ => None,
+            usage.connections.insert(call.connection);
+        }
+        let published = match request.budget() {
+            Budget::Free => return Ok(()),
+            Budget::Counted | Budget::Acks(_) => None,
+            Budget::Occurrences => Some(0),
+            Budget::Events(bytes) | Budget::StreamedEvents(bytes) => Some(bytes),
         };
         if let Some(wait) = usage.requests.wait(now) {
             return Err(over(quota.requests_per_s, "requests a second", wait));

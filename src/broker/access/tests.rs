@@ -10,8 +10,7 @@ use chronon_core::types::{ClusterId, GroupId, GroupInit, Hash, NodeId, Timestamp
 use super::Guard;
 use super::bucket::Bucket;
 use super::check::{Principal, authorize};
-use super::needs::{Need, Target};
-use crate::api::{Administer, CallId, Credential, ListTopics, Refused, WatchCredential};
+use crate::api::{Administer, CallId, Credential, ListTopics, Need, Refused, Target, WatchCredential};
 use crate::config::{Config, TopicPolicy};
 use crate::io::Effect;
 use crate::shared::Shared;

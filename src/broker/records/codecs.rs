@@ -1,6 +1,6 @@
 //! Bounded decompression of a batch's records.
 
-use std::io::{self, Read};
+use std::io::Read;
 
 use bytes::Bytes;
 
@@ -26,14 +26,14 @@ pub(super) fn expand(codec: i16, body: Bytes) -> Result<Bytes, BatchError> {
 }
 
 /// Returns `None` if the output exceeds the limit.
-fn read_bounded(decoder: impl Read) -> io::Result<Option<Vec<u8>>> {
+fn read_bounded(decoder: impl Read) -> std::io::Result<Option<Vec<u8>>> {
     let mut out = Vec::new();
     decoder.take(u64_of(EXPANDED_BYTES_MAX + 1)).read_to_end(&mut out)?;
     Ok((out.len() <= EXPANDED_BYTES_MAX).then_some(out))
 }
 
 /// Reads one raw block, or the framing of snappy-java: a header, and blocks with their lengths.
-fn snappy(mut body: &[u8]) -> io::Result<Option<Vec<u8>>> {
+fn snappy(mut body: &[u8]) -> std::io::Result<Option<Vec<u8>>> {
     let is_framed = body.starts_with(b"\x82SNAPPY\0") && body.split_off(..16).is_some();
     let mut out = Vec::new();
     while !body.is_empty() {
@@ -43,7 +43,7 @@ fn snappy(mut body: &[u8]) -> io::Result<Option<Vec<u8>>> {
             body.read_exact(&mut prefix)?;
             length = usize_of(u32::from_be_bytes(prefix));
         }
-        let block = body.split_off(..length).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let block = body.split_off(..length).ok_or(std::io::ErrorKind::UnexpectedEof)?;
         let (start, more) = (out.len(), snap::raw::decompress_len(block)?);
         if more > EXPANDED_BYTES_MAX - start {
             return Ok(None);

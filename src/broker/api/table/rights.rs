@@ -1,0 +1,190 @@
+//! The conditions that a caller must meet, and those of the calls whose rights depend on their content.
+
+use std::fmt;
+
+use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read};
+use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
+use chronon_core::events::EventStatus;
+
+use crate::api::{
+    AddToTransaction, Authorize, CommitOffsets, CreateTopic, DescribePartitions, JoinKafkaGroup, ListEvents,
+    Membership, PublishBatch, ScheduleWebhook, SetEndpoint, Transact, WebhookTiming, WebhookUrl,
+};
+
+/// One condition on the caller.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Need<'a> {
+    /// Any valid credential. The reply shows only what its identity may see.
+    Identity,
+    /// Any right on the topic.
+    Sight(Target<'a>),
+    /// An action on a consumer group, or with `None`, on a whole topic.
+    Right(Action, Target<'a>, Option<&'a str>),
+    /// An action on the consumer group of this name, in at least one topic.
+    Somewhere(Action, &'a str),
+    /// The right to publish or to consume somewhere.
+    Worker,
+    Admin,
+}
+
+/// The topics that a call concerns.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Target<'a> {
+    Topic(&'a str),
+    /// The topic of a partition id.
+    Partition(i32),
+    /// The topic of the origin of a URL.
+    Webhook(&'a str),
+    All,
+}
+
+/// The right to see the state of the cluster.
+pub(crate) const OVERVIEW: Need<'static> = Need::Right(Read, Target::All, None);
+
+pub(super) fn topic(action: Action, topic: &str) -> Need<'_> {
+    Need::Right(action, Target::Topic(topic), None)
+}
+
+pub(super) fn partition(action: Action, id: i32) -> Need<'static> {
+    Need::Right(action, Target::Partition(id), None)
+}
+
+pub(super) fn group<'a>(action: Action, topic: &'a str, group: &'a str) -> Need<'a> {
+    Need::Right(action, Target::Topic(topic), Some(group))
+}
+
+pub(super) fn listing(topic: Option<&str>) -> Need<'_> {
+    topic.map_or(Need::Identity, |name| Need::Sight(Target::Topic(name)))
+}
+
+pub(super) fn consuming<'a>(topic: &'a str, group: &'a str) -> Need<'a> {
+    member(Target::Topic(topic), group)
+}
+
+/// A right matches the text of a pattern only if it covers every topic that the pattern does.
+pub(super) fn consuming_each<'a>(topics: &'a [String], group: &'a str) -> impl IntoIterator<Item = Need<'a>> {
+    topics.iter().map(|topic| consuming(topic, group)).chain([Need::Identity])
+}
+
+pub(super) fn settling(membership: &Membership) -> Need<'_> {
+    member(Target::Partition(membership.partition), &membership.group)
+}
+
+fn member<'a>(target: Target<'a>, group: &'a str) -> Need<'a> {
+    // A member of an endpoint's group would take the events that the endpoint should post.
+    let action = if group.starts_with(ENDPOINT_GROUP_PREFIX) { Manage } else { Consume };
+    Need::Right(action, target, Some(group))
+}
+
+impl CreateTopic {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        // Consensus groups are a scarce resource of the whole cluster.
+        [if self.dedicated.is_some() { Need::Admin } else { topic(Manage, &self.topic) }]
+    }
+}
+
+impl DescribePartitions {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        [match self {
+            Self::All => Need::Identity,
+            Self::Topic(name) => Need::Sight(Target::Topic(name)),
+            Self::Id(id) => Need::Sight(Target::Partition(*id)),
+        }]
+    }
+}
+
+impl PublishBatch {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        let runs = self.events.chunk_by(|(name, _), (next, _)| name == next);
+        runs.map(|run| topic(Publish, &run[0].0)).chain([Need::Identity])
+    }
+}
+
+impl ListEvents {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        // A scheduled event belongs to no consumer group yet.
+        let is_whole_topic = self.group.is_empty() || self.status == EventStatus::Scheduled;
+        [if is_whole_topic { topic(Read, &self.topic) } else { group(Read, &self.topic, &self.group) }]
+    }
+}
+
+impl SetEndpoint {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        let target = self.target.strip_prefix(TOPIC_SCHEME);
+        [topic(Manage, &self.topic), target.map_or(Need::Identity, |name| topic(Publish, name))]
+    }
+}
+
+impl ScheduleWebhook {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        let action = if matches!(self.timing, WebhookTiming::Once(_)) { Publish } else { Manage };
+        [Need::Right(action, Target::Webhook(&self.url), None)]
+    }
+}
+
+impl JoinKafkaGroup {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        let topics = self.join.topics.iter().map(|name| group(Consume, name, &self.group));
+        topics.chain([Need::Somewhere(Consume, &self.group)])
+    }
+}
+
+impl CommitOffsets {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        let topics = self.offsets.iter().map(|((name, _), _)| group(Consume, name, &self.group));
+        topics.chain([Need::Somewhere(Consume, &self.group)])
+    }
+}
+
+impl Transact {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        let events = self.events.iter().map(|(name, _)| topic(Publish, name));
+        let acks = self.acks.iter().map(|ack| settling(&ack.membership));
+        events.chain(acks).chain([Need::Worker])
+    }
+}
+
+impl AddToTransaction {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        self.partitions.iter().map(|(name, _)| topic(Publish, name)).chain([Need::Worker])
+    }
+}
+
+impl Authorize {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        [if self.shows_cluster { OVERVIEW } else { Need::Identity }]
+    }
+}
+
+impl fmt::Display for Need<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Identity => f.write_str("a valid credential"),
+            Self::Sight(target) => write!(f, "a right on {target}"),
+            Self::Right(action, target, None) => write!(f, "the right `{}` on {target}", action.word()),
+            Self::Right(action, target, Some(group)) => {
+                write!(f, "the right `{}` on consumer group {group:.255} of {target}", action.word())
+            }
+            Self::Somewhere(action, group) => {
+                write!(f, "the right `{}` on consumer group {group:.255}", action.word())
+            }
+            Self::Worker => f.write_str("the right `publish` or `consume`"),
+            Self::Admin => f.write_str("an administrator's rights"),
+        }
+    }
+}
+
+/// Cuts a name off at the length of a valid one, because it has not been validated yet.
+impl fmt::Display for Target<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Topic(name) => write!(f, "topic {name:.255}"),
+            Self::Partition(id) => write!(f, "partition {id}"),
+            Self::Webhook(url) => match WebhookUrl::parse(url) {
+                Ok(url) => write!(f, "topic {}", url.topic),
+                Err(_) => f.write_str("the topic of an invalid URL"),
+            },
+            Self::All => f.write_str("all topics"),
+        }
+    }
+}
