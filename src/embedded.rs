@@ -27,26 +27,21 @@ use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use chronon_core::engine::EngineConfig;
-use chronon_core::node::{Limits, NodeConfig, Timeouts};
 pub use chronon_core::types::Protocol;
 use tokio::sync::oneshot;
 
 use chronon_client::events::{Events, EventsError};
-use chronon_frontend::grpc::{NodeHandle, Serving};
+use chronon_frontend::assembly::Assembly;
+use chronon_frontend::shared::Serving;
 use chronon_server::allowed::Allowed;
-use chronon_server::any_runtime::{RaftParts, RuntimeParts, start_builtin};
+use chronon_server::any_runtime::start_builtin;
 use chronon_server::bootstrap::{FoundingError, lone_node_with};
 use chronon_server::broker::ClusterMap;
-use chronon_server::disk::backend::Backend;
-use chronon_server::disk::usage::DiskUsage;
 use chronon_server::disk::{DataDirectory, DirectoryError};
-use chronon_server::metrics::Metrics;
 use chronon_server::net::address_book::AddressBook;
 use chronon_server::open_files::ConnectionLimits;
-use chronon_server::poster::{Poster, Receivers};
-use chronon_server::runtime::{Listeners, RuntimeConfig, RuntimeError};
-use chronon_server::status_cell::StatusCell;
+use chronon_server::poster::Receivers;
+use chronon_server::runtime::{Listeners, RuntimeError};
 use chronon_server::stop::Stop;
 
 /// The reason that an embedded node could not start.
@@ -111,31 +106,13 @@ impl Embedded {
         let (listeners, grpc) = (Listeners { requests: listener()?, peers: listener()? }, listener()?);
         let (requests, served_at) = (listeners.requests.local_addr()?, grpc.local_addr()?);
         let nodes = AddressBook::new(BTreeMap::from([(identity.node, requests)]));
-        let map = ClusterMap { local: identity.node, nodes: nodes.clone(), groups: identity.groups };
-        let node = NodeConfig {
-            cluster: identity.cluster,
-            node: identity.node,
-            engine: EngineConfig::default(),
-            limits: Limits::default(),
-            timeouts: Timeouts::default(),
-        };
+        let map = ClusterMap { local: identity.node, nodes, groups: identity.groups };
         let webhooks = Receivers::new(Allowed::parse(THIS_MACHINE).unwrap_or_default());
-        let poster = Poster::new(identity.cluster, webhooks.clone());
-        let (disk, peers) = (Backend::default(), BTreeMap::new());
-        let (status, metrics) = (StatusCell::default(), Metrics::default());
-        let room = ConnectionLimits::claim();
-        let config = RuntimeConfig { node, disk, peers, nodes, webhooks, clients_max: room.requests };
+        let mut assembly = Assembly::new(identity.cluster, map, webhooks, ConnectionLimits::claim());
+        assembly.broker.policy.creates_topics = true;
+        let (parts, broker) = assembly.finish(directory, listeners);
         // The disk backend must be created on the thread that uses it.
         let (reply, started) = oneshot::channel();
-        let parts = RuntimeParts {
-            config,
-            directory,
-            listeners,
-            status: status.clone(),
-            metrics: metrics.driver,
-            raft: RaftParts::default(),
-            warnings: Vec::new(),
-        };
         let thread = thread::Builder::new().name("chronon".to_owned()).spawn(move || {
             let runtime = match start_builtin(parts) {
                 Ok(runtime) => runtime,
@@ -150,8 +127,7 @@ impl Embedded {
         })?;
         let stop = started.await.map_err(io::Error::other)??;
         let node = NodeThread { stop, thread: Some(thread) };
-        let handle = NodeHandle { status, disk: DiskUsage { data_dir }, metrics: metrics.gateway, room };
-        let gateway = chronon_frontend::grpc::start(grpc, None, map, true, poster, handle)?;
+        let gateway = broker.start(grpc, None)?;
         let events = Events::connect([format!("http://{served_at}")], CALL_TIMEOUT).await?;
         Ok(Self { events, _gateway: gateway, _node: node })
     }

@@ -4,7 +4,7 @@
 //! After any other failure, the connection closes without an answer.
 
 use chronon_broker::api::{Credential, GetScramKeys};
-use chronon_frontend::host::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
+use chronon_frontend::shared::host::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,

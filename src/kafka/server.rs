@@ -10,9 +10,9 @@ use std::time::Instant;
 
 use chronon_broker::api::{AdvertiseKafka, Credential};
 use chronon_core::types::ClusterId;
-use chronon_frontend::grpc::Serving;
-use chronon_frontend::host::{Client, Host};
-use chronon_frontend::tls::ServerTls;
+use chronon_frontend::shared::Serving;
+use chronon_frontend::shared::host::{Client, Host};
+use chronon_frontend::shared::tls::ServerTls;
 use chronon_server::metrics::Metrics;
 use chronon_server::net::listening::{Listening, is_warning_due};
 use tokio::task::{LocalSet, spawn_local};

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use anyhow::Context as _;
 
 use super::{Launch, bind, reachable};
-use chronon_frontend::tls::ServerTls;
+use chronon_frontend::shared::tls::ServerTls;
 use chronon_kafka::Options;
 use chronon_server::config::{ConfigError, KafkaSettings, ServeConfig};
 use chronon_server::open_files::ConnectionLimits;

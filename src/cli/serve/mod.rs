@@ -17,7 +17,6 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use chronon_core::events::TopicConfig;
-use chronon_core::node::{Limits, NodeConfig, Timeouts};
 use chronon_core::types::{GroupInit, NodeId, Protocol};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
@@ -28,25 +27,24 @@ use crate::output::print;
 use crate::output::{Answer, Format};
 use crate::serve::shutdown::Shutdown;
 use banner::Banner;
-use chronon_frontend::grpc::{self, NodeHandle};
+use chronon_frontend::assembly::Assembly;
+use chronon_frontend::grpc;
 use chronon_frontend::http::{self, ApiOptions};
-use chronon_frontend::tls::ServerTls;
+use chronon_frontend::shared::tls::ServerTls;
 use chronon_server::any_runtime::{RaftParts, RuntimeParts, Started, start_builtin};
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node_with, require_protocol};
-use chronon_server::broker::{self, ClusterMap};
+use chronon_server::broker::ClusterMap;
 use chronon_server::config::{
     Given, HttpApiSettings, KafkaSettings, RaftSettings, RecordSettings, ServeConfig, Settings, Source,
     TlsFiles, TlsSettings, flag, keys, read_file, switch, variable,
 };
 use chronon_server::disk::DataDirectory;
-use chronon_server::disk::usage::DiskUsage;
-use chronon_server::metrics::Metrics;
 use chronon_server::net::address_book::AddressBook;
 use chronon_server::net::tls::TlsMode;
 use chronon_server::open_files::ConnectionLimits;
-use chronon_server::poster::{Poster, Receivers};
+use chronon_server::poster::Receivers;
 use chronon_server::recorder::{Program, Recorder};
-use chronon_server::runtime::{Listeners, RuntimeConfig, RuntimeError};
+use chronon_server::runtime::{Listeners, RuntimeError};
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::tls;
 use protection::Protection;
@@ -360,7 +358,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let mut nodes = config.peers_requests.clone();
     nodes.insert(config.node, reachable(requests));
     let nodes = AddressBook::new(nodes).with_tls(protection.node.clone());
-    let gateway = ClusterMap { local: config.node, nodes: nodes.clone(), groups };
+    let gateway = ClusterMap { local: config.node, nodes, groups };
     anyhow::ensure!(
         http_api.is_always_on != Some(true) || grpc::is_wanted(&gateway),
         "key `http_api`: the HTTP API needs groups of the kinds `catalog` and `events`, and this cluster lacks them"
@@ -372,15 +370,13 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let kafka = kafka::open(&kafka, &launch, &config, grpc.is_some(), &mut room)?;
     let kafka_address =
         kafka.as_ref().map(|port| port.listener.local_addr()).transpose().context("cannot serve Kafka")?;
-    let node = NodeConfig {
-        cluster: config.cluster,
-        node: config.node,
-        engine: config.engine,
-        limits: Limits::default(),
-        timeouts: Timeouts { clock_tolerance: config.clock_tolerance, ..Timeouts::default() },
-    };
+    let mut assembly = Assembly::new(config.cluster, gateway, webhooks, room);
+    assembly.runtime.node.engine = config.engine;
+    assembly.runtime.node.timeouts.clock_tolerance = config.clock_tolerance;
+    assembly.runtime.disk = config.disk;
+    assembly.runtime.peers = config.peers;
     let recorder = match &record {
-        Some(record) => Recorder::start(record, &served.program, &node, grpc.is_some())?,
+        Some(record) => Recorder::start(record, &served.program, &assembly.runtime.node, grpc.is_some())?,
         None => None,
     };
     let status = recorder.as_ref().map_or_else(StatusCell::default, StatusCell::recorded_by);
@@ -390,37 +386,29 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         "`chronon dev advance` has moved the time of {} ahead, so only `serve --dev` can run it",
         config.data_dir.display()
     );
-    let clock_ahead = launch.dev.then_some(ahead);
+    assembly.status = status.clone();
+    assembly.warnings.clone_from(&protection.warnings);
+    assembly.broker.policy.creates_topics = launch.dev || for_chronosdb;
+    assembly.broker.policy.numbers_from_zero = for_chronosdb;
+    assembly.broker.policy.config = launch.topics;
+    assembly.broker.buffers = buffers;
+    assembly.broker.clock_ahead = launch.dev.then_some(ahead);
 
-    let poster = Poster::new(config.cluster, webhooks.clone());
-    let (peers, clients_max) = (config.peers, room.requests);
-    let runtime_config = RuntimeConfig { node, disk: config.disk, peers, nodes, webhooks, clients_max };
-    let metrics = Metrics::default();
+    let metrics = assembly.metrics.clone();
     let _exporter = telemetry::export_traces((config.node, &served.program.build), &status, &metrics)?;
-    let port = raft::start(&raft, protection.for_raft_service(), &runtime_config.node, &protocols, &metrics)?;
-    let runtime = (served.start)(RuntimeParts {
-        config: runtime_config,
-        directory,
-        listeners,
-        status: status.clone(),
-        metrics: metrics.driver.clone(),
-        raft: RaftParts { snapshot_threshold: raft.snapshot_threshold, port },
-        warnings: protection.warnings.clone(),
-    })?;
+    let port =
+        raft::start(&raft, protection.for_raft_service(), &assembly.runtime.node, &protocols, &metrics)?;
+    assembly.raft = RaftParts { snapshot_threshold: raft.snapshot_threshold, port };
+    let (parts, broker) = assembly.finish(directory, listeners);
+    let runtime = (served.start)(parts)?;
     if let Some(warning) = &protection.access_warning {
         tracing::warn!("{warning}");
         status.warn_without_access_control(warning.clone());
     }
-    let disk = DiskUsage { data_dir: config.data_dir.clone() };
-    let beside = NodeHandle { status: status.clone(), disk, metrics: metrics.gateway.clone(), room };
-    let (node_tls, https) = (protection.mode().name(), protection.http.is_some());
-    let mut broker = broker::config(&gateway, launch.dev || for_chronosdb);
-    (broker.policy.numbers_from_zero, broker.policy.config) = (for_chronosdb, launch.topics);
-    (broker.buffers, broker.clock_ahead) = (buffers, clock_ahead);
-    let serving = grpc.map(|listener| {
-        grpc::start_with(listener, tls, gateway.nodes, broker, poster, beside).context("cannot serve gRPC")
-    });
-    let serving = serving.transpose()?;
+    let node_tls = protection.mode().name();
+    let https = protection.http.is_some();
+    let serving =
+        grpc.map(|listener| broker.start(listener, tls)).transpose().context("cannot serve gRPC")?;
     udp.map(|address| telemetry::listen_on_udp(address, serving.as_ref(), &metrics)).transpose()?;
     if let Some((options, serving)) = kafka.zip(serving.as_ref()) {
         chronon_kafka::start(options, serving, metrics.clone()).context("cannot serve Kafka")?;

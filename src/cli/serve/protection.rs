@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use anyhow::Context as _;
 use chronon_core::types::GroupInit;
 use chronon_frontend::grpc;
-use chronon_frontend::tls::ServerTls;
+use chronon_frontend::shared::tls::ServerTls;
 use chronon_server::broker::ClusterMap;
 use chronon_server::config::{KafkaSettings, RaftSettings, ServeConfig, TlsFiles, TlsSettings};
 use chronon_server::net::address_book::AddressBook;

@@ -11,7 +11,7 @@ use signal_hook::flag;
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
-use chronon_frontend::grpc::Serving;
+use chronon_frontend::shared::Serving;
 use chronon_server::stop::Stop;
 
 /// The handler of termination signals. A signal that arrives before [`Shutdown::drain_on_signal`]

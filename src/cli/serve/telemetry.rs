@@ -6,7 +6,7 @@ use std::net::{SocketAddr, UdpSocket};
 use anyhow::Context as _;
 use chronon_core::types::NodeId;
 
-use chronon_frontend::grpc::Serving;
+use chronon_frontend::shared::Serving;
 use chronon_server::metrics::Metrics;
 use chronon_server::status_cell::StatusCell;
 use chronon_server::traces::{Exporter, Identity, TraceSettings};

@@ -12,9 +12,9 @@ use chronon_broker::drain::CallClass;
 use chronon_server::broker::BrokerHandle;
 use tonic::Status;
 
-use super::access::{CREDENTIAL, Peer};
 use super::service::status;
-use super::service::transactions::metadata;
+use crate::shared::access::{CREDENTIAL, Peer};
+use crate::shared::transactions::metadata;
 
 /// Passes a call on, or rejects it before its body is read.
 pub(super) async fn admit(State(broker): State<BrokerHandle>, request: Request, next: Next) -> Response {

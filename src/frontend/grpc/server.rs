@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::Duration;
 
 use axum::middleware::from_fn_with_state;
@@ -14,13 +14,13 @@ use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tonic::service::Routes;
 
-use super::access::Peer;
 use super::health::Health;
-use super::state::{Gateway, NodeHandle};
-use super::transport::{Budget, Schema, Transport};
 use super::{admission, service};
-use crate::tls;
-use crate::tls::ServerTls;
+use crate::shared::access::Peer;
+use crate::shared::budget::Budget;
+use crate::shared::tls::{self, ServerTls};
+use crate::shared::transport::{Schema, Transport};
+use crate::shared::{Gateway, NodeHandle, Serving};
 use chronon_broker::config::Config;
 use chronon_server::broker::{self, ClusterMap, Driver};
 use chronon_server::net::address_book::AddressBook;
@@ -140,28 +140,7 @@ pub fn start_with(
             tracing::error!(%error, "the gRPC server has stopped, so this node accepts no gRPC clients until it is restarted");
         }
     })?;
-    Ok(Serving(Some((end, thread)), shared))
-}
-
-/// A handle to the gRPC thread. Dropping it shuts the server down gracefully: open calls finish,
-/// and consumers leave their groups so that their unseen deliveries go to others.
-#[derive(Debug)]
-pub struct Serving(Option<(oneshot::Sender<Infallible>, JoinHandle<()>)>, Arc<Gateway>);
-
-impl Serving {
-    pub(crate) fn gateway(&self) -> Arc<Gateway> {
-        Arc::clone(&self.1)
-    }
-}
-
-impl Drop for Serving {
-    fn drop(&mut self) {
-        if let Some((end, thread)) = self.0.take() {
-            drop(end);
-            // The panic hook has already printed any panic.
-            let _ = thread.join();
-        }
-    }
+    Ok(Serving::new(end, thread, shared))
 }
 
 /// The shutdown timeouts: first for consumers to leave their groups, then for calls to finish.

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
 use tower::ServiceExt as _;
 
-use crate::tls::{self, ServerTls};
+use crate::shared::tls::{self, ServerTls};
 #[doc(hidden)]
 pub use api::ApiOptions;
 use api::{Api, Client};

@@ -15,7 +15,7 @@ use chronon_core::types::{Blob, Hash};
 use chronon_text::{Span, Time, TimeZone};
 use percent_encoding::percent_decode_str;
 
-use crate::grpc::timestamps::unix_ms;
+use crate::shared::timestamps::unix_ms;
 use chronon_broker::api::Credential;
 use chronon_server::metrics::DatagramDrop;
 

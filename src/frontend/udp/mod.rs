@@ -22,7 +22,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::grpc::{Gateway, Serving};
+use crate::shared::{Gateway, Serving};
 use chronon_broker::api::{Publish, Receipt, Refused, WhenFull};
 use chronon_broker::drain::CallClass;
 use chronon_server::metrics::{DatagramDrop, UdpMetrics};

@@ -16,7 +16,7 @@ use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::output::Answer;
 use crate::output::{counted, progress};
 use chronon_client::events::Events;
-use chronon_frontend::backup_file::{Decoder, Encoder, FileError, Latest, Restoring, decode};
+use chronon_frontend::format::{Decoder, Encoder, FileError, Latest, Restoring, decode};
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::cluster_service_client::ClusterServiceClient;
 use chronon_wire::proto::ext::{BackupRecord, BackupRequest, RestoreResponse};

@@ -13,7 +13,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Api, convert, status};
+use super::{Api, status};
+use crate::shared::convert;
+use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
 use chronon_broker::api::{Membership, Refused, Settle, Settlements};
 use chronon_broker::drain::ServingState;
 use chronon_server::broker::Pending;
@@ -117,7 +119,7 @@ impl Api {
         for (place, ack) in acks.into_iter().enumerate() {
             let disposition = disposition(&ack);
             let mut answer = pb::AckResponse { delivery_id: ack.delivery_id, ..pb::AckResponse::default() };
-            match convert::read_delivery_id(&answer.delivery_id) {
+            match read_delivery_id(&answer.delivery_id) {
                 Some((of, grant, attempt)) => {
                     let (pending, settlements) = members.entry(of).or_default();
                     pending.push(PendingAck { place, how: word(&disposition) });
@@ -189,7 +191,7 @@ enum Outage {
 /// one would fail its whole batch. The response quotes the id, and valid ids are much shorter.
 fn shortened(mut ack: pb::AckRequest) -> pb::AckRequest {
     shorten(&mut ack.error, WHY_BYTES_MAX);
-    shorten(&mut ack.delivery_id, convert::DELIVERY_ID_BYTES_MAX);
+    shorten(&mut ack.delivery_id, DELIVERY_ID_BYTES_MAX);
     ack
 }
 

@@ -2,9 +2,9 @@
 
 use tonic::{Request, Response, Status};
 
-use super::convert::{self, millis, signed};
 use super::{Answers, Api, answers, respond};
-use crate::grpc::timestamps::{check_millis, now_ms};
+use crate::shared::convert::{self, millis, signed};
+use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::{
     GetDead, Item, Letter, LetterId, ListDead, RedriveMatching, Refused, Resolution, ResolveDead,
 };

@@ -3,10 +3,10 @@
 use chronon_core::catalog::Endpoint;
 use tonic::{Request, Response, Status};
 
-use super::convert::{self, given_span, span_ms};
 use super::{Api, given, pull, respond, status};
-use chronon_broker::api::{EndpointState, ListEndpoints, Refused, RemoveEndpoint, Resolution, SetEndpoint};
-use chronon_server::allowed::Allowed;
+use crate::shared::convert;
+use crate::shared::settings::{read_endpoint, write_endpoint};
+use chronon_broker::api::{EndpointState, ListEndpoints, RemoveEndpoint, Resolution, SetEndpoint};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::effect_service_server::EffectService;
@@ -24,7 +24,7 @@ impl Api {
     pub(super) fn endpoint_message(&self, topic: String, endpoint: &Endpoint) -> ext::Endpoint {
         let forbidden =
             endpoint.topic().or(endpoint.origin()).is_none() && !self.0.poster.allows(&endpoint.target);
-        ext::Endpoint { forbidden, ..to_message(SetEndpoint::to(topic, endpoint)) }
+        ext::Endpoint { forbidden, ..write_endpoint(SetEndpoint::to(topic, endpoint)) }
     }
 
     pub(super) fn state_message(
@@ -44,7 +44,7 @@ impl EffectService for Api {
         &self,
         request: Request<SetEndpointRequest>,
     ) -> Result<Response<ext::Endpoint>, Status> {
-        let call = read(request.into_inner()).map_err(|error| status(&error))?;
+        let call = read_endpoint(request.into_inner()).map_err(|error| status(&error))?;
         let topic = call.topic.clone();
         Ok(Response::new(self.endpoint_message(topic, &self.ask(call).await?)))
     }
@@ -110,53 +110,6 @@ impl EffectService for Api {
             return Err(Status::invalid_argument("letters is required: list the dead letters to abandon"));
         }
         respond(self.resolve_dead(request, Resolution::Discard).await)
-    }
-}
-
-/// Decodes an endpoint. An empty target or a number that is 0 is not given.
-pub(super) fn read(
-    SetEndpointRequest { endpoint, secrets }: SetEndpointRequest,
-) -> Result<SetEndpoint, Refused> {
-    let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
-    let target = match wanted.target.as_str() {
-        // An existing endpoint keeps its target.
-        "" => String::new(),
-        given => Allowed::endpoint_target(given)
-            .map_err(|reason| Refused::Invalid(format!("invalid target: {reason}")))?,
-    };
-    Ok(SetEndpoint {
-        topic: wanted.topic,
-        name: wanted.name,
-        target,
-        concurrency: Some(wanted.concurrency).filter(|count| *count > 0),
-        timeout: given_span(wanted.timeout_ms),
-        is_ordered: wanted.ordered,
-        attempts_max: Some(wanted.attempts_max).filter(|count| *count > 0),
-        backoff: given_span(wanted.backoff_ms),
-        backoff_max: given_span(wanted.backoff_max_ms),
-        secrets,
-        rate_per_s: wanted.rate_per_s,
-        breaker_failures: wanted.breaker_failures,
-        headers: None,
-    })
-}
-
-/// Encodes an endpoint without its secrets.
-pub(super) fn to_message(endpoint: SetEndpoint) -> ext::Endpoint {
-    ext::Endpoint {
-        topic: endpoint.topic,
-        name: endpoint.name,
-        target: endpoint.target,
-        concurrency: endpoint.concurrency.unwrap_or_default(),
-        timeout_ms: endpoint.timeout.map_or(0, span_ms),
-        ordered: endpoint.is_ordered,
-        attempts_max: endpoint.attempts_max.unwrap_or_default(),
-        backoff_ms: endpoint.backoff.map_or(0, span_ms),
-        backoff_max_ms: endpoint.backoff_max.map_or(0, span_ms),
-        rate_per_s: endpoint.rate_per_s,
-        breaker_failures: endpoint.breaker_failures,
-        breaker: None,
-        forbidden: false,
     }
 }
 

@@ -8,11 +8,11 @@ use prost::Message as _;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::convert::{self, Wanted};
-use super::transactions::metadata::transaction_id;
 use super::{Answers, Api, results, status, wrong_item};
-use crate::grpc::timestamps::now_ms;
-use crate::grpc::trace_headers::TraceHeaders;
+use crate::shared::convert::{self, Wanted};
+use crate::shared::timestamps::now_ms;
+use crate::shared::trace_headers::TraceHeaders;
+use crate::shared::transactions::metadata::transaction_id;
 use chronon_broker::api::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
 use chronon_server::broker::Items;
 use chronon_server::net::idle::IDLE_TIMEOUT;

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use chronon_core::events::{GroupView, Mode};
+use chronon_core::events::GroupView;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
-use super::convert::{Wanted, signed};
 use super::{Api, given, status};
-use chronon_broker::api::{CreateGroup, DescribeTopics, PartitionState, Refused};
+use crate::shared::convert::signed;
+use crate::shared::settings::{group_mode, read_group};
+use chronon_broker::api::{DescribeTopics, PartitionState, Refused};
 use chronon_wire::limits::ANSWER_BYTES_MAX;
 use chronon_wire::proto::cronos_db::consumer_group_service_server::ConsumerGroupService;
 use chronon_wire::proto::cronos_db::{
     ConsumerGroupMetadata, CreateConsumerGroupRequest, CreateConsumerGroupResponse, GetConsumerGroupRequest,
-    GroupMode, ListConsumerGroupsRequest, ListConsumerGroupsResponse, RebalanceConsumerGroupRequest,
+    ListConsumerGroupsRequest, ListConsumerGroupsResponse, RebalanceConsumerGroupRequest,
     RebalanceConsumerGroupResponse,
 };
 
@@ -23,7 +24,7 @@ impl ConsumerGroupService for Api {
         &self,
         request: Request<CreateConsumerGroupRequest>,
     ) -> Result<Response<CreateConsumerGroupResponse>, Status> {
-        match self.call(create_call(request.into_inner())).await {
+        match self.call(read_group(request.into_inner())).await {
             Ok(()) => Ok(Response::new(CreateConsumerGroupResponse { success: true, error: String::new() })),
             Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
                 Ok(Response::new(CreateConsumerGroupResponse { success: false, error }))
@@ -100,19 +101,6 @@ impl Api {
     }
 }
 
-pub(super) fn create_call(wanted: CreateConsumerGroupRequest) -> CreateGroup {
-    let options = Wanted {
-        mode: wanted.mode(),
-        start_offset: wanted.start_offset,
-        attempts_max: wanted.max_deliver,
-        ack_timeout_ms: wanted.ack_timeout_ms,
-        rest_ms: wanted.backoff_ms,
-        rest_max_ms: wanted.backoff_max_ms,
-        filter: wanted.filter,
-    };
-    CreateGroup { topic: wanted.topic, group: wanted.group_id, options: options.into() }
-}
-
 /// Assigns one partition to each member, round-robin. If there are fewer members than partitions,
 /// each gets all of them. The result does not depend on the order of `members`.
 fn assignments(partitions: &[i32], mut members: Vec<String>) -> HashMap<String, i32> {
@@ -122,13 +110,6 @@ fn assignments(partitions: &[i32], mut members: Vec<String>) -> HashMap<String, 
     let places = partitions.iter().copied().cycle();
     let places = places.map(|partition| if is_spread { partition } else { ALL_PARTITIONS });
     members.into_iter().zip(places).collect()
-}
-
-pub(super) fn group_mode(mode: Mode) -> GroupMode {
-    match mode {
-        Mode::Shared => GroupMode::Shared,
-        Mode::Ordered => GroupMode::Ordered,
-    }
 }
 
 fn add(all: &mut ConsumerGroupMetadata, topic: &str, partition: i32, group: &GroupView) {

@@ -6,9 +6,10 @@ use chronon_core::events::EventName;
 use tonic::{Request, Response, Status};
 
 use super::events::status_word;
-use super::{Api, convert, fates, status};
-use crate::grpc::timestamps::now_ms;
-use crate::grpc::trace_headers::TraceHeaders;
+use super::{Api, status};
+use crate::shared::timestamps::now_ms;
+use crate::shared::trace_headers::TraceHeaders;
+use crate::shared::{convert, fates};
 use chronon_broker::api::{DescribeEvents, Refused, ReplaceEvent};
 use chronon_wire::proto::ext::event_id_service_server::EventIdService;
 use chronon_wire::proto::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};

@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 
 use tonic::{Request, Response, Status};
 
-use super::fates::event_fate;
 use super::ids::named;
 use super::{Answers, Api, answers, respond};
+use crate::shared::fates::event_fate;
 use chronon_broker::api::{DescribeEvents, Described, Item, WatchEvent};
 use chronon_wire::proto::ext::lifecycle_service_server::LifecycleService;
 use chronon_wire::proto::ext::{EventFate, GetEventRequest, ListByStateRequest, ListByStateResponse};

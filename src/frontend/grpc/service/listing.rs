@@ -3,8 +3,8 @@
 use chronon_core::events::EventStatus;
 
 use super::Api;
-use super::convert::{self, signed};
-use super::fates::{delivery_fate, read_status};
+use crate::shared::convert::{self, signed};
+use crate::shared::fates::{delivery_fate, read_status};
 use chronon_broker::api::{ListEvents, Refused};
 use chronon_wire::proto::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
 

@@ -1,14 +1,12 @@
 //! The gRPC services. Each method decodes its request, calls the broker and encodes the reply.
 
 mod acks;
-pub(crate) mod admin;
+mod admin;
 mod chronosdb;
 mod clock;
-mod convert;
 mod dead_letters;
 mod effects;
 mod events;
-mod fates;
 mod groups;
 mod ids;
 mod lifecycle;
@@ -20,7 +18,7 @@ mod replay;
 mod schedule;
 mod streams;
 mod topics;
-pub(crate) mod transactions;
+mod transactions;
 mod webhooks;
 
 use std::sync::Arc;
@@ -29,9 +27,9 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tonic::service::Routes;
 use tonic::{Response, Status};
 
-use super::access::credential;
-use super::state::Gateway;
-use super::transport::caller;
+use crate::shared::Gateway;
+use crate::shared::access::credential;
+use crate::shared::transport::caller;
 use chronon_broker::api::{Call, Credential, Item, Refused, WatchCredential};
 use chronon_server::broker::{Items, Pending};
 use chronon_wire::limits::{REQUEST_BYTES_MAX, shorten};
@@ -59,8 +57,6 @@ use chronon_wire::proto::ext::schedule_service_server::ScheduleServiceServer;
 use chronon_wire::proto::ext::topic_service_server::TopicServiceServer;
 use chronon_wire::proto::ext::transact_service_server::TransactServiceServer;
 use chronon_wire::proto::ext::webhook_service_server::WebhookServiceServer;
-pub(crate) use convert::{delivery_id, read_delivery_id};
-pub(crate) use fates::{delivery_fate, event_fate};
 
 /// The type that implements every service. It holds a credential only after [`Api::for_stream`].
 #[derive(Clone, Debug)]

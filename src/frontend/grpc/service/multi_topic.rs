@@ -2,7 +2,8 @@
 
 use tonic::{Request, Response, Status};
 
-use super::{Answers, Api, convert, events, pull};
+use super::{Answers, Api, events, pull};
+use crate::shared::convert;
 use chronon_broker::api::{Claim, ClaimTopics, Subscribe, SubscribeTopics};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext::multi_topic_service_server::MultiTopicService;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tonic::{Response, Status};
 
 use super::Api;
-use super::convert::Wanted;
-use super::fates::read_status;
+use crate::shared::convert::Wanted;
+use crate::shared::fates::read_status;
 use chronon_broker::api::{Claim, Refused};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext::{

@@ -3,10 +3,10 @@
 use chronon_core::events::Rule;
 use tonic::{Request, Response, Status};
 
-use super::{Api, convert, respond, status};
-use crate::grpc::timestamps::{check_event, check_millis, now_ms};
+use super::{Api, respond, status};
+use crate::shared::settings::read_schedule;
+use crate::shared::timestamps::{check_event, check_millis, now_ms};
 use chronon_broker::api::{CatchUp, ListSchedules, Refused, Schedule, ScheduleOptions, SetSchedule};
-use chronon_wire::proto::cronos_db::Event;
 use chronon_wire::proto::ext::recurring_service_server::RecurringService;
 use chronon_wire::proto::ext::{
     self, ListRecurringRequest, Recurring, ScheduleDefinition, ScheduleDetail, ScheduleDetails,
@@ -24,7 +24,7 @@ impl Api {
             .as_ref()
             .map_or(Ok(()), |event| check_event(event, now_ms()))
             .map_err(Refused::Invalid)?;
-        self.call(SetSchedule { options, ..read(wanted)? }).await
+        self.call(SetSchedule { options, ..read_schedule(wanted)? }).await
     }
 }
 
@@ -43,21 +43,6 @@ impl RecurringService for Api {
         let schedules = self.ask(ListSchedules { topic: request.into_inner().topic }).await?;
         Ok(Response::new(ScheduleDetails { schedules: schedules.into_iter().map(to_detail).collect() }))
     }
-}
-
-pub(super) fn read(wanted: SetRecurringRequest) -> Result<SetSchedule, Refused> {
-    let SetRecurringRequest { event, name, cron, zone, every_ms } = wanted;
-    let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
-    if name.is_empty() {
-        return Err(Refused::Invalid("name is required".to_owned()));
-    }
-    let topic = std::mem::take(&mut event.topic);
-    // Placeholders: each occurrence gets its own message id and time.
-    let event = convert::new_event(
-        Event { message_id: name.clone(), schedule_ts: 1, delay_ms: None, ..event },
-        false,
-    )?;
-    Ok(SetSchedule { topic, name, cron, zone, every_ms, event, options: ScheduleOptions::default() })
 }
 
 pub(super) fn to_message(Schedule { topic, name, rule, is_paused, next_ms, .. }: Schedule) -> Recurring {

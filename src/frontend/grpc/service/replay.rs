@@ -4,9 +4,9 @@ use chronon_core::events::KeptFrom;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tonic::Status;
 
-use super::convert::{self, at_ms, signed};
 use super::{Answers, Api, answers, status};
-use crate::grpc::timestamps::{check_millis, now_ms};
+use crate::shared::convert::{self, at_ms, signed};
+use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::{Item, Refused, Replay};
 use chronon_wire::proto::cronos_db::{ReplayEvent, ReplayRequest};
 

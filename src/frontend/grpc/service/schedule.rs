@@ -4,11 +4,11 @@
 use chronon_core::events::{Due, EventName};
 use tonic::{Request, Response, Status};
 
-use super::convert::{self, signed};
 use super::ids::named;
 use super::recurring::to_message;
 use super::{Api, respond, status};
-use crate::grpc::timestamps::{check_millis, now_ms};
+use crate::shared::convert::{self, signed};
+use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::{
     Backfill, CancelEvents, DeleteSchedule, GetScheduled, ListScheduled, ListSchedules, PauseSchedule,
     Refused, RescheduleEvents, Rescheduled, ScheduleOptions, TriggerSchedule,

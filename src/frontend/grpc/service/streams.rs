@@ -15,8 +15,9 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::events::status_word;
-use super::{Answers, Api, RETRY_AFTER, convert};
-use crate::grpc::timestamps::now_ms;
+use super::{Answers, Api, RETRY_AFTER};
+use crate::shared::convert;
+use crate::shared::timestamps::now_ms;
 use chronon_broker::api::WhenFull;
 use chronon_broker::drain::ServingState;
 use chronon_wire::proto::cronos_db::PublishResponse;

@@ -1,14 +1,12 @@
 //! `TopicService`: creates, describes, alters, pauses and deletes topics.
 
 use chronon_core::events::TopicConfig;
-use chronon_core::types::Nanos;
 use tonic::{Request, Response, Status};
 
-use super::convert::{signed, span};
 use super::{Api, respond, status};
-use chronon_broker::api::{
-    AlterTopic, CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, ListTopics, PauseTopic, Refused,
-};
+use crate::shared::convert::{signed, span};
+use crate::shared::settings::{read_limits, retain_age};
+use chronon_broker::api::{CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, ListTopics, PauseTopic};
 use chronon_wire::proto::ext::topic_service_server::TopicService;
 use chronon_wire::proto::ext::{
     AlterTopicRequest, CreateTopicRequest, DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest,
@@ -113,52 +111,6 @@ pub(super) fn read_creation(wanted: CreateTopicRequest) -> Result<CreateTopic, S
     Ok(CreateTopic { topic: wanted.topic, partitions: wanted.partitions, config, dedicated: None })
 }
 
-pub(super) fn read_limits(wanted: AlterTopicRequest) -> Result<AlterTopic, Refused> {
-    let dedup_window = |ms: i64| match u64::try_from(ms) {
-        Ok(ms @ 1..=DEDUP_WINDOW_MS_MAX) => Ok(span(ms)),
-        _ => Err(Refused::Invalid(format!("dedup_window_ms is {ms}: it must be 1 to {DEDUP_WINDOW_MS_MAX}"))),
-    };
-    Ok(AlterTopic {
-        topic: wanted.topic,
-        payload_bytes_max: wanted.payload_bytes_max,
-        dedup_window: wanted.dedup_window_ms.map(dedup_window).transpose()?,
-        dedup_ids_max: wanted.dedup_ids_max,
-        strict: wanted.strict,
-        pending_max: wanted.pending_max,
-        kept_max: wanted.kept_max,
-        dead_max: wanted.dead_max,
-        retain_age: wanted.retain_age_ms.map(retain_age).transpose()?,
-        retain_bytes: wanted.retain_bytes.map(|bytes| Some(bytes).filter(|bytes| *bytes > 0)),
-        expires_unsettled: wanted.expires_unsettled,
-    })
-}
-
-/// Reverses [`read_limits`].
-pub(super) fn write_limits(limits: AlterTopic) -> AlterTopicRequest {
-    let ms = |span: Nanos| signed(span.as_nanos() / 1_000_000);
-    AlterTopicRequest {
-        topic: limits.topic,
-        payload_bytes_max: limits.payload_bytes_max,
-        dedup_window_ms: limits.dedup_window.map(ms),
-        dedup_ids_max: limits.dedup_ids_max,
-        strict: limits.strict,
-        pending_max: limits.pending_max,
-        kept_max: limits.kept_max,
-        dead_max: limits.dead_max,
-        retain_age_ms: limits.retain_age.map(|age| age.map_or(0, ms)),
-        retain_bytes: limits.retain_bytes.map(Option::unwrap_or_default),
-        expires_unsettled: limits.expires_unsettled,
-    }
-}
-
-fn retain_age(ms: i64) -> Result<Option<Nanos>, Refused> {
-    match u64::try_from(ms) {
-        Ok(0) => Ok(None),
-        Ok(ms) => Ok(Some(span(ms))),
-        Err(_) => Err(Refused::Invalid(format!("retain_age_ms is {ms}: it must not be negative"))),
-    }
-}
-
 pub(super) fn info(
     KnownTopic { name, topic, .. }: &KnownTopic,
     partitions: Vec<PartitionState>,
@@ -181,7 +133,3 @@ pub(super) fn info(
         paused: config.is_paused,
     }
 }
-
-/// The longest span, 584 years. A topic can be created with it, so a restore must be able to set
-/// it.
-const DEDUP_WINDOW_MS_MAX: u64 = u64::MAX / 1_000_000;

@@ -5,8 +5,9 @@ use chronon_core::events::{Due, Expires, Published};
 use chronon_core::types::Blob;
 use tonic::{Request, Response, Status};
 
-use super::{Api, convert, effects, given, recurring, status};
-use crate::grpc::timestamps::{check_millis, now_ms};
+use super::{Api, given, recurring, status};
+use crate::shared::timestamps::{check_millis, now_ms};
+use crate::shared::{convert, settings};
 use chronon_broker::api::{
     Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
     WebhookOutcome, WebhookTiming, error_text,
@@ -43,7 +44,7 @@ impl WebhookService for Api {
         request: Request<ext::EndpointDefinition>,
     ) -> Result<Response<ext::EndpointDetail>, Status> {
         let ext::EndpointDefinition { endpoint, headers } = request.into_inner();
-        let call = effects::read(endpoint.unwrap_or_default()).map_err(|error| status(&error))?;
+        let call = settings::read_endpoint(endpoint.unwrap_or_default()).map_err(|error| status(&error))?;
         let call = SetEndpoint { headers: headers.map(|all| read_headers(all.headers)), ..call };
         let topic = call.topic.clone();
         let endpoint = self.ask(call).await?;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::decode::json;
 use super::problem::{Code, Problem};
 use super::route::Route;
-use crate::grpc::transport::Charge;
+use crate::shared::budget::Charge;
 
 /// Reads a body, and charges the memory that decoding it will need. `unread` becomes `None`
 /// once the body has been read to its end.

@@ -10,8 +10,8 @@ use tokio::sync::watch;
 
 use super::decode::json;
 use super::problem::Problem;
-use crate::grpc::Gateway;
-use crate::grpc::trace_headers::TraceHeaders;
+use crate::shared::Gateway;
+use crate::shared::trace_headers::TraceHeaders;
 use chronon_broker::api::{Call, Credential, Refused};
 use chronon_server::broker::{Caller, Held, Items, Pending};
 

@@ -32,9 +32,9 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::grpc::access::Peer;
-use crate::grpc::service::transactions::metadata;
-use crate::grpc::{Gateway, Serving};
+use crate::shared::access::Peer;
+use crate::shared::transactions::metadata;
+use crate::shared::{Gateway, Serving};
 use chronon_server::broker::Caller;
 use context::Context;
 use problem::{Code, Problem};

@@ -4,9 +4,9 @@ use chronon_core::catalog::access::{Action, Identity, JwtIssuer, Pattern, Quota,
 use chronon_core::types::{Hash, Timestamp};
 use tonic::{Request, Response, Status};
 
-use crate::grpc::access::{read_key_set, scram};
-use crate::grpc::service::convert::{signed, span};
 use crate::grpc::service::{Api, given, respond};
+use crate::shared::access::{read_key_set, scram};
+use crate::shared::convert::{signed, span};
 use chronon_broker::api::{
     CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, ListIdentities, ListTokens,
     RevokeToken, SetIdentity, SetJwtIssuer,

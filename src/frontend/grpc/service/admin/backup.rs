@@ -5,7 +5,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use tonic::{Response, Status, Streaming};
 
-use super::records;
+use crate::format::records;
 use crate::grpc::service::{Answers, Api, status, wrong_item};
 use chronon_broker::api::{Backup, Item, Restore, RestoreProgress};
 use chronon_wire::proto::ext::backup_record::What;

@@ -1,10 +1,11 @@
 //! `KafkaGroupService`: shows and deletes the consumer groups of Kafka clients.
 
-use chronon_core::coordinator::{CoordinatorError, KafkaGroup, KafkaMember, TopicPartition};
+use chronon_core::coordinator::CoordinatorError;
 use tonic::{Request, Response, Status};
 
 use crate::grpc::service::{Api, respond};
-use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, KafkaGroupState, ListKafkaGroups, Refused};
+use crate::shared::kafka_groups::{detail, outline, unknown};
+use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::kafka_group_service_server::KafkaGroupService;
 
@@ -38,45 +39,6 @@ impl KafkaGroupService for Api {
             Err(error) => Err(Status::failed_precondition(error.to_string())),
         }
     }
-}
-
-pub(crate) fn outline(group: KafkaGroup) -> ext::KafkaGroup {
-    ext::KafkaGroup {
-        name: group.name,
-        // The variants have Kafka's names.
-        state: format!("{:?}", group.state),
-        generation: group.generation,
-        assignor: group.protocol,
-        topics: group.topics.into_iter().collect(),
-    }
-}
-
-pub(crate) fn detail(state: KafkaGroupState) -> ext::KafkaGroupDetail {
-    let offset = |(at, &(start, end)): (&TopicPartition, &(u64, u64))| ext::KafkaOffset {
-        topic: at.0.clone(),
-        partition: at.1,
-        committed: state.group.offsets.get(at).and_then(|committed| committed.offset.try_into().ok()),
-        start,
-        end,
-        lag: state.lag(at),
-    };
-    let member = |member: &KafkaMember| ext::KafkaMember {
-        id: member.id.clone(),
-        instance: member.instance.clone(),
-        client_id: member.client_id.clone(),
-        host: member.client_host.clone(),
-    };
-    let offsets: Vec<_> = state.bounds.iter().map(offset).collect();
-    ext::KafkaGroupDetail {
-        lag: offsets.iter().filter_map(|offset| offset.lag).sum(),
-        offsets,
-        members: state.group.members.iter().map(member).collect(),
-        group: Some(outline(state.group)),
-    }
-}
-
-pub(crate) fn unknown(group: &str) -> Refused {
-    Refused::NotFound(format!("no such Kafka group: {group}"))
 }
 
 fn name_of(request: Request<ext::KafkaGroupRequest>) -> Result<String, Status> {

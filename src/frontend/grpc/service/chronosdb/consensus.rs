@@ -5,8 +5,8 @@ use tokio_stream::StreamExt as _;
 use tonic::{Code, Request, Response, Status};
 
 use crate::grpc::service::admin::cluster::Steps;
-use crate::grpc::service::convert::signed;
 use crate::grpc::service::{Api, status};
+use crate::shared::convert::signed;
 use chronon_broker::api::{Refused, SelectPartition};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::raft_service_server::RaftService;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use chronon_core::events::{GroupChange, GroupOptions, GroupView, Start};
 use tonic::{Request, Response, Status};
 
-use crate::grpc::service::convert::{at_ms, signed, span, span_ms};
-use crate::grpc::service::groups::{create_call, group_mode};
 use crate::grpc::service::{Api, given, respond, status};
-use crate::grpc::timestamps::{check_millis, now_ms};
+use crate::shared::convert::{at_ms, signed, span, span_ms};
+use crate::shared::settings::{group_mode, read_group};
+use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::{
     AlterGroup, DeleteGroup, DescribeTopics, PartitionState, PauseGroup, Refused, SeekGroup, Sought,
     TopicState,
@@ -28,7 +28,7 @@ impl GroupService for Api {
         &self,
         request: Request<CreateConsumerGroupRequest>,
     ) -> Result<Response<GroupInfo>, Status> {
-        let call = create_call(request.into_inner());
+        let call = read_group(request.into_inner());
         self.ask(call.clone()).await?;
         self.describe_one(call.topic, &call.group).await
     }

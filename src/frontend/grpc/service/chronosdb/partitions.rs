@@ -4,9 +4,9 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::types::Nanos;
 use tonic::{Request, Response, Status};
 
-use crate::grpc::service::convert::signed;
 use crate::grpc::service::{Api, given, status};
-use crate::grpc::timestamps::unix_ms;
+use crate::shared::convert::signed;
+use crate::shared::timestamps::unix_ms;
 use chronon_broker::api::{
     DescribePartitions, Refused, RunRetention, SelectPartition, SelectedState, SplitTopic,
 };

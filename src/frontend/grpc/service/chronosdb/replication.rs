@@ -3,8 +3,8 @@
 
 use tonic::{Request, Response, Status};
 
-use crate::grpc::service::convert::{self, signed};
 use crate::grpc::service::{Answers, Api, answers};
+use crate::shared::convert::{self, signed};
 use chronon_broker::api::{Item, SyncPartition};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::replication_service_server::ReplicationService;

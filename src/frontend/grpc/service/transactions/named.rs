@@ -6,10 +6,11 @@
 use chronon_core::events::{NewEvent, Settled};
 use tonic::{Request, Response, Status};
 
-use super::metadata::{checked_id, timeout};
-use super::parts::{acknowledgement, decode_all};
-use crate::grpc::service::{Api, convert, status};
-use crate::grpc::timestamps::now_ms;
+use crate::grpc::service::{Api, status};
+use crate::shared::convert;
+use crate::shared::timestamps::now_ms;
+use crate::shared::transactions::metadata::{checked_id, timeout};
+use crate::shared::transactions::parts::{acknowledgement, decode_all};
 use chronon_broker::api::{
     Acknowledgement, BeginTransaction, EndTransaction, Refused, Stage, Transact, TransactionEnd,
 };

@@ -6,10 +6,11 @@ use std::time::Instant;
 use chronon_core::events::{Published, Refusal};
 use tonic::{Request, Response, Status};
 
-use super::parts::{self, decode_all};
-use crate::grpc::service::{Api, convert, status};
-use crate::grpc::timestamps::now_ms;
-use crate::grpc::trace_headers::TraceHeaders;
+use crate::grpc::service::{Api, status};
+use crate::shared::convert;
+use crate::shared::timestamps::now_ms;
+use crate::shared::trace_headers::TraceHeaders;
+use crate::shared::transactions::parts::{self, decode_all};
 use chronon_broker::api::{ListPrepared, Refused, Staged, Transact, error_text};
 use chronon_wire::proto::ext::transact_service_server::TransactService;
 use chronon_wire::proto::ext::{

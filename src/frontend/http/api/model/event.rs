@@ -9,9 +9,9 @@ use super::content::{Encoding, Meta, Raw, Shown};
 use super::numbers::Uint64;
 use super::string_schema;
 use super::times::DateTime;
-use crate::grpc::service::delivery_fate;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Stored;
+use crate::shared::fates::delivery_fate;
 use chronon_broker::api::{self, Schedule, StoredEvent, error_text};
 use chronon_wire::proto::ext::DeliveryFate;
 

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use super::event::{DeliveryStatus, State};
 use super::numbers::Uint64;
 use super::times::DateTime;
-use crate::grpc::service::event_fate;
+use crate::shared::fates::event_fate;
 use chronon_broker::api::Fate;
 
 /// The history of an event.

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use utoipa::openapi::{KnownFormat, SchemaFormat};
 
 use super::string_schema;
-use crate::grpc::timestamps::unix_ms;
 use crate::http::api::problem::Problem;
+use crate::shared::timestamps::unix_ms;
 
 /// A time in a request.
 #[derive(Clone, Debug)]

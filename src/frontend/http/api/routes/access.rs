@@ -7,9 +7,6 @@ use chronon_core::types::Hash;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::grpc::access::read_key_set;
-use crate::grpc::access::scram;
-use crate::grpc::timestamps::unix_ms;
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Raw, random};
 use crate::http::api::model::numbers::{Count, Uint64};
@@ -18,6 +15,9 @@ use crate::http::api::model::times::{DateTime, Span, long};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Created, Json};
 use crate::http::api::route::{Nothing, Route};
+use crate::shared::access::read_key_set;
+use crate::shared::access::scram;
+use crate::shared::timestamps::unix_ms;
 use chronon_broker::api::{
     CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, ListIdentities, ListTokens,
     RevokeToken, SetIdentity, SetJwtIssuer,

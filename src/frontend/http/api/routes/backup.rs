@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use crate::backup_file::{Decoder, Encoder, FileError, Latest, Restoring, decode};
-use crate::grpc::service::admin::records;
+use crate::format::records;
+use crate::format::{Decoder, Encoder, FileError, Latest, Restoring, decode};
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
 use crate::http::api::problem::{Code, Problem};

@@ -7,7 +7,6 @@ use chronon_core::types::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::grpc::service::delivery_id;
 use crate::http::api::context::Context;
 use crate::http::api::model::content::Encoding;
 use crate::http::api::model::event::Event;
@@ -18,6 +17,7 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
+use crate::shared::delivery_ids::delivery_id;
 use chronon_broker::api::{
     Call, Claim, ClaimTopics, Delivered, Item, StoredEvent, SubscribeTopics, WORKER_LEASE_MAX,
 };

@@ -4,12 +4,12 @@ use chronon_core::coordinator::CoordinatorError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::grpc::service::admin::kafka_groups::{detail, outline, unknown};
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::{Count, Uint64};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
+use crate::shared::kafka_groups::{detail, outline, unknown};
 use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
 use chronon_wire::proto::ext;
 

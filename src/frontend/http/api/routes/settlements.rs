@@ -7,13 +7,13 @@ use chronon_core::types::Nanos;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::grpc::service::read_delivery_id;
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
 use crate::http::api::model::times::{Span, is_zero, short, span_ms};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
+use crate::shared::delivery_ids::read_delivery_id;
 use chronon_broker::api::{Membership, Refused, Settle, WORKER_LEASE_MAX};
 use chronon_wire::limits::shorten;
 

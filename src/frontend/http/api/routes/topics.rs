@@ -7,13 +7,13 @@ use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::grpc::timestamps::unix_ms;
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
 use crate::http::api::model::times::{DateTime, Span, is_zero, long, span_text};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
+use crate::shared::timestamps::unix_ms;
 use chronon_broker::api::{
     AlterTopic, CreateTopic, Dedicated, DeleteTopic, DescribeTopics, KnownTopic, PauseTopic, Refused,
     TopicState,

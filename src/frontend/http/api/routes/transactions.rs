@@ -5,7 +5,6 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::grpc::service::transactions::parts;
 use crate::http::api::context::Context;
 use crate::http::api::model::content::Ids;
 use crate::http::api::model::event::Receipt;
@@ -14,6 +13,7 @@ use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
+use crate::shared::transactions::parts;
 use chronon_broker::api::Transact;
 
 pub(super) fn routes() -> Vec<Route> {

@@ -6,7 +6,7 @@ use chronon_core::types::Nanos;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use crate::grpc::service::convert::span;
+use crate::shared::convert::span;
 use chronon_broker::api::Refused;
 
 /// Refuses transaction metadata on a call that would ignore it, and so act outside the transaction.
@@ -33,7 +33,7 @@ pub(crate) fn transaction_id(metadata: &MetadataMap) -> Result<Option<String>, S
 }
 
 /// Accepts the ids that metadata can carry unchanged.
-pub(super) fn checked_id(id: String) -> Result<String, Refused> {
+pub(crate) fn checked_id(id: String) -> Result<String, Refused> {
     if (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(id);
     }
@@ -42,7 +42,7 @@ pub(super) fn checked_id(id: String) -> Result<String, Refused> {
     )))
 }
 
-pub(super) fn timeout(metadata: &MetadataMap) -> Result<Nanos, Refused> {
+pub(crate) fn timeout(metadata: &MetadataMap) -> Result<Nanos, Refused> {
     let Some(given) = metadata.get(TIMEOUT) else { return Ok(TIMEOUT_DEFAULT) };
     let ms = given.to_str().ok().and_then(|text| text.parse().ok());
     ms.map(span).ok_or_else(|| Refused::Invalid(format!("{TIMEOUT} must be a whole number, such as 60000")))

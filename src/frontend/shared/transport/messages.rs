@@ -15,8 +15,8 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::BoxError;
 
-use super::budget::Charge;
 use super::counts::{Method, Schema};
+use crate::shared::budget::Charge;
 use chronon_server::net::idle::IDLE_TIMEOUT;
 use chronon_wire::limits::REQUEST_BYTES_MAX;
 
@@ -174,8 +174,8 @@ mod tests {
     use flate2::write::GzEncoder;
     use tonic::Code;
 
-    use super::super::budget::Budget;
     use super::*;
+    use crate::shared::budget::Budget;
     use chronon_wire::proto::DESCRIPTORS;
 
     fn framed(flag: u8, message: &[u8]) -> Vec<u8> {

@@ -8,12 +8,12 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use crate::grpc::access::CertificateNames;
-use crate::grpc::access::Peer;
-pub use crate::grpc::access::scram::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
-use crate::grpc::transport::Charge;
-use crate::grpc::{Gateway, Serving};
-use crate::tls::{self, ServerTls};
+pub use crate::shared::access::CertificateNames;
+use crate::shared::access::Peer;
+pub use crate::shared::access::scram::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
+use crate::shared::budget::Charge;
+use crate::shared::tls::{self, ServerTls};
+use crate::shared::{Gateway, Serving};
 use chronon_broker::api::{Credential, Refused};
 use chronon_broker::config::Config;
 use chronon_server::broker::BrokerHandle;

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use chronon_core::events::{Published, Settled};
 
-use crate::grpc::service::convert::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
+use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
 use chronon_broker::api::{Acknowledgement, Refused, Staged};
 use chronon_server::metrics::GatewayMetrics;
 

@@ -20,7 +20,7 @@ pub(crate) use key_set::read_key_set;
 
 tokio::task_local! {
     /// The credential of the request that the current task is answering.
-    pub(super) static CREDENTIAL: Credential;
+    pub(crate) static CREDENTIAL: Credential;
 }
 
 /// The client at the other end of a connection. All requests of the connection share it.

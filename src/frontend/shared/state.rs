@@ -1,10 +1,13 @@
-//! The state that the gRPC services and the HTTP API share: the broker and the node that it runs on.
+//! The state that the front ends share: the broker and the node that it runs on.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 
-use super::transport::{Budget, Schema};
+use super::budget::Budget;
+use super::transport::Schema;
 use chronon_broker::api::{Refused, WebhookUrl};
 use chronon_broker::config::Config;
 use chronon_server::broker::BrokerHandle;
@@ -27,17 +30,17 @@ pub struct NodeHandle {
     pub room: ConnectionLimits,
 }
 
-/// The state shared by all gRPC services and the HTTP API.
+/// The state shared by all front ends.
 #[derive(Debug)]
 pub(crate) struct Gateway {
     pub(crate) broker: BrokerHandle,
     pub(crate) config: Config,
     pub(crate) metrics: GatewayMetrics,
     pub(crate) status: StatusCell,
-    pub(super) disk: DiskUsage,
+    pub(crate) disk: DiskUsage,
     pub(crate) poster: Arc<Poster>,
     /// The memory for events that publish streams have read and the broker has not answered, in KiB.
-    pub(super) streamed_kib: Arc<Semaphore>,
+    pub(crate) streamed_kib: Arc<Semaphore>,
     /// The memory for requests that are being read or handled.
     pub(crate) requests: Budget,
     /// The shapes of the requests.
@@ -57,6 +60,36 @@ impl Gateway {
         move |refusal| match (refusal, explanation) {
             (Refused::Invalid(_), Some(explanation)) => Refused::Invalid(explanation),
             (refusal, _) => refusal,
+        }
+    }
+}
+
+/// A handle to the thread of the broker and gRPC. Dropping it shuts both down gracefully: open calls
+/// finish, and consumers leave their groups so that their unseen deliveries go to others.
+#[derive(Debug)]
+pub struct Serving(Option<(oneshot::Sender<Infallible>, JoinHandle<()>)>, Arc<Gateway>);
+
+impl Serving {
+    /// `thread` must finish once `end` is dropped.
+    pub(crate) fn new(
+        end: oneshot::Sender<Infallible>,
+        thread: JoinHandle<()>,
+        gateway: Arc<Gateway>,
+    ) -> Self {
+        Self(Some((end, thread)), gateway)
+    }
+
+    pub(crate) fn gateway(&self) -> Arc<Gateway> {
+        Arc::clone(&self.1)
+    }
+}
+
+impl Drop for Serving {
+    fn drop(&mut self) {
+        if let Some((end, thread)) = self.0.take() {
+            drop(end);
+            // The panic hook has already printed any panic.
+            let _ = thread.join();
         }
     }
 }

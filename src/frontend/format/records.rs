@@ -5,20 +5,21 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::catalog::Endpoint;
 use chronon_core::codec;
 use chronon_core::events::Expires;
+use chronon_core::types::Nanos;
 
-use super::backup_statuses::{read_ending, read_name, write_ending, write_name};
-use crate::grpc::service::convert::{self, signed, span_ms};
-use crate::grpc::service::{effects, groups, recurring, topics};
+use super::statuses::{read_ending, read_name, write_ending, write_name};
+use crate::shared::convert::{self, signed, span_ms};
+use crate::shared::settings;
 use chronon_broker::api::{
-    BackedUpEvent, BackupRecord, CreateGroup, Header, PauseGroup, PauseSchedule, PauseTopic, Refused,
-    SetSchedule,
+    AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, Header, PauseGroup, PauseSchedule, PauseTopic,
+    Refused, SetSchedule,
 };
 use chronon_broker::config::KeyHash;
 use chronon_wire::proto::cronos_db::{CreateConsumerGroupRequest, Event};
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::{
-    self, BackedUpNames, CreateTopicRequest, GroupRequest, PauseTopicRequest, RecurringRequest,
-    SetEndpointRequest, SetRecurringRequest,
+    self, AlterTopicRequest, BackedUpNames, CreateTopicRequest, GroupRequest, PauseTopicRequest,
+    RecurringRequest, SetEndpointRequest, SetRecurringRequest,
 };
 
 pub(crate) fn write(record: BackupRecord) -> What {
@@ -39,13 +40,13 @@ pub(crate) fn write(record: BackupRecord) -> What {
             strict: moves_keys,
             ..CreateTopicRequest::default()
         }),
-        BackupRecord::Limits(limits) => What::Limits(topics::write_limits(limits)),
+        BackupRecord::Limits(limits) => What::Limits(write_limits(limits)),
         BackupRecord::PausedTopic(PauseTopic { topic, .. }) => What::PausedTopic(PauseTopicRequest { topic }),
         BackupRecord::Group(CreateGroup { topic, group, options }) => {
             What::Group(CreateConsumerGroupRequest {
                 group_id: group,
                 topic,
-                mode: options.mode.map(groups::group_mode).unwrap_or_default().into(),
+                mode: options.mode.map(settings::group_mode).unwrap_or_default().into(),
                 max_deliver: options.attempts_max.unwrap_or_default(),
                 ack_timeout_ms: options.ack_timeout.map_or(0, span_ms),
                 backoff_ms: options.backoff.map_or(0, span_ms),
@@ -62,7 +63,7 @@ pub(crate) fn write(record: BackupRecord) -> What {
             let headers =
                 endpoint.headers.iter().flatten().map(|of| Endpoint::header_secret(&of.name, &of.value));
             let secrets = endpoint.secrets.iter().cloned().chain(headers).collect();
-            What::Endpoint(SetEndpointRequest { endpoint: Some(effects::to_message(endpoint)), secrets })
+            What::Endpoint(SetEndpointRequest { endpoint: Some(settings::write_endpoint(endpoint)), secrets })
         }
         // The options are in the event's meta.
         BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event, .. }) => {
@@ -98,11 +99,11 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
             let key_hash = if dedup_window_ms == FNV_MARK { KeyHash::Fnv1a } else { KeyHash::Blake3 };
             BackupRecord::Topic { topic, partitions, key_hash }
         }
-        What::Limits(limits) => BackupRecord::Limits(topics::read_limits(limits)?),
+        What::Limits(limits) => BackupRecord::Limits(settings::read_limits(limits)?),
         What::PausedTopic(PauseTopicRequest { topic }) => {
             BackupRecord::PausedTopic(PauseTopic { topic, pauses: true })
         }
-        What::Group(group) => BackupRecord::Group(groups::create_call(group)),
+        What::Group(group) => BackupRecord::Group(settings::read_group(group)),
         What::PausedGroup(GroupRequest { topic, consumer_group }) if topic == KAFKA_MARK => {
             let record = BASE64.decode(consumer_group).ok().and_then(|bytes| codec::decode(&bytes).ok());
             BackupRecord::Kafka(record.ok_or_else(|| {
@@ -115,13 +116,13 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
             BackupRecord::PausedGroup(PauseGroup { topic, group, pauses: true })
         }
         What::Endpoint(endpoint) => {
-            let mut endpoint = effects::read(endpoint)?;
+            let mut endpoint = settings::read_endpoint(endpoint)?;
             let headers = endpoint.secrets.iter().filter_map(|secret| Endpoint::header_in(secret));
             endpoint.headers = Some(headers.map(|(name, value)| Header::new(name, value)).collect());
             endpoint.secrets.retain(|secret| Endpoint::header_in(secret).is_none());
             BackupRecord::Endpoint(endpoint)
         }
-        What::Recurring(schedule) => BackupRecord::Schedule(recurring::read(schedule)?),
+        What::Recurring(schedule) => BackupRecord::Schedule(settings::read_schedule(schedule)?),
         What::PausedRecurring(RecurringRequest { topic, name }) => {
             BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true })
         }
@@ -133,6 +134,24 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
         },
         What::End(_) => return Ok(None),
     }))
+}
+
+/// Reverses [`settings::read_limits`].
+fn write_limits(limits: AlterTopic) -> AlterTopicRequest {
+    let ms = |span: Nanos| signed(span.as_nanos() / 1_000_000);
+    AlterTopicRequest {
+        topic: limits.topic,
+        payload_bytes_max: limits.payload_bytes_max,
+        dedup_window_ms: limits.dedup_window.map(ms),
+        dedup_ids_max: limits.dedup_ids_max,
+        strict: limits.strict,
+        pending_max: limits.pending_max,
+        kept_max: limits.kept_max,
+        dead_max: limits.dead_max,
+        retain_age_ms: limits.retain_age.map(|age| age.map_or(0, ms)),
+        retain_bytes: limits.retain_bytes.map(Option::unwrap_or_default),
+        expires_unsettled: limits.expires_unsettled,
+    }
 }
 
 fn write_event(record: BackedUpEvent) -> ext::BackedUpEvent {

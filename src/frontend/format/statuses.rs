@@ -3,17 +3,15 @@
 //! An ending without attempts carries the status word in `why`. A message id carries a number above
 //! the `BackedUpEnd` values in `end`. An older reader treats both as "settled".
 
-use chronon_core::events::{DeadLetter, Ending, EventStatus, PastEnd, PastName};
+use bytes::Bytes;
+use chronon_core::events::{DeadLetter, Ending, EventStatus, NameHash, PastEnd, PastName};
 
-use crate::grpc::service::convert::{self, at_ms, millis};
-use crate::grpc::service::fates::read_status;
+use crate::shared::convert::{at_ms, millis};
+use crate::shared::fates::read_status;
 use chronon_broker::api::Refused;
-use chronon_wire::proto::ext::{BackedUpEnding, BackedUpName};
+use chronon_wire::proto::ext::{BackedUpEnd, BackedUpEnding, BackedUpName};
 
-pub(in crate::grpc::service) fn write_ending(
-    Ending { group, dead }: Ending,
-    status: EventStatus,
-) -> BackedUpEnding {
+pub(super) fn write_ending(Ending { group, dead }: Ending, status: EventStatus) -> BackedUpEnding {
     let ending = BackedUpEnding { consumer_group: group, ..BackedUpEnding::default() };
     match dead {
         Some(DeadLetter { attempts, at, why }) => {
@@ -24,7 +22,7 @@ pub(in crate::grpc::service) fn write_ending(
     }
 }
 
-pub(in crate::grpc::service) fn read_ending(ending: BackedUpEnding) -> (Ending, EventStatus) {
+pub(super) fn read_ending(ending: BackedUpEnding) -> (Ending, EventStatus) {
     let BackedUpEnding { consumer_group: group, attempts, died_ts, why } = ending;
     if attempts > 0 {
         return (
@@ -35,19 +33,19 @@ pub(in crate::grpc::service) fn read_ending(ending: BackedUpEnding) -> (Ending, 
     (Ending { group, dead: None }, read_status(&why).unwrap_or(EventStatus::Processed))
 }
 
-pub(in crate::grpc::service) fn write_name(past: &PastName, status: EventStatus) -> BackedUpName {
+pub(super) fn write_name(past: &PastName, status: EventStatus) -> BackedUpName {
     let end = match status {
         EventStatus::Cancelled => PastEnd::Cancelled,
         EventStatus::Expired => PastEnd::Expired,
         _ => PastEnd::Settled,
     };
-    let name = convert::past_name(&PastName { end, ..*past });
+    let name = past_name(&PastName { end, ..*past });
     let number = END_NUMBERS.iter().find(|(_, known)| *known == status);
     BackedUpName { end: number.map_or(name.end, |(number, _)| *number), ..name }
 }
 
-pub(in crate::grpc::service) fn read_name(name: &BackedUpName) -> Result<(PastName, EventStatus), Refused> {
-    let past = convert::read_past_name(name)?;
+pub(super) fn read_name(name: &BackedUpName) -> Result<(PastName, EventStatus), Refused> {
+    let past = read_past_name(name)?;
     let status = match (END_NUMBERS.iter().find(|(number, _)| *number == name.end), past.end) {
         (Some((_, status)), _) => *status,
         (None, PastEnd::Settled) => EventStatus::Processed,
@@ -55,6 +53,31 @@ pub(in crate::grpc::service) fn read_name(name: &BackedUpName) -> Result<(PastNa
         (None, PastEnd::Expired) => EventStatus::Expired,
     };
     Ok((past, status))
+}
+
+/// Converts a retained message id for a backup.
+fn past_name(past: &PastName) -> BackedUpName {
+    let end = match past.end {
+        PastEnd::Settled => BackedUpEnd::Settled,
+        PastEnd::Cancelled => BackedUpEnd::TakenBack,
+        PastEnd::Expired => BackedUpEnd::LetGo,
+    };
+    let hash = Bytes::copy_from_slice(&past.name.to_bytes());
+    BackedUpName { hash, accepted_ts: millis(past.accepted_at), end: end.into() }
+}
+
+/// Reverses [`past_name`].
+fn read_past_name(told: &BackedUpName) -> Result<PastName, Refused> {
+    let BackedUpName { hash, accepted_ts, .. } = told;
+    let end = match told.end() {
+        BackedUpEnd::Settled => PastEnd::Settled,
+        BackedUpEnd::TakenBack => PastEnd::Cancelled,
+        BackedUpEnd::LetGo => PastEnd::Expired,
+    };
+    let hash = <[u8; 16]>::try_from(hash.as_ref()).map_err(|_| {
+        Refused::Invalid(format!("a message id hash in the backup has {} bytes; it must have 16", hash.len()))
+    })?;
+    Ok(PastName { name: NameHash::from_bytes(hash), accepted_at: at_ms(*accepted_ts), end })
 }
 
 const END_NUMBERS: [(i32, EventStatus); 4] = [

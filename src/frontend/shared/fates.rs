@@ -10,7 +10,7 @@ use super::convert::{millis, signed};
 use chronon_broker::api::{Fate, Obstacle};
 use chronon_wire::proto::ext::{self, AttemptHistory, DeliveryFate, DescribedEvent, EventFate};
 
-pub(super) fn described(fate: &Fate) -> DescribedEvent {
+pub(crate) fn described(fate: &Fate) -> DescribedEvent {
     let statuses = &fate.report.statuses;
     DescribedEvent {
         fate: Some(event_fate(fate)),
@@ -82,7 +82,7 @@ pub(crate) fn delivery_fate(group: &str, state: &DeliveryState, status: EventSta
 }
 
 /// Reads a status by its word or by its `state` word, in any case, with `-` or `_`.
-pub(super) fn read_status(text: &str) -> Option<EventStatus> {
+pub(crate) fn read_status(text: &str) -> Option<EventStatus> {
     let text = text.trim().replace('-', "_");
     let find = |word: fn(EventStatus) -> &'static str| {
         EventStatus::ALL.iter().copied().find(|status| word(*status).eq_ignore_ascii_case(&text))

@@ -1,4 +1,4 @@
-//! The HTTP/2 server under the gRPC services.
+//! The HTTP/2 server under the gRPC API and `RaftService`.
 //!
 //! ```text
 //! connection -> deadline -> messages (size, gzip, memory) -> counts -> tonic's services
@@ -7,7 +7,6 @@
 //! hyper serves the connections directly, because tonic's server cannot close an idle connection
 //! and answers a passed deadline with CANCELLED.
 
-mod budget;
 mod counts;
 mod deadline;
 mod messages;
@@ -34,7 +33,7 @@ use tonic::service::Routes;
 use tower::ServiceExt as _;
 
 use super::access::Peer;
-pub(crate) use budget::{Budget, Charge};
+use super::budget::Budget;
 use chronon_server::broker::Caller;
 use chronon_server::net::listening::Activity;
 pub(crate) use counts::Schema;

@@ -1,23 +1,20 @@
 //! Converts between protobuf messages and the types of `chronon-core`, and validates events.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
 
-use bytes::Bytes;
 use chronon_core::events::{
-    Due, EventName, Expires, GrantId, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, MemberId, Mode, NameHash,
-    NewEvent, PastEnd, PastName, Published, Refusal, Start,
+    Due, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, Mode, NewEvent, Published, Refusal, Start,
 };
-use chronon_core::types::{Blob, Nanos, Op, Timestamp};
+use chronon_core::types::{Blob, Nanos, Timestamp};
 
-use crate::grpc::timestamps::check_event;
-use chronon_broker::api::{Delivered, GroupRequest, Membership, Receipt, Refused, StoredEvent, error_text};
+use super::delivery_ids::delivery_id;
+use super::timestamps::check_event;
+use chronon_broker::api::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
 use chronon_wire::limits::{CONTENT_BYTES_MAX, PAYLOAD_BYTES_MAX, content_bytes};
 use chronon_wire::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
-use chronon_wire::proto::ext::{BackedUpEnd, BackedUpName};
 
 /// Validates and converts the event of a publish, and returns it with its topic.
-pub(super) fn published(
+pub(crate) fn published(
     event: Option<Event>,
     allow_duplicate: bool,
     now_ms: i64,
@@ -29,7 +26,7 @@ pub(super) fn published(
 
 /// Converts an event that a client publishes. Refuses one that a default gRPC client could not
 /// receive.
-pub(super) fn new_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
+pub(crate) fn new_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
     let event = stored_event(event, allow_duplicate)?;
     let bytes = content_bytes(&event);
     if bytes > CONTENT_BYTES_MAX {
@@ -42,7 +39,7 @@ pub(super) fn new_event(event: Event, allow_duplicate: bool) -> Result<NewEvent,
 }
 
 /// Converts any event that the log can hold, such as one of a backup. The errors are ChronosDB's.
-pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
+pub(crate) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
     let invalid = |why: &str| Err(Refused::Invalid(why.to_owned()));
     if event.message_id.is_empty() {
         return invalid("message_id is required");
@@ -93,7 +90,7 @@ pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
     })
 }
 
-pub(super) fn response(Receipt { partition_id, published, was_cancelled }: Receipt) -> PublishResponse {
+pub(crate) fn response(Receipt { partition_id, published, was_cancelled }: Receipt) -> PublishResponse {
     match &published {
         Published::Accepted { offset, due_ms } => PublishResponse {
             success: true,
@@ -128,11 +125,11 @@ pub(super) fn response(Receipt { partition_id, published, was_cancelled }: Recei
 }
 
 /// Returns the response for a rejected event.
-pub(super) fn invalid(error: String) -> PublishResponse {
+pub(crate) fn invalid(error: String) -> PublishResponse {
     PublishResponse { error, status: PublishStatus::Refused.into(), ..PublishResponse::default() }
 }
 
-pub(super) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEvent) -> Event {
+pub(crate) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEvent) -> Event {
     Event {
         topic: partition.topic.name.clone(),
         partition_id: partition.shown_id,
@@ -141,7 +138,7 @@ pub(super) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEven
 }
 
 /// Converts an event, without its topic and partition.
-pub(super) fn unplaced_event(offset: u64, due_ms: i64, event: NewEvent) -> Event {
+pub(crate) fn unplaced_event(offset: u64, due_ms: i64, event: NewEvent) -> Event {
     Event {
         message_id: event.name.message_id,
         schedule_ts: due_ms,
@@ -164,7 +161,7 @@ fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
     }
 }
 
-pub(super) fn delivery(delivered: Delivered) -> Delivery {
+pub(crate) fn delivery(delivered: Delivered) -> Delivery {
     let Delivered { partition, membership, delivery, ack_timeout, accepted, event: published, .. } =
         delivered;
     let expires_ts = expires_ts(published.expires, delivery.due_ms.max(millis(accepted)));
@@ -188,31 +185,9 @@ pub(super) fn delivery(delivered: Delivered) -> Delivery {
     }
 }
 
-/// Formats a delivery id: partition, position in the ready sequence, op of the grant, attempt,
-/// member and consumer group.
-pub(crate) fn delivery_id(of: &Membership, grant: GrantId, attempt: u32) -> String {
-    let Membership { partition, group, member } = of;
-    let mut id = String::with_capacity(DELIVERY_ID_BYTES + group.len());
-    let written = write!(id, "{partition}.{}.{}.{attempt}.{:x}.{group}", grant.seq, grant.op.get(), member.0);
-    written.expect("writing to a string cannot fail");
-    id
-}
-
-/// Parses a delivery id into its member, grant and attempt.
-pub(crate) fn read_delivery_id(id: &str) -> Option<(Membership, GrantId, u32)> {
-    let mut parts = id.splitn(6, '.');
-    let partition = parts.next()?.parse().ok()?;
-    let seq = parts.next()?.parse().ok()?;
-    let op = parts.next()?.parse().ok().map(Op::new)?;
-    let attempt = parts.next()?.parse().ok()?;
-    let member = MemberId(u128::from_str_radix(parts.next()?, 16).ok()?);
-    let group = parts.next()?.to_owned();
-    Some((Membership { partition, group, member }, GrantId { op, seq }, attempt))
-}
-
 /// The consumer-group options in a request. Zero means unset.
 #[derive(Clone, Debug)]
-pub(super) struct Wanted {
+pub(crate) struct Wanted {
     pub mode: GroupMode,
     pub start_offset: i64,
     pub attempts_max: u32,
@@ -245,61 +220,33 @@ impl From<Wanted> for GroupRequest {
 }
 
 /// Converts a duration in milliseconds, where 0 means unset.
-pub(super) fn given_span(ms: u32) -> Option<Nanos> {
+pub(crate) fn given_span(ms: u32) -> Option<Nanos> {
     (ms > 0).then(|| span(u64::from(ms)))
 }
 
 /// Converts a duration to milliseconds, saturating.
-pub(super) fn span_ms(span: Nanos) -> u32 {
+pub(crate) fn span_ms(span: Nanos) -> u32 {
     u32::try_from(span.as_nanos() / NANOS_PER_MS).unwrap_or(u32::MAX)
 }
 
-pub(super) fn millis(at: Timestamp) -> i64 {
+pub(crate) fn millis(at: Timestamp) -> i64 {
     i64::try_from(at.as_nanos() / NANOS_PER_MS).unwrap_or(i64::MAX)
 }
 
 /// Converts milliseconds since the Unix epoch. A negative value becomes 0.
-pub(super) fn at_ms(ms: i64) -> Timestamp {
+pub(crate) fn at_ms(ms: i64) -> Timestamp {
     Timestamp::from_nanos(u64::try_from(ms).unwrap_or_default().saturating_mul(NANOS_PER_MS))
 }
 
 /// Converts a duration in milliseconds, saturating at the 584 years that [`Nanos`] holds.
-pub(super) fn span(ms: u64) -> Nanos {
+pub(crate) fn span(ms: u64) -> Nanos {
     Nanos::from_nanos(ms.saturating_mul(NANOS_PER_MS))
 }
 
-/// Converts a retained message id for a backup.
-pub(super) fn past_name(past: &PastName) -> BackedUpName {
-    let end = match past.end {
-        PastEnd::Settled => BackedUpEnd::Settled,
-        PastEnd::Cancelled => BackedUpEnd::TakenBack,
-        PastEnd::Expired => BackedUpEnd::LetGo,
-    };
-    let hash = Bytes::copy_from_slice(&past.name.to_bytes());
-    BackedUpName { hash, accepted_ts: millis(past.accepted_at), end: end.into() }
-}
-
-/// Reverses [`past_name`].
-pub(super) fn read_past_name(told: &BackedUpName) -> Result<PastName, Refused> {
-    let BackedUpName { hash, accepted_ts, .. } = told;
-    let end = match told.end() {
-        BackedUpEnd::Settled => PastEnd::Settled,
-        BackedUpEnd::TakenBack => PastEnd::Cancelled,
-        BackedUpEnd::LetGo => PastEnd::Expired,
-    };
-    let hash = <[u8; 16]>::try_from(hash.as_ref()).map_err(|_| {
-        Refused::Invalid(format!("a message id hash in the backup has {} bytes; it must have 16", hash.len()))
-    })?;
-    Ok(PastName { name: NameHash::from_bytes(hash), accepted_at: at_ms(*accepted_ts), end })
-}
-
-pub(super) fn signed(number: u64) -> i64 {
+pub(crate) fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// The typical length of a delivery id, without the group's name.
-const DELIVERY_ID_BYTES: usize = 64;
-pub(super) const DELIVERY_ID_BYTES_MAX: usize = 1024;
 const NANOS_PER_MS: u64 = 1_000_000;
 
 #[cfg(test)]
@@ -308,8 +255,8 @@ mod tests {
     use chronon_core::types::Op;
     use prost::Message as _;
 
-    use super::{CONTENT_BYTES_MAX, Membership, delivery_id, new_event, read_delivery_id, stored_event};
-    use chronon_broker::api::delivery_bytes;
+    use super::{CONTENT_BYTES_MAX, delivery_id, new_event, stored_event};
+    use chronon_broker::api::{Membership, delivery_bytes};
     use chronon_wire::limits::ANSWER_BYTES_MAX;
     use chronon_wire::proto::cronos_db::{Delivery, Event};
     use chronon_wire::proto::ext;
@@ -386,18 +333,5 @@ mod tests {
         assert_eq!(due(7, None), Ok(Due::At(7)));
         assert_eq!(due(0, None), Err("schedule_ts is required".to_owned()));
         assert_eq!(due(0, Some(-1)), Err("delay_ms must not be negative".to_owned()));
-    }
-
-    #[test]
-    fn a_delivery_id_round_trips_for_any_group_name() {
-        for group in ["g", "a.b.c", "7", "gruppe ü"] {
-            let of = Membership { partition: 1000, group: group.to_owned(), member: MemberId(u128::MAX - 1) };
-            let grant = GrantId { op: Op::new(9), seq: u64::MAX };
-            let id = delivery_id(&of, grant, 3);
-            assert_eq!(read_delivery_id(&id), Some((of, grant, 3)), "{id}");
-        }
-        for nonsense in ["", "1", "1.2.3", "1.2.3.1.zz.g", "1.2.x.1.a.g", "-.1.1.1.a.g"] {
-            assert_eq!(read_delivery_id(nonsense), None, "{nonsense}");
-        }
     }
 }

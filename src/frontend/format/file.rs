@@ -7,8 +7,6 @@
 //! A record is a `BackupRecord`; lengths are u32, little endian. A restore reads the file twice, and
 //! changes nothing before it has verified all of it.
 
-mod restoring;
-
 use std::io::{self, ErrorKind, Read};
 
 use chronon_core::types::Hasher;
@@ -16,7 +14,6 @@ use prost::Message as _;
 
 use chronon_wire::proto::ext::BackupRecord;
 use chronon_wire::proto::ext::backup_record::What;
-pub use restoring::{Latest, Restoring};
 
 /// Turns records into the bytes of a file.
 #[derive(Debug, Default)]

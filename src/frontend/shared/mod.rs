@@ -1,0 +1,20 @@
+//! Unstable: the layer under all front ends. It imports none of them.
+
+pub(crate) mod access;
+pub(crate) mod budget;
+pub(crate) mod convert;
+pub(crate) mod delivery_ids;
+pub(crate) mod fates;
+pub mod host;
+pub(crate) mod kafka_groups;
+pub(crate) mod settings;
+mod state;
+pub(crate) mod timestamps;
+pub mod tls;
+pub(crate) mod trace_headers;
+pub(crate) mod transactions;
+pub(crate) mod transport;
+
+pub use access::KeySet;
+pub(crate) use state::Gateway;
+pub use state::{NodeHandle, Serving};
