@@ -1,5 +1,9 @@
 //! Decodes a query string into a struct of strings, numbers, booleans and enums.
+//!
+//! `form_urlencoded` parses it. `serde_urlencoded` would refuse `True`, and not name the parameter of an
+//! invalid value.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 use std::str::FromStr;
 
@@ -11,21 +15,22 @@ use crate::http::api::problem::{Code, Problem};
 
 /// The parameters that have not been decoded.
 struct Parameters<'a> {
-    rest: std::str::Split<'a, char>,
-    /// The name and the encoded value of the one that is being decoded.
-    current: Option<(String, &'a str)>,
+    rest: form_urlencoded::Parse<'a>,
+    /// The name and the value of the one that is being decoded.
+    current: Option<(Cow<'a, str>, Cow<'a, str>)>,
 }
 
 /// A value, which becomes the type that its field asks for.
 struct Text(String);
 
 pub(crate) fn decode<T: DeserializeOwned>(query: &str) -> Result<T, Problem> {
-    let mut parameters = Parameters { rest: query.split('&'), current: None };
+    check_escapes(query)?;
+    let mut parameters = Parameters { rest: form_urlencoded::parse(query.as_bytes()), current: None };
     T::deserialize(serde::de::value::MapAccessDeserializer::new(&mut parameters))
         .map_err(|error| problem(parameters.current, &error))
 }
 
-fn problem(current: Option<(String, &str)>, error: &Error) -> Problem {
+fn problem(current: Option<(Cow<'_, str>, Cow<'_, str>)>, error: &Error) -> Problem {
     let why = error
         .to_string()
         .replacen(" field", " query parameter", 1)
@@ -36,23 +41,28 @@ fn problem(current: Option<(String, &str)>, error: &Error) -> Problem {
     }
 }
 
-fn form_text(encoded: &str) -> Result<String, Error> {
-    unescape(&encoded.replace('+', " ")).map_err(Error::custom)
+/// Refuses a stray `%` and invalid UTF-8. The parser would guess, and so name another topic or event.
+fn check_escapes(query: &str) -> Result<(), Problem> {
+    for pair in query.split('&').filter(|pair| pair.contains('%')) {
+        if let Err(why) = unescape(pair) {
+            let (name, _) = form_urlencoded::parse(pair.as_bytes()).next().unwrap_or_default();
+            return Err(Problem::invalid(&name, why));
+        }
+    }
+    Ok(())
 }
 
 impl<'de> MapAccess<'de> for Parameters<'_> {
     type Error = Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
-        self.current = None;
-        let Some(pair) = self.rest.find(|pair| !pair.is_empty()) else { return Ok(None) };
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let (name, _) = self.current.insert((form_text(name)?, value));
+        self.current = self.rest.next();
+        let Some((name, _)) = &self.current else { return Ok(None) };
         seed.deserialize(StrDeserializer::new(name)).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
-        seed.deserialize(Text(form_text(self.current.as_ref().map_or("", |(_, value)| value))?))
+        seed.deserialize(Text(self.current.as_ref().map_or("", |(_, value)| value).to_owned()))
     }
 }
 

@@ -88,6 +88,16 @@ fn a_query_error_names_its_parameter() {
 }
 
 #[test]
+fn a_broken_escape_in_a_query_is_refused_and_not_guessed() {
+    for (value, cause) in [("100%", "%25"), ("%zz", "%25"), ("%ff", "UTF-8"), ("%c3", "UTF-8")] {
+        let problem = json!(query::decode::<Sample>(&format!("count=1&text={value}&flag=true")).unwrap_err());
+        assert_eq!(problem["field"], "text", "{value}");
+        assert!(problem["detail"].as_str().unwrap().contains(cause), "{problem}");
+    }
+    assert_eq!(query::decode::<Sample>("t%65xt=%EF%BF%BD=%2B;").unwrap().text.unwrap(), "\u{fffd}=+;");
+}
+
+#[test]
 fn a_body_error_names_its_field() {
     assert_eq!(json::decode::<Sample>(b" \n").unwrap(), Sample::default());
     let cases = [
