@@ -9,6 +9,24 @@ FAR = "2099-01-05T09:00:00.000Z"
 
 
 class Events(SharedNodeTest):
+    def test_no_route_takes_private_meta(self) -> None:
+        private = {"meta": {"\0chronon-record": "x"}}
+        schedule = f"{self.topic}/schedules/s"
+        self.api.put(schedule, {"every": "1h"})
+        batch = self.api.post(f"{self.topic}/batch", {"events": [private, {"meta": {"\0mine": "x"}}]})
+        self.assertEqual((batch["refused"], batch["accepted"]), (1, 1))
+        problems = [
+            batch["results"][0]["problem"],
+            self.api.post(f"{self.topic}/events", private, 400),
+            self.api.put(f"{self.topic}/events/a", {"in": "1h", **private}, 400),
+            self.api.put(schedule, {"every": "1h", **private}, 400),
+            self.api.patch(schedule, private, 400),
+            self.api.post("/v1/transactions", {"events": [{"topic": self.name, **private}]}, 400),
+        ]
+        self.assertEqual([problem["field"] for problem in problems], ["meta"] * 5 + ["events[0].meta"])
+        for problem in problems:
+            self.assertIn("are reserved", problem["detail"])
+
     def test_an_event_is_published_once_moved_and_cancelled(self):
         fields = {"payload": "hi", "key": "k", "meta": {"a": "b"}, "ttl": "90m"}
         receipt = self.publish("a", at="2099-01-05 10:00", zone="Europe/Berlin", **fields)

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::{Due, MESSAGE_ID_BYTES_MAX, MarkedRecord, RecordBatch, ordering_hash};
+use chronon_core::events::{Due, MarkedRecord, RecordBatch, ordering_hash};
 
 use super::batch::{CODEC, CONTROL, HEADER_BYTES, Header, Records, TRANSACTIONAL, split_batch};
 use super::record::Record;
 use super::{BATCH_BYTES_MAX, BatchError};
-use crate::units::{u64_of, usize_of};
+use crate::units::usize_of;
+use crate::validate;
 
 /// A verified batch, ready for the log.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -104,6 +105,8 @@ fn mark_of(index: u32, record: &Record<'_>) -> Result<Option<MarkedRecord>, &'st
             return Err(
                 "a header's name is almost chronon-delay-ms, chronon-deliver-at or chronon-id; correct it",
             );
+        } else if validate::check_meta_key(name).is_err() {
+            return Err("header names that begin with a NUL and `chronon-` are reserved; use another name");
         }
     }
     let number = |text: &str| text.parse::<i64>().ok().filter(|ms| (0..=MS_MAX).contains(ms));
@@ -135,7 +138,7 @@ fn mark_of(index: u32, record: &Record<'_>) -> Result<Option<MarkedRecord>, &'st
         )),
         [None, None, _] => None,
     };
-    if values[2].is_some_and(|id| id.is_empty() || u64_of(id.len()) > u64::from(MESSAGE_ID_BYTES_MAX)) {
+    if values[2].is_some_and(|id| validate::check_message_id(id).is_err()) {
         return Err("chronon-id must be 1 to 128 bytes of UTF-8");
     }
     Ok((values != [None; 3]).then(|| MarkedRecord { index, due, message_id: values[2].map(str::to_owned) }))

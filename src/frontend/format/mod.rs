@@ -2,9 +2,12 @@
 //! a backup holds and what a restore keeps.
 
 mod file;
-pub(crate) mod records;
+mod records;
 mod restoring;
 mod statuses;
+mod stream;
 
 pub use file::{Decoder, Encoder, FileError, decode};
+pub(crate) use records::read_into;
 pub use restoring::{Latest, Restoring};
+pub(crate) use stream::RecordStream;

@@ -12,9 +12,10 @@ use crate::shared::convert::{self, signed, span_ms};
 use crate::shared::settings;
 use chronon_broker::api::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, Header, PauseGroup, PauseSchedule, PauseTopic,
-    Refused, SetSchedule,
+    Refused, RestoreBatch, SetSchedule,
 };
 use chronon_broker::config::KeyHash;
+use chronon_broker::validate::Origin;
 use chronon_wire::proto::cronos_db::{CreateConsumerGroupRequest, Event};
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::{
@@ -22,7 +23,7 @@ use chronon_wire::proto::ext::{
     RecurringRequest, SetEndpointRequest, SetRecurringRequest,
 };
 
-pub(crate) fn write(record: BackupRecord) -> What {
+pub(super) fn write(record: BackupRecord) -> What {
     match record {
         BackupRecord::Topic { topic, partitions, key_hash } => {
             let dedup_window_ms = if key_hash == KeyHash::Fnv1a { FNV_MARK } else { 0 };
@@ -89,8 +90,17 @@ pub(crate) fn write(record: BackupRecord) -> What {
     }
 }
 
+/// Decodes a record into a restore's batch. The record that ends a backup adds nothing.
+pub(crate) fn read_into(batch: &mut RestoreBatch, what: What) -> Result<(), Refused> {
+    let encoded_bytes = what.encoded_len();
+    if let Some(record) = read(what)? {
+        batch.push(record, encoded_bytes);
+    }
+    Ok(())
+}
+
 /// Reverses [`write`]. Returns `None` for the record that ends a backup.
-pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
+fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
     Ok(Some(match what {
         What::Topic(CreateTopicRequest {
             topic, partitions, dedup_window_ms: SPLIT_MARK, strict, ..
@@ -122,7 +132,9 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
             endpoint.secrets.retain(|secret| Endpoint::header_in(secret).is_none());
             BackupRecord::Endpoint(endpoint)
         }
-        What::Recurring(schedule) => BackupRecord::Schedule(settings::read_schedule(schedule)?),
+        What::Recurring(schedule) => {
+            BackupRecord::Schedule(settings::read_schedule(schedule, Origin::Backup)?)
+        }
         What::PausedRecurring(RecurringRequest { topic, name }) => {
             BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true })
         }
@@ -175,7 +187,7 @@ fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
         due_ms: event.schedule_ts,
         expires_ms: Some(event.expires_ts).filter(|at| *at != 0),
         ttl_ms: u64::try_from(event.ttl_ms).ok().filter(|ttl_ms| *ttl_ms > 0),
-        event: convert::stored_event(event, allow_duplicate)?,
+        event: convert::read_event(event, allow_duplicate, Origin::Backup)?,
         planned_by,
         endings: endings.into_iter().map(read_ending).collect(),
     })
@@ -190,7 +202,3 @@ const SPLIT_MARK: i64 = -2;
 /// Likewise, the topic of a record whose group is a `KafkaRecord` in base64. No topic has this name, so
 /// an earlier release stops at it.
 const KAFKA_MARK: &str = "";
-/// The size of the records in one call of a restore, unless a single one is larger.
-pub(crate) const BATCH_BYTES: usize = 1 << 20;
-/// The memory of a decoded record beside its encoded size.
-pub(crate) const DECODED_BYTES: usize = 256;

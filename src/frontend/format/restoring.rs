@@ -1,77 +1,56 @@
-//! Selects the records of a file that a restore sends.
+//! Applies the broker's selection to the records of a file, which stay in their format.
 
-use std::collections::HashMap;
-
+use chronon_broker::api::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
 
-/// Tracks the latest record of each event. An event that falls due during the backup is written
-/// again with its new state. Event records are numbered from 1.
+/// The first pass over a file.
 #[derive(Debug, Default)]
-pub struct Latest {
-    number: u64,
-    /// The number of the latest record, by partition and offset.
-    of: HashMap<(i32, i64), u64>,
-}
+pub struct Latest(LatestRecords);
 
 /// The second pass over a file.
 #[derive(Debug)]
-pub struct Restoring {
-    latest: Latest,
-    pauses_topics: bool,
-    /// The number of the last event record.
-    number: u64,
-    /// The records added, less those left out.
-    added: i64,
-}
+pub struct Restoring(RecordSelection);
 
 impl Latest {
     pub fn note(&mut self, record: &BackupRecord) {
-        if let Some(What::Event(event)) = &record.what {
-            self.number += 1;
-            self.of.insert(position(event), self.number);
-        }
+        self.0.note(outline(record));
     }
 
     /// Returns the number of distinct events.
     pub fn count(&self) -> u64 {
-        self.of.len() as u64
+        self.0.event_count()
     }
 }
 
 impl Restoring {
     /// `latest` must have noted every record of the file.
     pub fn new(latest: Latest, pauses_topics: bool) -> Self {
-        Self { latest, pauses_topics, number: 0, added: 0 }
+        Self(latest.0.select(pauses_topics))
     }
 
     /// Returns the records to restore in place of the file's next one.
     pub fn records(&mut self, record: BackupRecord) -> Vec<BackupRecord> {
-        match &record.what {
-            Some(What::Topic(topic)) if self.pauses_topics => {
-                self.added += 1;
-                let pause = What::PausedTopic(PauseTopicRequest { topic: topic.topic.clone() });
-                return vec![record, pause.into()];
+        match self.0.choose(outline(&record)) {
+            RecordChoice::Keep => vec![record],
+            RecordChoice::KeepAndPause(topic) => {
+                vec![record, What::PausedTopic(PauseTopicRequest { topic }).into()]
             }
-            Some(What::Event(event)) => {
-                self.number += 1;
-                if self.latest.of.get(&position(event)) != Some(&self.number) {
-                    self.added -= 1;
-                    return Vec::new();
-                }
-            }
-            Some(What::End(end)) => {
-                let records = end.records.saturating_add_signed(self.added);
-                return vec![What::End(BackupEnd { records }).into()];
-            }
-            _ => {}
+            RecordChoice::SupersededBy(_) => Vec::new(),
+            RecordChoice::End { records } => vec![What::End(BackupEnd { records }).into()],
         }
-        vec![record]
     }
 }
 
-fn position(backed_up: &BackedUpEvent) -> (i32, i64) {
-    backed_up.event.as_ref().map_or((0, 0), |event| (event.partition_id, event.offset))
+fn outline(record: &BackupRecord) -> RecordOutline<'_> {
+    match &record.what {
+        Some(What::Topic(topic)) => RecordOutline::Topic(&topic.topic),
+        Some(What::Event(BackedUpEvent { event: Some(event), .. })) => {
+            RecordOutline::Event { partition_id: event.partition_id, offset: event.offset.cast_unsigned() }
+        }
+        Some(What::End(end)) => RecordOutline::End { records: end.records },
+        _ => RecordOutline::Other,
+    }
 }
 
 #[cfg(test)]

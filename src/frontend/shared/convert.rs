@@ -1,4 +1,4 @@
-//! Converts between protobuf messages and the types of `chronon-core`, and validates events.
+//! Converts between protobuf messages and the types of `chronon-core`.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,8 @@ use chronon_core::types::{Blob, Nanos, Timestamp};
 use super::delivery_ids::delivery_id;
 use super::timestamps::check_event;
 use chronon_broker::api::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
-use chronon_wire::limits::{CONTENT_BYTES_MAX, PAYLOAD_BYTES_MAX, content_bytes};
+use chronon_broker::validate::{Code, Draft, Field, InvalidEvent, Origin};
+use chronon_wire::limits::PAYLOAD_BYTES_MAX;
 use chronon_wire::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 
 /// Validates and converts the event of a publish, and returns it with its topic.
@@ -21,38 +22,22 @@ pub(crate) fn published(
 ) -> Result<(String, NewEvent), Refused> {
     let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
     check_event(&event, now_ms).map_err(Refused::Invalid)?;
-    Ok((std::mem::take(&mut event.topic), new_event(event, allow_duplicate)?))
+    Ok((std::mem::take(&mut event.topic), read_event(event, allow_duplicate, Origin::User)?))
 }
 
-/// Converts an event that a client publishes. Refuses one that a default gRPC client could not
-/// receive.
-pub(crate) fn new_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
-    let event = stored_event(event, allow_duplicate)?;
-    let bytes = content_bytes(&event);
-    if bytes > CONTENT_BYTES_MAX {
-        return Err(Refused::Invalid(format!(
-            "payload and meta have {bytes} bytes; the limit is {CONTENT_BYTES_MAX}, so that a delivery fits a \
-             gRPC message of 4 MiB: store the data elsewhere and publish a reference"
-        )));
-    }
-    Ok(event)
-}
+/// Validates and converts an event.
+pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) -> Result<NewEvent, Refused> {
+    let mut meta: Vec<(String, String)> = event.meta.into_iter().collect();
+    meta.sort();
+    let draft = Draft {
+        message_id: &event.message_id,
+        ordering_key: &event.ordering_key,
+        payload: &event.payload,
+        meta: &meta,
+    };
+    draft.check(origin).map_err(|error| Refused::Invalid(error_text_of(&error, &draft)))?;
 
-/// Converts any event that the log can hold, such as one of a backup. The errors are ChronosDB's.
-pub(crate) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
     let invalid = |why: &str| Err(Refused::Invalid(why.to_owned()));
-    if event.message_id.is_empty() {
-        return invalid("message_id is required");
-    }
-    if event.message_id.len() > MESSAGE_ID_BYTES_MAX as usize {
-        let is_long = event.message_id.chars().count() > MESSAGE_ID_BYTES_MAX as usize;
-        let unit = if is_long { "characters" } else { "bytes" };
-        return invalid(&format!("message_id exceeds {MESSAGE_ID_BYTES_MAX} {unit}"));
-    }
-    if event.payload.len() > PAYLOAD_BYTES_MAX {
-        return invalid("payload exceeds 4MB limit");
-    }
-
     let due = match (event.delay_ms, event.schedule_ts) {
         (None, 0) => return invalid("schedule_ts is required"),
         // A client that sets a time may also send an explicit delay of 0.
@@ -70,15 +55,8 @@ pub(crate) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
             Err(_) => return invalid("ttl_ms must not be negative"),
         },
     };
-    let mut meta: Vec<(String, String)> = event.meta.into_iter().collect();
-    meta.sort();
     let partition_key = meta.iter().find(|(key, _)| key == "partition_key");
     let partition_key = partition_key.map(|(_, value)| value.clone()).unwrap_or_default();
-    for (what, key) in [("partition_key", &partition_key), ("ordering_key", &event.ordering_key)] {
-        if key.len() > KEY_BYTES_MAX as usize {
-            return invalid(&format!("{what} exceeds {KEY_BYTES_MAX} characters"));
-        }
-    }
     Ok(NewEvent {
         name: EventName { partition_key, message_id: event.message_id },
         ordering_key: event.ordering_key,
@@ -88,6 +66,26 @@ pub(crate) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
         meta,
         allow_duplicate,
     })
+}
+
+/// Words an error as ChronosDB does, if it has the rule.
+fn error_text_of(error: &InvalidEvent, draft: &Draft<'_>) -> String {
+    let field = error.field.name();
+    match (error.code, error.field) {
+        (Code::Missing, _) => format!("{field} is required"),
+        (Code::TooLong, Field::MessageId) => {
+            let is_long = draft.message_id.chars().count() > MESSAGE_ID_BYTES_MAX as usize;
+            let unit = if is_long { "characters" } else { "bytes" };
+            format!("{field} exceeds {MESSAGE_ID_BYTES_MAX} {unit}")
+        }
+        (Code::TooLong, Field::PartitionKey | Field::OrderingKey) => {
+            format!("{field} exceeds {KEY_BYTES_MAX} characters")
+        }
+        (Code::TooLong, Field::Payload | Field::Content) if draft.payload.len() > PAYLOAD_BYTES_MAX => {
+            "payload exceeds 4MB limit".to_owned()
+        }
+        _ => error.to_string(),
+    }
 }
 
 pub(crate) fn response(Receipt { partition_id, published, was_cancelled }: Receipt) -> PublishResponse {
@@ -255,9 +253,9 @@ mod tests {
     use chronon_core::types::Op;
     use prost::Message as _;
 
-    use super::{CONTENT_BYTES_MAX, delivery_id, new_event, stored_event};
+    use super::{Origin, delivery_id, read_event};
     use chronon_broker::api::{Membership, delivery_bytes};
-    use chronon_wire::limits::ANSWER_BYTES_MAX;
+    use chronon_wire::limits::{ANSWER_BYTES_MAX, CONTENT_BYTES_MAX, content_bytes};
     use chronon_wire::proto::cronos_db::{Delivery, Event};
     use chronon_wire::proto::ext;
 
@@ -278,13 +276,25 @@ mod tests {
 
     #[test]
     fn meta_counts_towards_the_limit_of_a_new_event_and_a_backup_is_exempt() {
-        assert!(new_event(event_of(CONTENT_BYTES_MAX), false).is_ok());
+        assert!(read_event(event_of(CONTENT_BYTES_MAX), false, Origin::User).is_ok());
         let with_meta =
             Event { meta: [("a".to_owned(), "b".to_owned())].into(), ..event_of(CONTENT_BYTES_MAX - 7) };
         for event in [with_meta, event_of(CONTENT_BYTES_MAX + 1), event_of(4 << 20)] {
-            let error = new_event(event.clone(), false).unwrap_err().to_string();
+            let error = read_event(event.clone(), false, Origin::User).unwrap_err().to_string();
             assert!(error.contains("the limit is 4192256"), "{error}");
-            assert!(stored_event(event, false).is_ok());
+            assert!(read_event(event, false, Origin::Backup).is_ok());
+        }
+    }
+
+    #[test]
+    fn the_broker_measures_content_as_protobuf_does() {
+        for length in [0, 122, 123, 127, 128, 16_383, 16_384] {
+            let read = |payload| {
+                let meta = [("k".to_owned(), "v".repeat(length))].into();
+                read_event(Event { meta, ..event_of(payload) }, false, Origin::User)
+            };
+            let room = CONTENT_BYTES_MAX - content_bytes(&read(0).unwrap());
+            assert!(read(room).is_ok() && read(room + 1).is_err(), "{length}");
         }
     }
 
@@ -305,7 +315,8 @@ mod tests {
             ready_seq: i64::MAX,
         };
         let claim = ext::ClaimResponse { deliveries: vec![delivery] }.encoded_len();
-        let bound = delivery_bytes(&event.topic, &stored_event(event.clone(), false).unwrap()) + group.len();
+        let bound = delivery_bytes(&event.topic, &read_event(event.clone(), false, Origin::Backup).unwrap())
+            + group.len();
         assert!(claim <= bound && bound <= ANSWER_BYTES_MAX, "{claim} bytes, estimated as {bound}");
         let (event, ready_seq, attempts) = (Some(event), i64::MAX, u32::MAX);
         let letter =
@@ -325,7 +336,7 @@ mod tests {
         let due = |schedule_ts, delay_ms| {
             let (message_id, payload) = ("a".to_owned(), vec![1].into());
             let event = Event { message_id, payload, schedule_ts, delay_ms, ..Event::default() };
-            new_event(event, false).map(|event| event.due).map_err(|error| error.to_string())
+            read_event(event, false, Origin::User).map(|event| event.due).map_err(|error| error.to_string())
         };
         assert_eq!(due(0, Some(0)), Ok(Due::In(0)));
         assert_eq!(due(7, Some(5)), Ok(Due::In(5)));

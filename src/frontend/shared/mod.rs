@@ -16,5 +16,7 @@ pub(crate) mod transactions;
 pub(crate) mod transport;
 
 pub use access::KeySet;
+/// The rules for events, with which the command line checks an import before it connects.
+pub use chronon_broker::validate;
 pub(crate) use state::Gateway;
 pub use state::{NodeHandle, Serving};

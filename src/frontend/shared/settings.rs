@@ -6,6 +6,7 @@ use chronon_core::types::Nanos;
 
 use super::convert::{self, Wanted, given_span, span, span_ms};
 use chronon_broker::api::{AlterTopic, CreateGroup, Refused, ScheduleOptions, SetEndpoint, SetSchedule};
+use chronon_broker::validate::Origin;
 use chronon_server::allowed::Allowed;
 use chronon_wire::proto::cronos_db::{CreateConsumerGroupRequest, Event, GroupMode};
 use chronon_wire::proto::ext::{self, AlterTopicRequest, SetEndpointRequest, SetRecurringRequest};
@@ -105,7 +106,7 @@ pub(crate) fn write_endpoint(endpoint: SetEndpoint) -> ext::Endpoint {
     }
 }
 
-pub(crate) fn read_schedule(wanted: SetRecurringRequest) -> Result<SetSchedule, Refused> {
+pub(crate) fn read_schedule(wanted: SetRecurringRequest, origin: Origin) -> Result<SetSchedule, Refused> {
     let SetRecurringRequest { event, name, cron, zone, every_ms } = wanted;
     let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
     if name.is_empty() {
@@ -113,9 +114,10 @@ pub(crate) fn read_schedule(wanted: SetRecurringRequest) -> Result<SetSchedule, 
     }
     let topic = std::mem::take(&mut event.topic);
     // Placeholders: each occurrence gets its own message id and time.
-    let event = convert::new_event(
+    let event = convert::read_event(
         Event { message_id: name.clone(), schedule_ts: 1, delay_ms: None, ..event },
         false,
+        origin,
     )?;
     Ok(SetSchedule { topic, name, cron, zone, every_ms, event, options: ScheduleOptions::default() })
 }

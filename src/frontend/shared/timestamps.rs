@@ -1,10 +1,8 @@
-//! Detects absolute times that a client sent in the wrong unit.
-//!
-//! Every absolute time in a request is in milliseconds since the Unix epoch. Read as milliseconds,
-//! today's time in seconds lies in January 1970, and in microseconds 55,000 years ahead.
+//! The absolute times of requests, which are in milliseconds since the Unix epoch.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use chronon_broker::validate;
 use chronon_wire::proto::cronos_db::Event;
 
 /// Returns this machine's time in milliseconds since the Unix epoch.
@@ -16,22 +14,9 @@ pub(crate) fn unix_ms(at: SystemTime) -> i64 {
     i64::try_from(at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Refuses a value that is within ten years of `now_ms` when read in another unit.
+/// Refuses a time in another unit, and names its field.
 pub(crate) fn check_millis(field: &str, value: i64, now_ms: i64) -> Result<(), String> {
-    let readings = [
-        ("seconds", value.checked_mul(1000), "multiply it by 1,000"),
-        ("microseconds", Some(value / 1000), "divide it by 1,000"),
-        ("nanoseconds", Some(value / 1_000_000), "divide it by 1,000,000"),
-    ];
-    let is_near = |ms: i64| ms.abs_diff(now_ms) <= TEN_YEARS_MS;
-    // An unset clock shows 1970, where small values are near in every unit.
-    let has_clock = now_ms.unsigned_abs() > 2 * TEN_YEARS_MS;
-    match readings.into_iter().find(|(_, ms, _)| has_clock && ms.is_some_and(is_near)) {
-        Some((unit, _, remedy)) => Err(format!(
-            "{field} is {value}, which looks like {unit} since the Unix epoch; it must be in milliseconds: {remedy}"
-        )),
-        None => Ok(()),
-    }
+    validate::check_millis(value, now_ms).map_err(|error| format!("{field} {}", error.cause))
 }
 
 /// Checks the absolute times of an event that take effect, which excludes one that a span replaces.
@@ -45,15 +30,12 @@ pub(crate) fn check_event(event: &Event, now_ms: i64) -> Result<(), String> {
     Ok(())
 }
 
-/// Ten years with three leap days.
-const TEN_YEARS_MS: u64 = 3653 * 24 * 3_600_000;
-
 #[cfg(test)]
 mod tests {
-    use super::{Event, TEN_YEARS_MS, check_event, check_millis};
+    use super::{Event, check_event, check_millis};
 
     const NOW: i64 = 1_800_000_000_000;
-    const TEN_YEARS: i64 = TEN_YEARS_MS.cast_signed();
+    const TEN_YEARS: i64 = 3653 * 24 * 3_600_000;
 
     #[test]
     fn a_time_within_ten_years_in_another_unit_is_refused_and_the_unit_named() {

@@ -10,13 +10,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use chronon_core::events::{Due, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, NewEvent};
+use chronon_core::events::{Due, EventName, Expires, NewEvent};
 use chronon_core::types::{Blob, Hash};
 use chronon_text::{Span, Time, TimeZone};
 use percent_encoding::percent_decode_str;
 
 use crate::shared::timestamps::unix_ms;
 use chronon_broker::api::Credential;
+use chronon_broker::validate::{Draft, Origin};
 use chronon_server::metrics::DatagramDrop;
 
 #[derive(Debug)]
@@ -38,7 +39,12 @@ impl Datagram {
         if bytes.len() > DATAGRAM_BYTES_MAX {
             return Err(DatagramDrop::TooLarge);
         }
-        Self::read(bytes, new_id, now).ok_or(DatagramDrop::Malformed)
+        let datagram = Self::read(bytes, new_id, now).ok_or(DatagramDrop::Malformed)?;
+        if let Err(error) = Draft::of(&datagram.event).check(Origin::User) {
+            tracing::debug!(%error, "a datagram has an invalid event");
+            return Err(DatagramDrop::Malformed);
+        }
+        Ok(datagram)
     }
 
     fn read(bytes: &[u8], new_id: u128, now: SystemTime) -> Option<Self> {
@@ -79,12 +85,10 @@ impl Datagram {
         let meta =
             fields.into_iter().map(|(name, value)| Some((name.strip_prefix("meta.")?.to_owned(), value)));
         let meta = meta.collect::<Option<_>>()?;
-        let fits = (1..=MESSAGE_ID_BYTES_MAX as usize).contains(&message_id.len())
-            && ordering_key.len().max(partition_key.len()) <= KEY_BYTES_MAX as usize;
-        let (name, payload) = (EventName { partition_key, message_id }, parts.next().unwrap_or_default());
-        let payload = Blob::from(payload.to_vec());
+        let name = EventName { partition_key, message_id };
+        let payload = Blob::from(parts.next().unwrap_or_default().to_vec());
         let event = NewEvent { name, ordering_key, due, expires, payload, meta, allow_duplicate: false };
-        fits.then_some(Self { topic, event, credential, tag })
+        Some(Self { topic, event, credential, tag })
     }
 }
 

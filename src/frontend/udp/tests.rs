@@ -27,7 +27,9 @@ fn a_doubtful_datagram_is_malformed() {
     let (many, long_id) = (format!("t{many}"), format!("t id={}", "a".repeat(129)));
     let texts =
         ["", "\nx", "t x", "t x=1", "t id=", "t id=a id=b", "t in=1s at=2030-01-01", "t ttl=0s", "%ff"];
-    for text in texts.into_iter().chain([&*many, &*long_id, "ok 1\n", "dup 1\n"]) {
+    for text in
+        texts.into_iter().chain([&*many, &*long_id, "t meta.%00chronon-record=x", "ok 1\n", "dup 1\n"])
+    {
         assert_eq!(parse(text).unwrap_err(), DatagramDrop::Malformed, "{text:?}");
     }
     assert_eq!(parse(vec![b't'; DATAGRAM_BYTES_MAX + 1]).unwrap_err(), DatagramDrop::TooLarge);

@@ -146,6 +146,51 @@ fn an_event_that_no_default_client_receives_is_refused_unless_a_backup_has_it() 
 }
 
 #[test]
+fn private_meta_is_refused_unless_a_backup_has_it() {
+    use ext::backup_record::What;
+    with_nodes("limits-private", 1, async |channel, _| {
+        let meta = [("\0chronon-headers".to_owned(), "x-token:secret".to_owned())].into();
+        let private = pb::Event { meta, ..event("a", 1) };
+        let answer = publish(&channel, [private.clone(), event("b", 1)]).await;
+        assert!(answer.results[0].error.contains("are reserved") && answer.results[1].success, "{answer:?}");
+
+        let old = pb::Event { topic: "old".to_owned(), ..private.clone() };
+        let schedule = ext::SetRecurringRequest {
+            event: Some(old.clone()),
+            name: "s".to_owned(),
+            every_ms: 3_600_000,
+            ..Default::default()
+        };
+        let refusal =
+            ScheduleServiceClient::new(channel.clone()).set_recurring(schedule.clone()).await.unwrap_err();
+        assert!(refusal.message().contains("are reserved"), "{refusal}");
+
+        let topic = ext::CreateTopicRequest { topic: "old".to_owned(), partitions: 1, ..Default::default() };
+        let records = [
+            What::Topic(topic),
+            What::Recurring(schedule),
+            What::Event(ext::BackedUpEvent { event: Some(old), ..Default::default() }),
+            What::End(ext::BackupEnd { records: 3 }),
+        ];
+        let mut cluster = ClusterServiceClient::new(channel);
+        cluster.restore(iter(records.map(ext::BackupRecord::from))).await.unwrap();
+        let request = ext::BackupRequest { topics: vec!["old".to_owned()] };
+        let mut backup = cluster.backup(request).await.unwrap().into_inner();
+        let mut events = Vec::new();
+        while let Some(record) = backup.message().await.unwrap() {
+            match record.what.unwrap() {
+                What::Event(backed_up) => events.extend(backed_up.event),
+                What::Recurring(schedule) => events.extend(schedule.event),
+                _ => {}
+            }
+        }
+        for id in ["a", "s"] {
+            assert_eq!(events.iter().find(|event| event.message_id == id).unwrap().meta, private.meta);
+        }
+    });
+}
+
+#[test]
 fn counts_and_sizes_are_checked_with_and_without_gzip() {
     with_nodes("limits-counts", 1, async |channel, _| {
         let plain = EventServiceClient::new(channel);

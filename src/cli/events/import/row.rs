@@ -6,12 +6,11 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
 use chronon_text::{Span, TimeZone};
 
 use super::dates::{DateOrder, Dates};
 use chronon_client::events::{Due, NewEvent};
-use chronon_wire::limits::CONTENT_BYTES_MAX;
+use chronon_frontend::shared::validate::{Draft, Field, InvalidEvent};
 use chronon_wire::proto::cronos_db as pb;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -155,7 +154,6 @@ impl<'a> Reading<'a> {
     /// Converts a row. Checks the limits that hold for every topic, so that a dry run finds them.
     pub(super) fn event(&mut self, row: Row) -> Result<Event, String> {
         check_id(&row.id)?;
-        check_length("`key`", row.key.len(), KEY_BYTES_MAX as usize)?;
         let due = self.due(&row)?;
         let due_at = match due {
             Due::At(at) => at.max(self.now),
@@ -169,9 +167,9 @@ impl<'a> Reading<'a> {
         if row.is_json && !meta.keys().any(|key| key.eq_ignore_ascii_case("content-type")) {
             meta.insert("content-type".to_owned(), "application/json".to_owned());
         }
-        let meta_bytes = meta.iter().map(|(key, value)| key.len() + value.len()).sum();
-        check_length("the meta", meta_bytes, META_BYTES_MAX as usize)?;
-        check_length("the payload with its meta", row.payload.len() + meta_bytes, CONTENT_BYTES_MAX)?;
+        let meta = Vec::from_iter(meta);
+        let draft = Draft { message_id: &row.id, ordering_key: &row.key, payload: &row.payload, meta: &meta };
+        draft.check_offline().map_err(|error| error_text(&error))?;
         let event = NewEvent::new(self.topic, row.payload).named(row.id).key(row.key).due(due).ttl(ttl);
         let mut message = event.into_message().map_err(|why| why.to_string())?;
         message.meta.extend(meta);
@@ -243,11 +241,18 @@ fn check_id(id: &str) -> Result<(), String> {
     if is_rounded {
         return Err(format!("the id {} was rounded by a spreadsheet; format the column as text", quoted(id)));
     }
-    check_length("`id`", id.len(), MESSAGE_ID_BYTES_MAX as usize)
+    Ok(())
 }
 
-fn check_length(what: &str, bytes: usize, max: usize) -> Result<(), String> {
-    if bytes <= max { Ok(()) } else { Err(format!("{what} has {bytes} bytes, and the limit is {max}")) }
+/// Words an error with the names of the columns.
+fn error_text(error: &InvalidEvent) -> String {
+    let column = match error.field {
+        Field::MessageId => "id",
+        Field::OrderingKey => "key",
+        Field::PartitionKey => "meta.partition_key",
+        _ => return format!("the {error}"),
+    };
+    format!("`{column}` {}", error.cause)
 }
 
 /// Quotes the start of a user's text for a message.

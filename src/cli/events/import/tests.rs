@@ -88,6 +88,7 @@ fn an_error_names_its_line_and_cause() {
         ("{\"payload\":1}", "line 1: `id` is missing"),
         ("[{\"id\":\"a\"}]", "this is a JSON array"),
         ("# note\n{\"id\":\"a\"}", "line 2 is JSON, but"),
+        (r#"{"id":"a","meta":{"\u0000chronon-record":"x"}}"#, "line 1: the meta has the key"),
         (&deep, "line 1: the JSON is nested more than 64"),
         (&long, "line 2 has more than"),
     ] {

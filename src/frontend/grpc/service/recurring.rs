@@ -7,6 +7,7 @@ use super::{Api, respond, status};
 use crate::shared::settings::read_schedule;
 use crate::shared::timestamps::{check_event, check_millis, now_ms};
 use chronon_broker::api::{CatchUp, ListSchedules, Refused, Schedule, ScheduleOptions, SetSchedule};
+use chronon_broker::validate::Origin;
 use chronon_wire::proto::ext::recurring_service_server::RecurringService;
 use chronon_wire::proto::ext::{
     self, ListRecurringRequest, Recurring, ScheduleDefinition, ScheduleDetail, ScheduleDetails,
@@ -24,7 +25,7 @@ impl Api {
             .as_ref()
             .map_or(Ok(()), |event| check_event(event, now_ms()))
             .map_err(Refused::Invalid)?;
-        self.call(SetSchedule { options, ..read_schedule(wanted)? }).await
+        self.call(SetSchedule { options, ..read_schedule(wanted, Origin::User)? }).await
     }
 }
 

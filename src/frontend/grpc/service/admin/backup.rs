@@ -5,24 +5,19 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use tonic::{Response, Status, Streaming};
 
-use crate::format::records;
-use crate::grpc::service::{Answers, Api, status, wrong_item};
-use chronon_broker::api::{Backup, Item, Restore, RestoreProgress};
+use crate::format::{RecordStream, read_into};
+use crate::grpc::service::{Answers, Api, status};
+use chronon_broker::api::{Backup, DamagedBackup, RestoreBatch, RestoreProgress};
 use chronon_wire::proto::ext::backup_record::What;
-use chronon_wire::proto::ext::{BackupEnd, BackupRecord, RestoreResponse};
+use chronon_wire::proto::ext::{BackupRecord, RestoreResponse};
 
 impl Api {
     pub(super) fn back_up(&self, topics: Vec<String>) -> Answers<BackupRecord> {
-        let records = stream::unfold(Some((self.stream(Backup { topics }), 0)), |state| async {
-            let (mut items, records) = state?;
-            let (what, next) = match items.next().await {
-                Some(Ok(Item::Record(record))) => (Ok(records::write(*record)), Some((items, records + 1))),
-                Some(Ok(_)) => (Err(wrong_item()), None),
-                Some(Err(error)) => (Err(status(&error)), None),
-                None => (Ok(What::End(BackupEnd { records })), None),
-            };
-            Some((what.map(|what| BackupRecord { what: Some(what) }), next))
-        });
+        let records =
+            stream::unfold(RecordStream::new(self.stream(Backup { topics })), |mut records| async {
+                let record = records.next().await?;
+                Some((record.map_err(|error| status(&error)), records))
+            });
         records.boxed()
     }
 
@@ -30,40 +25,28 @@ impl Api {
         &self,
         mut incoming: Streaming<BackupRecord>,
     ) -> Result<Response<RestoreResponse>, Status> {
-        let (mut progress, mut records, mut bytes) = (RestoreProgress::default(), Vec::new(), 0);
-        for count in 0.. {
+        let mut progress = RestoreProgress::default();
+        let mut batch = RestoreBatch::default();
+        let data_loss = |damage: DamagedBackup| Status::data_loss(damage.to_string());
+        let end = loop {
             // Restore the records so far when enough have come, or no further one is ready.
-            let ready = if bytes < records::BATCH_BYTES { incoming.next().now_or_never() } else { None };
-            if ready.is_none() && !records.is_empty() {
-                progress = self
-                    .ask(Restore { progress, records: std::mem::take(&mut records), is_last: false })
-                    .await?;
-                bytes = 0;
+            let ready = if batch.is_full() { None } else { incoming.next().now_or_never() };
+            if ready.is_none() && !batch.is_empty() {
+                progress = self.ask(batch.take(progress, false)).await?;
             }
             let record = match ready {
                 Some(record) => record,
                 None => incoming.next().await,
             };
-            let what = record
-                .transpose()?
-                .ok_or_else(|| truncated(count))
-                .and_then(|record| record.what.ok_or_else(|| unknown(count)));
-            let end = match what {
-                Ok(What::End(BackupEnd { records })) if records == count => Ok(()),
-                Ok(What::End(BackupEnd { records })) => Err(Status::data_loss(format!(
-                    "the backup is damaged: it should have {records} records, but has {count}"
-                ))),
-                Ok(what) => {
-                    bytes += what.encoded_len() + records::DECODED_BYTES;
-                    records.extend(records::read(what).map_err(|error| status(&error))?);
-                    continue;
-                }
-                Err(error) => Err(error),
-            };
-            progress = self.ask(Restore { progress, records, is_last: end.is_ok() }).await?;
-            end?;
-            break;
-        }
+            let Some(record) = record.transpose()? else { break batch.check_end(None).map_err(data_loss) };
+            match record.what {
+                Some(What::End(end)) => break batch.check_end(Some(end.records)).map_err(data_loss),
+                Some(what) => read_into(&mut batch, what).map_err(|error| status(&error))?,
+                None => break Err(unknown(batch.total())),
+            }
+        };
+        let progress = self.ask(batch.take(progress, end.is_ok())).await?;
+        end?;
         let RestoreProgress { topics, events, expired, ids, .. } = progress;
         let mut response = Response::new(RestoreResponse { topics, events, expired, names: ids });
         if let Some(warning) = progress.warning() {
@@ -71,13 +54,6 @@ impl Api {
         }
         Ok(response)
     }
-}
-
-fn truncated(count: u64) -> Status {
-    Status::data_loss(format!(
-        "the backup is truncated after {count} records, so the restore is incomplete; delete the restored \
-         topics, and restore a complete backup"
-    ))
 }
 
 fn unknown(count: u64) -> Status {

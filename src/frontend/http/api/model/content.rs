@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, NewEvent};
+use chronon_core::events::{Due, EventName, NewEvent};
 use chronon_core::types::Blob;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 use crate::http::api::decode::json;
 use crate::http::api::problem::{Code, Problem};
 use chronon_broker::api::UpdateSchedule;
-use chronon_wire::limits::{CONTENT_BYTES_MAX, content_bytes};
+use chronon_broker::validate::{self, Draft, Field, InvalidEvent, Origin};
 
 pub(crate) type Meta = BTreeMap<String, String>;
 /// Any JSON value, as its text.
@@ -64,42 +64,45 @@ impl Content {
             let (payload, is_json) = payload_bytes("payload", self.payload, self.payload_base64)?;
             change.payload = Some((Blob::from(payload), is_json.then(|| JSON.to_owned())));
         }
-        check_length("key", self.key.as_deref().unwrap_or_default(), 0, KEY_BYTES_MAX)?;
+        validate::check_ordering_key(self.key.as_deref().unwrap_or_default())?;
         change.ordering_key = self.key;
         change.meta = self.meta.map(Vec::from_iter);
+        validate::check_meta_keys(change.meta.as_deref().unwrap_or_default())?;
         Ok(())
     }
 
     /// Returns an event that is due at once.
     pub(crate) fn into_event(self, id: String) -> Result<NewEvent, Problem> {
         let (payload, is_json) = payload_bytes("payload", self.payload, self.payload_base64)?;
-        let (mut meta, ordering_key) = (self.meta.unwrap_or_default(), self.key.unwrap_or_default());
+        let mut meta = self.meta.unwrap_or_default();
         if is_json && !meta.keys().any(|key| key.eq_ignore_ascii_case(CONTENT_TYPE)) {
             meta.insert(CONTENT_TYPE.to_owned(), JSON.to_owned());
         }
         let partition_key = meta.get("partition_key").cloned().unwrap_or_default();
-        check_length("id", &id, 1, MESSAGE_ID_BYTES_MAX)?;
-        check_length("key", &ordering_key, 0, KEY_BYTES_MAX)?;
-        check_length("meta.partition_key", &partition_key, 0, KEY_BYTES_MAX)?;
         let event = NewEvent {
             name: EventName { partition_key, message_id: id },
-            ordering_key,
+            ordering_key: self.key.unwrap_or_default(),
             due: Due::In(0),
             expires: None,
             payload: Blob::from(payload),
             meta: meta.into_iter().collect(),
             allow_duplicate: false,
         };
-        match content_bytes(&event) {
-            ..=CONTENT_BYTES_MAX => Ok(event),
-            bytes => Err(Problem::new(
-                Code::TooLarge,
-                format!(
-                    "payload and meta have {bytes} bytes, and the limit is {CONTENT_BYTES_MAX}; store the data \
-                     elsewhere and publish a reference"
-                ),
-            )),
-        }
+        Draft::of(&event).check(Origin::User)?;
+        Ok(event)
+    }
+}
+
+impl From<InvalidEvent> for Problem {
+    fn from(error: InvalidEvent) -> Self {
+        let field = match error.field {
+            Field::Content => return Self::new(Code::TooLarge, error.to_string()),
+            Field::MessageId => "id",
+            Field::OrderingKey => "key",
+            Field::PartitionKey => "meta.partition_key",
+            other => other.name(),
+        };
+        Self::invalid(field, format_args!("it {}", error.cause))
     }
 }
 
@@ -196,13 +199,6 @@ pub(crate) fn payload_bytes(
         (Some(value), None) => Ok((Box::<str>::from(value).into_boxed_bytes().into_vec(), true)),
         (None, None) => Ok((Vec::new(), false)),
     }
-}
-
-fn check_length(field: &str, text: &str, least: u32, most: u32) -> Result<(), Problem> {
-    if u32::try_from(text.len()).is_ok_and(|bytes| (least..=most).contains(&bytes)) {
-        return Ok(());
-    }
-    Err(Problem::invalid(field, format_args!("it has {} bytes, and must have {least} to {most}", text.len())))
 }
 
 /// JSON writes a control character in six bytes, so base64 is the form for a payload with many.

@@ -8,17 +8,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use crate::format::records;
-use crate::format::{Decoder, Encoder, FileError, Latest, Restoring, decode};
+use crate::format::{Decoder, Encoder, FileError, Latest, RecordStream, Restoring, decode, read_into};
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::{self, Json, Reply, Schemas};
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{Backup, Item, Refused, Restore, RestoreProgress};
-use chronon_server::broker::Items;
-use chronon_wire::proto::ext::BackupEnd;
-use chronon_wire::proto::ext::backup_record::What;
+use chronon_broker::api::{Backup, Refused, RestoreBatch, RestoreProgress};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -61,39 +57,32 @@ struct Download {
 }
 
 struct BackupStream {
-    /// `None` after the last record.
-    items: Option<Items>,
+    records: RecordStream,
     encoder: Encoder,
-    records: u64,
 }
 
 async fn back_up(cx: Context, query: BackupQuery, _: Nothing) -> Result<Download, Problem> {
-    let items = Some(cx.stream(Backup { topics: query.topic.into_iter().collect() }));
-    let mut rest = BackupStream { items, encoder: Encoder::default(), records: 0 };
+    let records = RecordStream::new(cx.stream(Backup { topics: query.topic.into_iter().collect() }));
+    let mut rest = BackupStream { records, encoder: Encoder::default() };
     let first = rest.next().await.ok_or_else(Problem::unexpected)??;
     Ok(Download { first, rest })
 }
 
 async fn restore(cx: Context, query: RestoreQuery, file: Vec<u8>) -> Result<Json<Restored>, Problem> {
+    let mut batch = RestoreBatch::default();
     // An empty call checks the caller's right before the file is read.
-    let mut progress = cx
-        .call(Restore { progress: RestoreProgress::default(), records: Vec::new(), is_last: false })
-        .await?;
+    let mut progress = cx.call(batch.take(RestoreProgress::default(), false)).await?;
     let mut restoring = Restoring::new(verify(&cx, &file)?, query.paused.unwrap_or(false));
     let mut decoder = Decoder::open(&file[..])?;
-    let (mut records, mut bytes) = (Vec::new(), 0);
     while let Some(encoded) = decoder.next_encoded()? {
         for what in restoring.records(decode(&encoded)?).into_iter().filter_map(|record| record.what) {
-            records.extend(records::read(what)?);
+            read_into(&mut batch, what)?;
         }
-        bytes += encoded.len() + records::DECODED_BYTES;
-        if bytes >= records::BATCH_BYTES {
-            progress =
-                cx.call(Restore { progress, records: std::mem::take(&mut records), is_last: false }).await?;
-            bytes = 0;
+        if batch.is_full() {
+            progress = cx.call(batch.take(progress, false)).await?;
         }
     }
-    let progress = cx.call(Restore { progress, records, is_last: true }).await?;
+    let progress = cx.call(batch.take(progress, true)).await?;
     let RestoreProgress { topics, events, expired, ids, .. } = progress;
     let [topics, events, expired, ids] = [topics.into(), events, expired, ids].map(Count);
     Ok(Json(Restored { topics, events, expired, ids, warning: progress.warning() }))
@@ -116,17 +105,8 @@ fn verify(cx: &Context, file: &[u8]) -> Result<Latest, Problem> {
 
 impl BackupStream {
     async fn next(&mut self) -> Option<Result<Vec<u8>, Refused>> {
-        let mut items = self.items.take()?;
-        let what = match items.next().await {
-            Some(Ok(Item::Record(record))) => {
-                (self.items, self.records) = (Some(items), self.records + 1);
-                records::write(*record)
-            }
-            Some(Ok(_)) => return Some(Err(Refused::Unavailable(WRONG_ITEM.to_owned()))),
-            Some(Err(error)) => return Some(Err(error)),
-            None => What::End(BackupEnd { records: self.records }),
-        };
-        Some(Ok(self.encoder.encode(&what.into())))
+        let record = self.records.next().await?;
+        Some(record.map(|record| self.encoder.encode(&record)))
     }
 }
 
@@ -160,6 +140,5 @@ impl From<FileError> for Problem {
 const RESTORE_METHOD: &str = "/cronos_db.ext.v1.ClusterService/Restore";
 const ADVICE: &str =
     "; send it with `curl --data-binary`. An encrypted backup needs `chronon cluster restore`";
-const WRONG_ITEM: &str = "the broker sent an answer of another kind of call";
 const UNKNOWN_RECORD: &str =
     "the backup has a record of an unknown kind; restore it with the version that wrote it, or a newer one";

@@ -1,5 +1,10 @@
 //! Backups and restores. A backup is the sequence of calls that recreates its topics.
 
+mod batch;
+mod selection;
+#[cfg(test)]
+mod tests;
+
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
 use chronon_core::coordinator::{CommittedOffset, TopicPartition};
@@ -10,6 +15,11 @@ use super::endpoints::SetEndpoint;
 use super::schedules::{PauseSchedule, SetSchedule};
 use super::topics::{AlterTopic, PauseTopic};
 use crate::config::KeyHash;
+#[doc(hidden)]
+pub use batch::{DamagedBackup, RestoreBatch};
+pub(crate) use selection::superseded_records;
+#[doc(hidden)]
+pub use selection::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
 
 /// Streams a backup of these topics, or of all if the list is empty.
 #[derive(Clone, Debug, Encode, Decode)]

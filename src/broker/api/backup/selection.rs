@@ -1,0 +1,135 @@
+//! Unstable: selects the records of a backup that a restore keeps, in two passes.
+//!
+//! An event that changes during a backup is recorded again. An earlier record would restore it at its old
+//! time, or although it was cancelled.
+
+use std::collections::BTreeMap;
+
+use super::{BackedUpEvent, BackupRecord};
+use crate::units::u64_of;
+
+/// The facts about a record that the selection needs, in any backup format.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum RecordOutline<'a> {
+    Topic(&'a str),
+    Event {
+        partition_id: i32,
+        offset: u64,
+    },
+    /// The last record, which counts the others.
+    End {
+        records: u64,
+    },
+    Other,
+}
+
+/// The treatment of a record. It is exhaustive, so that no format can overlook a new one.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum RecordChoice {
+    Keep,
+    /// Keep it, and add a record that pauses this topic.
+    KeepAndPause(String),
+    /// Leave it out for the record at this index.
+    SupersededBy(usize),
+    /// Replace it with an end that has this count.
+    End {
+        records: u64,
+    },
+}
+
+/// The first pass, which finds the last record of each event.
+#[derive(Debug, Default)]
+pub struct LatestRecords {
+    next_index: usize,
+    /// The index of the last record, by partition and offset.
+    indexes: BTreeMap<(i32, u64), usize>,
+}
+
+/// The second pass.
+#[derive(Debug)]
+pub struct RecordSelection {
+    latest: LatestRecords,
+    pauses_topics: bool,
+    next_index: usize,
+    /// The records added, less those left out.
+    added: i64,
+}
+
+impl LatestRecords {
+    pub fn note(&mut self, record: RecordOutline<'_>) {
+        if let RecordOutline::Event { partition_id, offset } = record {
+            self.indexes.insert((partition_id, offset), self.next_index);
+        }
+        self.next_index += 1;
+    }
+
+    /// Returns the number of distinct events.
+    pub fn event_count(&self) -> u64 {
+        u64_of(self.indexes.len())
+    }
+
+    /// Starts the second pass, once every record is noted.
+    pub fn select(self, pauses_topics: bool) -> RecordSelection {
+        RecordSelection { latest: self, pauses_topics, next_index: 0, added: 0 }
+    }
+}
+
+impl RecordSelection {
+    /// Decides about the next record.
+    pub fn choose(&mut self, record: RecordOutline<'_>) -> RecordChoice {
+        let index = self.next_index;
+        self.next_index += 1;
+        match record {
+            RecordOutline::Topic(topic) if self.pauses_topics => {
+                self.added += 1;
+                RecordChoice::KeepAndPause(topic.to_owned())
+            }
+            RecordOutline::Event { partition_id, offset } => {
+                match self.latest.indexes.get(&(partition_id, offset)) {
+                    Some(&last) if last > index => {
+                        self.added -= 1;
+                        RecordChoice::SupersededBy(last)
+                    }
+                    _ => RecordChoice::Keep,
+                }
+            }
+            // The count is adjusted and not taken anew, so that a missing record still shows.
+            RecordOutline::End { records } => {
+                RecordChoice::End { records: records.saturating_add_signed(self.added) }
+            }
+            RecordOutline::Topic(_) | RecordOutline::Other => RecordChoice::Keep,
+        }
+    }
+}
+
+/// Returns true for each record of one call that a later record of the call supersedes.
+pub(crate) fn superseded_records(records: &[BackupRecord]) -> Vec<bool> {
+    let outline = |record: &BackupRecord| match record {
+        // A program that writes its own records may set no position, and repeat an id on purpose.
+        BackupRecord::Event(BackedUpEvent { partition_id: 0, offset: 0, .. }) => RecordOutline::Other,
+        BackupRecord::Event(event) => {
+            RecordOutline::Event { partition_id: event.partition_id, offset: event.offset }
+        }
+        _ => RecordOutline::Other,
+    };
+    let mut latest = LatestRecords::default();
+    for record in records {
+        latest.note(outline(record));
+    }
+    let mut selection = latest.select(false);
+    let mut superseded = Vec::with_capacity(records.len());
+    for record in records {
+        let choice = selection.choose(outline(record));
+        superseded.push(
+            matches!(choice, RecordChoice::SupersededBy(last) if is_same_event(record, &records[last])),
+        );
+    }
+    superseded
+}
+
+/// Compares names, because a program that writes its own records may give only the partitions.
+fn is_same_event(earlier: &BackupRecord, later: &BackupRecord) -> bool {
+    let (BackupRecord::Event(earlier), BackupRecord::Event(later)) = (earlier, later) else { return false };
+    earlier.topic == later.topic && earlier.event.name == later.event.name
+}

@@ -1,0 +1,66 @@
+//! Tests of the selection and the batches of a restore.
+
+use chronon_core::events::{Due, EventName};
+
+use super::*;
+
+fn event(id: &str, partition_id: i32, offset: u64) -> BackupRecord {
+    BackupRecord::Event(BackedUpEvent {
+        topic: "t".to_owned(),
+        partition_id,
+        offset,
+        due_ms: 1,
+        expires_ms: None,
+        ttl_ms: None,
+        event: NewEvent {
+            name: EventName { partition_key: String::new(), message_id: id.to_owned() },
+            ordering_key: String::new(),
+            due: Due::At(1),
+            expires: None,
+            payload: Vec::new().into(),
+            meta: Vec::new(),
+            allow_duplicate: false,
+        },
+        planned_by: String::new(),
+        endings: Vec::new(),
+    })
+}
+
+#[test]
+fn a_record_is_superseded_only_by_one_with_its_position_and_name() {
+    let records = [event("a", 1, 7), event("a", 1, 8), event("a", 2, 7), event("b", 1, 7), event("a", 1, 7)];
+    assert_eq!(superseded_records(&records), [true, false, false, false, false]);
+    assert_eq!(superseded_records(&[event("a", 0, 0), event("a", 0, 0)]), [false, false]);
+}
+
+#[test]
+fn the_end_counts_the_pauses_and_not_the_superseded_records() {
+    let event = RecordOutline::Event { partition_id: 1, offset: 7 };
+    let file = [RecordOutline::Topic("t"), event, event, event, RecordOutline::End { records: 4 }];
+    let mut latest = LatestRecords::default();
+    for record in file {
+        latest.note(record);
+    }
+    let mut selection = latest.select(true);
+    let expected = [
+        RecordChoice::KeepAndPause("t".to_owned()),
+        RecordChoice::SupersededBy(3),
+        RecordChoice::SupersededBy(3),
+        RecordChoice::Keep,
+        RecordChoice::End { records: 3 },
+    ];
+    assert_eq!(file.map(|record| selection.choose(record)), expected);
+}
+
+#[test]
+fn a_backup_is_whole_only_with_the_count_of_all_its_batches() {
+    let mut batch = RestoreBatch::default();
+    batch.push(event("a", 1, 7), 1 << 20);
+    assert!(batch.is_full());
+    assert_eq!(batch.take(RestoreProgress::default(), false).records, [event("a", 1, 7)]);
+    batch.push(event("b", 1, 8), 10);
+    assert!(!batch.is_full());
+    assert_eq!(batch.check_end(Some(2)), Ok(()));
+    assert_eq!(batch.check_end(Some(1)), Err(DamagedBackup::WrongCount { claimed: 1, found: 2 }));
+    assert_eq!(batch.check_end(None), Err(DamagedBackup::Truncated(2)));
+}
