@@ -14,7 +14,7 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`], [`recording`] |
+//! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`], [`recording`], `validate` |
 //! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer`, `logs`, `coordination` |
 //! | Background work | `controllers` |
 //! | Procedures | `topics`, `cluster`, `placement`, `recurrence` |
@@ -51,6 +51,8 @@ mod task;
 mod topics;
 pub mod trace_context;
 mod units;
+#[doc(hidden)]
+pub mod validate;
 
 pub use broker::{Broker, NoEventGroups};
 pub use private_meta::hide_headers_in;

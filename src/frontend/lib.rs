@@ -1,14 +1,26 @@
-//! The network front ends of a node: the gRPC API of the event database, the HTTP endpoints for
-//! health and metrics, the `RaftService` between nodes, and TLS for all three.
+//! The network front ends of a node. They decode requests, call the broker and encode its replies.
 //!
-//! The gRPC services validate and convert requests, and leave the event logic to `chronon-gateway`.
+//! ```text
+//! assembly                        wires a node's runtime to its broker
+//! grpc    http    udp    raft     none imports another; `chronon-kafka` is a fifth
+//! format                          the bytes of backups
+//! shared                          authentication, budgets, delivery ids, fates, TLS
+//! ```
+//!
 //! This crate is internal and has no stable API. Use `chronon::gateway` and `chronon::server::http`
 //! instead.
 
-pub mod backup_file;
+#[doc(hidden)]
+pub mod assembly;
+#[doc(hidden)]
+pub mod format;
 pub mod grpc;
-pub mod host;
 pub mod http;
 pub mod raft;
-pub mod tls;
+#[doc(hidden)]
+pub mod shared;
 pub mod udp;
+
+// The paths of version 0.2.0.
+pub use self::format as backup_file;
+pub use shared::{host, tls};

@@ -6,6 +6,7 @@
 mod check;
 mod cycles;
 mod dependencies;
+mod front_ends;
 mod layers;
 mod marks;
 mod module;

@@ -13,8 +13,8 @@ use futures_util::StreamExt as _;
 use tokio::task::JoinSet;
 use tokio::time::interval;
 
-use crate::grpc::transport::Transport;
-use crate::tls;
+use crate::shared::tls;
+use crate::shared::transport::Transport;
 
 /// Serves each connection with the server that `server_for` makes for the node in its certificate.
 /// All connections are closed when an authority is removed.

@@ -30,8 +30,9 @@ use super::peer::Peer;
 use super::roster::Roster;
 use super::service::Service;
 use super::state::{Security, State, lock};
-use crate::grpc::transport::{Budget, Schema, Transport};
-use crate::tls::{self, ServerTls};
+use crate::shared::budget::Budget;
+use crate::shared::tls::{self, ServerTls};
+use crate::shared::transport::{Schema, Transport};
 
 /// The settings of a [`RaftTransport`].
 #[derive(Clone, Debug)]

@@ -14,7 +14,6 @@ use crate::api::{
     Backfill, Backfilled, DeleteSchedule, GetSchedule, ListSchedules, Partition, PauseSchedule, Receipt,
     Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
 };
-use crate::private_meta::OPTIONS_KEY;
 use crate::recurrence::{self, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
@@ -61,9 +60,6 @@ pub(crate) fn get(
 /// Validates a user's declaration, and returns its rule.
 fn check(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Rule> {
     let SetSchedule { topic, name, .. } = request;
-    if request.event.meta.iter().any(|(key, _)| key == OPTIONS_KEY) {
-        return Err(Refused::Invalid(format!("the meta key {OPTIONS_KEY:?} is reserved; use another")).into());
-    }
     let rule = rule_of(request)?;
     let zone = cx.zone(recurrence::declared_zone_name(&rule, &request.zone))?;
     if let Err(why) = cx.once(|shared| recurrence::check(&rule, &zone, shared.scheduler.wall_ms()))? {
