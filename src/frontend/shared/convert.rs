@@ -1,61 +1,43 @@
-//! Converts between protobuf messages and the types of `chronon-core`, and validates events.
+//! Converts between protobuf messages and the types of `chronon-core`.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
 
-use bytes::Bytes;
 use chronon_core::events::{
-    Due, EventName, Expires, GrantId, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, MemberId, Mode, NameHash,
-    NewEvent, PastEnd, PastName, Published, Refusal, Start,
+    Due, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, Mode, NewEvent, Published, Refusal, Start,
 };
-use chronon_core::types::{Blob, Nanos, Op, Timestamp};
+use chronon_core::types::{Blob, Nanos, Timestamp};
 
-use crate::grpc::timestamps::check_event;
-use chronon_broker::api::{Delivered, GroupRequest, Membership, Receipt, Refused, StoredEvent, error_text};
-use chronon_wire::limits::{CONTENT_BYTES_MAX, PAYLOAD_BYTES_MAX, content_bytes};
+use super::delivery_ids::delivery_id;
+use super::timestamps::check_event;
+use chronon_broker::api::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
+use chronon_broker::validate::{Code, Draft, Field, InvalidEvent, Origin};
+use chronon_wire::limits::PAYLOAD_BYTES_MAX;
 use chronon_wire::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
-use chronon_wire::proto::ext::{BackedUpEnd, BackedUpName};
 
 /// Validates and converts the event of a publish, and returns it with its topic.
-pub(super) fn published(
+pub(crate) fn published(
     event: Option<Event>,
     allow_duplicate: bool,
     now_ms: i64,
 ) -> Result<(String, NewEvent), Refused> {
     let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
     check_event(&event, now_ms).map_err(Refused::Invalid)?;
-    Ok((std::mem::take(&mut event.topic), new_event(event, allow_duplicate)?))
+    Ok((std::mem::take(&mut event.topic), read_event(event, allow_duplicate, Origin::User)?))
 }
 
-/// Converts an event that a client publishes. Refuses one that a default gRPC client could not
-/// receive.
-pub(super) fn new_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
-    let event = stored_event(event, allow_duplicate)?;
-    let bytes = content_bytes(&event);
-    if bytes > CONTENT_BYTES_MAX {
-        return Err(Refused::Invalid(format!(
-            "payload and meta have {bytes} bytes; the limit is {CONTENT_BYTES_MAX}, so that a delivery fits a \
-             gRPC message of 4 MiB: store the data elsewhere and publish a reference"
-        )));
-    }
-    Ok(event)
-}
+/// Validates and converts an event.
+pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) -> Result<NewEvent, Refused> {
+    let mut meta: Vec<(String, String)> = event.meta.into_iter().collect();
+    meta.sort();
+    let draft = Draft {
+        message_id: &event.message_id,
+        ordering_key: &event.ordering_key,
+        payload: &event.payload,
+        meta: &meta,
+    };
+    draft.check(origin).map_err(|error| Refused::Invalid(error_text_of(&error, &draft)))?;
 
-/// Converts any event that the log can hold, such as one of a backup. The errors are ChronosDB's.
-pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
     let invalid = |why: &str| Err(Refused::Invalid(why.to_owned()));
-    if event.message_id.is_empty() {
-        return invalid("message_id is required");
-    }
-    if event.message_id.len() > MESSAGE_ID_BYTES_MAX as usize {
-        let is_long = event.message_id.chars().count() > MESSAGE_ID_BYTES_MAX as usize;
-        let unit = if is_long { "characters" } else { "bytes" };
-        return invalid(&format!("message_id exceeds {MESSAGE_ID_BYTES_MAX} {unit}"));
-    }
-    if event.payload.len() > PAYLOAD_BYTES_MAX {
-        return invalid("payload exceeds 4MB limit");
-    }
-
     let due = match (event.delay_ms, event.schedule_ts) {
         (None, 0) => return invalid("schedule_ts is required"),
         // A client that sets a time may also send an explicit delay of 0.
@@ -73,15 +55,8 @@ pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
             Err(_) => return invalid("ttl_ms must not be negative"),
         },
     };
-    let mut meta: Vec<(String, String)> = event.meta.into_iter().collect();
-    meta.sort();
     let partition_key = meta.iter().find(|(key, _)| key == "partition_key");
     let partition_key = partition_key.map(|(_, value)| value.clone()).unwrap_or_default();
-    for (what, key) in [("partition_key", &partition_key), ("ordering_key", &event.ordering_key)] {
-        if key.len() > KEY_BYTES_MAX as usize {
-            return invalid(&format!("{what} exceeds {KEY_BYTES_MAX} characters"));
-        }
-    }
     Ok(NewEvent {
         name: EventName { partition_key, message_id: event.message_id },
         ordering_key: event.ordering_key,
@@ -93,7 +68,27 @@ pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
     })
 }
 
-pub(super) fn response(Receipt { partition_id, published, was_cancelled }: Receipt) -> PublishResponse {
+/// Words an error as ChronosDB does, if it has the rule.
+fn error_text_of(error: &InvalidEvent, draft: &Draft<'_>) -> String {
+    let field = error.field.name();
+    match (error.code, error.field) {
+        (Code::Missing, _) => format!("{field} is required"),
+        (Code::TooLong, Field::MessageId) => {
+            let is_long = draft.message_id.chars().count() > MESSAGE_ID_BYTES_MAX as usize;
+            let unit = if is_long { "characters" } else { "bytes" };
+            format!("{field} exceeds {MESSAGE_ID_BYTES_MAX} {unit}")
+        }
+        (Code::TooLong, Field::PartitionKey | Field::OrderingKey) => {
+            format!("{field} exceeds {KEY_BYTES_MAX} characters")
+        }
+        (Code::TooLong, Field::Payload | Field::Content) if draft.payload.len() > PAYLOAD_BYTES_MAX => {
+            "payload exceeds 4MB limit".to_owned()
+        }
+        _ => error.to_string(),
+    }
+}
+
+pub(crate) fn response(Receipt { partition_id, published, was_cancelled }: Receipt) -> PublishResponse {
     match &published {
         Published::Accepted { offset, due_ms } => PublishResponse {
             success: true,
@@ -128,11 +123,11 @@ pub(super) fn response(Receipt { partition_id, published, was_cancelled }: Recei
 }
 
 /// Returns the response for a rejected event.
-pub(super) fn invalid(error: String) -> PublishResponse {
+pub(crate) fn invalid(error: String) -> PublishResponse {
     PublishResponse { error, status: PublishStatus::Refused.into(), ..PublishResponse::default() }
 }
 
-pub(super) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEvent) -> Event {
+pub(crate) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEvent) -> Event {
     Event {
         topic: partition.topic.name.clone(),
         partition_id: partition.shown_id,
@@ -141,7 +136,7 @@ pub(super) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEven
 }
 
 /// Converts an event, without its topic and partition.
-pub(super) fn unplaced_event(offset: u64, due_ms: i64, event: NewEvent) -> Event {
+pub(crate) fn unplaced_event(offset: u64, due_ms: i64, event: NewEvent) -> Event {
     Event {
         message_id: event.name.message_id,
         schedule_ts: due_ms,
@@ -164,7 +159,7 @@ fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
     }
 }
 
-pub(super) fn delivery(delivered: Delivered) -> Delivery {
+pub(crate) fn delivery(delivered: Delivered) -> Delivery {
     let Delivered { partition, membership, delivery, ack_timeout, accepted, event: published, .. } =
         delivered;
     let expires_ts = expires_ts(published.expires, delivery.due_ms.max(millis(accepted)));
@@ -188,31 +183,9 @@ pub(super) fn delivery(delivered: Delivered) -> Delivery {
     }
 }
 
-/// Formats a delivery id: partition, position in the ready sequence, op of the grant, attempt,
-/// member and consumer group.
-pub(crate) fn delivery_id(of: &Membership, grant: GrantId, attempt: u32) -> String {
-    let Membership { partition, group, member } = of;
-    let mut id = String::with_capacity(DELIVERY_ID_BYTES + group.len());
-    let written = write!(id, "{partition}.{}.{}.{attempt}.{:x}.{group}", grant.seq, grant.op.get(), member.0);
-    written.expect("writing to a string cannot fail");
-    id
-}
-
-/// Parses a delivery id into its member, grant and attempt.
-pub(crate) fn read_delivery_id(id: &str) -> Option<(Membership, GrantId, u32)> {
-    let mut parts = id.splitn(6, '.');
-    let partition = parts.next()?.parse().ok()?;
-    let seq = parts.next()?.parse().ok()?;
-    let op = parts.next()?.parse().ok().map(Op::new)?;
-    let attempt = parts.next()?.parse().ok()?;
-    let member = MemberId(u128::from_str_radix(parts.next()?, 16).ok()?);
-    let group = parts.next()?.to_owned();
-    Some((Membership { partition, group, member }, GrantId { op, seq }, attempt))
-}
-
 /// The consumer-group options in a request. Zero means unset.
 #[derive(Clone, Debug)]
-pub(super) struct Wanted {
+pub(crate) struct Wanted {
     pub mode: GroupMode,
     pub start_offset: i64,
     pub attempts_max: u32,
@@ -245,61 +218,33 @@ impl From<Wanted> for GroupRequest {
 }
 
 /// Converts a duration in milliseconds, where 0 means unset.
-pub(super) fn given_span(ms: u32) -> Option<Nanos> {
+pub(crate) fn given_span(ms: u32) -> Option<Nanos> {
     (ms > 0).then(|| span(u64::from(ms)))
 }
 
 /// Converts a duration to milliseconds, saturating.
-pub(super) fn span_ms(span: Nanos) -> u32 {
+pub(crate) fn span_ms(span: Nanos) -> u32 {
     u32::try_from(span.as_nanos() / NANOS_PER_MS).unwrap_or(u32::MAX)
 }
 
-pub(super) fn millis(at: Timestamp) -> i64 {
+pub(crate) fn millis(at: Timestamp) -> i64 {
     i64::try_from(at.as_nanos() / NANOS_PER_MS).unwrap_or(i64::MAX)
 }
 
 /// Converts milliseconds since the Unix epoch. A negative value becomes 0.
-pub(super) fn at_ms(ms: i64) -> Timestamp {
+pub(crate) fn at_ms(ms: i64) -> Timestamp {
     Timestamp::from_nanos(u64::try_from(ms).unwrap_or_default().saturating_mul(NANOS_PER_MS))
 }
 
 /// Converts a duration in milliseconds, saturating at the 584 years that [`Nanos`] holds.
-pub(super) fn span(ms: u64) -> Nanos {
+pub(crate) fn span(ms: u64) -> Nanos {
     Nanos::from_nanos(ms.saturating_mul(NANOS_PER_MS))
 }
 
-/// Converts a retained message id for a backup.
-pub(super) fn past_name(past: &PastName) -> BackedUpName {
-    let end = match past.end {
-        PastEnd::Settled => BackedUpEnd::Settled,
-        PastEnd::Cancelled => BackedUpEnd::TakenBack,
-        PastEnd::Expired => BackedUpEnd::LetGo,
-    };
-    let hash = Bytes::copy_from_slice(&past.name.to_bytes());
-    BackedUpName { hash, accepted_ts: millis(past.accepted_at), end: end.into() }
-}
-
-/// Reverses [`past_name`].
-pub(super) fn read_past_name(told: &BackedUpName) -> Result<PastName, Refused> {
-    let BackedUpName { hash, accepted_ts, .. } = told;
-    let end = match told.end() {
-        BackedUpEnd::Settled => PastEnd::Settled,
-        BackedUpEnd::TakenBack => PastEnd::Cancelled,
-        BackedUpEnd::LetGo => PastEnd::Expired,
-    };
-    let hash = <[u8; 16]>::try_from(hash.as_ref()).map_err(|_| {
-        Refused::Invalid(format!("a message id hash in the backup has {} bytes; it must have 16", hash.len()))
-    })?;
-    Ok(PastName { name: NameHash::from_bytes(hash), accepted_at: at_ms(*accepted_ts), end })
-}
-
-pub(super) fn signed(number: u64) -> i64 {
+pub(crate) fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// The typical length of a delivery id, without the group's name.
-const DELIVERY_ID_BYTES: usize = 64;
-pub(super) const DELIVERY_ID_BYTES_MAX: usize = 1024;
 const NANOS_PER_MS: u64 = 1_000_000;
 
 #[cfg(test)]
@@ -308,9 +253,9 @@ mod tests {
     use chronon_core::types::Op;
     use prost::Message as _;
 
-    use super::{CONTENT_BYTES_MAX, Membership, delivery_id, new_event, read_delivery_id, stored_event};
-    use chronon_broker::api::delivery_bytes;
-    use chronon_wire::limits::ANSWER_BYTES_MAX;
+    use super::{Origin, delivery_id, read_event};
+    use chronon_broker::api::{Membership, delivery_bytes};
+    use chronon_wire::limits::{ANSWER_BYTES_MAX, CONTENT_BYTES_MAX, content_bytes};
     use chronon_wire::proto::cronos_db::{Delivery, Event};
     use chronon_wire::proto::ext;
 
@@ -331,13 +276,25 @@ mod tests {
 
     #[test]
     fn meta_counts_towards_the_limit_of_a_new_event_and_a_backup_is_exempt() {
-        assert!(new_event(event_of(CONTENT_BYTES_MAX), false).is_ok());
+        assert!(read_event(event_of(CONTENT_BYTES_MAX), false, Origin::User).is_ok());
         let with_meta =
             Event { meta: [("a".to_owned(), "b".to_owned())].into(), ..event_of(CONTENT_BYTES_MAX - 7) };
         for event in [with_meta, event_of(CONTENT_BYTES_MAX + 1), event_of(4 << 20)] {
-            let error = new_event(event.clone(), false).unwrap_err().to_string();
+            let error = read_event(event.clone(), false, Origin::User).unwrap_err().to_string();
             assert!(error.contains("the limit is 4192256"), "{error}");
-            assert!(stored_event(event, false).is_ok());
+            assert!(read_event(event, false, Origin::Backup).is_ok());
+        }
+    }
+
+    #[test]
+    fn the_broker_measures_content_as_protobuf_does() {
+        for length in [0, 122, 123, 127, 128, 16_383, 16_384] {
+            let read = |payload| {
+                let meta = [("k".to_owned(), "v".repeat(length))].into();
+                read_event(Event { meta, ..event_of(payload) }, false, Origin::User)
+            };
+            let room = CONTENT_BYTES_MAX - content_bytes(&read(0).unwrap());
+            assert!(read(room).is_ok() && read(room + 1).is_err(), "{length}");
         }
     }
 
@@ -358,7 +315,8 @@ mod tests {
             ready_seq: i64::MAX,
         };
         let claim = ext::ClaimResponse { deliveries: vec![delivery] }.encoded_len();
-        let bound = delivery_bytes(&event.topic, &stored_event(event.clone(), false).unwrap()) + group.len();
+        let bound = delivery_bytes(&event.topic, &read_event(event.clone(), false, Origin::Backup).unwrap())
+            + group.len();
         assert!(claim <= bound && bound <= ANSWER_BYTES_MAX, "{claim} bytes, estimated as {bound}");
         let (event, ready_seq, attempts) = (Some(event), i64::MAX, u32::MAX);
         let letter =
@@ -378,7 +336,7 @@ mod tests {
         let due = |schedule_ts, delay_ms| {
             let (message_id, payload) = ("a".to_owned(), vec![1].into());
             let event = Event { message_id, payload, schedule_ts, delay_ms, ..Event::default() };
-            new_event(event, false).map(|event| event.due).map_err(|error| error.to_string())
+            read_event(event, false, Origin::User).map(|event| event.due).map_err(|error| error.to_string())
         };
         assert_eq!(due(0, Some(0)), Ok(Due::In(0)));
         assert_eq!(due(7, Some(5)), Ok(Due::In(5)));
@@ -386,18 +344,5 @@ mod tests {
         assert_eq!(due(7, None), Ok(Due::At(7)));
         assert_eq!(due(0, None), Err("schedule_ts is required".to_owned()));
         assert_eq!(due(0, Some(-1)), Err("delay_ms must not be negative".to_owned()));
-    }
-
-    #[test]
-    fn a_delivery_id_round_trips_for_any_group_name() {
-        for group in ["g", "a.b.c", "7", "gruppe ü"] {
-            let of = Membership { partition: 1000, group: group.to_owned(), member: MemberId(u128::MAX - 1) };
-            let grant = GrantId { op: Op::new(9), seq: u64::MAX };
-            let id = delivery_id(&of, grant, 3);
-            assert_eq!(read_delivery_id(&id), Some((of, grant, 3)), "{id}");
-        }
-        for nonsense in ["", "1", "1.2.3", "1.2.3.1.zz.g", "1.2.x.1.a.g", "-.1.1.1.a.g"] {
-            assert_eq!(read_delivery_id(nonsense), None, "{nonsense}");
-        }
     }
 }

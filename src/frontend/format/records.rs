@@ -5,23 +5,25 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::catalog::Endpoint;
 use chronon_core::codec;
 use chronon_core::events::Expires;
+use chronon_core::types::Nanos;
 
-use super::backup_statuses::{read_ending, read_name, write_ending, write_name};
-use crate::grpc::service::convert::{self, signed, span_ms};
-use crate::grpc::service::{effects, groups, recurring, topics};
+use super::statuses::{read_ending, read_name, write_ending, write_name};
+use crate::shared::convert::{self, signed, span_ms};
+use crate::shared::settings;
 use chronon_broker::api::{
-    BackedUpEvent, BackupRecord, CreateGroup, Header, PauseGroup, PauseSchedule, PauseTopic, Refused,
-    SetSchedule,
+    AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, Header, PauseGroup, PauseSchedule, PauseTopic,
+    Refused, RestoreBatch, SetSchedule,
 };
 use chronon_broker::config::KeyHash;
+use chronon_broker::validate::Origin;
 use chronon_wire::proto::cronos_db::{CreateConsumerGroupRequest, Event};
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::{
-    self, BackedUpNames, CreateTopicRequest, GroupRequest, PauseTopicRequest, RecurringRequest,
-    SetEndpointRequest, SetRecurringRequest,
+    self, AlterTopicRequest, BackedUpNames, CreateTopicRequest, GroupRequest, PauseTopicRequest,
+    RecurringRequest, SetEndpointRequest, SetRecurringRequest,
 };
 
-pub(crate) fn write(record: BackupRecord) -> What {
+pub(super) fn write(record: BackupRecord) -> What {
     match record {
         BackupRecord::Topic { topic, partitions, key_hash } => {
             let dedup_window_ms = if key_hash == KeyHash::Fnv1a { FNV_MARK } else { 0 };
@@ -39,13 +41,13 @@ pub(crate) fn write(record: BackupRecord) -> What {
             strict: moves_keys,
             ..CreateTopicRequest::default()
         }),
-        BackupRecord::Limits(limits) => What::Limits(topics::write_limits(limits)),
+        BackupRecord::Limits(limits) => What::Limits(write_limits(limits)),
         BackupRecord::PausedTopic(PauseTopic { topic, .. }) => What::PausedTopic(PauseTopicRequest { topic }),
         BackupRecord::Group(CreateGroup { topic, group, options }) => {
             What::Group(CreateConsumerGroupRequest {
                 group_id: group,
                 topic,
-                mode: options.mode.map(groups::group_mode).unwrap_or_default().into(),
+                mode: options.mode.map(settings::group_mode).unwrap_or_default().into(),
                 max_deliver: options.attempts_max.unwrap_or_default(),
                 ack_timeout_ms: options.ack_timeout.map_or(0, span_ms),
                 backoff_ms: options.backoff.map_or(0, span_ms),
@@ -62,7 +64,7 @@ pub(crate) fn write(record: BackupRecord) -> What {
             let headers =
                 endpoint.headers.iter().flatten().map(|of| Endpoint::header_secret(&of.name, &of.value));
             let secrets = endpoint.secrets.iter().cloned().chain(headers).collect();
-            What::Endpoint(SetEndpointRequest { endpoint: Some(effects::to_message(endpoint)), secrets })
+            What::Endpoint(SetEndpointRequest { endpoint: Some(settings::write_endpoint(endpoint)), secrets })
         }
         // The options are in the event's meta.
         BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event, .. }) => {
@@ -88,8 +90,17 @@ pub(crate) fn write(record: BackupRecord) -> What {
     }
 }
 
+/// Decodes a record into a restore's batch. The record that ends a backup adds nothing.
+pub(crate) fn read_into(batch: &mut RestoreBatch, what: What) -> Result<(), Refused> {
+    let encoded_bytes = what.encoded_len();
+    if let Some(record) = read(what)? {
+        batch.push(record, encoded_bytes);
+    }
+    Ok(())
+}
+
 /// Reverses [`write`]. Returns `None` for the record that ends a backup.
-pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
+fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
     Ok(Some(match what {
         What::Topic(CreateTopicRequest {
             topic, partitions, dedup_window_ms: SPLIT_MARK, strict, ..
@@ -98,11 +109,11 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
             let key_hash = if dedup_window_ms == FNV_MARK { KeyHash::Fnv1a } else { KeyHash::Blake3 };
             BackupRecord::Topic { topic, partitions, key_hash }
         }
-        What::Limits(limits) => BackupRecord::Limits(topics::read_limits(limits)?),
+        What::Limits(limits) => BackupRecord::Limits(settings::read_limits(limits)?),
         What::PausedTopic(PauseTopicRequest { topic }) => {
             BackupRecord::PausedTopic(PauseTopic { topic, pauses: true })
         }
-        What::Group(group) => BackupRecord::Group(groups::create_call(group)),
+        What::Group(group) => BackupRecord::Group(settings::read_group(group)),
         What::PausedGroup(GroupRequest { topic, consumer_group }) if topic == KAFKA_MARK => {
             let record = BASE64.decode(consumer_group).ok().and_then(|bytes| codec::decode(&bytes).ok());
             BackupRecord::Kafka(record.ok_or_else(|| {
@@ -115,13 +126,15 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
             BackupRecord::PausedGroup(PauseGroup { topic, group, pauses: true })
         }
         What::Endpoint(endpoint) => {
-            let mut endpoint = effects::read(endpoint)?;
+            let mut endpoint = settings::read_endpoint(endpoint)?;
             let headers = endpoint.secrets.iter().filter_map(|secret| Endpoint::header_in(secret));
             endpoint.headers = Some(headers.map(|(name, value)| Header::new(name, value)).collect());
             endpoint.secrets.retain(|secret| Endpoint::header_in(secret).is_none());
             BackupRecord::Endpoint(endpoint)
         }
-        What::Recurring(schedule) => BackupRecord::Schedule(recurring::read(schedule)?),
+        What::Recurring(schedule) => {
+            BackupRecord::Schedule(settings::read_schedule(schedule, Origin::Backup)?)
+        }
         What::PausedRecurring(RecurringRequest { topic, name }) => {
             BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true })
         }
@@ -133,6 +146,24 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
         },
         What::End(_) => return Ok(None),
     }))
+}
+
+/// Reverses [`settings::read_limits`].
+fn write_limits(limits: AlterTopic) -> AlterTopicRequest {
+    let ms = |span: Nanos| signed(span.as_nanos() / 1_000_000);
+    AlterTopicRequest {
+        topic: limits.topic,
+        payload_bytes_max: limits.payload_bytes_max,
+        dedup_window_ms: limits.dedup_window.map(ms),
+        dedup_ids_max: limits.dedup_ids_max,
+        strict: limits.strict,
+        pending_max: limits.pending_max,
+        kept_max: limits.kept_max,
+        dead_max: limits.dead_max,
+        retain_age_ms: limits.retain_age.map(|age| age.map_or(0, ms)),
+        retain_bytes: limits.retain_bytes.map(Option::unwrap_or_default),
+        expires_unsettled: limits.expires_unsettled,
+    }
 }
 
 fn write_event(record: BackedUpEvent) -> ext::BackedUpEvent {
@@ -156,7 +187,7 @@ fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
         due_ms: event.schedule_ts,
         expires_ms: Some(event.expires_ts).filter(|at| *at != 0),
         ttl_ms: u64::try_from(event.ttl_ms).ok().filter(|ttl_ms| *ttl_ms > 0),
-        event: convert::stored_event(event, allow_duplicate)?,
+        event: convert::read_event(event, allow_duplicate, Origin::Backup)?,
         planned_by,
         endings: endings.into_iter().map(read_ending).collect(),
     })
@@ -171,7 +202,3 @@ const SPLIT_MARK: i64 = -2;
 /// Likewise, the topic of a record whose group is a `KafkaRecord` in base64. No topic has this name, so
 /// an earlier release stops at it.
 const KAFKA_MARK: &str = "";
-/// The size of the records in one call of a restore, unless a single one is larger.
-pub(crate) const BATCH_BYTES: usize = 1 << 20;
-/// The memory of a decoded record beside its encoded size.
-pub(crate) const DECODED_BYTES: usize = 256;
