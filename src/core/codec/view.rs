@@ -105,8 +105,11 @@ impl ByteWriter {
     pub fn aligned_in(mut bytes: Vec<u8>, capacity: usize, block: usize) -> Self {
         bytes.reserve(capacity + block);
         let start = bytes.as_ptr().align_offset(block).min(block);
-        bytes.resize(start, 0);
-        Self { bytes, start }
+        bytes.truncate(start);
+        let padding = start - bytes.len();
+        let mut writer = Self { bytes, start };
+        writer.zeros(padding);
+        writer
     }
 
     /// Appends `bytes` as they are.
@@ -137,8 +140,13 @@ impl ByteWriter {
 
     /// Appends `count` zeros.
     pub fn zeros(&mut self, count: usize) -> &mut Self {
-        self.bytes.resize(self.bytes.len() + count, 0);
-        self
+        // In a debug build, `resize` writes single bytes, which takes a tenth of a simulation's time.
+        static ZEROS: [u8; 4096] = [0; 4096];
+        self.bytes.reserve(count);
+        for _ in 0..count / ZEROS.len() {
+            self.put(&ZEROS);
+        }
+        self.put(&ZEROS[..count % ZEROS.len()])
     }
 
     /// Returns the bytes written so far.
@@ -153,9 +161,8 @@ impl ByteWriter {
 
     /// Pads with zeros to the next multiple of `block` bytes.
     pub fn pad_to(&mut self, block: usize) -> &mut Self {
-        let end = self.start + self.as_slice().len().next_multiple_of(block);
-        self.bytes.resize(end, 0);
-        self
+        let length = self.as_slice().len();
+        self.zeros(length.next_multiple_of(block) - length)
     }
 
     /// Returns the written bytes.
