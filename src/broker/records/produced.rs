@@ -105,8 +105,6 @@ fn mark_of(index: u32, record: &Record<'_>) -> Result<Option<MarkedRecord>, &'st
             return Err(
                 "a header's name is almost chronon-delay-ms, chronon-deliver-at or chronon-id; correct it",
             );
-        } else if validate::check_meta_key(name).is_err() {
-            return Err("header names that begin with a NUL and `chronon-` are reserved; use another name");
         }
     }
     let number = |text: &str| text.parse::<i64>().ok().filter(|ms| (0..=MS_MAX).contains(ms));

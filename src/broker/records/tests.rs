@@ -125,7 +125,6 @@ fn scheduling_headers_are_read_as_people_type_them() {
     for name in ["chronon-event-id", "chronon-identity", "chronon-delivery", "delay-ms"] {
         assert_eq!(due(&[(name, "x"), (DELAY_HEADER, "5")]), Ok(Some(Due::In(5))), "{name}");
     }
-    assert!(due(&[("\0chronon-headers", "x")]).unwrap_err().contains("are reserved"));
     for bad in ["", "-1", "1.5", "5s", "99999999999999999999"] {
         assert!(due(&[(DELAY_HEADER, bad)]).unwrap_err().contains("whole decimal number"), "{bad}");
     }

@@ -8,7 +8,6 @@ mod tests;
 
 use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent};
 
-use crate::api::{PublishBatch, Refused, Request, Stage, Transact};
 use crate::units::usize_of;
 
 /// The parts of an event that have rules.
@@ -121,23 +120,6 @@ impl Field {
     }
 }
 
-/// Refuses a call with private meta, whichever front end or program has made it. A restore may have it.
-pub(crate) fn check_call(request: &Request) -> Result<(), Refused> {
-    let checked = match request {
-        Request::Publish(call) => check_meta_keys(&call.event.meta),
-        Request::ReplaceEvent(call) => check_meta_keys(&call.event.meta),
-        Request::SetSchedule(call) => check_meta_keys(&call.event.meta),
-        Request::UpdateSchedule(call) => check_meta_keys(call.meta.as_deref().unwrap_or_default()),
-        Request::PublishBatch(PublishBatch { events })
-        | Request::Transact(Transact { events, .. })
-        | Request::Stage(Stage { work: Transact { events, .. }, .. }) => {
-            events.iter().try_for_each(|(_, event)| check_meta_keys(&event.meta))
-        }
-        _ => Ok(()),
-    };
-    checked.map_err(|error| Refused::Invalid(error.to_string()))
-}
-
 pub(crate) fn check_message_id(id: &str) -> Result<(), InvalidEvent> {
     if id.is_empty() {
         let cause = format!("has 0 bytes, and must have 1 to {MESSAGE_ID_BYTES_MAX}");
@@ -155,7 +137,7 @@ pub fn check_meta_keys(meta: &[(String, String)]) -> Result<(), InvalidEvent> {
     meta.iter().try_for_each(|(key, _)| check_meta_key(key.as_bytes()))
 }
 
-pub(crate) fn check_meta_key(key: &[u8]) -> Result<(), InvalidEvent> {
+fn check_meta_key(key: &[u8]) -> Result<(), InvalidEvent> {
     if key.starts_with(PRIVATE_PREFIX) { Err(reserved(key)) } else { Ok(()) }
 }
 

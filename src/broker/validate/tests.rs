@@ -3,7 +3,7 @@
 use chronon_core::events::{Due, EventName};
 
 use super::*;
-use crate::api::{Publish, ReplaceEvent, ScheduleOptions, SetSchedule, UpdateSchedule, WhenFull};
+use crate::api::{Publish, PublishBatch, Request, Stage, Transact, ReplaceEvent, ScheduleOptions, SetSchedule, UpdateSchedule, WhenFull};
 
 const PLAIN: Draft<'static> = Draft { message_id: "a", ordering_key: "", payload: &[], meta: &[] };
 
@@ -89,7 +89,7 @@ fn every_call_that_writes_meta_is_checked() {
             UpdateSchedule { meta: Some(pair(key, 1)), ..UpdateSchedule::default() }.into(),
         ];
         for request in requests {
-            assert_eq!(check_call(&request).is_ok(), is_accepted, "{}", request.name());
+            assert_eq!(request.check_meta().is_ok(), is_accepted, "{}", request.name());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Turns the table of calls into `Request` and `Response`, with one variant for each call.
 
 macro_rules! calls {
-    (|$value:ident| $($call:ident -> $reply:ty: $class:ident, $span:ident, $budget:expr, $redaction:ident, $needs:expr;)*) => {
+    (|$value:ident| $($call:ident -> $reply:ty: $class:ident, $span:ident, $budget:expr, $content:ident, $needs:expr;)*) => {
         /// Any call.
         #[derive(Clone, Debug)]
         pub enum Request {
@@ -60,6 +60,13 @@ macro_rules! calls {
                 }
             }
 
+            /// Refuses private meta, whichever front end or program has made the call.
+            pub(crate) fn check_meta(&self) -> Result<(), InvalidEvent> {
+                match self {
+                    $(Self::$call(call) => content::$content::check(call),)*
+                }
+            }
+
             pub(crate) fn span(&self) -> Span {
                 match self {
                     $(Self::$call(_) => Span::$span,)*
@@ -84,9 +91,9 @@ macro_rules! calls {
 
         impl Response {
             /// Applies `hide` to each event of the reply.
-            pub(crate) fn redact(&mut self, hide: redaction::Hide) {
+            pub(crate) fn redact(&mut self, hide: content::Hide) {
                 match self {
-                    $(Self::$call(reply) => redaction::$redaction(reply, hide),)*
+                    $(Self::$call(reply) => content::$content::redact(reply, hide),)*
                 }
             }
         }

@@ -1,0 +1,135 @@
+//! The events in a call or in its reply. A user may neither write nor read their private meta.
+
+use chronon_core::events::NewEvent;
+
+use crate::api::{Claimed, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent, Schedule, SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule};
+use crate::validate::{InvalidEvent, check_meta_keys};
+
+/// Removes the secrets of an event.
+pub(super) type Hide = fn(&mut NewEvent);
+type Verdict = Result<(), InvalidEvent>;
+
+/// Neither the call nor its reply has a user's meta.
+pub(super) struct Plain;
+/// The call has a user's meta.
+pub(super) struct Checked;
+/// The reply has events.
+pub(super) struct Redacted;
+
+pub(super) trait HasMeta {
+    fn check_meta(&self) -> Verdict;
+}
+
+pub(super) trait HasEvents {
+    fn redact(&mut self, hide: Hide);
+}
+
+impl Plain {
+    pub(super) fn check<T>(_: &T) -> Verdict {
+        Ok(())
+    }
+
+    pub(super) fn redact<T>(_: &mut T, _: Hide) {}
+}
+
+impl Checked {
+    pub(super) fn check(call: &impl HasMeta) -> Verdict {
+        call.check_meta()
+    }
+
+    pub(super) fn redact<T>(_: &mut T, _: Hide) {}
+}
+
+impl Redacted {
+    pub(super) fn check<T>(_: &T) -> Verdict {
+        Ok(())
+    }
+
+    pub(super) fn redact(reply: &mut impl HasEvents, hide: Hide) {
+        reply.redact(hide);
+    }
+}
+
+impl HasMeta for Publish {
+    fn check_meta(&self) -> Verdict {
+        check_meta_keys(&self.event.meta)
+    }
+}
+
+impl HasMeta for ReplaceEvent {
+    fn check_meta(&self) -> Verdict {
+        check_meta_keys(&self.event.meta)
+    }
+}
+
+impl HasMeta for SetSchedule {
+    fn check_meta(&self) -> Verdict {
+        check_meta_keys(&self.event.meta)
+    }
+}
+
+impl HasMeta for UpdateSchedule {
+    fn check_meta(&self) -> Verdict {
+        check_meta_keys(self.meta.as_deref().unwrap_or_default())
+    }
+}
+
+impl HasMeta for PublishBatch {
+    fn check_meta(&self) -> Verdict {
+        self.events.iter().try_for_each(|(_, event)| check_meta_keys(&event.meta))
+    }
+}
+
+impl HasMeta for Transact {
+    fn check_meta(&self) -> Verdict {
+        self.events.iter().try_for_each(|(_, event)| check_meta_keys(&event.meta))
+    }
+}
+
+impl HasMeta for Stage {
+    fn check_meta(&self) -> Verdict {
+        self.work.check_meta()
+    }
+}
+
+impl HasEvents for StoredEvent {
+    fn redact(&mut self, hide: Hide) {
+        hide(&mut self.event);
+    }
+}
+
+impl HasEvents for ListedEvent {
+    fn redact(&mut self, hide: Hide) {
+        self.event.redact(hide);
+    }
+}
+
+impl HasEvents for Letter {
+    fn redact(&mut self, hide: Hide) {
+        self.event.redact(hide);
+    }
+}
+
+impl HasEvents for Inspected {
+    fn redact(&mut self, hide: Hide) {
+        self.event.iter_mut().for_each(|stored| stored.redact(hide));
+    }
+}
+
+impl HasEvents for Claimed {
+    fn redact(&mut self, hide: Hide) {
+        self.deliveries.iter_mut().for_each(|delivered| hide(&mut delivered.event));
+    }
+}
+
+impl HasEvents for (Schedule, Box<NewEvent>) {
+    fn redact(&mut self, hide: Hide) {
+        hide(&mut self.1);
+    }
+}
+
+impl<T: HasEvents> HasEvents for Page<T> {
+    fn redact(&mut self, hide: Hide) {
+        self.rows.iter_mut().for_each(|row| row.redact(hide));
+    }
+}
