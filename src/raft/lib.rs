@@ -7,8 +7,8 @@
 
 mod config;
 mod error;
-mod message;
 mod node;
+mod released;
 mod replica;
 mod storage;
 #[cfg(test)]
@@ -19,8 +19,8 @@ pub use chronon_core::node::Message;
 pub use chronon_server::config::TlsFiles;
 pub use config::{ENTRY_BYTES_MAX, RaftConfig, SNAPSHOT_BYTES_MAX};
 pub use error::RaftError;
-pub use message::{decode_message, encode_message};
 pub use node::RaftNode;
+pub use released::{decode_message, encode_message};
 pub use replica::{Committed, PartitionInfo, PartitionReplica, Proposal, RaftRole, Ready};
 pub use storage::{MemoryLogStorage, RaftEntry, RaftLogStorage, RaftSnapshot, WalLogStorage};
 

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-use chronon_core::node::Message;
+use chronon_core::node::internal::PeerMessage;
 use chronon_core::types::{Epoch, NodeId};
 use chronon_frontend::raft::{Place, RaftTransport, TransportConfig};
 use chronon_server::config::TlsFiles;
@@ -21,7 +21,7 @@ const INBOX_MESSAGES_MAX: usize = 256;
 pub struct RaftNode<S = MemoryLogStorage> {
     replica: PartitionReplica<S>,
     transport: RaftTransport,
-    inbox: Receiver<(NodeId, Message)>,
+    inbox: Receiver<(NodeId, PeerMessage)>,
     last_tick: Instant,
     /// The epoch whose members' addresses the transport has.
     epoch: Epoch,
@@ -53,7 +53,7 @@ impl<S: RaftLogStorage> RaftNode<S> {
             TransportConfig::new(init.cluster, NodeId::new(replica.config.node_id), [init.group]);
         (config.carries_all, config.tls) = (true, tls);
         let (sender, inbox) = sync_channel(INBOX_MESSAGES_MAX);
-        let transport = RaftTransport::start(listener, config, move |from, message| {
+        let transport = RaftTransport::spawn(listener, config, move |from, message| {
             sender.try_send((from, message)).is_ok()
         })
         .map_err(|error| RaftError::Config(error.to_string()))?;
@@ -104,16 +104,16 @@ impl<S: RaftLogStorage> RaftNode<S> {
         let now = Instant::now();
         self.replica.tick(now - std::mem::replace(&mut self.last_tick, now));
         for (from, message) in first.into_iter().chain(self.inbox.try_iter().take(INBOX_MESSAGES_MAX)) {
-            match self.replica.step(from.get(), message) {
+            match self.replica.receive(from, message) {
                 Err(RaftError::Invalid(cause)) => tracing::warn!("dropped a message: {cause}"),
                 result => result?,
             }
         }
-        let mut ready = self.replica.ready()?;
+        let (ready, outgoing) = self.replica.take_ready()?;
         self.follow_membership();
-        for (to, message) in ready.messages.drain(..) {
+        for (to, message) in outgoing {
             // A message to an unreachable peer comes back. The protocol sends it again.
-            drop(self.transport.send(NodeId::new(to), message));
+            drop(self.transport.carry(to, message));
         }
         Ok(ready)
     }

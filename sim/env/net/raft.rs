@@ -3,6 +3,7 @@
 //! Each has a counterpart among the [`MessageKind`]s. A fault that names the counterpart hits both,
 //! so one fault plan serves both protocols.
 
+use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::node::Message;
 
@@ -90,7 +91,7 @@ impl From<Subject> for Label {
 impl Label {
     pub(crate) fn of(message: &Message) -> Self {
         match message {
-            Message::Group { group, body } if let Some(raft) = RaftMessage::open(body) => {
+            Message::Group { group, body } if let MessageView::Raft(raft, _) = MessageView::of(body) => {
                 Self::of_raft(group.get(), &raft)
             }
             _ => Subject::of_plain(message).into(),

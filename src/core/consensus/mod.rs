@@ -24,67 +24,34 @@
 
 mod clock;
 mod config;
+mod context;
+mod format;
 mod message;
 pub mod raft;
+mod released;
 mod replica;
 mod steady_clock;
 pub mod vsr;
 
-use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
+/// Unstable: the typed interface, for Chronon's own crates.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::context::Context;
+    pub use super::format::MessageView;
+    pub use super::message::GroupMessage;
+}
 
 pub use clock::{ClockSample, ClusterClock, Interval, Trust};
 pub use config::{Limits, Timeouts};
+pub(crate) use context::Context;
+pub(crate) use message::GroupMessage;
 pub use message::{DoViewChange, SuffixEntry, VsrMessage};
+pub use released::StepContext;
 pub use replica::{Beat, NoHandOver, NoOutliving, NotNow, ReadTicket, Replica};
 pub use steady_clock::{Patience, SteadyClock};
 
-use crate::engine::LogWriter;
-use crate::types::{Marks, Monotonic, Nanos, NodeId, Now, Prng};
-
 /// The former name of [`StepContext`].
 pub use self::StepContext as Turn;
-
-/// The resources that a node lends a replica for one input.
-#[derive(Debug)]
-pub struct StepContext<'a> {
-    /// The current time.
-    pub now: Now,
-    /// The journal writer, which stages records and reports which are durable.
-    pub journal: &'a mut LogWriter,
-    /// Random generator for jitter and request tokens.
-    pub prng: &'a mut Prng,
-    /// Arrival time of each peer's last heartbeat.
-    pub heard: &'a BTreeMap<NodeId, Monotonic>,
-    /// Samples of the peers' wall clocks.
-    pub clock: &'a ClusterClock,
-    /// Size limits.
-    pub limits: &'a Limits,
-    /// Timer durations.
-    pub timeouts: &'a Timeouts,
-    /// Outgoing messages, in order.
-    pub out: &'a mut Vec<(NodeId, VsrMessage)>,
-    /// Recorder for coverage marks.
-    pub marks: &'a mut dyn Marks,
-}
-
-impl StepContext<'_> {
-    /// Returns true if `peer`'s last heartbeat is recent enough for it to count as alive.
-    pub(crate) fn is_alive(&self, peer: NodeId) -> bool {
-        self.heard.get(&peer).is_some_and(|at| self.now.monotonic.since(*at) < self.timeouts.primary_silence)
-    }
-
-    /// Returns the time `span` from now, plus a jitter of up to half of `span`.
-    pub(crate) fn jittered(&mut self, span: Nanos) -> Monotonic {
-        let jitter = self.jitter(span);
-        self.now.monotonic.after(span).after(jitter)
-    }
-
-    /// Returns a random duration of up to half of `span`.
-    pub(crate) fn jitter(&mut self, span: Nanos) -> Nanos {
-        Nanos::from_nanos(self.prng.below(span.as_nanos() / 2 + 1))
-    }
-}
 
 /// The reason a replica dropped a message. None is an error on this node: networks duplicate, delay
 /// and reorder messages.

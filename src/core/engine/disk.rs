@@ -1,7 +1,6 @@
 //! The engine's interface to a disk: asynchronous operations and their completions.
 
 use alloc::vec::Vec;
-use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -35,23 +34,6 @@ pub enum FileId {
     Reserve,
 }
 
-impl FileId {
-    /// Returns the chunk whose removal removes the whole archive of a dropped group. That removal is
-    /// durable once it completes, and the group's chunks may be created again after it.
-    pub const fn whole_archive(group: GroupId) -> Self {
-        Self::Archive { group, number: u64::MAX }
-    }
-
-    /// Returns the files that allocating this one with `bytes` bytes replaces. Removing an archive
-    /// chunk also removes all older chunks of its group.
-    pub fn replaced_with(self, bytes: u64) -> RangeInclusive<Self> {
-        match self {
-            Self::Archive { group, .. } if bytes == 0 => Self::Archive { group, number: 0 }..=self,
-            _ => self..=self,
-        }
-    }
-}
-
 notation_enum!(FileId {
     "manifest" => Manifest,
     "segment" => Segment(slot),
@@ -59,6 +41,18 @@ notation_enum!(FileId {
     "archive" => Archive { group, number },
     "reserve" => Reserve,
 });
+
+/// A disk operation that frees space.
+#[doc(hidden)] // Unstable.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Removal {
+    /// Truncates a file other than an archive chunk.
+    File(FileId),
+    /// Removes a group's archive chunks up to `last`. None of them is created again.
+    Chunks { group: GroupId, last: u64 },
+    /// Durably removes the archive of a dropped group. Its chunks may be created again.
+    Archive(GroupId),
+}
 
 /// The id that matches a completion to its operation. It is unique within one boot.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]

@@ -35,6 +35,7 @@ mod manifest;
 pub(crate) mod perfect_disk;
 mod reclaiming;
 pub(crate) mod recovery;
+mod released;
 mod running;
 mod scrub;
 mod snapshot;
@@ -53,8 +54,8 @@ pub use archive::{
 };
 pub use boots::{Amnesia, Witnessed};
 pub use config::EngineConfig;
-pub use disk::ReadFile;
 pub use disk::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId, VirtualDisk};
+pub use disk::{ReadFile, Removal};
 pub use format::{format, format_with};
 pub use gather::Gather;
 pub use identity::{FormatError, Identity};

@@ -11,7 +11,7 @@
 
 use alloc::vec::Vec;
 
-use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
+use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId, Removal};
 use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos};
 
 /// The engine's disk-space state.
@@ -29,7 +29,7 @@ pub(in crate::engine) struct Space {
     reserve_is_due: bool,
     resizing: Option<(DiskOpId, Sizing)>,
     /// Unused files that wait to be truncated.
-    unused: Vec<FileId>,
+    unused: Vec<Removal>,
 }
 
 /// A file resize in flight.
@@ -38,7 +38,7 @@ enum Sizing {
     /// Allocating the reserve with this size.
     Reserve(u64),
     /// Truncating a file to zero length.
-    Nothing(FileId),
+    Nothing(Removal),
 }
 
 /// The effect of a disk completion on the space state.
@@ -122,35 +122,45 @@ impl Space {
 
     /// Returns true if `file` waits to be truncated.
     pub(in crate::engine) fn will_cut(&self, file: FileId) -> bool {
-        self.unused.contains(&file)
+        self.unused.contains(&Removal::of(file))
     }
 
     /// Returns true if a removal of chunks of `group` waits or is in flight.
     pub(in crate::engine) fn is_removing_chunks(&self, group: GroupId) -> bool {
-        let is_chunk = |file: &FileId| matches!(file, FileId::Archive { group: of, .. } if *of == group);
-        self.unused.iter().any(is_chunk)
-            || matches!(&self.resizing, Some((_, Sizing::Nothing(file))) if is_chunk(file))
+        let is_of_group = |removal: &Removal| match removal {
+            Removal::Chunks { group: owner, .. } | Removal::Archive(owner) => *owner == group,
+            Removal::File(_) => false,
+        };
+        self.unused.iter().any(is_of_group)
+            || matches!(&self.resizing, Some((_, Sizing::Nothing(removal))) if is_of_group(removal))
     }
 
     /// Queues an unused file for truncation.
     pub(in crate::engine) fn release(&mut self, file: FileId) {
-        if !self.unused.contains(&file) {
-            self.unused.push(file);
+        self.remove(Removal::of(file));
+    }
+
+    /// Queues a removal, unless it is queued.
+    pub(in crate::engine) fn remove(&mut self, removal: Removal) {
+        if !self.unused.contains(&removal) {
+            self.unused.push(removal);
         }
     }
 
     /// Cancels the truncation of a file that is reused. Returns true if it was queued.
     pub(in crate::engine) fn keep(&mut self, file: FileId) -> bool {
-        self.unused.extract_if(.., |other| *other == file).count() > 0
+        self.unused.extract_if(.., |other| *other == Removal::of(file)).count() > 0
     }
 
     /// Truncates the next unused file.
     pub(in crate::engine) fn shrink(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         if self.resizing.is_none()
             && !self.cuts_wait
-            && let Some(file) = self.unused.pop()
+            && let Some(removal) = self.unused.pop()
         {
-            self.size(file, 0, Sizing::Nothing(file), ids(), out);
+            let id = ids();
+            out.push(removal.into_op(id));
+            self.resizing = Some((id, Sizing::Nothing(removal)));
         }
     }
 
@@ -162,7 +172,9 @@ impl Space {
         out: &mut DiskOut<'_>,
     ) {
         self.reserve_is_due = false;
-        self.size(FileId::Reserve, bytes, Sizing::Reserve(bytes), ids(), out);
+        let id = ids();
+        out.push(DiskOp::Allocate { id, file: FileId::Reserve, bytes });
+        self.resizing = Some((id, Sizing::Reserve(bytes)));
     }
 
     /// Handles a completion.
@@ -171,8 +183,8 @@ impl Space {
             self.resizing.take_if(|(id, _)| *id == done.id && done.outcome != DiskOutcome::Failed);
         match (done_with, &done.outcome) {
             (None, _) => SpaceEvent::NotMine,
-            (Some((_, Sizing::Nothing(file))), DiskOutcome::Full) => {
-                self.release(file);
+            (Some((_, Sizing::Nothing(removal))), DiskOutcome::Full) => {
+                self.remove(removal);
                 self.cuts_wait = true;
                 SpaceEvent::Step
             }
@@ -189,10 +201,5 @@ impl Space {
                 SpaceEvent::Step
             }
         }
-    }
-
-    fn size(&mut self, file: FileId, bytes: u64, what: Sizing, id: DiskOpId, out: &mut DiskOut<'_>) {
-        out.push(DiskOp::Allocate { id, file, bytes });
-        self.resizing = Some((id, what));
     }
 }

@@ -1,14 +1,14 @@
 //! Routes an operator's admin request to its group. Most admin requests become ordinary log
 //! entries.
 
-use super::io::{AdminRequest, Answer, Effect, Reply, Route};
-use super::{Effects, Lifecycle, Node};
+use super::io::{AdminRequest, Answer, NodeEffect, Route};
+use super::{Lifecycle, Node, NodeEffects};
 use crate::kernel::{ChrApplication, Schema};
-use crate::types::{ClientId, GroupId, Marks, NodeId, Op, RequestNumber};
+use crate::types::{GroupId, Marks, NodeId, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Handles an admin request.
-    pub(super) fn on_admin_request(&mut self, route: Route, order: AdminRequest, effects: &mut Effects) {
+    pub(super) fn on_admin_request(&mut self, route: Route, order: AdminRequest, effects: &mut NodeEffects) {
         let AdminRequest { group: id, deed } = order;
         let answer = match &self.lifecycle {
             Lifecycle::Halted(_) => return,
@@ -18,17 +18,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
             Lifecycle::NotStarted | Lifecycle::Recovering | Lifecycle::Running(_) => Answer::Busy,
         };
-        let mut reply =
-            Some(Reply { group: id, client: ClientId::new(0), number: RequestNumber::new(0), answer });
+        let mut answer = Some(answer);
         let least = self.least_schema(id);
         if self.amnesia().is_none() {
             self.with_group(id, effects, |group, ctx| {
-                reply = group
-                    .handle_admin_request(ctx, route, deed, least)
-                    .map(|answer| group.reply_to_operator(answer));
+                answer = group.handle_admin_request(ctx, route, deed, least);
             });
         }
-        effects.extend(reply.map(|reply| Effect::Reply { route, reply }));
+        effects.extend(answer.map(|answer| NodeEffect::AdminReply { route, group: id, answer }));
     }
 
     /// Returns the member whose build supports the oldest schema, and that schema. A member that

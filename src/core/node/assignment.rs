@@ -6,7 +6,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::{AdminOp, AdminRequest, Answer, Effects, HaltReason, Lifecycle, Node, Running};
+use super::{AdminOp, AdminRequest, Answer, HaltReason, Lifecycle, Node, NodeEffects, Running};
 use crate::collections::sorted::{Order as _, SortedMap, SortedSet};
 use crate::engine::{Engine, RecoveredLog};
 use crate::kernel::ChrApplication;
@@ -54,7 +54,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         Some(Answer::Declined { why })
     }
 
-    pub(super) fn follow_assignment(&mut self, effects: &mut Effects) {
+    pub(super) fn follow_assignment(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(assignment) = running.assignment.as_ref().filter(|_| running.amnesia.is_none()) else {
             return;
@@ -76,7 +76,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    fn start_stored_groups(&mut self, effects: &mut Effects) {
+    fn start_stored_groups(&mut self, effects: &mut NodeEffects) {
         for held in self.engine.held() {
             if self.protocol(held.init.group).is_none() {
                 match self.recover_group(held.init, None, RecoveredLog::default(), SortedMap::new()) {
@@ -108,7 +108,7 @@ impl<A: ChrApplication> Running<A> {
     }
 
     /// Removes replicas from memory, together with the snapshots and transfers in progress for them.
-    fn stop_groups(&mut self, is_dropped: impl Fn(GroupId) -> bool, effects: &mut Effects) {
+    fn stop_groups(&mut self, is_dropped: impl Fn(GroupId) -> bool, effects: &mut NodeEffects) {
         for mut group in self.groups.extract_if(.., |group| is_dropped(group.id())) {
             group.queries.end_all(&super::QueryAnswer::UnknownGroup, effects);
         }

@@ -9,14 +9,14 @@ use alloc::vec::Vec;
 
 use super::group::Group;
 use super::heartbeat::{GroupBeat, Heard, Heartbeat, LocalState};
-use super::{Effect, Effects, Lifecycle, Message, Node, Running};
+use super::{Lifecycle, Node, NodeEffect, NodeEffects, PeerMessage, Running};
 use crate::consensus::Beat;
 use crate::engine::{Amnesia, DiskOut, Engine};
 use crate::kernel::ChrApplication;
 use crate::types::{GroupId, Mark, Marks, NodeId};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    pub(super) fn on_heartbeat(&mut self, from: NodeId, beat: &Heartbeat, effects: &mut Effects) {
+    pub(super) fn on_heartbeat(&mut self, from: NodeId, beat: &Heartbeat, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         if running.amnesia.is_some() {
             return;
@@ -70,7 +70,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Starts the manifest writes that a heartbeat from `from` triggers: announcing this boot, and
     /// recording the peer's boot if it is verified.
-    fn record_boots(&mut self, from: NodeId, effects: &mut Effects) {
+    fn record_boots(&mut self, from: NodeId, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let boot_to_record = running.heartbeats.boot_to_record(from);
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
@@ -84,7 +84,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Mutes the node for good after a peer has shown that its disk was wiped or rolled back.
-    fn mute(&mut self, amnesia: Amnesia, effects: &mut Effects) {
+    fn mute(&mut self, amnesia: Amnesia, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         self.marks.hit(Mark::DiskDisowned);
         running.amnesia = Some(amnesia.clone());
@@ -97,7 +97,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.for_each_group(effects, |_, _| ());
     }
 
-    pub(super) fn send_heartbeats(&mut self, effects: &mut Effects) {
+    pub(super) fn send_heartbeats(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         running.next_heartbeat = self.now.monotonic.after(self.config.timeouts.heartbeat);
         for to in running.heartbeats.peers() {
@@ -105,7 +105,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    fn send_heartbeat(&mut self, to: NodeId, effects: &mut Effects) {
+    fn send_heartbeat(&mut self, to: NodeId, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Running { groups, heartbeats, amnesia: None, .. } = running.as_mut() else { return };
         let shared = groups
@@ -122,12 +122,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let own =
             LocalState { flush: self.engine.durable_flush(), full: self.engine.is_full(), schema: A::SCHEMA };
         let beat = heartbeats.beat(self.now, to, own, shared.map(Group::beat), &mut self.marks);
-        effects.push(Effect::Send { to, message: Message::Heartbeat(beat) });
+        effects.push(NodeEffect::Send { to, message: PeerMessage::Heartbeat(beat) });
     }
 
     /// Sends an immediate heartbeat to the peers that wait for one: to all once this boot is
     /// durably announced, and to a peer once its boot is durably recorded.
-    pub(super) fn continue_handshake(&mut self, effects: &mut Effects) {
+    pub(super) fn continue_handshake(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let is_new = self.engine.is_announced() && running.heartbeats.announce();
         if !is_new && !running.heartbeats.is_recording() {
@@ -140,10 +140,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Sends a message if the peer has recorded this node's boot. Otherwise drops it, as the
     /// network might.
-    pub(super) fn send(&mut self, to: NodeId, message: Message, effects: &mut Effects) {
+    pub(super) fn send(&mut self, to: NodeId, message: PeerMessage, effects: &mut NodeEffects) {
         match &self.lifecycle {
             Lifecycle::Running(running) if running.may_send_to(to) => {
-                effects.push(Effect::Send { to, message })
+                effects.push(NodeEffect::Send { to, message })
             }
             _ => self.marks.hit(Mark::NotIntroduced),
         }
@@ -151,7 +151,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Activates each group once a quorum of its voters has recorded this node's boot. Until then
     /// its messages could not be sent. The same applies to a replica that has become a voter.
-    pub(super) fn start_ready_groups(&mut self, effects: &mut Effects) {
+    pub(super) fn start_ready_groups(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &self.lifecycle else { return };
         let Running { groups, heartbeats, amnesia: None, .. } = running.as_ref() else { return };
         let me = self.config.node;
@@ -168,7 +168,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Activates the replicas that have become voters: see
     /// [`crate::consensus::Replica::waits_to_vote`].
-    pub(super) fn start_new_voters(&mut self, effects: &mut Effects) {
+    pub(super) fn start_new_voters(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &self.lifecycle else { return };
         let Running { groups, heartbeats, amnesia: None, .. } = running.as_ref() else { return };
         let me = self.config.node;
@@ -176,7 +176,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let is_known = |group: &&Group<A>| group.replica.waits_to_vote() && group.is_quorum(knows_me);
         let known: Vec<GroupId> = groups.iter().filter(is_known).map(Group::id).collect();
         for id in known {
-            self.with_group(id, effects, |group, ctx| group.replica.take_part(ctx));
+            self.with_group(id, effects, |group, ctx| group.replica.start_voting(ctx));
         }
     }
 }

@@ -6,12 +6,12 @@
 use alloc::vec::Vec;
 
 use super::digests::Digests;
-use super::{Effects, HaltReason, Lifecycle, Message, Node};
+use super::{HaltReason, Lifecycle, Node, NodeEffects, PeerMessage};
 use crate::kernel::ChrApplication;
 use crate::types::{Mark, Marks, NodeId};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    pub(super) fn ask_for_digests(&mut self, effects: &mut Effects) {
+    pub(super) fn ask_for_digests(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let mut questions = Vec::new();
         for group in running.groups.iter_mut().filter(|group| group.compares_digests()) {
@@ -21,11 +21,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             questions.extend(others.map(|to| (to, group.comparison.digests(group.id(), true))));
         }
         for (to, digests) in questions {
-            self.send(to, Message::Digests(digests), effects);
+            self.send(to, PeerMessage::Digests(digests), effects);
         }
     }
 
-    pub(super) fn on_digests(&mut self, from: NodeId, digests: Digests, effects: &mut Effects) {
+    pub(super) fn on_digests(&mut self, from: NodeId, digests: Digests, effects: &mut NodeEffects) {
         let Digests { group: id, asks, checkpoints } = digests;
         if !self.concerns(id, from) || self.amnesia().is_some() {
             return;
@@ -38,7 +38,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         if asks {
             let answer = group.comparison.digests(id, false);
-            self.send(from, Message::Digests(answer), effects);
+            self.send(from, PeerMessage::Digests(answer), effects);
         }
         if is_compared {
             self.marks.hit(Mark::DigestsCompared);

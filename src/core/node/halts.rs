@@ -11,7 +11,7 @@
 
 use alloc::format;
 
-use super::{Effects, Group, HaltReason, Lifecycle, Node};
+use super::{Group, HaltReason, Lifecycle, Node, NodeEffects};
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::{ChrApplication, Executor, Halt};
 use crate::node::group::state_reads::StateReads;
@@ -20,7 +20,7 @@ use crate::types::{EntryHeader, GroupId, Mark, Marks, Op};
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Reloads the snapshots of halted groups that may resume, one chunk at a time. Repeats reads
     /// that did not complete.
-    pub(super) fn resume_halted_groups(&mut self, effects: &mut Effects) {
+    pub(super) fn resume_halted_groups(&mut self, effects: &mut NodeEffects) {
         for index in 0..self.groups().len() {
             let Lifecycle::Running(running) = &mut self.lifecycle else { return };
             let group = &mut running.groups[index];
@@ -37,7 +37,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    fn read_state(&mut self, id: GroupId, effects: &mut Effects) {
+    fn read_state(&mut self, id: GroupId, effects: &mut NodeEffects) {
         let Some(name) = self.engine.snapshot(id) else {
             if let Some(group) = self.group(id).filter(|_| self.engine.saved(id) == Op::GENESIS) {
                 let init = group.replica.init();
@@ -57,7 +57,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Handles a chunk read from this node's own snapshot.
-    pub(super) fn on_own_chunk(&mut self, chunk: &SnapshotChunk, effects: &mut Effects) {
+    pub(super) fn on_own_chunk(&mut self, chunk: &SnapshotChunk, effects: &mut NodeEffects) {
         let SnapshotChunk { group: id, name, index, bytes } = chunk;
         let Some(group) = self.group_mut(*id) else { return };
         let Some(reads) = &mut group.state_reads else { return };
@@ -84,7 +84,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         &mut self,
         id: GroupId,
         (executor, last): (Executor<A>, EntryHeader),
-        effects: &mut Effects,
+        effects: &mut NodeEffects,
     ) {
         let executor = executor.guarded(self.guard);
         let mut still: Option<Halt> = None;

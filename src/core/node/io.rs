@@ -1,11 +1,11 @@
-//! The node's interface to its driver: every [`Input`] that it takes and every [`Effect`] that it
-//! emits, as plain data.
+//! The node's interface to its driver, as plain data. [`NodeInput`], [`NodeEffect`] and
+//! [`PeerMessage`] are unstable and have no encoding of their own, so they may grow.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::consensus::VsrMessage;
+use crate::consensus::GroupMessage;
 use crate::engine::{ChunkPiece, DiskDone, DiskOp, LogLookup, LookupResult, SnapshotChunk};
 use crate::kernel::{
     Attempt, AttemptDone, AttemptResult, Command, EventPlace, Halt, Held, Outcome, Schema, SideEffectId,
@@ -17,162 +17,61 @@ use crate::node::transfer::snapshot::RequestSnapshot;
 use crate::types::{Blob, ClientId, GroupId, MembershipChange, Nanos, NodeId, Op, RequestNumber, View};
 
 /// An input to a node.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Input {
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the fields are those of the released type")]
+pub enum NodeInput {
     /// The node's deadline has passed.
     Timeout,
     /// A message from another node. The driver is responsible for authenticating the sender.
-    Message {
-        /// The sender.
-        from: NodeId,
-        /// The message.
-        message: Message,
-    },
+    Message { from: NodeId, message: PeerMessage },
     /// A disk operation completed.
     Disk(DiskDone),
     /// A client's request.
-    Client {
-        /// The connection for the reply.
-        route: Route,
-        /// The request.
-        request: Request,
-    },
+    Client { route: Route, request: Request },
     /// A read-only query of a group's state. Any replica can answer it.
-    Query {
-        /// The connection for the answer.
-        route: Route,
-        /// The query.
-        query: Query,
-    },
-    /// The result of an [`Effect::Execute`].
-    SideEffectDone {
-        /// The group that emitted the side effect.
-        group: GroupId,
-        /// The attempt and its result.
-        done: AttemptDone,
-    },
+    Query { route: Route, query: Query },
+    /// The result of a [`NodeEffect::Execute`].
+    SideEffectDone { group: GroupId, done: AttemptDone },
     /// A lookup of entries that this node has applied. The node may lag behind the group's commit
     /// index.
-    LookUp {
-        /// The connection for the result.
-        route: Route,
-        /// The group whose log is searched.
-        group: GroupId,
-        /// The entry to find, and the size limit for the entries after it.
-        sought: LogLookup,
-    },
+    LookUp { route: Route, group: GroupId, sought: LogLookup },
     /// A request from a worker that pulls side effects.
-    Work {
-        /// The connection for the answer.
-        route: Route,
-        /// The request.
-        work: Work,
-    },
-    /// An admin request. The answer is a [`Reply`] to client 0.
-    Order {
-        /// The connection for the reply.
-        route: Route,
-        /// The request.
-        order: AdminRequest,
-    },
+    Work { route: Route, work: Work },
+    /// An admin request.
+    Order { route: Route, order: AdminRequest },
     /// The node is about to shut down, and transfers leadership of its groups where possible. The
     /// driver repeats this input until the node leads no group or the shutdown times out.
     Leave,
 }
 
-notation_enum!(Input {
-    "timeout" => Timeout,
-    "leave" => Leave,
-    "message" => Message { from, message },
-    "disk" => Disk(done),
-    "client" => Client { route, request },
-    "query" => Query { route, query },
-    "side-effect-done" => SideEffectDone { group, done },
-    "look-up" => LookUp { route, group, sought },
-    "work" => Work { route, work },
-    "order" => Order { route, order },
-});
-
 /// An action that a node asks its driver to perform. A driver should match it without a wildcard
 /// arm.
-#[derive(Clone, Debug, Eq, PartialEq, Encode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Effect {
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the fields are those of the released type")]
+pub enum NodeEffect {
     /// Send a message. The network may lose, duplicate or reorder it. Anything that it claims to be
     /// durable is already durable.
-    Send {
-        /// The receiver.
-        to: NodeId,
-        /// The message.
-        message: Message,
-    },
+    Send { to: NodeId, message: PeerMessage },
     /// Start a disk operation.
     Disk(DiskOp),
     /// Answer a client.
-    Reply {
-        /// The connection that the request came from.
-        route: Route,
-        /// The answer.
-        reply: Reply,
-    },
-    /// Answer an [`Input::Query`].
-    Answer {
-        /// The connection that the query came from.
-        route: Route,
-        /// The query's number.
-        number: u64,
-        /// The answer.
-        answer: QueryAnswer,
-    },
+    Reply { route: Route, reply: Reply },
+    /// Answer an admin request.
+    AdminReply { route: Route, group: GroupId, answer: Answer },
+    /// Answer a [`NodeInput::Query`].
+    Answer { route: Route, number: u64, answer: QueryAnswer },
     /// Execute a side effect under a fencing token, and report the result with
-    /// [`Input::SideEffectDone`]. An attempt without a timely result counts as failed.
-    Execute {
-        /// The group that emitted the side effect.
-        group: GroupId,
-        /// The attempt to execute.
-        attempt: Attempt,
-    },
-    /// Answer an [`Input::Work`].
-    Worked {
-        /// The worker's connection.
-        route: Route,
-        /// The group that the request addressed.
-        group: GroupId,
-        /// The request's number.
-        number: u64,
-        /// The answer.
-        answer: WorkAnswer,
-    },
-    /// Answer an [`Input::LookUp`].
-    Found {
-        /// The connection that the lookup came from.
-        route: Route,
-        /// The result.
-        found: LookupResult,
-    },
+    /// [`NodeInput::SideEffectDone`]. An attempt without a timely result counts as failed.
+    Execute { group: GroupId, attempt: Attempt },
+    /// Answer a [`NodeInput::Work`].
+    Worked { route: Route, group: GroupId, number: u64, answer: WorkAnswer },
+    /// Answer a [`NodeInput::LookUp`].
+    Found { route: Route, found: LookupResult },
     /// Register the address of a node that joined a group after bootstrap.
-    Meet {
-        /// The node.
-        node: NodeId,
-        /// The address that the operator gave when adding the node.
-        address: String,
-    },
+    Meet { node: NodeId, address: String },
     /// Stop the node. It emits no further effects.
     Halt(HaltReason),
 }
-
-notation_enum!(Effect {
-    "send" => Send { to, message },
-    "disk" => Disk(op),
-    "reply" => Reply { route, reply },
-    "answer" => Answer { route, number, answer },
-    "execute" => Execute { group, attempt },
-    "worked" => Worked { route, group, number, answer },
-    "found" => Found { route, found },
-    "meet" => Meet { node, address },
-    "halt" => Halt(reason),
-});
 
 /// The driver's id for a client connection. It must not be reused within one boot of the node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
@@ -182,18 +81,13 @@ pub struct Route(pub u64);
 notation_newtype!(Route);
 
 /// A message between nodes.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum Message {
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the fields are those of the released type")]
+pub enum PeerMessage {
     /// A heartbeat, covering all groups that the two nodes share.
     Heartbeat(Heartbeat),
     /// A consensus message between two replicas of a group.
-    Group {
-        /// The group.
-        group: GroupId,
-        /// The message.
-        body: VsrMessage,
-    },
+    Group { group: GroupId, body: GroupMessage },
     /// A request for a snapshot, or for some of its chunks.
     RequestSnapshot(RequestSnapshot),
     /// A chunk of a snapshot.
@@ -207,17 +101,6 @@ pub enum Message {
     /// The sender's state digests, for divergence detection.
     Digests(Digests),
 }
-
-notation_enum!(Message {
-    "heartbeat" => Heartbeat(beat),
-    "group" => Group { group, body },
-    "request-snapshot" => RequestSnapshot(request),
-    "snapshot-chunk" => SnapshotChunk(chunk),
-    "request-chunk" => RequestChunk(request),
-    "chunk-piece" => ChunkPiece(piece),
-    "chunk-gone" => ChunkGone(gone),
-    "digests" => Digests(digests),
-});
 
 /// A client's request.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -576,4 +459,4 @@ notation_enum!(HaltReason {
 });
 
 /// The effects of one or more steps, in order. A driver reuses the buffer.
-pub type Effects = Vec<Effect>;
+pub type NodeEffects = Vec<NodeEffect>;

@@ -13,19 +13,27 @@ mod boot_handshake;
 mod config;
 mod digests;
 mod divergence;
+mod format;
 mod group;
 mod halts;
 mod heartbeat;
 mod inspection;
 mod io;
 mod queries;
+mod released;
 mod status;
 mod storage;
 #[cfg(test)]
 mod tests;
 mod transfer;
-pub mod versions;
 mod work;
+
+/// Unstable: the typed interface, for Chronon's own crates.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::format::{decode_frame, decode_single, encode_single, for_frame};
+    pub use super::io::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
+}
 
 use alloc::boxed::Box;
 use alloc::string::ToString;
@@ -34,13 +42,16 @@ use core::num::NonZeroU64;
 
 pub use config::{NodeConfig, NodeConfigError, flush_bytes_least};
 pub use digests::{Checkpoint, Digests};
+pub use format::versions;
 use group::Group;
 use heartbeat::Heartbeats;
 pub use heartbeat::{ClockBeat, GroupBeat, Heartbeat};
 pub use io::{
-    About, AdminOp, AdminRequest, Answer, Effect, Effects, Freshness, HaltReason, Input, Message, Query,
-    QueryAnswer, Reply, Request, Route, Work, WorkAnswer, WorkerRequest,
+    About, AdminOp, AdminRequest, Answer, Freshness, HaltReason, Query, QueryAnswer, Reply, Request, Route,
+    Work, WorkAnswer, WorkerRequest,
 };
+use io::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
+pub use released::{Effect, Effects, Input, Message};
 pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
 use storage::pacer::Pacer;
 pub use storage::reclaiming::PinnedArchive;
@@ -54,8 +65,8 @@ use transfer::snapshot::Transfer;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::Beat;
+use crate::consensus::{Context, GroupMessage, SteadyClock};
 pub use crate::consensus::{Discard, Limits, Timeouts};
-use crate::consensus::{SteadyClock, StepContext, VsrMessage};
 use crate::engine::{
     Amnesia, DiskDone, DiskOp, DiskOut, Engine, EngineError, EngineEvent, RecordName, RecoveredLog,
 };
@@ -85,7 +96,9 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     clock: SteadyClock,
     now: Now,
     disk_ops: Vec<DiskOp>,
-    outgoing: Vec<(NodeId, VsrMessage)>,
+    outgoing: Vec<(NodeId, GroupMessage)>,
+    /// The buffer from which [`Node::step`] converts effects.
+    unconverted: NodeEffects,
     /// True while a long read, such as a backup, needs unreferenced archive chunks retained.
     holds_archives: bool,
     /// Number of applied entries after which a Raft group takes a snapshot.
@@ -182,6 +195,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             now: Now::default(),
             disk_ops: Vec::new(),
             outgoing: Vec::new(),
+            unconverted: Vec::new(),
             holds_archives: false,
             snapshot_threshold: None,
             trusts_founders: false,
@@ -224,61 +238,33 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Processes `input` at time `now` and appends the resulting effects to `effects`.
-    pub fn step(&mut self, now: Now, input: Input, effects: &mut Effects) {
+    #[doc(hidden)] // Unstable.
+    pub fn handle(&mut self, now: Now, input: NodeInput, effects: &mut NodeEffects) {
         self.now = self.clock.read(now, self.config.timeouts.patience());
         if self.clock.leaps() {
             self.marks.hit(Mark::LeapHeldBack);
         }
         match input {
-            Input::Timeout => self.on_timeout(effects),
-            Input::Message { from, message: Message::Heartbeat(beat) } => {
-                self.on_heartbeat(from, &beat, effects)
-            }
-            Input::Message { from, message: Message::RequestSnapshot(ask) } => {
-                self.on_request_snapshot(from, ask, effects);
-            }
-            Input::Message { from, message: Message::SnapshotChunk(chunk) } => {
-                self.on_chunk(from, chunk, effects)
-            }
-            Input::Message { from, message: Message::RequestChunk(ask) } => {
-                self.on_request_chunk(from, ask, effects);
-            }
-            Input::Message { from, message: Message::ChunkPiece(piece) } => {
-                self.on_piece(from, &piece, effects)
-            }
-            Input::Message { from, message: Message::ChunkGone(gone) } => {
-                self.on_chunk_gone(from, gone, effects)
-            }
-            Input::Message { from, message: Message::Digests(digests) } => {
-                self.on_digests(from, digests, effects)
-            }
-            // A mute node must not commit anything either.
-            Input::Message { message: Message::Group { .. }, .. } if self.amnesia().is_some() => {}
-            Input::Message { from, message: Message::Group { group, body } } => {
-                self.with_group(group, effects, |group, ctx| {
-                    if group.awaits_handshake() {
-                        ctx.marks.hit(Mark::HeardWhileArriving);
-                    } else if let Err(discard) = group.replica.on_message(ctx, from, body) {
-                        group.discard(discard, ctx.marks);
-                    }
-                });
-            }
-            Input::Disk(done) => self.on_disk(done, effects),
-            Input::Client { route, request } => self.on_request(route, request, effects),
-            Input::Query { route, query } => self.on_query(route, &query, effects),
-            Input::SideEffectDone { group, done } => {
+            NodeInput::Timeout => self.on_timeout(effects),
+            NodeInput::Message { from, message } => self.on_message(from, message, effects),
+            NodeInput::Disk(done) => self.on_disk(done, effects),
+            NodeInput::Client { route, request } => self.on_request(route, request, effects),
+            NodeInput::Query { route, query } => self.on_query(route, &query, effects),
+            NodeInput::SideEffectDone { group, done } => {
                 let pace = pace(&self.config);
                 self.with_group(group, effects, |group, ctx| {
                     group.side_effects.ended(done, pace, ctx.marks);
                 });
             }
-            Input::LookUp { route, group, sought } => self.look_up(route, group, sought, effects),
-            Input::Order { route, order } => self.on_admin_request(route, order, effects),
-            Input::Work { route, work } => self.on_work(route, work, effects),
-            Input::Leave => {
+            NodeInput::LookUp { route, group, sought } => self.look_up(route, group, sought, effects),
+            NodeInput::Order { route, order } => self.on_admin_request(route, order, effects),
+            NodeInput::Work { route, work } => self.on_work(route, work, effects),
+            NodeInput::Leave => {
                 // Each group tries a different voter first, which spreads the primaries over the
                 // remaining nodes.
-                self.for_each_group(effects, |group, ctx| group.replica.leave(ctx, group.id().get()));
+                self.for_each_group(effects, |group, ctx| {
+                    group.replica.transfer_to_any(ctx, group.id().get())
+                });
             }
         }
     }
@@ -346,7 +332,28 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         Some(&mut running.groups[index])
     }
 
-    fn on_timeout(&mut self, effects: &mut Effects) {
+    fn on_message(&mut self, from: NodeId, message: PeerMessage, effects: &mut NodeEffects) {
+        match message {
+            PeerMessage::Heartbeat(beat) => self.on_heartbeat(from, &beat, effects),
+            PeerMessage::RequestSnapshot(request) => self.on_request_snapshot(from, request, effects),
+            PeerMessage::SnapshotChunk(chunk) => self.on_chunk(from, chunk, effects),
+            PeerMessage::RequestChunk(request) => self.on_request_chunk(from, request, effects),
+            PeerMessage::ChunkPiece(piece) => self.on_piece(from, &piece, effects),
+            PeerMessage::ChunkGone(gone) => self.on_chunk_gone(from, gone, effects),
+            PeerMessage::Digests(digests) => self.on_digests(from, digests, effects),
+            // A mute node must not commit anything either.
+            PeerMessage::Group { .. } if self.amnesia().is_some() => {}
+            PeerMessage::Group { group, body } => self.with_group(group, effects, |group, ctx| {
+                if group.awaits_handshake() {
+                    ctx.marks.hit(Mark::HeardWhileArriving);
+                } else if let Err(discard) = group.replica.receive(ctx, from, body) {
+                    group.discard(discard, ctx.marks);
+                }
+            }),
+        }
+    }
+
+    fn on_timeout(&mut self, effects: &mut NodeEffects) {
         match &self.lifecycle {
             Lifecycle::NotStarted => {
                 if let Err(error) = self.config.validate() {
@@ -369,7 +376,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     }
                     // Due side effects are started when the group settles.
                     if group.replica.deadline().is_some_and(|at| at <= now) {
-                        group.replica.on_timeout(ctx);
+                        group.replica.fire_timers(ctx);
                     }
                 });
                 if is_heartbeat_due {
@@ -394,7 +401,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    fn on_disk(&mut self, done: DiskDone, effects: &mut Effects) {
+    fn on_disk(&mut self, done: DiskDone, effects: &mut NodeEffects) {
         if matches!(self.lifecycle, Lifecycle::Halted(_)) {
             return;
         }
@@ -415,7 +422,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 self.write_again(&records, effects);
                 for ordinals in nameless {
                     self.for_each_group(effects, |group, ctx| {
-                        group.replica.write_again_all(ctx, ordinals);
+                        group.replica.rewrite_records(ctx, ordinals);
                     });
                 }
             }
@@ -423,13 +430,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 self.on_own_chunk(&chunk, effects);
             }
             Ok(Some(EngineEvent::ChunkRead { to, chunk })) => {
-                self.send(to, Message::SnapshotChunk(chunk), effects);
+                self.send(to, PeerMessage::SnapshotChunk(chunk), effects);
             }
             Ok(Some(EngineEvent::PieceRead { to, piece })) => {
-                self.send(to, Message::ChunkPiece(piece), effects);
+                self.send(to, PeerMessage::ChunkPiece(piece), effects);
             }
             Ok(Some(EngineEvent::Found { token, found })) => {
-                effects.push(Effect::Found { route: Route(token), found });
+                effects.push(NodeEffect::Found { route: Route(token), found });
             }
             Ok(Some(EngineEvent::Received { group, body })) => self.on_received(group, body, effects),
             Ok(None) => {}
@@ -441,14 +448,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Rewrites corrupt journal records from memory.
-    fn write_again(&mut self, records: &[RecordName], effects: &mut Effects) {
+    fn write_again(&mut self, records: &[RecordName], effects: &mut NodeEffects) {
         for record in records {
             match *record {
                 RecordName::Entry(group, op) => {
-                    self.with_group(group, effects, |group, ctx| group.replica.write_again(ctx, op));
+                    self.with_group(group, effects, |group, ctx| group.replica.rewrite_entry(ctx, op));
                 }
                 RecordName::Promise(group) => {
-                    self.with_group(group, effects, |group, ctx| group.replica.renew_promise(ctx));
+                    self.with_group(group, effects, |group, ctx| group.replica.rewrite_hard_state(ctx));
                 }
                 // The flush directory that named the record contains all of it, and is stored in
                 // two flushes.
@@ -457,17 +464,17 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    fn halt(&mut self, reason: HaltReason, effects: &mut Effects) {
+    fn halt(&mut self, reason: HaltReason, effects: &mut NodeEffects) {
         let incarnation = match &self.lifecycle {
             Lifecycle::Running(running) => running.heartbeats.boot().incarnation,
             Lifecycle::NotStarted | Lifecycle::Recovering | Lifecycle::Halted(_) => Incarnation::default(),
         };
         self.lifecycle = Lifecycle::Halted(incarnation);
-        effects.push(Effect::Halt(reason));
+        effects.push(NodeEffect::Halt(reason));
     }
 
     /// Halts the node because of a storage engine error.
-    fn halt_on_engine_error(&mut self, error: EngineError, effects: &mut Effects) {
+    fn halt_on_engine_error(&mut self, error: EngineError, effects: &mut NodeEffects) {
         let reason = match error {
             EngineError::Disk(what) => HaltReason::Disk { what },
             EngineError::Storage(what) => HaltReason::Storage { what },
@@ -475,10 +482,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.halt(reason, effects);
     }
 
-    fn on_request(&mut self, route: Route, request: Request, effects: &mut Effects) {
+    fn on_request(&mut self, route: Route, request: Request, effects: &mut NodeEffects) {
         let refused = |request: &Request, answer: Answer| {
             let (client, number) = (request.command.client, request.command.number);
-            Effect::Reply { route, reply: Reply { group: request.group, client, number, answer } }
+            NodeEffect::Reply { route, reply: Reply { group: request.group, client, number, answer } }
         };
         match &mut self.lifecycle {
             Lifecycle::Halted(_) => {}
@@ -499,7 +506,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 let is_full = running.lacks_space(&running.groups[index], self.config.node, &self.engine);
                 let limits = &self.config.limits;
                 let reply = running.groups[index].request(route, request, is_full, limits, &mut self.marks);
-                effects.extend(reply.map(|reply| Effect::Reply { route, reply }));
+                effects.extend(reply.map(|reply| NodeEffect::Reply { route, reply }));
             }
         }
     }
@@ -540,7 +547,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// one group has queued enough for a long flush, that flush starts anyway and includes the
     /// other groups' requests. Otherwise a busy group could keep the disk occupied and starve them.
     /// Requests wait in the same way during the pacer's gap.
-    fn pump(&mut self, effects: &mut Effects) {
+    fn pump(&mut self, effects: &mut NodeEffects) {
         let is_long_flush_due =
             || matches!(&self.lifecycle, Lifecycle::Running(running) if self.wants_to_pump(running));
         if self.pacer.holds_until(self.now.monotonic).is_some() && !is_long_flush_due() {
@@ -575,20 +582,20 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         Some(self.now.monotonic.after(at.since(time)))
     }
 
-    fn emit_disk_ops(&mut self, effects: &mut Effects) {
-        effects.extend(self.disk_ops.drain(..).map(Effect::Disk));
+    fn emit_disk_ops(&mut self, effects: &mut NodeEffects) {
+        effects.extend(self.disk_ops.drain(..).map(NodeEffect::Disk));
     }
 
     fn with_group(
         &mut self,
         id: GroupId,
-        effects: &mut Effects,
-        act: impl FnOnce(&mut Group<A>, &mut StepContext<'_>),
+        effects: &mut NodeEffects,
+        act: impl FnOnce(&mut Group<A>, &mut Context<'_>),
     ) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Ok(index) = running.groups.binary_search_by_key(&id, Group::id) else { return };
         let Some(journal) = self.engine.writer() else { return };
-        let mut ctx = StepContext {
+        let mut ctx = Context {
             now: self.now,
             journal,
             prng: &mut self.prng,
@@ -606,13 +613,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 self.marks.hit(Mark::NotIntroduced);
                 continue;
             }
-            effects.push(Effect::Send { to, message: Message::Group { group: id, body } });
+            effects.push(NodeEffect::Send { to, message: PeerMessage::Group { group: id, body } });
         }
         let membership = running.groups[index].replica.membership();
         if running.groups[index].peers_epoch < membership.epoch {
             let addresses = membership.addresses.iter().filter(|(node, _)| *node != self.config.node);
             effects.extend(
-                addresses.map(|(node, address)| Effect::Meet { node: *node, address: address.clone() }),
+                addresses.map(|(node, address)| NodeEffect::Meet { node: *node, address: address.clone() }),
             );
             running.update_peers(index, self.config.node, &mut self.engine);
         }
@@ -630,8 +637,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     fn for_each_group(
         &mut self,
-        effects: &mut Effects,
-        mut act: impl FnMut(&mut Group<A>, &mut StepContext<'_>),
+        effects: &mut NodeEffects,
+        mut act: impl FnMut(&mut Group<A>, &mut Context<'_>),
     ) {
         for index in 0..self.groups().len() {
             let id = self.groups()[index].id();

@@ -7,11 +7,11 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::{Effects, Lifecycle, Node};
+use super::{Lifecycle, Node, NodeEffects};
 use crate::codec;
 use crate::consensus::{ReadTicket, Replica};
 use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt};
-use crate::node::io::{About, Effect, Freshness, Query, QueryAnswer, Route};
+use crate::node::io::{About, Freshness, NodeEffect, Query, QueryAnswer, Route};
 use crate::types::{Blob, GroupId, Mark, Marks, Monotonic, Nanos, Op, u64_of};
 
 /// The pending queries of one group.
@@ -84,7 +84,7 @@ impl<A: ChrApplication> Queries<A> {
         &mut self,
         replica: &Replica,
         executor: &Executor<A>,
-        effects: &mut Effects,
+        effects: &mut NodeEffects,
         marks: &mut dyn Marks,
     ) {
         let indexed = self.waiting.partition_point(|waiting| waiting.index.is_some());
@@ -102,7 +102,7 @@ impl<A: ChrApplication> Queries<A> {
             index => index.is_some(),
         };
         while let Some(Waiting { route, number, request, .. }) = self.waiting.pop_front_if(&mut is_ready) {
-            effects.push(Effect::Answer { route, number, answer: answer(executor, request) });
+            effects.push(NodeEffect::Answer { route, number, answer: answer(executor, request) });
         }
         if self.looked_at != executor.applied() {
             self.looked_at = executor.applied();
@@ -116,34 +116,34 @@ impl<A: ChrApplication> Queries<A> {
         &mut self,
         mut is_over: impl FnMut(&LongPoll<A>) -> bool,
         executor: &Executor<A>,
-        effects: &mut Effects,
+        effects: &mut NodeEffects,
     ) {
         for LongPoll { route, number, request, .. } in
             self.awaiting.extract_if(.., |awaiting| is_over(awaiting))
         {
-            effects.push(Effect::Answer { route, number, answer: answer(executor, request) });
+            effects.push(NodeEffect::Answer { route, number, answer: answer(executor, request) });
         }
     }
 
     /// Answers all pending queries with `Halted`.
-    pub(in crate::node) fn halt(&mut self, halt: &Halt, effects: &mut Effects) {
+    pub(in crate::node) fn halt(&mut self, halt: &Halt, effects: &mut NodeEffects) {
         self.end_all(&QueryAnswer::Halted(halt.clone()), effects);
     }
 
-    pub(in crate::node) fn end_all(&mut self, answer: &QueryAnswer, effects: &mut Effects) {
+    pub(in crate::node) fn end_all(&mut self, answer: &QueryAnswer, effects: &mut NodeEffects) {
         let waiting = self.waiting.drain(..).map(|waiting| (waiting.route, waiting.number));
         let awaiting = self.awaiting.drain(..).map(|awaiting| (awaiting.route, awaiting.number));
         for (route, number) in waiting.chain(awaiting) {
-            effects.push(Effect::Answer { route, number, answer: answer.clone() });
+            effects.push(NodeEffect::Answer { route, number, answer: answer.clone() });
         }
     }
 
     /// Answers `Busy` to the linearizable queries that have waited for `patience` or longer.
-    fn expire(&mut self, now: Monotonic, patience: Nanos, effects: &mut Effects, marks: &mut dyn Marks) {
+    fn expire(&mut self, now: Monotonic, patience: Nanos, effects: &mut NodeEffects, marks: &mut dyn Marks) {
         let is_over = |waiting: &mut Waiting<A>| now.since(waiting.since) >= patience;
         while let Some(Waiting { route, number, .. }) = self.waiting.pop_front_if(is_over) {
             marks.hit(Mark::QueryGivenUp);
-            effects.push(Effect::Answer { route, number, answer: QueryAnswer::Busy });
+            effects.push(NodeEffect::Answer { route, number, answer: QueryAnswer::Busy });
         }
     }
 }
@@ -163,17 +163,22 @@ fn answer<A: ChrApplication>(executor: &Executor<A>, asked: DecodedQuery<A>) -> 
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    pub(super) fn on_query(&mut self, route: Route, query: &Query, effects: &mut Effects) {
+    pub(super) fn on_query(&mut self, route: Route, query: &Query, effects: &mut NodeEffects) {
         if matches!(self.lifecycle, Lifecycle::Halted(_)) {
             return;
         }
         if let Err(answer) = self.take_query(route, query, effects) {
-            effects.push(Effect::Answer { route, number: query.number, answer });
+            effects.push(NodeEffect::Answer { route, number: query.number, answer });
         }
     }
 
     /// Queues the query, or returns its immediate answer as `Err`.
-    fn take_query(&mut self, route: Route, query: &Query, effects: &mut Effects) -> Result<(), QueryAnswer> {
+    fn take_query(
+        &mut self,
+        route: Route,
+        query: &Query,
+        effects: &mut NodeEffects,
+    ) -> Result<(), QueryAnswer> {
         if !self.may_show(query.group) {
             return Err(QueryAnswer::Busy);
         }
@@ -209,7 +214,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 group.queries.awaiting.push(LongPoll { route, number, request, until });
             }
             Freshness::Linearizable | Freshness::Stale => {
-                let (ticket, since) = (group.replica.ask_read_index(ctx), now);
+                let (ticket, since) = (group.replica.start_read(ctx), now);
                 group.queries.waiting.push_back(Waiting {
                     route,
                     number,
@@ -232,7 +237,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Rejects linearizable queries that no quorum confirmed in time, and answers expired long
     /// polls from the current state.
-    pub(super) fn expire_queries(&mut self, effects: &mut Effects) {
+    pub(super) fn expire_queries(&mut self, effects: &mut NodeEffects) {
         let (now, patience) = (self.now.monotonic, self.config.timeouts.abdicate);
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         for group in &mut running.groups {

@@ -1,13 +1,13 @@
 //! Routes requests from workers, which pull side effects and execute them, to their group.
 
-use super::io::{Effect, Route, Work, WorkAnswer};
-use super::{Effects, Lifecycle, Node, pace};
+use super::io::{NodeEffect, Route, Work, WorkAnswer};
+use super::{Lifecycle, Node, NodeEffects, pace};
 use crate::kernel::{Caller, ChrApplication};
 use crate::types::Marks;
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Handles a worker's request.
-    pub(super) fn on_work(&mut self, route: Route, work: Work, effects: &mut Effects) {
+    pub(super) fn on_work(&mut self, route: Route, work: Work, effects: &mut NodeEffects) {
         let Work { number, group, wish } = work;
         let mut answer = match &self.lifecycle {
             Lifecycle::Halted(_) => return,
@@ -23,6 +23,6 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 answer = group.work((now, pace), Caller { route: route.0, number }, wish, ctx.marks);
             });
         }
-        effects.extend(answer.map(|answer| Effect::Worked { route, group, number, answer }));
+        effects.extend(answer.map(|answer| NodeEffect::Worked { route, group, number, answer }));
     }
 }

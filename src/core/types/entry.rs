@@ -306,12 +306,11 @@ impl Entry {
         Self::without_parent(EntryKind::Commands, (group, view, op), payload)
     }
 
-    /// Creates an entry that belongs to no log and only carries `payload` in a message.
-    pub(crate) fn envelope(payload: Bytes) -> Self {
-        Self::without_parent(EntryKind::Genesis, Default::default(), payload)
-    }
-
-    fn without_parent(kind: EntryKind, (group, view, op): (GroupId, View, Op), payload: Bytes) -> Self {
+    pub(crate) fn without_parent(
+        kind: EntryKind,
+        (group, view, op): (GroupId, View, Op),
+        payload: Bytes,
+    ) -> Self {
         let (hash, bytes) = (Hash::of(&payload), length_field(&payload));
         let header = EntryHeader::seal(group, kind, view, op, Timestamp::default(), hash, Hash::ZERO, bytes);
         Self { header, payload }

@@ -15,6 +15,7 @@ mod convert;
 mod dial;
 mod open_calls;
 mod peer;
+mod released;
 mod roster;
 mod service;
 mod state;

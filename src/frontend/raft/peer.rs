@@ -10,15 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronon_core::codec;
-use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::consensus::internal::GroupMessage;
 use chronon_core::engine::SnapshotChunk;
-use chronon_core::node::Message;
+use chronon_core::node::internal::{PeerMessage, encode_single};
 use chronon_core::types::GroupId;
 use chronon_server::metrics::Direction;
 use chronon_server::net::listening::is_warning_due;
 use chronon_server::net::peer_resolver::Place;
-use chronon_server::net::raft_carrier::payload_bytes;
+use chronon_server::net::raft_carrier::carried_bytes;
 use chronon_wire::causes::in_words;
 use chronon_wire::proto::raft::{AppendEntriesRequest, InstallSnapshotRequest, RequestVoteRequest};
 use futures_util::stream;
@@ -36,13 +35,13 @@ use super::state::{State, lock};
 #[derive(Debug)]
 pub(super) struct Peer {
     pub place: Place,
-    queue: mpsc::UnboundedSender<(Message, Permit)>,
+    queue: mpsc::UnboundedSender<(PeerMessage, Permit)>,
     budget: Arc<Semaphore>,
     is_reachable: Arc<AtomicBool>,
     task: AbortHandle,
 }
 
-type Queue = mpsc::UnboundedReceiver<(Message, Permit)>;
+type Queue = mpsc::UnboundedReceiver<(PeerMessage, Permit)>;
 
 /// The calls over one client.
 struct Session {
@@ -67,8 +66,8 @@ impl Peer {
     }
 
     /// Queues a message, or returns it if the peer is unreachable or congested.
-    pub(super) fn send(&self, message: Message) -> Option<Message> {
-        let bytes = u32::try_from(CALL_BYTES + payload_bytes(&message)).unwrap_or(u32::MAX);
+    pub(super) fn send(&self, message: PeerMessage) -> Option<PeerMessage> {
+        let bytes = u32::try_from(CALL_BYTES + carried_bytes(&message)).unwrap_or(u32::MAX);
         match Arc::clone(&self.budget).try_acquire_many_owned(bytes) {
             Ok(permit) if self.is_reachable.load(Relaxed) => {
                 self.queue.send((message, permit)).err().map(|unsent| unsent.0.0)
@@ -150,21 +149,20 @@ impl Session {
         }
     }
 
-    fn send(&mut self, message: Message, permit: Permit) {
-        if let Message::Group { group, body } = &message
-            && let Some(raft) = RaftMessage::open(body)
-        {
-            if let Some(request) = self.route.append(*group, &raft) {
+    fn send(&mut self, message: PeerMessage, permit: Permit) {
+        if let PeerMessage::Group { group, body: GroupMessage::Raft(raft) } = &message {
+            if let Some(request) = self.route.append(*group, raft) {
                 return self.append(*group, request, permit);
             }
-            if let Some(request) = self.route.vote(*group, &raft) {
+            if let Some(request) = self.route.vote(*group, raft) {
                 return self.vote(*group, request, permit);
             }
         }
-        if let Message::SnapshotChunk(chunk) = message {
+        if let PeerMessage::SnapshotChunk(chunk) = message {
             return self.stream(chunk, permit);
         }
-        let (mut client, request) = (self.client.clone(), self.route.step(codec::encode(&message).into()));
+        let mut client = self.client.clone();
+        let request = self.route.step(encode_single(message).into());
         self.spawn("Step", Some(permit), async move { bounded(client.step(request)).await.map(|_| None) });
     }
 
@@ -176,7 +174,7 @@ impl Session {
             (self.client.clone(), AppendEntriesRequest { sequence, pipelined, ..request });
         let call = self.spawn("AppendEntries", Some(permit), async move {
             let answer = convert::read_append_response(&bounded(client.append_entries(request)).await?)?;
-            Ok(Some(Message::Group { group, body: answer.into() }))
+            Ok(Some(PeerMessage::Group { group, body: GroupMessage::Raft(answer) }))
         });
         self.appends.insert(group, (sequence, call));
     }
@@ -185,7 +183,7 @@ impl Session {
         let (mut client, pre_vote) = (self.client.clone(), request.pre_vote);
         self.spawn("RequestVote", Some(permit), async move {
             let answer = convert::read_vote_response(pre_vote, bounded(client.request_vote(request)).await?)?;
-            Ok(Some(Message::Group { group, body: answer.into() }))
+            Ok(Some(PeerMessage::Group { group, body: GroupMessage::Raft(answer) }))
         });
     }
 
@@ -218,7 +216,7 @@ impl Session {
         &mut self,
         method: &'static str,
         permit: Option<Permit>,
-        call: impl Future<Output = Result<Option<Message>, Status>> + Send + 'static,
+        call: impl Future<Output = Result<Option<PeerMessage>, Status>> + Send + 'static,
     ) -> AbortHandle {
         let (state, peer) = (Arc::clone(&self.state), self.route.to);
         self.calls.spawn(async move {

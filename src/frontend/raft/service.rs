@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronon_core::codec;
+use chronon_core::consensus::internal::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::Message;
+use chronon_core::node::internal::{PeerMessage, decode_single};
 use chronon_core::types::{GroupId, NodeId};
 use chronon_server::metrics::Direction;
 use chronon_wire::proto::raft::raft_service_server::RaftService;
@@ -106,7 +106,7 @@ impl Service {
         response: fn(&RaftMessage) -> Option<T>,
     ) -> Result<T, Status> {
         let answer = lock(&self.state.calls).entry((from, group)).or_default().open(&request)?;
-        self.state.deliver(from, Message::Group { group, body: request.into() })?;
+        self.state.deliver(from, PeerMessage::Group { group, body: GroupMessage::Raft(request) })?;
         let Ok(Ok(answer)) = timeout(ANSWER_TIMEOUT, answer).await else {
             return Err(Status::deadline_exceeded(format!(
                 "the replica gave no answer within {ANSWER_TIMEOUT:?}: it is starting, its disk is slow, or the \
@@ -128,7 +128,7 @@ impl Service {
             let group = lock(&self.state.roster).find(request.recipient.as_ref(), request.group)?;
             let chunk = convert::read_chunk(group, &request)?;
             lock(&self.state.roster).check_snapshot(group, from, Instant::now())?;
-            self.state.deliver(from, Message::SnapshotChunk(chunk))?;
+            self.state.deliver(from, PeerMessage::SnapshotChunk(chunk))?;
             term = Some(lock(&self.state.roster).term(group).get());
         }
         let term =
@@ -148,15 +148,15 @@ impl Service {
             ));
         }
         lock(&self.state.roster).check_known(from)?;
-        let message = codec::decode(&request.message).map_err(|error| {
+        let message = decode_single(&request.message).map_err(|error| {
             Status::invalid_argument(format!("`message` is not a Chronon message: {error}"))
         })?;
         let has_own_call = match &message {
-            Message::Group { group, body } => {
+            PeerMessage::Group { group, body } => {
                 lock(&self.state.roster).find(recipient, group.get().into())?;
-                RaftMessage::open(body).as_ref().is_some_and(convert::is_request)
+                matches!(body, GroupMessage::Raft(raft) if convert::is_request(raft))
             }
-            other => matches!(other, Message::SnapshotChunk(_)),
+            other => matches!(other, PeerMessage::SnapshotChunk(_)),
         };
         if has_own_call {
             return Err(Status::invalid_argument(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use chronon_core::node::Message;
+use chronon_core::node::internal::PeerMessage;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_server::config::TlsFiles;
 use chronon_server::metrics::{Direction, RaftServiceMetrics};
@@ -23,7 +23,7 @@ pub(super) struct State {
     pub calls: Mutex<BTreeMap<(NodeId, GroupId), OpenCalls>>,
     /// The sequence number of the latest append that was delivered, by sender and group.
     pub sequences: Mutex<BTreeMap<(NodeId, GroupId), watch::Sender<u64>>>,
-    pub receiver: Box<dyn Fn(NodeId, Message) -> bool + Send + Sync>,
+    pub receiver: Box<dyn Fn(NodeId, PeerMessage) -> bool + Send + Sync>,
 }
 
 /// The protection of calls in both directions.
@@ -38,7 +38,7 @@ pub(super) enum Security {
 
 impl State {
     /// Passes a message to the replica. The caller must hold no lock: the replica may answer at once.
-    pub(super) fn deliver(&self, from: NodeId, message: Message) -> Result<(), Status> {
+    pub(super) fn deliver(&self, from: NodeId, message: PeerMessage) -> Result<(), Status> {
         if (self.receiver)(from, message) {
             return Ok(());
         }

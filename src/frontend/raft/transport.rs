@@ -7,14 +7,14 @@ use std::thread::{self, JoinHandle};
 use std::time::Instant;
 use std::{fmt, io};
 
+use chronon_core::consensus::internal::GroupMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::Message;
+use chronon_core::node::internal::PeerMessage;
 use chronon_core::types::{ClusterId, GroupId, Membership, NodeId, View};
 use chronon_server::config::TlsFiles;
 use chronon_server::metrics::{GatewayMetrics, Metrics};
 use chronon_server::net::listening::{Accepted, Listening};
 use chronon_server::net::peer_resolver::Place;
-use chronon_server::net::raft_carrier::RaftCarrier;
 use chronon_server::net::tls::{NodeTls, NodeTlsError, NodeTlsFiles, TlsMode};
 use chronon_wire::limits::REQUEST_BYTES_MAX;
 use chronon_wire::proto::raft::DESCRIPTORS;
@@ -102,17 +102,12 @@ impl TransportConfig {
 }
 
 impl RaftTransport {
-    /// Starts serving on `listener`.
-    ///
-    /// `deliver` receives each incoming message with its sender. It runs on the transport's thread
-    /// and must not block. It returns false if it has no room, and the message is then lost.
-    ///
-    /// # Errors
-    /// [`TransportError`] if the TLS files are unusable, or the thread cannot be started.
-    pub fn start(
+    /// Like [`Self::start`], for typed messages.
+    #[doc(hidden)] // Unstable.
+    pub fn spawn(
         listener: TcpListener,
         config: TransportConfig,
-        deliver: impl Fn(NodeId, Message) -> bool + Send + Sync + 'static,
+        deliver: impl Fn(NodeId, PeerMessage) -> bool + Send + Sync + 'static,
     ) -> Result<Self, TransportError> {
         let TransportConfig { cluster, node, groups, carries_all, tls, node_tls, metrics } = config;
         let security =
@@ -167,20 +162,20 @@ impl RaftTransport {
         lock(&self.state.roster).set_membership(group, membership, term);
     }
 
-    /// Sends a message, or returns it if the transport does not carry it. Offer every message of the
-    /// replica, because the transport also watches those that it returns.
-    ///
-    /// With [`TransportConfig::carries_all`], only messages to an unknown, unreachable or congested
-    /// peer are returned. They can be dropped.
-    pub fn send(&self, to: NodeId, message: Message) -> Option<Message> {
+    /// Like [`Self::send`], for a typed message.
+    #[doc(hidden)] // Unstable.
+    pub fn carry(&self, to: NodeId, message: PeerMessage) -> Option<PeerMessage> {
         let has_own_call = match &message {
-            Message::Group { group, body } => match RaftMessage::open(body) {
-                Some(request) if convert::is_request(&request) => true,
-                Some(answer) if self.answer(to, *group, &answer) => return None,
-                _ => false,
-            },
-            Message::SnapshotChunk(chunk) => lock(&self.state.roster).has(chunk.group),
-            Message::RequestSnapshot(request) => {
+            PeerMessage::Group { body: GroupMessage::Raft(request), .. } if convert::is_request(request) => {
+                true
+            }
+            PeerMessage::Group { group, body: GroupMessage::Raft(answer) }
+                if self.answer(to, *group, answer) =>
+            {
+                return None;
+            }
+            PeerMessage::SnapshotChunk(chunk) => lock(&self.state.roster).has(chunk.group),
+            PeerMessage::RequestSnapshot(request) => {
                 lock(&self.state.roster).expect_snapshot(request.group, to, Instant::now());
                 false
             }
@@ -198,20 +193,6 @@ impl RaftTransport {
 
     fn answer(&self, to: NodeId, group: GroupId, answer: &RaftMessage) -> bool {
         lock(&self.state.calls).get_mut(&(to, group)).is_some_and(|calls| calls.answer(answer))
-    }
-}
-
-impl RaftCarrier for RaftTransport {
-    fn send(&self, to: NodeId, message: Message) -> Option<Message> {
-        Self::send(self, to, message)
-    }
-
-    fn set_peer(&self, node: NodeId, address: Option<Place>) {
-        Self::set_peer(self, node, address);
-    }
-
-    fn set_membership(&self, group: GroupId, membership: &Membership, term: View) {
-        Self::set_membership(self, group, membership, term);
     }
 }
 

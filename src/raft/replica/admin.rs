@@ -45,7 +45,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
     /// As for [`Self::add_learner`].
     pub fn transfer_leadership(&mut self, node: u64) -> Result<(), RaftError> {
         self.check_leader()?;
-        let cause = match self.with_core(|core, ctx| core.hand_over(ctx, NodeId::new(node))) {
+        let cause = match self.with_core(|core, ctx| core.transfer_leadership(ctx, NodeId::new(node))) {
             Ok(()) | Err(NoHandOver::Leads) => return Ok(()),
             Err(NoHandOver::NoVoter) => {
                 return Err(RaftError::Invalid(format!("node {node} is not a voter")));
@@ -61,7 +61,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
     fn change(&mut self, change: &MembershipChange) -> Result<(), RaftError> {
         self.check_leader()?;
         let time = self.next_timestamp();
-        let cause = match self.with_core(|core, ctx| core.propose_change(ctx, time, change)) {
+        let cause = match self.with_core(|core, ctx| core.change_membership(ctx, time, change)) {
             Ok(_) => return Ok(()),
             Err(NotNow::Refused(error)) => return Err(RaftError::Invalid(error.to_string())),
             Err(NotNow::Busy) => return Err(busy()),

@@ -2,7 +2,8 @@
 //! sequence numbers or acknowledgements.
 
 use chronon_core::consensus::Beat;
-use chronon_core::node::{GroupBeat, Heartbeat, Message};
+use chronon_core::node::internal::PeerMessage;
+use chronon_core::node::{GroupBeat, Heartbeat};
 use chronon_core::types::NodeId;
 
 use super::PartitionReplica;
@@ -11,15 +12,15 @@ use crate::storage::RaftLogStorage;
 impl<S: RaftLogStorage> PartitionReplica<S> {
     pub(super) fn send_heartbeats(&mut self) {
         self.next_heartbeat = self.now.after(self.config.timeouts().heartbeat);
-        self.with_core(|core, ctx| core.judge_own_use(ctx, true, None));
+        self.with_core(|core, ctx| core.check_health(ctx, true, None));
         let Beat { view, leads, commit, head, released, complete_to } = self.core.beat();
         let groups =
             vec![GroupBeat { group: self.core.group(), view, leads, commit, head, released, complete_to }];
-        let message = Message::Heartbeat(Heartbeat { groups, ..Heartbeat::default() });
+        let message = PeerMessage::Heartbeat(Heartbeat { groups, ..Heartbeat::default() });
         let membership = self.core.membership();
-        let nodes = membership.members().chain(membership.former.iter().copied()).map(NodeId::get);
-        let peers = nodes.filter(|node| *node != self.config.node_id);
-        self.pending.messages.extend(peers.map(|peer| (peer, message.clone())));
+        let nodes = membership.members().chain(membership.former.iter().copied());
+        let peers = nodes.filter(|node| node.get() != self.config.node_id);
+        self.outgoing.extend(peers.map(|peer| (peer, message.clone())));
         self.heard.retain(|node, _| membership.is_member(*node));
     }
 
@@ -27,7 +28,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         let GroupBeat { group: _, view, leads, commit, head, released, complete_to } = beat;
         self.heard.insert(from, self.now);
         self.with_core(|core, ctx| {
-            core.on_beat(ctx, from, Beat { view, leads, commit, head, released, complete_to })
+            core.receive_beat(ctx, from, Beat { view, leads, commit, head, released, complete_to })
         });
     }
 }

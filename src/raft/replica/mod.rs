@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronon_core::codec;
-use chronon_core::consensus::{ClusterClock, Discard, ReadTicket, Replica, StepContext};
+use chronon_core::consensus::internal::Context;
+use chronon_core::consensus::{ClusterClock, Discard, ReadTicket, Replica};
 use chronon_core::engine::LogWriter;
-use chronon_core::node::Message;
+use chronon_core::node::internal::PeerMessage;
 use chronon_core::types::{
     EntryKind, GroupId, Membership, Monotonic, NoMarks, NodeId, Now, Op, Ordinal, Prng, Timestamp,
 };
@@ -53,7 +54,11 @@ pub struct PartitionReplica<S = MemoryLogStorage> {
     reads: VecDeque<(u64, ReadTicket)>,
     indexed_reads: VecDeque<(u64, Op)>,
     pending: Ready,
+    outgoing: Outgoing,
 }
+
+/// Messages to send, each with its receiver.
+type Outgoing = Vec<(NodeId, PeerMessage)>;
 
 impl PartitionReplica {
     /// Creates a replica on a [`MemoryLogStorage`].
@@ -115,9 +120,10 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             reads: VecDeque::new(),
             indexed_reads: VecDeque::new(),
             pending: Ready { snapshot: snapshot.clone(), ..Ready::default() },
+            outgoing: Vec::new(),
             snapshot,
         };
-        replica.with_core(Replica::begin);
+        replica.with_core(Replica::start);
         replica.persist()?;
         Ok(replica)
     }
@@ -166,7 +172,8 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             return Err(busy());
         }
         let time = self.next_timestamp();
-        let index = self.with_core(|core, ctx| core.propose(ctx, time, EntryKind::Commands, data)).get();
+        let index =
+            self.with_core(|core, ctx| core.propose_entry(ctx, time, EntryKind::Commands, data)).get();
         Ok(Proposal { term: self.core.views().0.get(), index })
     }
 
@@ -181,33 +188,30 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         if waiting >= self.config.limits().queue_requests_max as usize {
             return Err(RaftError::Busy(format!("{waiting} reads are waiting")));
         }
-        let ticket = self.with_core(Replica::ask_read_index);
+        let ticket = self.with_core(Replica::start_read);
         self.reads.push_back((id, ticket));
         Ok(())
     }
 
-    /// Handles a message from the replica of this partition on node `from`. Outdated and repeated
-    /// messages are dropped without an error.
-    ///
-    /// # Errors
-    /// [`RaftError::Invalid`] for a message of another partition, or one that no replica sends. The
-    /// replica stays usable.
-    pub fn step(&mut self, from: u64, message: Message) -> Result<(), RaftError> {
+    /// Like [`Self::step`], for a typed message.
+    pub(crate) fn receive(&mut self, from: NodeId, message: PeerMessage) -> Result<(), RaftError> {
         self.check_running()?;
-        let (from, own) = (NodeId::new(from), self.core.group());
+        let own = self.core.group();
         let is_own = |group: GroupId| group == own && from.get() != self.config.node_id;
         match message {
-            Message::Group { group, body } if is_own(group) => {
+            PeerMessage::Group { group, body } if is_own(group) => {
                 // Networks delay and repeat messages, and a deposed leader's log may contradict this one.
-                let _: Result<(), Discard> = self.with_core(|core, ctx| core.on_message(ctx, from, body));
+                let _: Result<(), Discard> = self.with_core(|core, ctx| core.receive(ctx, from, body));
             }
-            Message::Heartbeat(beat) if matches!(&beat.groups[..], [beat] if is_own(beat.group)) => {
+            PeerMessage::Heartbeat(beat) if matches!(&beat.groups[..], [beat] if is_own(beat.group)) => {
                 self.on_heartbeat(from, beat.groups[0]);
             }
-            Message::RequestSnapshot(request) if is_own(request.group) => {
+            PeerMessage::RequestSnapshot(request) if is_own(request.group) => {
                 self.on_snapshot_request(from, &request)
             }
-            Message::SnapshotChunk(chunk) if is_own(chunk.group) => self.on_snapshot_chunk(from, &chunk)?,
+            PeerMessage::SnapshotChunk(chunk) if is_own(chunk.group) => {
+                self.on_snapshot_chunk(from, &chunk)?
+            }
             _ => {
                 return Err(RaftError::Invalid(format!(
                     "the message from node {from} is not from a peer of partition {own}"
@@ -225,7 +229,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         // A day is longer than any timeout, and keeps the clock far from overflowing.
         let elapsed = elapsed.min(Duration::from_secs(86_400)).as_nanos() as u64;
         self.now = Monotonic::from_nanos(self.now.as_nanos() + elapsed);
-        self.with_core(Replica::on_timeout);
+        self.with_core(Replica::fire_timers);
         if self.next_heartbeat <= self.now {
             self.send_heartbeats();
             self.resume_download();
@@ -238,7 +242,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         let has_read = self.reads.front().is_some_and(|(_, ticket)| self.core.read_index(*ticket).is_some());
         if has_read
             || self.staged.staged() > 0
-            || !self.pending.messages.is_empty()
+            || !self.outgoing.is_empty()
             || self.core.next_to_apply().is_some()
         {
             return Duration::ZERO;
@@ -247,11 +251,8 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         Duration::from_nanos(due.since(self.now).as_nanos())
     }
 
-    /// Makes the replica's changes durable, and returns what follows from them.
-    ///
-    /// # Errors
-    /// [`RaftError::Io`] if the storage fails, and [`RaftError::Stopped`] from then on.
-    pub fn ready(&mut self) -> Result<Ready, RaftError> {
+    /// Like [`Self::ready`], with the messages beside the result.
+    pub(crate) fn take_ready(&mut self) -> Result<(Ready, Outgoing), RaftError> {
         self.persist()?;
         self.install_download()?;
         while let Some(entry) = self.core.next_to_apply() {
@@ -275,7 +276,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             self.pending.reads.push(id);
         }
         self.pending.wants_snapshot = applied.above(self.snapshot_op()) >= self.config.snapshot_threshold;
-        Ok(std::mem::take(&mut self.pending))
+        Ok((std::mem::take(&mut self.pending), std::mem::take(&mut self.outgoing)))
     }
 
     /// Returns the storage.
@@ -288,9 +289,9 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         self.storage
     }
 
-    fn with_core<R>(&mut self, call: impl FnOnce(&mut Replica, &mut StepContext<'_>) -> R) -> R {
+    fn with_core<R>(&mut self, call: impl FnOnce(&mut Replica, &mut Context<'_>) -> R) -> R {
         let mut out = Vec::new();
-        let mut ctx = StepContext {
+        let mut ctx = Context {
             now: Now { monotonic: self.now, ..Now::default() },
             journal: &mut self.staged,
             prng: &mut self.prng,
@@ -303,11 +304,9 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         };
         let result = call(&mut self.core, &mut ctx);
         // There is no boot handshake for a new voter to wait for.
-        self.core.take_part(&mut ctx);
+        self.core.start_voting(&mut ctx);
         let group = self.core.group();
-        self.pending
-            .messages
-            .extend(out.into_iter().map(|(to, body)| (to.get(), Message::Group { group, body })));
+        self.outgoing.extend(out.into_iter().map(|(to, body)| (to, PeerMessage::Group { group, body })));
         result
     }
 

@@ -67,7 +67,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             let records = self.staged.take(count).map(|(_, record)| record).collect();
             self.write(|storage| write_records(storage, records))?;
             self.staged.mark_durable(self.staged.last());
-            self.with_core(Replica::on_durable);
+            self.with_core(Replica::advance_durable);
             if self.staged.staged() == 0 {
                 return Ok(());
             }

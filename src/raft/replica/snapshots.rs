@@ -1,7 +1,8 @@
 //! Log compaction, and the transfer of a snapshot one chunk at a time.
 
 use chronon_core::engine::{SnapshotChunk, SnapshotName};
-use chronon_core::node::{Message, RequestSnapshot};
+use chronon_core::node::RequestSnapshot;
+use chronon_core::node::internal::PeerMessage;
 use chronon_core::types::{Hash, Monotonic, NoMarks, NodeId, Op, Protocol};
 
 use super::PartitionReplica;
@@ -73,7 +74,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         let index = request.chunks.first().copied().filter(|_| request.name == Some(name)).unwrap_or(0);
         if let Some(bytes) = name.chunk_of(request.group, index, all) {
             let chunk = SnapshotChunk { group: request.group, name, index, bytes };
-            self.pending.messages.push((from.get(), Message::SnapshotChunk(chunk)));
+            self.outgoing.push((from, PeerMessage::SnapshotChunk(chunk)));
         }
     }
 
@@ -94,7 +95,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         let at_least = self.core.applied().next();
         let request =
             RequestSnapshot { group: self.core.group(), at_least, name: self.download.name, chunks };
-        self.pending.messages.push((peer.get(), Message::RequestSnapshot(request)));
+        self.outgoing.push((peer, PeerMessage::RequestSnapshot(request)));
     }
 
     pub(super) fn on_snapshot_chunk(&mut self, from: NodeId, chunk: &SnapshotChunk) -> Result<(), RaftError> {
@@ -136,7 +137,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         let last = snapshot.last;
         let joins = self.core.hash_at(last.op()) == Some(last.hash());
         // The snapshot is stored before the records and messages that installing it causes.
-        if self.with_core(|core, ctx| core.install(ctx, last, &snapshot.membership)) {
+        if self.with_core(|core, ctx| core.install_snapshot(ctx, last, &snapshot.membership)) {
             self.save(snapshot.clone())?;
             if !joins {
                 self.write(|storage| storage.truncate_after(snapshot.index()))?;

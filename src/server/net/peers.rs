@@ -19,8 +19,7 @@ use std::time::{Duration, Instant};
 
 use chronon_core::codec;
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::node::Message;
-use chronon_core::node::versions::{Worded, read_messages};
+use chronon_core::node::internal::{PeerMessage, decode_frame, for_frame};
 use chronon_core::types::{ClusterId, NodeId};
 use mio::event::Event;
 use mio::net::TcpStream;
@@ -78,7 +77,7 @@ struct Link {
     falls_back: bool,
     /// True if the other side has closed the link while it was up, until the node is told.
     was_closed: bool,
-    messages: VecDeque<Message>,
+    messages: VecDeque<PeerMessage>,
     packer: Packer,
 }
 
@@ -285,7 +284,7 @@ impl Peers {
     pub(crate) fn receive(
         &mut self,
         scratch: &mut [u8],
-        messages: &mut Vec<(NodeId, Message)>,
+        messages: &mut Vec<(NodeId, PeerMessage)>,
         now: Instant,
     ) {
         if let Some(port) = &self.own.raft {
@@ -300,9 +299,9 @@ impl Peers {
     }
 
     /// Queues a message. It is dropped if the link is down, which the protocol tolerates.
-    pub(crate) fn send(&mut self, to: NodeId, message: Message) {
+    pub(crate) fn send(&mut self, to: NodeId, message: PeerMessage) {
         let left = match self.raft_carrier() {
-            Some(carrier) => carrier.send(to, message),
+            Some(carrier) => carrier.carry(to, message),
             None => Some(message),
         };
         let Some(message) = left else { return };
@@ -575,7 +574,7 @@ impl Link {
         own: &LocalNode,
         peer: NodeId,
         scratch: &mut [u8],
-        messages: &mut Vec<(NodeId, Message)>,
+        messages: &mut Vec<(NodeId, PeerMessage)>,
         now: Instant,
     ) -> Result<(), HelloError> {
         self.shake_hands(own, peer, scratch, now)?;
@@ -584,8 +583,8 @@ impl Link {
         while let Some(frame) = connection.next_frame()? {
             match frame.kind {
                 MESSAGES => {
-                    let said = read_messages(frame.version, &frame.body).map_err(ConnectionError::from)?;
-                    messages.extend(said.into_iter().map(|message| (peer, message)));
+                    let said = decode_frame(frame.version, &frame.body).map_err(ConnectionError::from)?;
+                    messages.extend(said.map(|message| (peer, message)));
                 }
                 LISTENING => {
                     let said: Listening = codec::decode(&frame.body).map_err(ConnectionError::from)?;
@@ -607,10 +606,8 @@ impl Link {
             LinkState::Up { version, connection } => {
                 while connection.backlog() + packer.bytes() < OUTGOING_BYTES_MAX {
                     let Some(message) = messages.pop_front() else { break };
-                    if !message.is_known_to(*version) {
-                        continue;
-                    }
-                    if !packer.push(&Worded(*version, &message), &mut connection.outgoing) {
+                    let Some(item) = for_frame(*version, message) else { continue };
+                    if !packer.push(&item, &mut connection.outgoing) {
                         tracing::error!(
                             "a message to a peer exceeds the maximum frame size and was dropped, so the \
                              peer will not receive it"

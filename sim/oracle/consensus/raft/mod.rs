@@ -11,6 +11,7 @@ mod truncation;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::node::{GroupStatus, Role};
 use chronon_core::types::{Entry, GroupInit, Hash, Membership, NodeId, Op, Protocol, View};
@@ -145,8 +146,9 @@ impl RaftModel {
         disk: Option<&DurableLog>,
     ) -> Trigger {
         let replica = self.replicas.or_default(node);
-        let Some(message) = RaftMessage::open(message) else {
-            if let VsrMessage::Entries { entries, .. } = message {
+        let message = MessageView::of(message);
+        let MessageView::Raft(message, _) = message else {
+            if let MessageView::Vsr(VsrMessage::Entries { entries, .. }) = message {
                 replica.offer(entries);
             }
             return Trigger::Other;

@@ -17,7 +17,7 @@ mod messages;
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::consensus::VsrMessage;
-use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::consensus::internal::MessageView;
 use chronon_core::node::{
     AdminOp, AdminRequest, Answer, Effect, GroupStatus, Input, Message, NodeStatus, Phase, Role,
 };
@@ -93,15 +93,15 @@ impl Replication {
         }
         for effect in effects {
             match effect {
-                Effect::Send { message: Message::Group { group, body }, to } => match RaftMessage::open(body) {
-Some(message) => self.sent_raft((node, *to), *group, &message),
-None => self.sent(node, *group, body),
-},
-Effect::Execute { group, .. } => {
-let raft = self.groups.get(*group).and_then(|model| model.raft.as_ref());
-let judged = raft.map_or(Ok(()), |raft| raft.check_serves(node, "started a side effect"));
-self.broken.extend(judged.err().map(|broken| broken.of(*group)));
-}
+                Effect::Send { message: Message::Group { group, body }, to } => match MessageView::of(body) {
+                    MessageView::Raft(message, _) => self.sent_raft((node, *to), *group, &message),
+                    MessageView::Vsr(message) => self.sent(node, *group, message),
+                },
+                Effect::Execute { group, .. } => {
+                    let raft = self.groups.get(*group).and_then(|model| model.raft.as_ref());
+                    let judged = raft.map_or(Ok(()), |raft| raft.check_serves(node, "started a side effect"));
+                    self.broken.extend(judged.err().map(|broken| broken.of(*group)));
+                }
                 Effect::Send { message: Message::Heartbeat(beat), .. } => {
                     for beat in claims::led(beat) {
                         let durable = self.disks.get(node).and_then(|disk| disk.log(beat.group));

@@ -1,6 +1,7 @@
 //! Checks Raft's own failure detectors (rules 6 and 7): a voter stays with a leader that it hears,
 //! and a leader that hears no quorum steps down.
 
+use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::node::{AdminOp, AdminRequest, Effect, GroupStatus, Input, Message, Role};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
@@ -23,8 +24,10 @@ impl Evidence {
         self.challenger = None;
         match input {
             Input::Message { from, message: Message::Group { group, body } } => {
-                if let Some(RaftMessage::PreVote { .. } | RaftMessage::RequestVote { transfer: false, .. }) =
-                    RaftMessage::open(body)
+                if let MessageView::Raft(
+                    RaftMessage::PreVote { .. } | RaftMessage::RequestVote { transfer: false, .. },
+                    _,
+                ) = MessageView::of(body)
                 {
                     self.challenger = Some((*group, *from));
                 }
@@ -80,7 +83,10 @@ impl Suspicion {
         };
         let grants = |effect: &Effect| match effect {
             Effect::Send { message: Message::Group { body, .. }, .. } => {
-                matches!(RaftMessage::open(body), Some(RaftMessage::PreVoteReply { granted: true, .. }))
+                matches!(
+                    MessageView::of(body),
+                    MessageView::Raft(RaftMessage::PreVoteReply { granted: true, .. }, _)
+                )
             }
             _ => false,
         };

@@ -9,9 +9,17 @@ pub use raft::RaftMessage;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{CommitIndex, Entry, EntryHeader, Hash, Op, View};
 
+/// A message between two replicas of a group. It has no encoding of its own, so it may gain variants.
+#[derive(Clone, Debug)]
+pub enum GroupMessage {
+    /// A message of VSR, or one for reads or repair under either protocol.
+    Vsr(VsrMessage),
+    /// A message of Raft's elections and replication.
+    Raft(RaftMessage),
+}
+
 /// A protocol message of one group. The names follow Viewstamped Replication Revisited (VRR).
-/// Raft shares the messages for reads and repair, and sends its own inside `Entries`: see
-/// [`RaftMessage::open`].
+/// Raft shares the messages for reads and repair. For its own, see [`RaftMessage::open`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum VsrMessage {
@@ -129,22 +137,6 @@ impl VsrMessage {
         }
     }
 }
-
-notation_enum!(VsrMessage {
-    "prepare" => Prepare { view, commit, entry },
-    "prepare-ok" => PrepareOk { view, from, to, hash },
-    "start-view-change" => StartViewChange { view },
-    "do-view-change" => DoViewChange(message),
-    "start-view" => StartView { view, commit, headers },
-    "request-entries" => RequestEntries { from, to },
-    "covered" => Covered { to },
-    "entries" => Entries { log_view, commit, entries },
-    "request-read-index" => RequestReadIndex { token },
-    "confirm-view" => ConfirmView { view, round },
-    "view-confirmed" => ViewConfirmed { view, round },
-    "read-index" => ReadIndex { token, index },
-    "hand-over" => HandOver { view },
-} carries RaftMessage);
 
 /// A replica's description of its log in a view change.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]

@@ -1,17 +1,9 @@
-//! Raft's messages, and the envelope in which they travel.
-//!
-//! [`VsrMessage`] is a released enum that programs may match, so it cannot gain variants. A Raft
-//! message therefore travels as a [`VsrMessage::Entries`] whose first entry is an envelope: an entry
-//! of kind `Genesis` that holds the message's fields. Log entries follow it without being copied.
-//! No log accepts that kind, so a replica that does not know the envelope drops the message. Every
-//! driver that carries VSR carries Raft unchanged.
+//! Raft's messages.
 
 use alloc::vec::Vec;
 
-use super::VsrMessage;
-use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{CommitIndex, Entry, EntryKind, Hash, Op, View};
+use crate::types::{Entry, Hash, Op, View};
 
 /// A message of Raft's elections and replication. Reads and repair use the same messages as VSR.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -136,22 +128,6 @@ notation_enum!(RaftMessage {
 });
 
 impl RaftMessage {
-    /// Returns the Raft message that `message` carries, if it carries a well-formed one.
-    pub fn open(message: &VsrMessage) -> Option<Self> {
-        let VsrMessage::Entries { entries, .. } = message else { return None };
-        let (envelope, carried) = entries.split_first()?;
-        if envelope.header().kind() != EntryKind::Genesis {
-            return None;
-        }
-        let mut opened = codec::decode(envelope.payload()).ok()?;
-        match &mut opened {
-            Self::AppendEntries { entries, .. } => entries.extend_from_slice(carried),
-            _ if !carried.is_empty() => return None,
-            _ => {}
-        }
-        Some(opened)
-    }
-
     /// Returns the term that the message names.
     pub fn term(&self) -> View {
         match self {
@@ -167,17 +143,5 @@ impl RaftMessage {
             | Self::QueryEntry { term, .. }
             | Self::EntryAbsent { term, .. } => *term,
         }
-    }
-}
-
-impl From<RaftMessage> for VsrMessage {
-    fn from(mut message: RaftMessage) -> Self {
-        let carried = match &mut message {
-            RaftMessage::AppendEntries { entries, .. } => core::mem::take(entries),
-            _ => Vec::new(),
-        };
-        let envelope = Entry::envelope(codec::encode(&message).into());
-        let entries = core::iter::once(envelope).chain(carried).collect();
-        Self::Entries { log_view: View::default(), commit: CommitIndex::None, entries }
     }
 }

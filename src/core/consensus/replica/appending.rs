@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Replica, Status};
 use crate::codec;
-use crate::consensus::{ClusterClock, Discard, Limits, StepContext, Timeouts};
+use crate::consensus::{ClusterClock, Context, Discard, Limits, Timeouts};
 use crate::types::{Entry, EntryKind, Mark, Membership, Now, Op, Protocol, Timestamp, View};
 
 impl Replica {
@@ -36,12 +36,10 @@ impl Replica {
 
     /// Appends `payload` as the next entry, sends it to the backups and returns its op. `timestamp`
     /// must come from [`Replica::next_timestamp`].
-    ///
-    /// # Panics
-    /// Panics if [`Replica::can_propose`] is false.
-    pub fn propose(
+    #[doc(hidden)] // Unstable.
+    pub fn propose_entry(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         timestamp: Timestamp,
         kind: EntryKind,
         payload: Bytes,
@@ -52,7 +50,7 @@ impl Replica {
 
     pub(super) fn append_own(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         timestamp: Timestamp,
         kind: EntryKind,
         payload: Bytes,
@@ -79,7 +77,7 @@ impl Replica {
 
     /// Commits up to the primary's announced commit index, as far as the log allows, and schedules
     /// a request for any missing entries.
-    pub(super) fn commit_announced(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn commit_announced(&mut self, ctx: &mut Context<'_>) {
         let Status::Backup(backup) = &self.status else { return };
         let announced_commit = match self.protocol {
             Protocol::Vsr => backup.announced_commit,
@@ -138,7 +136,7 @@ impl Replica {
     }
 
     /// Appends an entry that follows the head, or fills in a missing payload.
-    pub(super) fn extend_or_fill(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
+    pub(super) fn extend_or_fill(&mut self, ctx: &mut Context<'_>, entry: Entry) -> Result<(), Discard> {
         if entry.op() == self.log.head_op().next() {
             if !self.log.can_follow(entry.header()) {
                 return Err(Discard::Inconsistent);

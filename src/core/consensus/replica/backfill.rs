@@ -10,13 +10,13 @@
 use alloc::vec::Vec;
 
 use super::Replica;
-use crate::consensus::{Discard, StepContext, VsrMessage};
+use crate::consensus::{Context, Discard, VsrMessage};
 use crate::types::{CommitIndex, Entry, Mark, NodeId, Op};
 
 impl Replica {
     /// Asks a peer for any entries that the archive needs and the log lacks. The archive ends at
     /// `archived`.
-    pub fn ask_below(&mut self, ctx: &mut StepContext<'_>, archived: Op) {
+    pub(crate) fn request_backfill(&mut self, ctx: &mut Context<'_>, archived: Op) {
         self.backfill_after = Some(archived);
         if let Some(lacking) = self.missing_for_archive(archived) {
             request_range(ctx, self.next_peer(), lacking);
@@ -42,7 +42,7 @@ impl Replica {
     /// something new, it is asked for the rest at once, since it may have the only copy.
     pub(super) fn take_backfill(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         peer: NodeId,
         commit: CommitIndex,
         entries: Vec<Entry>,
@@ -82,8 +82,8 @@ impl Replica {
     }
 }
 
-fn request_range(ctx: &mut StepContext<'_>, peer: NodeId, (from, to): (Op, Op)) {
+fn request_range(ctx: &mut Context<'_>, peer: NodeId, (from, to): (Op, Op)) {
     ctx.marks.hit(Mark::AskedBelow);
     let most = u64::from(ctx.limits.repair_entries_max).max(1) - 1;
-    ctx.out.push((peer, VsrMessage::RequestEntries { from, to: to.min(from.plus(most)) }));
+    ctx.send(peer, VsrMessage::RequestEntries { from, to: to.min(from.plus(most)) });
 }

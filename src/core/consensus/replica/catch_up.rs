@@ -5,7 +5,7 @@
 //! up to its op through [`super::repair`], so the log view does not change.
 
 use super::{Phase, Replica, Status, ViewChange};
-use crate::consensus::{Discard, StepContext};
+use crate::consensus::{Context, Discard};
 use crate::types::{CommitIndex, EntryHeader, Mark, Membership, NodeId, Op};
 
 impl Replica {
@@ -26,7 +26,13 @@ impl Replica {
 
     /// Installs a snapshot that is already current on this disk. `last` is its last entry and
     /// `membership` the membership at that op. Returns false if the replica does not need it.
-    pub fn install(&mut self, ctx: &mut StepContext<'_>, last: EntryHeader, membership: &Membership) -> bool {
+    #[doc(hidden)] // Unstable.
+    pub fn install_snapshot(
+        &mut self,
+        ctx: &mut Context<'_>,
+        last: EntryHeader,
+        membership: &Membership,
+    ) -> bool {
         if last.op() <= self.applied || self.lacks_nothing() {
             return false;
         }
@@ -63,7 +69,7 @@ impl Replica {
         // The primary may have announced commits beyond the snapshot while an earlier entry was
         // missing here. That heartbeat was acknowledged, so an idle group will not repeat it.
         self.commit_announced(ctx);
-        self.on_durable(ctx);
+        self.advance_durable(ctx);
         self.request_missing(ctx);
         true
     }

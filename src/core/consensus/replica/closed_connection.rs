@@ -6,7 +6,7 @@
 //! is the usual one, and needs a quorum.
 
 use super::{Backup, Replica, Status};
-use crate::consensus::{StepContext, Timeouts};
+use crate::consensus::{Context, Timeouts};
 use crate::types::{Monotonic, Nanos, NodeId, u64_of};
 
 /// The latest close of a connection to a primary.
@@ -27,23 +27,23 @@ impl Replica {
     }
 
     /// Asks for an election, unless the primary was heard or replaced since the close.
-    pub(super) fn on_close_timeout(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn on_close_timeout(&mut self, ctx: &mut Context<'_>) {
         if matches!(&self.status, Status::Backup(backup) if self.is_primary_gone(backup, ctx)) {
             self.suspect_primary(ctx);
         }
     }
 
     /// Returns true if the primary has been silent since a close, for longer than a reconnect takes.
-    pub(super) fn is_primary_gone(&self, backup: &Backup, ctx: &StepContext<'_>) -> bool {
+    pub(super) fn is_primary_gone(&self, backup: &Backup, ctx: &Context<'_>) -> bool {
         self.is_gone(self.primary(), backup.last_message_at, ctx)
     }
 
     /// Returns true if `peer` has sent recent heartbeats, and no close suggests that it has died since.
-    pub(super) fn may_answer(&self, peer: NodeId, ctx: &StepContext<'_>) -> bool {
+    pub(super) fn may_answer(&self, peer: NodeId, ctx: &Context<'_>) -> bool {
         ctx.is_alive(peer) && !self.is_gone(peer, Monotonic::default(), ctx)
     }
 
-    fn is_gone(&self, peer: NodeId, last_message_at: Monotonic, ctx: &StepContext<'_>) -> bool {
+    fn is_gone(&self, peer: NodeId, last_message_at: Monotonic, ctx: &Context<'_>) -> bool {
         let Some(closed) = self.closed.filter(|closed| closed.peer == peer) else { return false };
         let heard_at = ctx.heard.get(&peer).copied().unwrap_or_default().max(last_message_at);
         heard_at <= closed.at && ctx.now.monotonic.since(closed.at) >= grace(ctx.timeouts)

@@ -19,7 +19,7 @@ use bytes::Bytes;
 
 use super::{Backup, Beat, Election, Primary, Replica, Status, Term, ViewChangeRequest};
 use crate::codec;
-use crate::consensus::{Limits, StepContext, VsrMessage};
+use crate::consensus::{Context, Limits, VsrMessage};
 use crate::types::{
     EntryKind, Majority, Mark, Marks, Membership, MembershipChange, MembershipError, Monotonic, NodeId, Op,
     Quorums, Timestamp, View, u64_of,
@@ -99,12 +99,10 @@ impl Replica {
     }
 
     /// Proposes a membership change as the next entry and returns its op.
-    ///
-    /// # Errors
-    /// [`NotNow`] if the change is invalid or cannot be made yet.
-    pub fn propose_change(
+    #[doc(hidden)] // Unstable.
+    pub fn change_membership(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         timestamp: Timestamp,
         change: &MembershipChange,
     ) -> Result<Op, NotNow> {
@@ -130,12 +128,12 @@ impl Replica {
 
     pub(super) fn propose_membership(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         timestamp: Timestamp,
         next: &Membership,
     ) -> Op {
         let payload = Bytes::from(codec::encode(next));
-        self.propose(ctx, timestamp, EntryKind::Membership, payload)
+        self.propose_entry(ctx, timestamp, EntryKind::Membership, payload)
     }
 
     /// Checks that `next` may become the voters. Each new voter must know that it is a member, and
@@ -170,7 +168,7 @@ impl Replica {
     /// Checks that a majority of `next` is alive. The membership entry cannot be revoked and
     /// nothing may follow it, so without that majority the group would stall until a node returns.
     /// An example is removing a live voter out of three while another is dead.
-    fn check_majority_alive(&self, next: &[NodeId], ctx: &StepContext<'_>) -> Result<(), NotNow> {
+    fn check_majority_alive(&self, next: &[NodeId], ctx: &Context<'_>) -> Result<(), NotNow> {
         let me = self.members.node(self.members.me());
         let is_silent = |voter: &NodeId| *voter != me && !ctx.is_alive(*voter);
         let nodes: Vec<NodeId> = next.iter().copied().filter(is_silent).collect();
@@ -241,7 +239,7 @@ impl Replica {
     }
 
     /// Enters the next epoch if the entry that ends the current one is committed.
-    pub(super) fn advance_epoch(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn advance_epoch(&mut self, ctx: &mut Context<'_>) {
         while self.commit > self.membership().at && self.makes_a_membership(self.commit) {
             let Some(next) = self.membership_at(self.commit) else { return };
             if !self.persist_forced_commit(ctx) {
@@ -254,7 +252,7 @@ impl Replica {
 
     /// On the primary, broadcasts the committed membership entry. No later `Prepare` would carry
     /// that commit.
-    fn broadcast_epoch_end(&self, ctx: &mut StepContext<'_>) {
+    fn broadcast_epoch_end(&self, ctx: &mut Context<'_>) {
         let Some(entry) = self.log.entry(self.commit).filter(|_| self.leads()) else { return };
         let log_view = if self.is_raft() { View::default() } else { self.log_view };
         let message = VsrMessage::Entries { log_view, commit: self.commit(), entries: vec![entry] };
@@ -262,7 +260,7 @@ impl Replica {
     }
 
     /// Enters the first view of an epoch. That view's log is the committed log of this replica.
-    pub(super) fn enter_epoch(&mut self, ctx: &mut StepContext<'_>, membership: Membership) {
+    pub(super) fn enter_epoch(&mut self, ctx: &mut Context<'_>, membership: Membership) {
         ctx.marks.hit(Mark::EpochEntered);
         let has_voted = self.votes() && !self.waits_to_vote;
         self.take_membership(membership);
@@ -292,7 +290,7 @@ impl Replica {
     /// A restart can find a committed payload corrupt. The replica enters later epochs without it,
     /// and no message of the group points at a gap below the commit, so only the resend timer gets
     /// it repaired. A primary accepts no entries from its peers, so it gives up its view instead.
-    fn resume_repair(&mut self, ctx: &mut StepContext<'_>) {
+    fn resume_repair(&mut self, ctx: &mut Context<'_>) {
         if self.missing().is_none() {
             return;
         }
@@ -339,7 +337,8 @@ impl Replica {
 
     /// Starts participating as a voter. The node calls this once a quorum of the voters has
     /// recorded its boot.
-    pub fn take_part(&mut self, ctx: &mut StepContext<'_>) {
+    #[doc(hidden)] // Unstable.
+    pub fn start_voting(&mut self, ctx: &mut Context<'_>) {
         if !core::mem::take(&mut self.waits_to_vote) {
             return;
         }
@@ -350,12 +349,12 @@ impl Replica {
             self.handle_heartbeat(ctx, from, beat);
         }
         self.resume_repair(ctx);
-        self.on_durable(ctx);
+        self.advance_durable(ctx);
     }
 
     /// Moves to the view of the peer that was ahead if this replica has reached its epoch.
     /// Otherwise requests more entries.
-    fn follow(&mut self, ctx: &mut StepContext<'_>) {
+    fn follow(&mut self, ctx: &mut Context<'_>) {
         let Some(ahead) = self.ahead else { return };
         if ahead.view.epoch() > self.view.epoch() {
             return self.request_missing(ctx);
@@ -391,7 +390,7 @@ impl Replica {
     /// Notes that `node` mentioned a view of a later epoch, and schedules a repair request.
     pub(super) fn on_later_epoch(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         node: NodeId,
         (view, beat): (View, Option<Beat>),
     ) {

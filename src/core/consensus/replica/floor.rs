@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use super::{Beat, Replica};
-use crate::consensus::StepContext;
+use crate::consensus::Context;
 use crate::engine::Record;
 use crate::types::{Mark, Marks, NodeId, Op, Ordinal};
 
@@ -101,7 +101,7 @@ impl Replica {
     /// Appends new records for the entries up to `to` whose newest record is at or before
     /// `through`. For a corrupt entry it writes the header, so that the replica still knows that it
     /// once held the entry.
-    pub fn copy_forward(&mut self, ctx: &mut StepContext<'_>, to: Op, through: Ordinal) {
+    pub(crate) fn copy_entries(&mut self, ctx: &mut Context<'_>, to: Op, through: Ordinal) {
         for op in self.live_ops(to, through).collect::<Vec<_>>() {
             let ordinal = match (self.log.entry(op), self.log.header(op)) {
                 (Some(entry), _) => self.record(ctx, entry),

@@ -19,7 +19,7 @@
 //! other voter that this one is lost.
 
 use super::{Election, Replica, Status, Write};
-use crate::consensus::StepContext;
+use crate::consensus::Context;
 use crate::types::{Mark, Marks, MembershipChange, MembershipError, NodeId, Op};
 
 /// The reason a voter refuses a forced reconfiguration.
@@ -77,14 +77,14 @@ impl Replica {
 
     /// Starts a forced reconfiguration that removes `lost`, the only other voter. Repeating the
     /// call has no effect.
-    pub fn outlive(&mut self, ctx: &mut StepContext<'_>, lost: NodeId) {
+    pub(crate) fn force_out(&mut self, ctx: &mut Context<'_>, lost: NodeId) {
         if self.lost_voter.replace(lost) == Some(lost) {
             return;
         }
         ctx.marks.hit(Mark::GoesOnAlone);
         self.members.become_sole_quorum();
         // No other voter is left to record this node's boot.
-        self.take_part(ctx);
+        self.start_voting(ctx);
         if self.is_raft() {
             self.count_votes(ctx);
             self.on_raft_durable(ctx);
@@ -100,7 +100,7 @@ impl Replica {
     /// commit that ends the epoch must be durable first, so this writes the hard state if needed.
     /// After a restart no quorum could commit it again, and the operator may already have been told
     /// that it succeeded.
-    pub(super) fn persist_forced_commit(&mut self, ctx: &mut StepContext<'_>) -> bool {
+    pub(super) fn persist_forced_commit(&mut self, ctx: &mut Context<'_>) -> bool {
         if self.lost_voter.is_some() && self.hard_state_commit < self.commit {
             self.write_hard_state(ctx, None);
         }
@@ -109,7 +109,7 @@ impl Replica {
 
     /// Advances a forced reconfiguration: takes the lead, then proposes the membership without the
     /// lost voter once the view's initial log is committed.
-    pub(super) fn advance_forced_reconfiguration(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn advance_forced_reconfiguration(&mut self, ctx: &mut Context<'_>) {
         let Some(lost) = self.lost_voter else { return };
         let me = self.members.me();
         let change = MembershipChange::Outlive { node: lost };

@@ -12,16 +12,17 @@
 //! | no peer supplies the state that it has lost | `abdicate` |
 
 use super::{Election, Phase, Replica, Status, ViewChange};
-use crate::consensus::StepContext;
+use crate::consensus::Context;
 use crate::types::{Mark, Monotonic};
 
 impl Replica {
     /// Steps down if this primary has had no clock quorum, or a stalled disk, for too long.
     /// `disk_owes_since` is the time since which the disk has completed no pending operation.
     /// Called at every heartbeat.
-    pub fn judge_own_use(
+    #[doc(hidden)] // Unstable.
+    pub fn check_health(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         knows_time: bool,
         disk_owes_since: Option<Monotonic>,
     ) {
@@ -45,7 +46,7 @@ impl Replica {
 
     /// Steps down if this primary has waited too long for a peer's snapshot. The peers may be
     /// halted at a later event, which this primary cannot skip for them. Called at every heartbeat.
-    pub fn judge_own_state(&mut self, ctx: &mut StepContext<'_>, lacks_state: bool) {
+    pub(crate) fn check_state(&mut self, ctx: &mut Context<'_>, lacks_state: bool) {
         let now = ctx.now.monotonic;
         let Status::Primary(primary) = &mut self.status else { return };
         primary.awaiting_state_since = lacks_state.then(|| primary.awaiting_state_since.unwrap_or(now));
@@ -59,7 +60,7 @@ impl Replica {
 
     /// Steps down as primary. Under VSR it asks for the next view. A Raft leader would win its own
     /// election, so it lets the followers stand first.
-    pub(super) fn step_down(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn step_down(&mut self, ctx: &mut Context<'_>) {
         ctx.marks.hit(Mark::Resigned);
         self.fall_silent(ctx);
         if !self.is_raft() {
@@ -68,7 +69,7 @@ impl Replica {
     }
 
     /// Stops participating in the current view. A Raft replica stops leading or campaigning.
-    pub(super) fn fall_silent(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn fall_silent(&mut self, ctx: &mut Context<'_>) {
         if self.is_raft() {
             self.status = Status::Election(Election::Waiting);
             return self.arm_progress_timer(ctx);

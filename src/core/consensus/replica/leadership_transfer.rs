@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 
 use super::{Primary, Replica, Status};
 use crate::consensus::raft::RaftMessage;
-use crate::consensus::{Discard, StepContext, VsrMessage};
+use crate::consensus::{Context, Discard, VsrMessage};
 use crate::types::{Mark, Monotonic, NodeId, View, usize_of};
 
 /// The state of a leadership transfer on the primary.
@@ -59,10 +59,8 @@ pub enum NoHandOver {
 
 impl Replica {
     /// Starts a leadership transfer to `node`, which completes once that node holds the entire log.
-    ///
-    /// # Errors
-    /// [`NoHandOver`] if the transfer is impossible or must wait. The group continues unaffected.
-    pub fn hand_over(&mut self, ctx: &mut StepContext<'_>, node: NodeId) -> Result<(), NoHandOver> {
+    #[doc(hidden)] // Unstable.
+    pub fn transfer_leadership(&mut self, ctx: &mut Context<'_>, node: NodeId) -> Result<(), NoHandOver> {
         let now = ctx.now.monotonic;
         let to = self.members.index(node).filter(|index| self.members.is_voter(*index));
         let to = to.ok_or(NoHandOver::NoVoter)?;
@@ -100,7 +98,7 @@ impl Replica {
 
     /// Transfers leadership to any eligible voter before the node shuts down. The other voters are
     /// tried in order, starting at index `first` modulo their number.
-    pub fn leave(&mut self, ctx: &mut StepContext<'_>, first: u32) {
+    pub(crate) fn transfer_to_any(&mut self, ctx: &mut Context<'_>, first: u32) {
         if !self.leads() || self.is_transferring_leadership() {
             return;
         }
@@ -109,12 +107,12 @@ impl Replica {
         let Some(first) = usize_of(first.into()).checked_rem(others.len()) else { return };
         others.rotate_left(first);
         // A voter that is not eligible now may be on a later call.
-        others.into_iter().any(|node| self.hand_over(ctx, node).is_ok());
+        others.into_iter().any(|node| self.transfer_leadership(ctx, node).is_ok());
     }
 
     /// Resends the head's `Prepare`. Its acknowledgement may have been lost, and once everything is
     /// committed only a `Prepare` makes the backup repeat it.
-    fn prepare_head_again(&mut self, ctx: &mut StepContext<'_>, to: usize) {
+    fn prepare_head_again(&mut self, ctx: &mut Context<'_>, to: usize) {
         if self.is_raft() {
             return self.probe(ctx, to);
         }
@@ -130,7 +128,7 @@ impl Replica {
     }
 
     /// Completes the transfer once the target holds the entire log, or aborts it at the deadline.
-    pub(super) fn advance_leadership_transfer(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn advance_leadership_transfer(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.now.monotonic;
         let Status::Primary(primary) = &self.status else { return };
         let Some(LeadershipTransfer { to, until, backoff_until: None, is_told }) = primary.transfer else {
@@ -155,8 +153,8 @@ impl Replica {
         }
     }
 
-    fn send_timeout_now(&mut self, ctx: &mut StepContext<'_>, to: usize) {
-        self.send(ctx, to, RaftMessage::TimeoutNow { term: self.view }.into());
+    fn send_timeout_now(&mut self, ctx: &mut Context<'_>, to: usize) {
+        self.send_raft(ctx, to, RaftMessage::TimeoutNow { term: self.view });
         if let Status::Primary(Primary { transfer: Some(transfer), .. }) = &mut self.status {
             transfer.is_told = true;
             transfer.until = transfer.until.max(ctx.now.monotonic.after(ctx.timeouts.resend));
@@ -181,7 +179,7 @@ impl Replica {
     /// Handles `HandOver` by entering the view that the old primary names.
     pub(super) fn on_hand_over(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         view: View,
     ) -> Result<(), Discard> {

@@ -54,7 +54,7 @@ pub use vsr::quorum_tracker::QuorumTracker;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::raft::RaftMessage;
-use crate::consensus::{Discard, DoViewChange, StepContext, VsrMessage};
+use crate::consensus::{Context, Discard, DoViewChange, GroupMessage, VsrMessage};
 use crate::engine::Record;
 use crate::types::{
     CommitIndex, Entry, EntryHeader, GroupId, GroupInit, Mark, Monotonic, NodeId, Op, Ordinal, Protocol,
@@ -217,32 +217,30 @@ struct Timers {
 
 impl Replica {
     /// Handles a message from `from`.
-    ///
-    /// # Errors
-    /// [`Discard`] with the reason, if the message was dropped.
-    pub fn on_message(
+    #[doc(hidden)] // Unstable.
+    pub fn receive(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: NodeId,
-        message: VsrMessage,
+        message: GroupMessage,
     ) -> Result<(), Discard> {
-        let result = self.handle_message(ctx, from, message);
+        let result = match message {
+            GroupMessage::Raft(message) if self.is_raft() => self.on_raft_message(ctx, from, message),
+            GroupMessage::Vsr(message) if !self.is_raft() || message.is_shared() => {
+                self.handle_message(ctx, from, message)
+            }
+            GroupMessage::Raft(_) | GroupMessage::Vsr(_) => Err(Discard::Inconsistent),
+        };
         self.settle(ctx);
         result
     }
 
     fn handle_message(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         node: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
-        match (self.protocol, RaftMessage::open(&message)) {
-            (Protocol::Raft, Some(message)) => return self.on_raft_message(ctx, node, message),
-            (Protocol::Raft, None) if message.is_shared() => {}
-            (Protocol::Vsr, None) => {}
-            (Protocol::Raft, None) | (Protocol::Vsr, Some(_)) => return Err(Discard::Inconsistent),
-        }
         if let Some(view) = message.view().filter(|view| view.epoch() > self.view.epoch()) {
             self.on_later_epoch(ctx, node, (view, None));
             return Ok(());
@@ -284,7 +282,7 @@ impl Replica {
     /// replica that is behind accepts committed entries from it.
     fn handle_non_member_message(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         node: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
@@ -313,7 +311,8 @@ impl Replica {
     }
 
     /// Handles this group's part of a heartbeat from `from`.
-    pub fn on_beat(&mut self, ctx: &mut StepContext<'_>, from: NodeId, beat: Beat) {
+    #[doc(hidden)] // Unstable.
+    pub fn receive_beat(&mut self, ctx: &mut Context<'_>, from: NodeId, beat: Beat) {
         if beat.view.epoch() > self.view.epoch() {
             self.later_heartbeats.insert(from, beat);
             self.on_later_epoch(ctx, from, (beat.view, Some(beat)));
@@ -323,7 +322,7 @@ impl Replica {
         self.settle(ctx);
     }
 
-    fn handle_heartbeat(&mut self, ctx: &mut StepContext<'_>, from: NodeId, beat: Beat) {
+    fn handle_heartbeat(&mut self, ctx: &mut Context<'_>, from: NodeId, beat: Beat) {
         let Some(from) = self.members.index(from) else { return };
         // A learner's report of an earlier epoch may be a late one, from a replica that it has dropped.
         if self.members.is_voter(from) || beat.view.epoch() >= self.membership().epoch {
@@ -350,7 +349,7 @@ impl Replica {
     }
 
     /// Notes that the node `from` has restarted, and so no longer leads any view that it led.
-    pub fn on_peer_restarted(&mut self, ctx: &mut StepContext<'_>, from: NodeId) {
+    pub(crate) fn note_peer_restart(&mut self, ctx: &mut Context<'_>, from: NodeId) {
         match self.protocol {
             _ if self.primary() != from => {}
             Protocol::Vsr => self.on_primary_lost(ctx),
@@ -359,13 +358,14 @@ impl Replica {
     }
 
     /// Handles journal records that have become durable.
-    pub fn on_durable(&mut self, ctx: &mut StepContext<'_>) {
+    #[doc(hidden)] // Unstable.
+    pub fn advance_durable(&mut self, ctx: &mut Context<'_>) {
         self.note_durable(ctx);
         self.settle(ctx);
     }
 
     /// Advances pending epoch changes and leadership transfers. Runs at the end of every input.
-    fn settle(&mut self, ctx: &mut StepContext<'_>) {
+    fn settle(&mut self, ctx: &mut Context<'_>) {
         self.advance_epoch(ctx);
         if self.is_raft() {
             self.settle_raft(ctx);
@@ -374,7 +374,7 @@ impl Replica {
         self.advance_leadership_transfer(ctx);
     }
 
-    fn note_durable(&mut self, ctx: &mut StepContext<'_>) {
+    fn note_durable(&mut self, ctx: &mut Context<'_>) {
         let durable = ctx.journal.durable();
         self.log.advance_recorded(self.released(), durable);
         while let Some(write) = self.writes.front() {
@@ -402,7 +402,8 @@ impl Replica {
     }
 
     /// Fires the timers that are due.
-    pub fn on_timeout(&mut self, ctx: &mut StepContext<'_>) {
+    #[doc(hidden)] // Unstable.
+    pub fn fire_timers(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.now.monotonic;
         if self.timers.progress.is_some_and(|at| at <= now) {
             self.timers.progress = None;
@@ -499,7 +500,7 @@ impl Replica {
     ///
     /// Does nothing while a hard state write is in flight, or during a view change. The headers
     /// sent in a view change must stay the same, and the log may no longer match them.
-    pub fn renew_promise(&mut self, ctx: &mut StepContext<'_>) {
+    pub(crate) fn rewrite_hard_state(&mut self, ctx: &mut Context<'_>) {
         if matches!(self.status, Status::ViewChange(_)) {
             return;
         }
@@ -531,7 +532,7 @@ impl Replica {
     }
 
     /// Stages the hard state, atomically with the truncation above `cut_above` if there is one.
-    fn write_hard_state(&mut self, ctx: &mut StepContext<'_>, cut_above: Option<Op>) {
+    fn write_hard_state(&mut self, ctx: &mut Context<'_>, cut_above: Option<Op>) {
         let state = if self.is_raft() { self.raft_hard_state() } else { self.vsr_hard_state() };
         let group = self.init.group;
         let mut records = Vec::with_capacity(2);
@@ -551,7 +552,7 @@ impl Replica {
     }
 
     /// Stages an entry in the journal and returns its record's ordinal.
-    fn record(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Ordinal {
+    fn record(&mut self, ctx: &mut Context<'_>, entry: Entry) -> Ordinal {
         let op = entry.op();
         let ordinal = ctx.journal.append(Record::Entry(entry));
         self.writes.push_back(Write::Entry(ordinal, op));
@@ -569,7 +570,7 @@ impl Replica {
     /// The hard state's headers start at the commit, so they include every header that has no
     /// record. A restart therefore recovers the complete log of its log view. The commit also stops
     /// at the end of the epoch: see [`Replica::advance_epoch`].
-    fn commit_up_to(&mut self, ctx: &mut StepContext<'_>, op: Op) {
+    fn commit_up_to(&mut self, ctx: &mut Context<'_>, op: Op) {
         let op = self.end_of_epoch(self.log.held_to(self.commit, op));
         if op > self.commit {
             self.commit = op;
@@ -577,13 +578,17 @@ impl Replica {
         }
     }
 
-    fn send(&self, ctx: &mut StepContext<'_>, to: usize, message: VsrMessage) {
-        ctx.out.push((self.members.node(to), message));
+    fn send(&self, ctx: &mut Context<'_>, to: usize, message: VsrMessage) {
+        ctx.send(self.members.node(to), message);
     }
 
-    fn send_to_others(&self, ctx: &mut StepContext<'_>, message: &VsrMessage) {
+    fn send_raft(&self, ctx: &mut Context<'_>, to: usize, message: RaftMessage) {
+        ctx.out.push((self.members.node(to), GroupMessage::Raft(message)));
+    }
+
+    fn send_to_others(&self, ctx: &mut Context<'_>, message: &VsrMessage) {
         for index in self.members.others() {
-            ctx.out.push((self.members.node(index), message.clone()));
+            ctx.send(self.members.node(index), message.clone());
         }
     }
 

@@ -2,13 +2,13 @@
 //! uncommitted.
 
 use super::{Backup, Replica, Status};
-use crate::consensus::StepContext;
+use crate::consensus::Context;
 use crate::types::{Monotonic, Protocol};
 
 impl Replica {
     /// Handles the progress timer: a stalled primary steps down, and other replicas ask for a view
     /// change.
-    pub(super) fn on_progress_timeout(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn on_progress_timeout(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.now.monotonic;
         match &self.status {
             Status::Primary(primary) => {
@@ -30,7 +30,7 @@ impl Replica {
     }
 
     /// Arms the progress timer for the replica's current status.
-    pub(super) fn arm_progress_timer(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn arm_progress_timer(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.now.monotonic;
         if !self.votes() {
             self.timers.progress = None;
@@ -54,7 +54,7 @@ impl Replica {
     }
 
     /// Asks the other voters to replace the primary.
-    pub(super) fn suspect_primary(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn suspect_primary(&mut self, ctx: &mut Context<'_>) {
         match self.protocol {
             Protocol::Vsr => self.start_view_change(ctx),
             Protocol::Raft => self.start_pre_vote(ctx),
@@ -62,14 +62,14 @@ impl Replica {
     }
 
     /// Returns true if this backup has no reason to suspect its primary.
-    pub(super) fn hears_primary(&self, backup: &Backup, ctx: &StepContext<'_>) -> bool {
+    pub(super) fn hears_primary(&self, backup: &Backup, ctx: &Context<'_>) -> bool {
         ctx.now.monotonic.since(self.last_heard(backup, ctx)) < ctx.timeouts.primary_silence
             && !self.is_primary_gone(backup, ctx)
     }
 
     /// Returns the time at which the primary was last heard. Any heartbeat from its node counts
     /// while it is known to lead.
-    fn last_heard(&self, backup: &Backup, ctx: &StepContext<'_>) -> Monotonic {
+    fn last_heard(&self, backup: &Backup, ctx: &Context<'_>) -> Monotonic {
         let pair = ctx.heard.get(&self.primary()).copied().filter(|_| backup.led).unwrap_or_default();
         pair.max(backup.last_message_at)
     }

@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 
 use super::{Replica, Status};
 use crate::collections::sorted::SortedSet;
-use crate::consensus::{Discard, StepContext, VsrMessage};
+use crate::consensus::{Context, Discard, VsrMessage};
 use crate::types::{Mark, Monotonic, Op, RaftMark, View, u64_of};
 
 /// Identifies the read index request that a read waits for.
@@ -74,7 +74,8 @@ impl Replica {
     }
 
     /// Requests a read index that covers everything committed so far.
-    pub fn ask_read_index(&mut self, ctx: &mut StepContext<'_>) -> ReadTicket {
+    #[doc(hidden)] // Unstable.
+    pub fn start_read(&mut self, ctx: &mut Context<'_>) -> ReadTicket {
         if self.read_requests.token.is_some() {
             ctx.marks.hit(Mark::ReadsShareAnAsk);
             self.read_requests.is_wanted_again = true;
@@ -91,14 +92,14 @@ impl Replica {
         (ticket.0 <= ask).then_some(index)
     }
 
-    fn start_read_request(&mut self, ctx: &mut StepContext<'_>) {
+    fn start_read_request(&mut self, ctx: &mut Context<'_>) {
         self.read_requests.asks += 1;
         self.read_requests.is_wanted_again = false;
         self.read_requests.token = Some(ctx.prng.next_u64());
         self.send_read_request(ctx);
     }
 
-    fn send_read_request(&mut self, ctx: &mut StepContext<'_>) {
+    fn send_read_request(&mut self, ctx: &mut Context<'_>) {
         let Some(token) = self.read_requests.token else { return };
         let span = ctx.timeouts.resend;
         self.read_requests.resend = Some(ctx.jittered(span));
@@ -118,7 +119,7 @@ impl Replica {
 
     /// Resends an overdue read index request. The message may be lost, or the primary may have
     /// changed.
-    pub(super) fn resend_read_request(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn resend_read_request(&mut self, ctx: &mut Context<'_>) {
         if self.read_requests.resend.is_some_and(|at| at <= ctx.now.monotonic) {
             ctx.marks.hit(Mark::ReadAskedAgain);
             self.send_read_request(ctx);
@@ -127,7 +128,7 @@ impl Replica {
 
     pub(super) fn on_request_read_index(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         token: u64,
     ) -> Result<(), Discard> {
@@ -152,7 +153,7 @@ impl Replica {
     }
 
     /// Starts a round for the requests that waited for the leader's first commit.
-    pub(super) fn resume_reads(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn resume_reads(&mut self, ctx: &mut Context<'_>) {
         if matches!(&self.status, Status::Primary(primary) if primary.read_rounds.waiting.is_empty()) {
             self.begin_round(ctx);
         }
@@ -172,7 +173,7 @@ impl Replica {
         membership.is_some_and(|header| header.view() < self.view)
     }
 
-    fn begin_round(&mut self, ctx: &mut StepContext<'_>) {
+    fn begin_round(&mut self, ctx: &mut Context<'_>) {
         if self.awaits_first_commit() {
             return ctx.marks.hit_raft(RaftMark::ReadWaitsForNoop);
         }
@@ -196,7 +197,7 @@ impl Replica {
         self.end_round(ctx);
     }
 
-    fn send_confirm_view(&self, ctx: &mut StepContext<'_>) {
+    fn send_confirm_view(&self, ctx: &mut Context<'_>) {
         if let Status::Primary(primary) = &self.status
             && primary.read_rounds.round > 0
         {
@@ -207,7 +208,7 @@ impl Replica {
 
     pub(super) fn on_confirm_view(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         (view, round): (View, u64),
     ) -> Result<(), Discard> {
@@ -223,7 +224,7 @@ impl Replica {
 
     pub(super) fn on_view_confirmed(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         (view, round): (View, u64),
     ) -> Result<(), Discard> {
@@ -238,7 +239,7 @@ impl Replica {
     }
 
     /// Answers the round's requests once a quorum has confirmed it, then starts the next round.
-    fn end_round(&mut self, ctx: &mut StepContext<'_>) {
+    fn end_round(&mut self, ctx: &mut Context<'_>) {
         let quorum = u64::from(self.members.quorums().replication());
         let Status::Primary(primary) = &mut self.status else { return };
         let read_rounds = &mut primary.read_rounds;
@@ -266,7 +267,7 @@ impl Replica {
 
     pub(super) fn on_read_index(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         token: u64,
         index: Op,
     ) -> Result<(), Discard> {

@@ -19,7 +19,7 @@ use super::reads::ReadRequests;
 use super::{Backup, Phase, Primary, Replica, Status, Term, Timers, ViewChange, ViewChangeRequest};
 use crate::codec::{self, CodecError};
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::consensus::StepContext;
+use crate::consensus::Context;
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{
     EntryHeader, EntryKind, Epoch, GroupInit, Mark, Marks, Membership, Monotonic, NodeId, Op, Protocol,
@@ -200,7 +200,8 @@ impl Replica {
     }
 
     /// Starts the recovered replica. This must be its first input.
-    pub fn begin(&mut self, ctx: &mut StepContext<'_>) {
+    #[doc(hidden)] // Unstable.
+    pub fn start(&mut self, ctx: &mut Context<'_>) {
         let cut = self.drop_stale_noops(ctx);
         if cut.is_some() || self.durable != (self.view, self.log_view) {
             self.write_hard_state(ctx, cut);
@@ -227,6 +228,6 @@ impl Replica {
             self.start_view_change(ctx);
         }
         self.arm_progress_timer(ctx);
-        self.on_durable(ctx);
+        self.advance_durable(ctx);
     }
 }

@@ -7,14 +7,14 @@
 use alloc::vec::Vec;
 
 use super::{Phase, Replica, Status, ViewChange};
-use crate::consensus::{Discard, StepContext, VsrMessage};
+use crate::consensus::{Context, Discard, VsrMessage};
 use crate::engine::Record;
 use crate::types::{CommitIndex, Entry, Mark, NodeId, Op, Ordinal, View, u64_of, usize_of};
 
 impl Replica {
     /// Arms the resend timer unless it is armed. The request is delayed because the missing entries
     /// may still be in flight.
-    pub(super) fn schedule_resend(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn schedule_resend(&mut self, ctx: &mut Context<'_>) {
         if self.timers.resend.is_none() {
             let span = ctx.timeouts.resend;
             self.timers.resend = Some(ctx.jittered(span));
@@ -23,7 +23,7 @@ impl Replica {
 
     /// Rewrites the entry at `op` from memory after its record was found corrupt. Does nothing if
     /// the payload is missing or a write is already in flight.
-    pub fn write_again(&mut self, ctx: &mut StepContext<'_>, op: Op) {
+    pub(crate) fn rewrite_entry(&mut self, ctx: &mut Context<'_>, op: Op) {
         if let Some(entry) = self.log.entry(op).filter(|_| self.log.is_durable(op)) {
             ctx.marks.hit(Mark::RottenWrittenAgain);
             let ordinal = self.record(ctx, entry);
@@ -33,27 +33,27 @@ impl Replica {
 
     /// Rewrites every entry whose newest record has an ordinal above `above` and at most `to`. Also
     /// rewrites the hard state, which may lie in that range.
-    pub fn write_again_all(&mut self, ctx: &mut StepContext<'_>, (above, to): (Ordinal, Ordinal)) {
+    pub(crate) fn rewrite_records(&mut self, ctx: &mut Context<'_>, (above, to): (Ordinal, Ordinal)) {
         let ops = (self.log.base_op().next().get()..=self.log.head_op().get()).map(Op::new);
         let is_one = |op: &Op| self.log.recorded(*op).is_some_and(|ordinal| above < ordinal && ordinal <= to);
         for op in ops.filter(is_one).collect::<Vec<_>>() {
-            self.write_again(ctx, op);
+            self.rewrite_entry(ctx, op);
         }
-        self.renew_promise(ctx);
+        self.rewrite_hard_state(ctx);
     }
 
     /// Requests the missing entries and arms the resend timer.
-    pub(super) fn request_missing(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn request_missing(&mut self, ctx: &mut Context<'_>) {
         let Some((from, to)) = self.wanted(ctx) else { return };
         ctx.marks.hit(Mark::EntriesAskedFor);
         let peer = self.next_peer();
-        ctx.out.push((peer, VsrMessage::RequestEntries { from, to }));
+        ctx.send(peer, VsrMessage::RequestEntries { from, to });
         let span = ctx.timeouts.resend;
         self.timers.resend = Some(ctx.jittered(span));
     }
 
     /// Returns the range of ops to request: missing payloads first, then entries beyond the head.
-    fn wanted(&self, ctx: &StepContext<'_>) -> Option<(Op, Op)> {
+    fn wanted(&self, ctx: &Context<'_>) -> Option<(Op, Op)> {
         let most = u64::from(ctx.limits.repair_entries_max).max(1) - 1;
         if self.is_behind() {
             let from = self.commit.next();
@@ -111,7 +111,7 @@ impl Replica {
         self.members.node(if peer == me { (peer + 1) % members } else { peer })
     }
 
-    pub(super) fn on_request_entries(&mut self, ctx: &mut StepContext<'_>, from: usize, first: Op, to: Op) {
+    pub(super) fn on_request_entries(&mut self, ctx: &mut Context<'_>, from: usize, first: Op, to: Op) {
         let mut entries = Vec::new();
         let mut bytes = 0_u64;
         let most = usize_of(u64::from(ctx.limits.repair_entries_max));
@@ -162,7 +162,7 @@ impl Replica {
 
     pub(super) fn on_entries(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: NodeId,
         (log_view, commit): (View, CommitIndex),
         entries: Vec<Entry>,
@@ -222,7 +222,7 @@ impl Replica {
 
     /// Repairs corrupt payloads during a view change. The log's headers stay as the `DoViewChange`
     /// describes them. A repaired entry counts as present once it is durable again.
-    fn take_faulty(&mut self, ctx: &mut StepContext<'_>, entries: Vec<Entry>) -> Result<(), Discard> {
+    fn take_faulty(&mut self, ctx: &mut Context<'_>, entries: Vec<Entry>) -> Result<(), Discard> {
         let mut useful = false;
         for entry in entries {
             self.check_entry(&entry)?;
@@ -237,7 +237,7 @@ impl Replica {
 
     /// Stores an entry that is known to be committed, and returns true if it was new. It replaces
     /// any conflicting entries, which were never committed and never will be.
-    fn take_committed(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Result<bool, Discard> {
+    fn take_committed(&mut self, ctx: &mut Context<'_>, entry: Entry) -> Result<bool, Discard> {
         let op = entry.op();
         if op <= self.log.base_op() {
             return Ok(false);
@@ -274,7 +274,7 @@ impl Replica {
     }
 
     /// Continues the view change or the repair after missing entries have arrived.
-    fn continue_after_repair(&mut self, ctx: &mut StepContext<'_>) {
+    fn continue_after_repair(&mut self, ctx: &mut Context<'_>) {
         // Under Raft the timer may also serve a pre-vote.
         if !self.is_raft() {
             self.timers.resend = None;

@@ -7,7 +7,7 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::engine::disk::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
+use crate::engine::disk::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId, Removal};
 use crate::engine::journal::log_writer::LogWriter;
 use crate::engine::journal::writer::Journal;
 use crate::engine::manifest::store::{ManifestEvent, ManifestStore};
@@ -307,7 +307,7 @@ impl Opening {
             out.marks.hit(Mark::ReserveUsedAtStart);
             making.body.reserve = 0;
             (making.id, making.what) = (ids(), Making::Space);
-            out.push(DiskOp::Allocate { id: making.id, file: FileId::Reserve, bytes: 0 });
+            out.push(Removal::File(FileId::Reserve).into_op(making.id));
             self.step = Step::AllocatingSegment(making);
             return Ok(());
         }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use super::Running;
 use super::changes::Changes;
-use crate::engine::disk::FileId;
+use crate::engine::disk::Removal;
 use crate::engine::holdings::Holdings;
 use crate::types::{AssignedGroup, GroupId};
 
@@ -71,7 +71,7 @@ impl Running {
             self.archive.forget(group);
             self.reclaiming.forget(group);
             self.scrub.forget(group);
-            self.space.release(FileId::whole_archive(group));
+            self.space.remove(Removal::Archive(group));
         }
     }
 

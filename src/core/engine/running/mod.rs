@@ -19,7 +19,7 @@ use segments::PendingSpare;
 
 use crate::engine::archive::{ArchiveMeta, ArchiveStore};
 use crate::engine::boots::{Amnesia, Witnessed};
-use crate::engine::disk::{DiskDone, DiskOpId, DiskOut, DiskOutcome, FileId};
+use crate::engine::disk::{DiskDone, DiskOpId, DiskOut, DiskOutcome, FileId, Removal};
 use crate::engine::holdings::Holdings;
 use crate::engine::journal::idle::Calm;
 use crate::engine::journal::log_writer::LogWriter;
@@ -95,12 +95,7 @@ impl Running {
             .iter()
             .filter_map(ArchiveMeta::last_dropped)
             .for_each(|file| space.release(file));
-        manifest
-            .body()
-            .holdings
-            .removing
-            .iter()
-            .for_each(|group| space.release(FileId::whole_archive(*group)));
+        manifest.body().holdings.removing.iter().for_each(|group| space.remove(Removal::Archive(*group)));
         Self {
             witnessed: manifest.body().all_witnessed(),
             witnessed_written_at: Monotonic::default(),

@@ -9,20 +9,18 @@ use alloc::vec::Vec;
 
 use super::Group;
 use crate::codec;
-use crate::consensus::{Limits, StepContext};
+use crate::consensus::{Context, Limits};
 use crate::consensus::{NoHandOver, NotNow};
 use crate::kernel::{ChrApplication, EventPlace, Outcome, Schema, SideEffectId};
-use crate::node::io::{AdminOp, Answer, Effect, Effects, Reply, Route};
-use crate::types::{
-    Blob, ClientId, EntryKind, Hash, Mark, MembershipChange, NodeId, Op, RequestNumber, Timestamp,
-};
+use crate::node::io::{AdminOp, Answer, NodeEffect, NodeEffects, Route};
+use crate::types::{Blob, EntryKind, Hash, Mark, MembershipChange, NodeId, Op, Timestamp};
 
 impl<A: ChrApplication> Group<A> {
     /// Handles an admin request. Returns the answer, or `None` if an entry was prepared and the
     /// answer follows when it is applied. `least` is the member with the oldest schema.
     pub(in crate::node) fn handle_admin_request(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         route: Route,
         deed: AdminOp,
         least: Option<(NodeId, Option<Schema>)>,
@@ -44,20 +42,20 @@ impl<A: ChrApplication> Group<A> {
             (_, Err(answer)) => Err(answer),
             (AdminOp::Skip(place), Ok(time)) => self.may_skip(place).map(|()| {
                 ctx.marks.hit(Mark::SkipPrepared);
-                self.replica.propose(ctx, time, EntryKind::Skip, codec::encode(&place).into())
+                self.replica.propose_entry(ctx, time, EntryKind::Skip, codec::encode(&place).into())
             }),
             (AdminOp::Activate(to), Ok(time)) => self.may_activate(to, least).map(|()| {
                 ctx.marks.hit(Mark::ActivationPrepared);
-                self.replica.propose(ctx, time, EntryKind::Activation, codec::encode(&to).into())
+                self.replica.propose_entry(ctx, time, EntryKind::Activation, codec::encode(&to).into())
             }),
             (AdminOp::Change(change), Ok(time)) => self.change(ctx, time, &change),
             (AdminOp::Redrive(id), Ok(time)) => self.may_redrive(id, ctx.limits).map(|()| {
                 ctx.marks.hit(Mark::RedrivePrepared);
-                self.replica.propose(ctx, time, EntryKind::Redrive, codec::encode(&id).into())
+                self.replica.propose_entry(ctx, time, EntryKind::Redrive, codec::encode(&id).into())
             }),
             (AdminOp::Discard(id), Ok(time)) => self.check_dead(id).map(|()| {
                 ctx.marks.hit(Mark::DiscardPrepared);
-                self.replica.propose(ctx, time, EntryKind::Discard, codec::encode(&id).into())
+                self.replica.propose_entry(ctx, time, EntryKind::Discard, codec::encode(&id).into())
             }),
         };
         match prepared {
@@ -68,7 +66,7 @@ impl<A: ChrApplication> Group<A> {
     }
 
     /// Returns the timestamp for an admin entry, or `Busy` if no entry can be prepared now.
-    fn may_prepare(&self, ctx: &mut StepContext<'_>) -> Result<Timestamp, Answer> {
+    fn may_prepare(&self, ctx: &mut Context<'_>) -> Result<Timestamp, Answer> {
         if !self.replica.can_propose(ctx.limits) {
             return Err(Answer::Busy);
         }
@@ -79,10 +77,10 @@ impl<A: ChrApplication> Group<A> {
         time.ok_or(Answer::Busy)
     }
 
-    fn hand_over(&mut self, ctx: &mut StepContext<'_>, node: NodeId) -> Answer {
+    fn hand_over(&mut self, ctx: &mut Context<'_>, node: NodeId) -> Answer {
         let declined = |why| Answer::Declined { why };
         let not_yet = |why| Answer::NotYet { why };
-        match self.replica.hand_over(ctx, node) {
+        match self.replica.transfer_leadership(ctx, node) {
             Ok(()) => not_yet(format!("the group is being handed over to node {node}")),
             Err(NoHandOver::NoVoter) => declined(format!(
                 "node {node} has no vote: {} have one",
@@ -101,22 +99,22 @@ impl<A: ChrApplication> Group<A> {
     /// Starts a forced reconfiguration without the only other voter. This replica need not be the
     /// primary or have completed the boot handshake, since no other voter is left to record its
     /// boot.
-    fn outlive(&mut self, ctx: &mut StepContext<'_>, lost: NodeId) -> Answer {
+    fn outlive(&mut self, ctx: &mut Context<'_>, lost: NodeId) -> Answer {
         if let Err(why) = self.replica.check_outliving(lost, ctx.marks) {
             return Answer::Declined { why: why.to_string() };
         }
         self.start(ctx);
-        self.replica.outlive(ctx, lost);
+        self.replica.force_out(ctx, lost);
         Answer::NotYet { why: format!("the group goes on without node {lost}") }
     }
 
     fn change(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         time: Timestamp,
         change: &MembershipChange,
     ) -> Result<Op, Answer> {
-        let prepared = self.replica.propose_change(ctx, time, change);
+        let prepared = self.replica.change_membership(ctx, time, change);
         ctx.marks.hit(if prepared.is_ok() { Mark::MembershipPrepared } else { Mark::MembershipDeclined });
         prepared.map_err(|why| match why {
             NotNow::Busy => Answer::Busy,
@@ -190,12 +188,7 @@ impl<A: ChrApplication> Group<A> {
         Err(Answer::Declined { why })
     }
 
-    /// Builds the reply to an admin request.
-    pub(in crate::node) fn reply_to_operator(&self, answer: Answer) -> Reply {
-        self.reply(ClientId::new(0), RequestNumber::new(0), answer)
-    }
-
-    pub(super) fn answer_operators(&mut self, effects: &mut Effects) {
+    pub(super) fn answer_operators(&mut self, effects: &mut NodeEffects) {
         let applied = self.replica.applied();
         let is_over = |(op, ..): &mut (Op, Hash, Route)| *op <= applied;
         let over: Vec<_> = self.pending_admin.extract_if(.., is_over).collect();
@@ -204,8 +197,8 @@ impl<A: ChrApplication> Group<A> {
             over.into_iter().filter(|(op, hash, _)| self.replica.hash_at(*op) == Some(*hash))
         {
             let outcome = Outcome::Done(Blob::default());
-            let reply = self.reply_to_operator(Answer::Committed { op, outcome });
-            effects.push(Effect::Reply { route, reply });
+            let answer = Answer::Committed { op, outcome };
+            effects.push(NodeEffect::AdminReply { route, group: self.id(), answer });
         }
     }
 }

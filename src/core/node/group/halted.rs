@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use super::Group;
 use super::queue::Queue;
 use crate::codec;
-use crate::consensus::StepContext;
+use crate::consensus::Context;
 use crate::kernel::{ChrApplication, EventPlace, Executor, Halt};
-use crate::node::io::{Answer, Effect, Effects};
+use crate::node::io::{Answer, NodeEffect, NodeEffects};
 use crate::types::{EntryHeader, EntryKind, Mark, Marks};
 
 impl<A: ChrApplication> Group<A> {
@@ -31,7 +31,12 @@ impl<A: ChrApplication> Group<A> {
 
     /// Halts the group: discards the application's state, which is now unreliable, and notifies all
     /// waiting clients and queries.
-    pub(in crate::node) fn enter_halt(&mut self, halt: Halt, effects: &mut Effects, marks: &mut dyn Marks) {
+    pub(in crate::node) fn enter_halt(
+        &mut self,
+        halt: Halt,
+        effects: &mut NodeEffects,
+        marks: &mut dyn Marks,
+    ) {
         marks.hit(Mark::GroupHalted);
         self.executor.lose_state();
         self.executed.clear();
@@ -39,7 +44,7 @@ impl<A: ChrApplication> Group<A> {
         self.waking = None;
         for (client, (number, route)) in core::mem::take(&mut self.waiting) {
             let reply = self.reply(client, number, Answer::Halted(halt.clone()));
-            effects.push(Effect::Reply { route, reply });
+            effects.push(NodeEffect::Reply { route, reply });
         }
         self.queries.halt(&halt, effects);
         self.halted = Some(halt);
@@ -59,13 +64,15 @@ impl<A: ChrApplication> Group<A> {
     /// A halt that cannot be skipped, if the replay panics or gives different outcomes.
     pub(in crate::node) fn rebuild_state(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         mut executor: Executor<A>,
         last: EntryHeader,
     ) -> Result<(), Halt> {
         // This snapshot came from a peer while this replica was the primary.
         if last.op() > self.replica.applied() {
-            if self.replica.install(ctx, last, executor.membership()) || self.replica.pass_to(last.op()) {
+            if self.replica.install_snapshot(ctx, last, executor.membership())
+                || self.replica.pass_to(last.op())
+            {
                 ctx.marks.hit(Mark::StateFromAhead);
                 self.take_executor(executor);
             }

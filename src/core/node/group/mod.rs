@@ -14,7 +14,7 @@ use queue::Queue;
 
 use crate::collections::sorted::SortedMap;
 use crate::consensus::{Beat, Replica};
-use crate::consensus::{Discard, Limits, StepContext};
+use crate::consensus::{Context, Discard, Limits};
 use crate::engine::Engine;
 use crate::kernel::{
     Attempt, Authority, ChrApplication, Command, Executed, Executor, Halt, Pace, SideEffectManager,
@@ -23,7 +23,7 @@ use crate::node::digests::{Checkpoint, Comparison};
 use crate::node::group::chunk_cursor::ChunkCursor;
 use crate::node::group::state_reads::StateReads;
 use crate::node::heartbeat::GroupBeat;
-use crate::node::io::{Answer, Effect, Effects, Reply, Request, Route};
+use crate::node::io::{Answer, NodeEffect, NodeEffects, Reply, Request, Route};
 use crate::node::queries::Queries;
 use crate::node::status::{ArchiveRot, GroupStatus, Role};
 use crate::types::{
@@ -144,19 +144,19 @@ impl<A: ChrApplication> Group<A> {
     }
 
     /// Starts the replica and passes it the buffered heartbeats.
-    pub(in crate::node) fn start(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::node) fn start(&mut self, ctx: &mut Context<'_>) {
         let Some(heartbeats) = self.buffered_heartbeats.take() else { return };
-        self.replica.begin(ctx);
-        heartbeats.into_iter().for_each(|(from, beat)| self.replica.on_beat(ctx, from, beat));
+        self.replica.start(ctx);
+        heartbeats.into_iter().for_each(|(from, beat)| self.replica.receive_beat(ctx, from, beat));
     }
 
     /// Handles this group's part of a heartbeat from `from`.
-    pub(in crate::node) fn on_beat(&mut self, ctx: &mut StepContext<'_>, from: NodeId, beat: Beat) {
+    pub(in crate::node) fn on_beat(&mut self, ctx: &mut Context<'_>, from: NodeId, beat: Beat) {
         match &mut self.buffered_heartbeats {
             Some(heartbeats) => {
                 heartbeats.insert(from, beat);
             }
-            None => self.replica.on_beat(ctx, from, beat),
+            None => self.replica.receive_beat(ctx, from, beat),
         }
     }
 
@@ -164,7 +164,7 @@ impl<A: ChrApplication> Group<A> {
     /// down.
     pub(in crate::node) fn judge_own_use(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         disk_owes_since: Option<Monotonic>,
     ) {
         let time = self.replica.time(ctx.now, ctx.clock, ctx.timeouts);
@@ -179,25 +179,25 @@ impl<A: ChrApplication> Group<A> {
         self.ahead = time.zip(next).map_or(self.ahead, |(time, next)| next.since(time));
         // Before the boot handshake completes, the node has too few clock samples.
         if !self.awaits_handshake() {
-            self.replica.judge_own_use(ctx, !lacks_clock, disk_owes_since);
-            self.replica.judge_own_state(ctx, self.lost_snapshot.is_some() && self.may_resume());
+            self.replica.check_health(ctx, !lacks_clock, disk_owes_since);
+            self.replica.check_state(ctx, self.lost_snapshot.is_some() && self.may_resume());
         }
     }
 
     /// Tells the replica that more journal records are durable.
-    pub(in crate::node) fn on_durable(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::node) fn on_durable(&mut self, ctx: &mut Context<'_>) {
         if !self.awaits_handshake() {
-            self.replica.on_durable(ctx);
+            self.replica.advance_durable(ctx);
         }
     }
 
     /// Discards what `peer` reported before its restart.
-    pub(in crate::node) fn on_peer_restarted(&mut self, ctx: &mut StepContext<'_>, peer: NodeId) {
+    pub(in crate::node) fn on_peer_restarted(&mut self, ctx: &mut Context<'_>, peer: NodeId) {
         match &mut self.buffered_heartbeats {
             Some(heartbeats) => {
                 heartbeats.remove(&peer);
             }
-            None => self.replica.on_peer_restarted(ctx, peer),
+            None => self.replica.note_peer_restart(ctx, peer),
         }
     }
 
@@ -368,7 +368,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Prepares at most one entry. In order of priority: a due wake-up, side effect outcomes, or a
     /// batch of queued commands.
-    pub(in crate::node) fn propose(&mut self, ctx: &mut StepContext<'_>, pace: Pace) {
+    pub(in crate::node) fn propose(&mut self, ctx: &mut Context<'_>, pace: Pace) {
         if self.halted.is_some() {
             return;
         }
@@ -386,19 +386,19 @@ impl<A: ChrApplication> Group<A> {
             return;
         };
         if self.wakeup().is_some_and(|at| at <= time) {
-            self.waking = Some(self.replica.propose(ctx, time, EntryKind::Wakeup, bytes::Bytes::new()));
+            self.waking = Some(self.replica.propose_entry(ctx, time, EntryKind::Wakeup, bytes::Bytes::new()));
             return;
         }
         if self.side_effects.wants_to_report() {
             let payload = self.side_effects.report(pace);
-            self.replica.propose(ctx, time, EntryKind::SideEffects, payload);
+            self.replica.propose_entry(ctx, time, EntryKind::SideEffects, payload);
             return;
         }
         let Some(batch) = self.queue.take_batch(ctx.limits) else { return };
         if !self.queue.is_empty() {
             ctx.marks.hit(Mark::BatchFull);
         }
-        self.replica.propose(ctx, time, EntryKind::Commands, batch);
+        self.replica.propose_entry(ctx, time, EntryKind::Commands, batch);
     }
 
     /// Returns the size of the queued commands in bytes.
@@ -408,7 +408,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Applies committed entries and answers the clients that wait for them. Redirects waiting
     /// clients if this replica is no longer the primary.
-    pub(in crate::node) fn settle(&mut self, effects: &mut Effects, marks: &mut dyn Marks) {
+    pub(in crate::node) fn settle(&mut self, effects: &mut NodeEffects, marks: &mut dyn Marks) {
         self.look_ahead();
         while self.halted.is_none()
             && let Some(entry) = self.replica.next_to_apply()
@@ -444,7 +444,7 @@ impl<A: ChrApplication> Group<A> {
         &mut self,
         when: (Monotonic, Pace),
         is_mute: bool,
-        effects: &mut Effects,
+        effects: &mut NodeEffects,
         marks: &mut dyn Marks,
     ) {
         let may_act = !is_mute && !self.awaits_handshake();
@@ -460,7 +460,7 @@ impl<A: ChrApplication> Group<A> {
         let of = (self.executor.init(), self.executor.outbox());
         self.side_effects.attend(when, token, of, &mut self.attempts, marks);
         let group = self.id();
-        effects.extend(self.attempts.drain(..).map(|attempt| Effect::Execute { group, attempt }));
+        effects.extend(self.attempts.drain(..).map(|attempt| NodeEffect::Execute { group, attempt }));
         self.answer_workers(effects);
     }
 
@@ -468,11 +468,11 @@ impl<A: ChrApplication> Group<A> {
     /// `last`.
     pub(in crate::node) fn install(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         executor: Executor<A>,
         last: EntryHeader,
     ) {
-        if self.replica.install(ctx, last, executor.membership()) {
+        if self.replica.install_snapshot(ctx, last, executor.membership()) {
             self.take_executor(executor);
         }
     }
@@ -484,20 +484,20 @@ impl<A: ChrApplication> Group<A> {
         (self.executor, self.halted, self.state_reads) = (executor, None, None);
     }
 
-    fn answer(&mut self, done: Executed, effects: &mut Effects) {
+    fn answer(&mut self, done: Executed, effects: &mut NodeEffects) {
         let Executed { client, number, op, outcome } = done;
         if self.waiting.get(&client).is_some_and(|(awaited, _)| *awaited == number)
             && let Some((_, route)) = self.waiting.remove(&client)
         {
             let reply = self.reply(client, number, Answer::Committed { op, outcome });
-            effects.push(Effect::Reply { route, reply });
+            effects.push(NodeEffect::Reply { route, reply });
         }
     }
 
     /// Releases the clients after this replica has stopped leading. Queued commands were never
     /// prepared, so their clients are redirected at once. Prepared commands may still commit, so
     /// their clients get no reply and must retry.
-    fn redirect_clients(&mut self, effects: &mut Effects, marks: &mut dyn Marks) {
+    fn redirect_clients(&mut self, effects: &mut NodeEffects, marks: &mut dyn Marks) {
         let answer = self.not_primary();
         if !self.queue.is_empty() {
             marks.hit(Mark::QueueTurnedAway);
@@ -505,7 +505,7 @@ impl<A: ChrApplication> Group<A> {
         for command in self.queue.take_all() {
             if let Some((number, route)) = self.waiting.remove(&command.client) {
                 let reply = self.reply(command.client, number, answer.clone());
-                effects.push(Effect::Reply { route, reply });
+                effects.push(NodeEffect::Reply { route, reply });
             }
         }
         if !self.waiting.is_empty() {

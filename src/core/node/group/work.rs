@@ -3,7 +3,7 @@
 
 use super::Group;
 use crate::kernel::{Caller, ChrApplication, Pace, Recorded};
-use crate::node::io::{Effect, Effects, Route, WorkAnswer, WorkerRequest};
+use crate::node::io::{NodeEffect, NodeEffects, Route, WorkAnswer, WorkerRequest};
 use crate::types::{Mark, Marks, Monotonic};
 
 impl<A: ChrApplication> Group<A> {
@@ -49,14 +49,14 @@ impl<A: ChrApplication> Group<A> {
     }
 
     /// Answers the workers whose results are recorded, or may never be.
-    pub(super) fn answer_workers(&mut self, effects: &mut Effects) {
+    pub(super) fn answer_workers(&mut self, effects: &mut NodeEffects) {
         let group = self.id();
         let answers = self.side_effects.take_told().map(|(Caller { route, number }, recorded)| {
             let answer = match recorded {
                 Recorded::Yes => WorkAnswer::Recorded,
                 Recorded::Unknown => WorkAnswer::Unknown,
             };
-            Effect::Worked { route: Route(route), group, number, answer }
+            NodeEffect::Worked { route: Route(route), group, number, answer }
         });
         effects.extend(answers);
     }

@@ -12,16 +12,16 @@ use bytes::Bytes;
 
 use crate::engine::{At, BLOCK_BYTES, ChunkPiece, DiskOut, Engine, LogLookup, LookupResult};
 use crate::kernel::ChrApplication;
-use crate::node::io::{Effect, Route};
+use crate::node::io::{NodeEffect, Route};
 use crate::node::status::ArchiveRot;
 use crate::node::transfer::chunk::{ChunkFetch, ChunkGone, RequestChunk};
 use crate::node::transfer::peer_rotation::PeerRotation;
-use crate::node::{Effects, Group, Lifecycle, Message, Node};
+use crate::node::{Group, Lifecycle, Node, NodeEffects, PeerMessage};
 use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos, NodeId, Op, u64_of};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Seals the next chunk of each group that has applied enough entries.
-    pub(in crate::node) fn archive(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn archive(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         // A fetched chunk can be stored only while no other chunk write is in flight, so sealing
@@ -51,7 +51,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Drives the chunk fetch: starts one if a chunk is needed, retries overdue requests, and backs
     /// off if no peer can help.
-    pub(in crate::node) fn drive_chunk_fetch(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn drive_chunk_fetch(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         if let Some(fetch) = &mut running.fetch {
             let is_corrupt = self.engine.is_chunk_rotten(fetch.group, fetch.number);
@@ -84,21 +84,21 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Requests, as log entries, the history that no peer may have sealed yet. Also notes archive
     /// corruption for the status.
-    pub(in crate::node) fn fill_gaps(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn fill_gaps(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &self.lifecycle else { return };
         let archiving = running.groups.iter().filter(|group| group.replica.init().archive.is_some());
         for id in archiving.map(Group::id).collect::<Vec<_>>() {
             let sealed = self.engine.sealed(id);
             let chunk = self.engine.rotten_chunk_behind((id, 0)).filter(|(group, _)| *group == id);
             self.with_group(id, effects, |group, ctx| {
-                group.replica.ask_below(ctx, sealed);
+                group.replica.request_backfill(ctx, sealed);
                 let entry = || group.replica.rotted_above(sealed).map(ArchiveRot::Entry);
                 group.archive_rot = chunk.map(|(_, number)| ArchiveRot::Chunk(number)).or_else(entry);
             });
         }
     }
 
-    fn begin_fetch(&mut self, effects: &mut Effects) {
+    fn begin_fetch(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         // Until the last fetched chunk is written, it would still count as missing.
         if running.is_storing_fetched {
@@ -136,14 +136,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.ask_for_piece(effects);
     }
 
-    fn ask_for_piece(&mut self, effects: &mut Effects) {
+    fn ask_for_piece(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         // Asking again right after all peers have refused would flood them. The next timeout
         // retries.
         let Some(fetch) = running.fetch.as_mut().filter(|fetch| !fetch.is_exhausted()) else { return };
         let asked = fetch.ask(self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
         if let Some((to, ask)) = asked {
-            self.send(to, Message::RequestChunk(ask), effects);
+            self.send(to, PeerMessage::RequestChunk(ask), effects);
         }
     }
 
@@ -152,7 +152,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         &mut self,
         from: NodeId,
         ask: RequestChunk,
-        effects: &mut Effects,
+        effects: &mut NodeEffects,
     ) {
         let RequestChunk { group: id, number, offset, bytes } = ask;
         let concerns_it = self.concerns(id, from);
@@ -164,7 +164,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let (true, true, Some(first)) = (concerns_it, is_sound, self.engine.first_chunk(id)) else { return };
         if number < first {
             let gone = ChunkGone { group: id, first };
-            return self.send(from, Message::ChunkGone(gone), effects);
+            return self.send(from, PeerMessage::ChunkGone(gone), effects);
         }
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         self.engine.read_piece(from, id, (number, offset, bytes), out);
@@ -172,7 +172,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Handles a peer's notice that it has dropped the requested chunk.
-    pub(in crate::node) fn on_chunk_gone(&mut self, from: NodeId, gone: ChunkGone, effects: &mut Effects) {
+    pub(in crate::node) fn on_chunk_gone(
+        &mut self,
+        from: NodeId,
+        gone: ChunkGone,
+        effects: &mut NodeEffects,
+    ) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(fetch) = &mut running.fetch else { return };
         if fetch.group != gone.group || gone.first <= fetch.number || !fetch.peers.has(from) {
@@ -184,7 +189,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Handles a piece of a chunk from a peer.
-    pub(in crate::node) fn on_piece(&mut self, from: NodeId, piece: &ChunkPiece, effects: &mut Effects) {
+    pub(in crate::node) fn on_piece(&mut self, from: NodeId, piece: &ChunkPiece, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(fetch) = &mut running.fetch else { return };
         let is_next = (fetch.group, fetch.number, u64_of(fetch.file.len()))
@@ -210,7 +215,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Passes a complete chunk to the engine, which verifies and stores it. The chunk waits if
     /// another is being written.
-    fn store_fetched_chunk(&mut self, effects: &mut Effects) {
+    fn store_fetched_chunk(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(mut fetch) = running.fetch.take() else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
@@ -245,7 +250,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Stores a fetched chunk that had to wait, and starts the next fetch as soon as it is on disk,
     /// since a joining node needs many. This runs before new chunks are sealed, which could
     /// otherwise starve it.
-    pub(in crate::node) fn fetch_next(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn fetch_next(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let waits = running.fetch.as_ref().is_some_and(ChunkFetch::is_complete);
         if (running.is_storing_fetched || waits) && self.engine.can_write_chunk() {
@@ -260,7 +265,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         route: Route,
         id: GroupId,
         sought: LogLookup,
-        effects: &mut Effects,
+        effects: &mut NodeEffects,
     ) {
         if matches!(self.lifecycle, Lifecycle::Halted(_)) {
             return;
@@ -291,7 +296,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 }
             }
         };
-        effects.push(Effect::Found { route, found });
+        effects.push(NodeEffect::Found { route, found });
     }
 }
 

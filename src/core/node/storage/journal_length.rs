@@ -9,13 +9,13 @@ use core::num::NonZeroU64;
 use crate::consensus::Replica;
 use crate::engine::DiskOut;
 use crate::kernel::ChrApplication;
-use crate::node::{Effects, Lifecycle, Node};
+use crate::node::{Lifecycle, Node, NodeEffects};
 use crate::types::{GroupId, Mark, Marks, Op, Protocol};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Frees the journal segments that are no longer needed. To unpin the oldest segment, it
     /// rewrites hard states and takes one snapshot at a time.
-    pub(in crate::node) fn shorten_journal(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn shorten_journal(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let is_too_long = self.engine.is_too_long();
         let snapshot_threshold = self.snapshot_threshold.map(NonZeroU64::get);
@@ -59,7 +59,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let over_threshold = over_threshold.max();
         if let Some(pins) = self.engine.pins() {
             for id in pins.promises {
-                self.with_group(id, effects, |group, ctx| group.replica.renew_promise(ctx));
+                self.with_group(id, effects, |group, ctx| group.replica.rewrite_hard_state(ctx));
             }
             let here = pins.snapshots.into_iter().filter(|group| self.group(*group).is_some());
             if let Some(id) = here.min_by_key(|group| self.engine.saved(*group)) {
@@ -77,7 +77,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Runs the engine's disk space management and scrubbing.
-    pub(in crate::node) fn maintain_disk(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn maintain_disk(&mut self, effects: &mut NodeEffects) {
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         if let Err(error) = self.engine.keep_space(self.now.monotonic, out) {
             return self.halt_on_engine_error(error, effects);
@@ -92,7 +92,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// This is needed when snapshots do not shorten the journal, because a group commits nothing or
     /// its archive lags. A group with too many live bytes to copy is marked, and rejects new
     /// commands.
-    pub(in crate::node) fn copy_forward(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn copy_forward(&mut self, effects: &mut NodeEffects) {
         let oldest = self.engine.oldest_entries();
         let is_too_long = oldest.is_some() && self.engine.is_too_long();
         let journal_bytes = self.engine.journal_bytes_max();
@@ -122,7 +122,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         self.marks.hit(Mark::CopiedForward);
         for (id, to) in oldest {
-            self.with_group(id, effects, |group, ctx| group.replica.copy_forward(ctx, to, through));
+            self.with_group(id, effects, |group, ctx| group.replica.copy_entries(ctx, to, through));
         }
         self.engine.note_copied_forward();
     }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::{DiskOut, Engine, Overlong};
 use crate::kernel::ChrApplication;
-use crate::node::{Effects, Group, Lifecycle, Node, Running};
+use crate::node::{Group, Lifecycle, Node, NodeEffects, Running};
 use crate::types::{GroupId, Mark, Marks, NodeId};
 
 /// The part of an archive that is kept only because the application refers to some of it.
@@ -36,7 +36,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Drops unreferenced chunks, replaces outdated snapshots, and compacts the journal.
-    pub(in crate::node) fn reclaim_space(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn reclaim_space(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &self.lifecycle else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         for group in &running.groups {
@@ -58,7 +58,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Copies the last needed entries of the oldest segment to the journal's end. They are
     /// typically a quiet group's, too few to fill a chunk, and they pin every later segment too.
-    fn compact_journal(&mut self, effects: &mut Effects) {
+    fn compact_journal(&mut self, effects: &mut NodeEffects) {
         let Some((oldest, through)) = self.engine.entries_to_compact() else { return };
         let mut bytes = 0;
         for (id, to) in &oldest {
@@ -73,7 +73,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         self.marks.hit(Mark::CopiedForward);
         for (id, to) in oldest {
-            self.with_group(id, effects, |group, ctx| group.replica.copy_forward(ctx, to, through));
+            self.with_group(id, effects, |group, ctx| group.replica.copy_entries(ctx, to, through));
         }
         self.engine.note_copied_forward();
     }

@@ -11,13 +11,13 @@ use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::{Beat, Replica};
 use crate::engine::{Opened, RecoveredLog};
 use crate::kernel::{ChrApplication, Executor};
-use crate::node::{Effects, Group, HaltReason, Heartbeats, Lifecycle, Node, Running, Waiting};
+use crate::node::{Group, HaltReason, Heartbeats, Lifecycle, Node, NodeEffects, Running, Waiting};
 use crate::types::{GroupInit, Mark, Marks, NodeId, Protocol};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Recovers all groups after the engine has read the disk, and moves the node to the running
     /// state.
-    pub(in crate::node) fn run(&mut self, mut opened: Opened, effects: &mut Effects) {
+    pub(in crate::node) fn run(&mut self, mut opened: Opened, effects: &mut NodeEffects) {
         let me = self.config.node;
         let mut groups = Vec::new();
         let mut waiting = SortedMap::new();
@@ -114,7 +114,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Adds a newly assigned group, or one whose lost snapshot was replaced by a peer's.
-    pub(in crate::node) fn add_group(&mut self, group: Group<A>, effects: &mut Effects) {
+    pub(in crate::node) fn add_group(&mut self, group: Group<A>, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let id = group.id();
         let Err(index) = running.groups.binary_search_by_key(&id, Group::id) else {

@@ -9,7 +9,7 @@ use super::writing_snapshot::WritingSnapshot;
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::ChrApplication;
 use crate::node::transfer::snapshot::{CHUNKS_AT_ONCE, RequestSnapshot, Transfer};
-use crate::node::{Effects, HaltReason, Lifecycle, Message, Node, Running};
+use crate::node::{HaltReason, Lifecycle, Node, NodeEffects, PeerMessage, Running};
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Monotonic, NodeId, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -39,7 +39,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Serializes the next piece of the snapshot in progress, if one is due. After the last piece
     /// it passes the snapshot to the engine.
-    pub(in crate::node) fn continue_snapshot(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn continue_snapshot(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let (now, chunk_bytes) = (self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
         let Some(writing) = running.writing.as_mut().filter(|writing| writing.due() <= now) else { return };
@@ -70,7 +70,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         &mut self,
         from: NodeId,
         ask: RequestSnapshot,
-        effects: &mut Effects,
+        effects: &mut NodeEffects,
     ) {
         let RequestSnapshot { group: id, at_least, name, mut chunks } = ask;
         if !self.concerns(id, from) {
@@ -96,7 +96,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Handles a snapshot chunk from a peer.
-    pub(in crate::node) fn on_chunk(&mut self, from: NodeId, chunk: SnapshotChunk, effects: &mut Effects) {
+    pub(in crate::node) fn on_chunk(
+        &mut self,
+        from: NodeId,
+        chunk: SnapshotChunk,
+        effects: &mut NodeEffects,
+    ) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(transfer) = &mut running.transfer else { return };
         let is_wanted =
@@ -132,7 +137,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Installs a peer's snapshot after the engine has made it current.
-    pub(in crate::node) fn on_received(&mut self, id: GroupId, body: Bytes, effects: &mut Effects) {
+    pub(in crate::node) fn on_received(&mut self, id: GroupId, body: Bytes, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         running.transfer.take_if(|transfer| transfer.group == id);
         if let Some(waiting) = running.waiting.remove(&id) {
@@ -159,7 +164,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Drives the snapshot transfer: starts one if a group needs it, retries overdue requests, and
     /// ends one that is no longer needed.
-    pub(in crate::node) fn drive_snapshot_transfer(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn drive_snapshot_transfer(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &self.lifecycle else { return };
         let Some(transfer) = &running.transfer else { return self.begin_transfer(None, effects) };
         if !running.lacks(transfer.group, transfer.at_least) {
@@ -195,7 +200,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             })
     }
 
-    fn end_transfer(&mut self, effects: &mut Effects) {
+    fn end_transfer(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         (running.transfer, running.restoring) = (None, None);
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
@@ -208,7 +213,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Starts a snapshot transfer, for `next` if it is given. Otherwise it continues the current
     /// round of turns, or prefers a transfer that a restart interrupted.
-    fn begin_transfer(&mut self, next: Option<Wanted>, effects: &mut Effects) {
+    fn begin_transfer(&mut self, next: Option<Wanted>, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let me = self.config.node;
         let coming = self.engine.incoming(0).map(|(group, name, _)| (group, name.op, None));
@@ -228,7 +233,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.ask_for_snapshot(effects);
     }
 
-    fn ask_next_peer(&mut self, effects: &mut Effects) {
+    fn ask_next_peer(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(id) = running.transfer.as_ref().map(|transfer| transfer.group) else { return };
         // All the members that this replica knows may have dropped the group.
@@ -240,7 +245,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.ask_for_snapshot(effects);
     }
 
-    fn ask_for_snapshot(&mut self, effects: &mut Effects) {
+    fn ask_for_snapshot(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(transfer) = &mut running.transfer else { return };
         let coming = self.engine.incoming(CHUNKS_AT_ONCE);
@@ -251,7 +256,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return;
         }
         if let Some((to, ask)) = transfer.ask(self.now.monotonic, chunks) {
-            self.send(to, Message::RequestSnapshot(ask), effects);
+            self.send(to, PeerMessage::RequestSnapshot(ask), effects);
         }
     }
 }

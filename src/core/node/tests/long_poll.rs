@@ -102,7 +102,7 @@ impl Fixture {
         let mut effects = Vec::new();
         running.groups[0].enter_halt(halt, &mut effects, &mut NoMarks);
         for effect in effects {
-            if let crate::node::Effect::Answer { number, answer, .. } = effect {
+            if let crate::node::NodeEffect::Answer { number, answer, .. } = effect {
                 self.cluster.answers.push((number, answer));
             }
         }

@@ -11,6 +11,7 @@ use core::str::FromStr;
 use bytes::Bytes;
 use proptest::prelude::*;
 
+use crate::codec::frame::ProtocolVersion;
 use crate::codec::{CodecError, decode, encode, wire};
 use crate::consensus::{DoViewChange, SuffixEntry, VsrMessage};
 use crate::engine::{
@@ -21,6 +22,8 @@ use crate::kernel::{
     Attempt, AttemptDone, AttemptResult, Batch, Command, EventPlace, FencingToken, Halt, Held, Outcome,
     Place, Retry, Schema, SideEffect, SideEffectId,
 };
+use crate::node::internal::{NodeInput, decode_frame, decode_single, encode_single, for_frame};
+use crate::node::versions::{Worded, read_messages};
 use crate::node::{
     About, AdminOp, AdminRequest, Answer, Checkpoint, ChunkGone, ClockBeat, Digests, Effect, Freshness,
     GroupBeat, HaltReason, Heartbeat, Input, Message, Query, QueryAnswer, Reply, Request, RequestChunk,
@@ -499,6 +502,27 @@ proptest! {
         survives_the_wire(&message);
         survives_the_wire(&request);
         survives_the_wire(&reply);
+    }
+
+    #[test]
+    fn typed_messages_have_the_released_bytes(message in messages().boxed()) {
+        let single = encode_single(message.clone().into());
+        prop_assert_eq!(&single, &encode(&message));
+        prop_assert_eq!(decode_single(&single).map(Message::from), Ok(message.clone()));
+        for version in [ProtocolVersion::V1, ProtocolVersion::V2, ProtocolVersion::V3, ProtocolVersion::V4] {
+            let item = for_frame(version, message.clone().into());
+            prop_assert_eq!(item.is_some(), message.is_known_to(version));
+            let Some(item) = item else { continue };
+            let frame = encode(&vec![item]);
+            prop_assert_eq!(&frame, &encode(&vec![Worded(version, &message)]));
+            let decoded: Vec<_> = decode_frame(version, &frame).unwrap().map(Message::from).collect();
+            prop_assert_eq!(Ok(decoded), read_messages(version, &frame));
+        }
+    }
+
+    #[test]
+    fn a_typed_input_converts_back_for_a_recording(input in inputs().boxed()) {
+        prop_assert_eq!(Input::from(NodeInput::from(input.clone())), input);
     }
 
     #[test]

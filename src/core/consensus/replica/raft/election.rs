@@ -4,13 +4,13 @@ use super::Election;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::raft::{RaftMessage, Tally, tally};
 use crate::consensus::replica::{Replica, Status};
-use crate::consensus::{Discard, StepContext};
+use crate::consensus::{Context, Discard};
 use crate::types::{RaftMark, View};
 
 impl Replica {
     /// Asks the voters if they would elect this replica. It keeps its status meanwhile, so a leader
     /// that is heard again, or a late vote, still counts.
-    pub(in crate::consensus::replica) fn start_pre_vote(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn start_pre_vote(&mut self, ctx: &mut Context<'_>) {
         if !self.votes() {
             return;
         }
@@ -19,7 +19,7 @@ impl Replica {
         self.request_pre_votes(ctx);
     }
 
-    pub(super) fn request_pre_votes(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn request_pre_votes(&mut self, ctx: &mut Context<'_>) {
         self.count_pre_votes(ctx);
         let Some(granted) = self.term.pre_votes.clone() else { return };
         if !self.is_term_durable(ctx) {
@@ -32,7 +32,7 @@ impl Replica {
 
     pub(super) fn on_pre_vote_granted(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         term: View,
     ) -> Result<(), Discard> {
@@ -42,7 +42,7 @@ impl Replica {
         Ok(())
     }
 
-    fn count_pre_votes(&mut self, ctx: &mut StepContext<'_>) {
+    fn count_pre_votes(&mut self, ctx: &mut Context<'_>) {
         let Some(granted) = &self.term.pre_votes else { return };
         let has_quorum = self.count(|voter| granted.contains(&voter).then_some(true)) == Tally::Won;
         if self.hears_leader(ctx) {
@@ -54,13 +54,13 @@ impl Replica {
     }
 
     /// Enters the next term as a candidate. The requests follow once its own vote is durable.
-    pub(in crate::consensus::replica) fn campaign(&mut self, ctx: &mut StepContext<'_>, transfer: bool) {
+    pub(in crate::consensus::replica) fn campaign(&mut self, ctx: &mut Context<'_>, transfer: bool) {
         self.enter_term(ctx, self.view.next(), Some(self.members.node(self.members.me())));
         self.status = Status::Election(Election::Candidate { votes: SortedMap::new(), transfer });
         self.arm_progress_timer(ctx);
     }
 
-    pub(super) fn on_candidate_durable(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn on_candidate_durable(&mut self, ctx: &mut Context<'_>) {
         let Status::Election(Election::Candidate { votes, .. }) = &mut self.status else { return };
         if votes.insert(self.members.me(), true).is_none() {
             // The time that the own disk took does not count against the voters.
@@ -71,7 +71,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn request_votes(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn request_votes(&mut self, ctx: &mut Context<'_>) {
         let Status::Election(Election::Candidate { votes, transfer }) = &self.status else { return };
         if !votes.is_empty() {
             let ((last_term, last_op), votes) = (self.log_end(), votes.clone());
@@ -83,7 +83,7 @@ impl Replica {
 
     pub(super) fn on_vote(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         granted: bool,
     ) -> Result<(), Discard> {
@@ -97,7 +97,7 @@ impl Replica {
         Ok(())
     }
 
-    pub(in crate::consensus::replica) fn count_votes(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn count_votes(&mut self, ctx: &mut Context<'_>) {
         let Status::Election(Election::Candidate { votes, .. }) = &self.status else { return };
         let is_hopeful = |voter: usize| {
             votes.get(&voter).copied().unwrap_or_else(|| self.may_answer(self.members.node(voter), ctx))
@@ -120,7 +120,7 @@ impl Replica {
     }
 
     /// Shortens the election timeout, because no leader is to be expected.
-    pub(super) fn hasten_election(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn hasten_election(&mut self, ctx: &mut Context<'_>) {
         let span = ctx.timeouts.resend;
         self.timers.progress = self.votes().then(|| ctx.jittered(span));
     }

@@ -5,14 +5,14 @@ use alloc::vec::Vec;
 use super::Election;
 use crate::consensus::raft::RaftMessage;
 use crate::consensus::replica::{Backup, Beat, Replica, Status};
-use crate::consensus::{Discard, StepContext};
+use crate::consensus::{Context, Discard};
 use crate::types::{Entry, Hash, Op, RaftMark, View};
 
 impl Replica {
     /// Follows `from`, which claims to lead `term`, or tells it that its term is over.
     pub(super) fn hear_leader(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         term: View,
     ) -> Result<(), Discard> {
@@ -41,7 +41,7 @@ impl Replica {
     }
 
     /// Stops following `from`, which has shown that it does not lead.
-    pub(in crate::consensus::replica) fn on_not_leading(&mut self, ctx: &mut StepContext<'_>, from: usize) {
+    pub(in crate::consensus::replica) fn on_not_leading(&mut self, ctx: &mut Context<'_>, from: usize) {
         if self.term.leader == Some(from) && matches!(&self.status, Status::Backup(backup) if backup.led) {
             self.status = Status::Election(Election::Waiting);
             self.hasten_election(ctx);
@@ -50,7 +50,7 @@ impl Replica {
 
     pub(in crate::consensus::replica) fn on_raft_heartbeat(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         beat: Beat,
     ) {
@@ -96,7 +96,7 @@ impl Replica {
 
     pub(super) fn on_append(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         leader: usize,
         (prev_op, prev_term, prev_hash): (Op, View, Hash),
         commit: Op,
@@ -132,7 +132,7 @@ impl Replica {
         Ok(())
     }
 
-    fn take_appended(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
+    fn take_appended(&mut self, ctx: &mut Context<'_>, entry: Entry) -> Result<(), Discard> {
         let op = entry.op();
         if op <= self.log.head_op() && !self.log.contains(op, entry.hash()) {
             // Repair brought this commit from a later term, so the sender is deposed.
@@ -145,7 +145,7 @@ impl Replica {
         self.extend_or_fill(ctx, entry)
     }
 
-    fn hear_commit(&mut self, ctx: &mut StepContext<'_>, commit: Op) {
+    fn hear_commit(&mut self, ctx: &mut Context<'_>, commit: Op) {
         if let Status::Backup(backup) = &mut self.status {
             backup.announced_commit = backup.announced_commit.max(commit);
         }
@@ -158,7 +158,7 @@ impl Replica {
     }
 
     /// Acknowledges the entries that have become durable since the last acknowledgement.
-    pub(super) fn acknowledge_new(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn acknowledge_new(&mut self, ctx: &mut Context<'_>) {
         if let (Status::Backup(backup), Some(leader)) = (&self.status, self.term.leader)
             && self.durable_match() > backup.acknowledged
         {
@@ -166,7 +166,7 @@ impl Replica {
         }
     }
 
-    fn acknowledge_match(&mut self, ctx: &mut StepContext<'_>, leader: usize) {
+    fn acknowledge_match(&mut self, ctx: &mut Context<'_>, leader: usize) {
         let op = self.durable_match();
         let (Status::Backup(backup), Some(hash)) = (&mut self.status, self.log.hash(op)) else { return };
         backup.acknowledged = op;
@@ -174,7 +174,7 @@ impl Replica {
     }
 
     /// Starts to fetch the committed entries up to `to` from any member.
-    pub(super) fn on_catch_up(&mut self, ctx: &mut StepContext<'_>, to: Op) {
+    pub(super) fn on_catch_up(&mut self, ctx: &mut Context<'_>, to: Op) {
         let Status::Backup(backup) = &mut self.status else { return };
         let is_fetching = backup.prepared > self.commit;
         backup.prepared = backup.prepared.max(to);

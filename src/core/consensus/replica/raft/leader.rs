@@ -8,12 +8,12 @@ use bytes::Bytes;
 use super::{LogEnd, Progress};
 use crate::consensus::raft::{RaftMessage, Tally, quorum_index};
 use crate::consensus::replica::{Primary, Replica, Status};
-use crate::consensus::{Discard, Limits, StepContext};
+use crate::consensus::{Context, Discard, Limits};
 use crate::types::{Entry, EntryKind, Hash, Op, RaftMark, u64_of, usize_of};
 
 impl Replica {
     /// Starts to lead after an election, with a no-op (rule 2).
-    pub(super) fn lead(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn lead(&mut self, ctx: &mut Context<'_>) {
         if self.ends_epoch() {
             ctx.marks.hit_raft(RaftMark::MembershipInherited);
         }
@@ -27,11 +27,11 @@ impl Replica {
         self.arm_progress_timer(ctx);
     }
 
-    fn track_followers(&mut self, ctx: &StepContext<'_>) {
+    fn track_followers(&mut self, ctx: &Context<'_>) {
         self.term.progress = vec![Progress::new(self.log.head_op(), ctx.now.monotonic); self.members.len()];
     }
 
-    pub(super) fn on_leader_durable(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn on_leader_durable(&mut self, ctx: &mut Context<'_>) {
         // The named leader of an epoch's first term starts here.
         if self.term.progress.is_empty() {
             self.track_followers(ctx);
@@ -41,13 +41,13 @@ impl Replica {
     }
 
     /// Sends every follower the entries that fit its window.
-    pub(in crate::consensus::replica) fn replicate(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn replicate(&mut self, ctx: &mut Context<'_>) {
         for to in self.members.others() {
             self.replicate_to(ctx, to);
         }
     }
 
-    fn replicate_to(&mut self, ctx: &mut StepContext<'_>, to: usize) {
+    fn replicate_to(&mut self, ctx: &mut Context<'_>, to: usize) {
         let (head, now) = (self.log.head_op(), ctx.now.monotonic);
         let pipeline = 2 * usize_of(ctx.limits.pipeline_entries_max.into());
         while self.term.progress[to].sent < head {
@@ -77,25 +77,25 @@ impl Replica {
         ops.map_while(|op| self.log.entry(op)).take_while(fits).collect()
     }
 
-    fn send_append(&self, ctx: &mut StepContext<'_>, to: usize, prev_op: Op, entries: Vec<Entry>) {
+    fn send_append(&self, ctx: &mut Context<'_>, to: usize, prev_op: Op, entries: Vec<Entry>) {
         let Some(prev_hash) = self.log.hash(prev_op) else {
             panic!("op {prev_op} is not in the leader's log")
         };
         let (term, prev_term, commit) = (self.view, self.term_at(prev_op), self.commit);
         let append = RaftMessage::AppendEntries { term, prev_op, prev_term, prev_hash, commit, entries };
-        self.send(ctx, to, append.into());
+        self.send_raft(ctx, to, append);
     }
 
-    fn request_catch_up(&mut self, ctx: &mut StepContext<'_>, follower: usize, to: Op) {
+    fn request_catch_up(&mut self, ctx: &mut Context<'_>, follower: usize, to: Op) {
         assert!(to <= self.commit, "a leader lacks only committed entries, not op {to}");
         ctx.marks.hit_raft(RaftMark::CatchUpRequested);
-        self.send(ctx, follower, RaftMessage::CatchUp { term: self.view, to }.into());
+        self.send_raft(ctx, follower, RaftMessage::CatchUp { term: self.view, to });
         self.term.progress[follower].await_catch_up(to, ctx.now.monotonic);
     }
 
     /// Sends an empty append. The follower repeats its acknowledgement, or rejects the append if
     /// earlier ones were lost.
-    pub(in crate::consensus::replica) fn probe(&mut self, ctx: &mut StepContext<'_>, to: usize) {
+    pub(in crate::consensus::replica) fn probe(&mut self, ctx: &mut Context<'_>, to: usize) {
         let (base, now) = (self.log.base_op(), ctx.now.monotonic);
         let Some(progress) = self.term.progress.get_mut(to) else { return };
         if progress.sent < base {
@@ -106,7 +106,7 @@ impl Replica {
         self.send_append(ctx, to, sent, Vec::new());
     }
 
-    pub(super) fn probe_silent_followers(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn probe_silent_followers(&mut self, ctx: &mut Context<'_>) {
         if !self.leads() {
             return;
         }
@@ -122,7 +122,7 @@ impl Replica {
 
     pub(super) fn on_accepted(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         op: Op,
         hash: Hash,
@@ -141,7 +141,7 @@ impl Replica {
 
     pub(super) fn on_rejected(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         prev_op: Op,
         (hint_term, hint_op): LogEnd,
@@ -164,7 +164,7 @@ impl Replica {
     }
 
     /// Probes a follower whose heartbeat reports less than it has acknowledged.
-    pub(super) fn on_follower_head(&mut self, ctx: &mut StepContext<'_>, from: usize, head: Op) {
+    pub(super) fn on_follower_head(&mut self, ctx: &mut Context<'_>, from: usize, head: Op) {
         if head < self.match_index(from) {
             self.lower_match(from, head);
             self.probe(ctx, from);
@@ -204,7 +204,7 @@ impl Replica {
         }
     }
 
-    fn commit_by_counting(&mut self, ctx: &mut StepContext<'_>) {
+    fn commit_by_counting(&mut self, ctx: &mut Context<'_>) {
         let op = self.replicated_to();
         if op <= self.commit {
             return;
@@ -221,7 +221,7 @@ impl Replica {
     }
 
     /// Steps down if no quorum of the voters has been alive for an election timeout (rule 7).
-    pub(in crate::consensus::replica) fn check_quorum(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn check_quorum(&mut self, ctx: &mut Context<'_>) {
         let is_alive = |voter| Some(voter == self.members.me() || ctx.is_alive(self.members.node(voter)));
         if !self.leads() || self.count(is_alive) == Tally::Won {
             self.term.no_quorum_since = None;

@@ -22,7 +22,7 @@ use progress::Progress;
 use super::{Replica, Status};
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::consensus::raft::{HardState, RaftMessage};
-use crate::consensus::{Discard, StepContext, VsrMessage};
+use crate::consensus::{Context, Discard};
 use crate::engine::Record;
 use crate::types::{EntryHeader, Hash, Monotonic, NodeId, Op, Ordinal, RaftMark, View};
 
@@ -84,7 +84,7 @@ impl Term {
 impl Replica {
     pub(super) fn on_raft_message(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         node: NodeId,
         message: RaftMessage,
     ) -> Result<(), Discard> {
@@ -161,7 +161,7 @@ impl Replica {
     }
 
     /// Enters `term` if it is later than the current one, and fails if it is earlier.
-    fn observe_term(&mut self, ctx: &mut StepContext<'_>, term: View) -> Result<(), Discard> {
+    fn observe_term(&mut self, ctx: &mut Context<'_>, term: View) -> Result<(), Discard> {
         if term > self.view {
             self.enter_term(ctx, term, None);
         }
@@ -170,7 +170,7 @@ impl Replica {
 
     /// Leaves all earlier terms. The election timer of a follower keeps running, so that candidates
     /// which cannot win do not hold back one that can.
-    fn enter_term(&mut self, ctx: &mut StepContext<'_>, term: View, vote: Option<NodeId>) {
+    fn enter_term(&mut self, ctx: &mut Context<'_>, term: View, vote: Option<NodeId>) {
         assert!(term > self.view, "terms only grow");
         assert!(term.epoch() == self.view.epoch(), "an epoch is entered by its membership alone");
         ctx.marks.hit_raft(RaftMark::TermEntered);
@@ -185,7 +185,7 @@ impl Replica {
         }
     }
 
-    fn write_vote(&mut self, ctx: &mut StepContext<'_>, vote: Option<NodeId>) {
+    fn write_vote(&mut self, ctx: &mut Context<'_>, vote: Option<NodeId>) {
         self.term.vote = vote;
         self.write_hard_state(ctx, None);
         self.term.vote_record = ctx.journal.last();
@@ -198,26 +198,26 @@ impl Replica {
     }
 
     /// Returns true if a restart would recover the term and the vote.
-    fn is_term_durable(&self, ctx: &StepContext<'_>) -> bool {
+    fn is_term_durable(&self, ctx: &Context<'_>) -> bool {
         self.durable.0 == self.view && ctx.journal.durable() >= self.term.vote_record
     }
 
     /// Sends an answer as soon as the term and the vote are durable (rule 1).
-    fn answer(&mut self, ctx: &mut StepContext<'_>, to: usize, message: RaftMessage) {
+    fn answer(&mut self, ctx: &mut Context<'_>, to: usize, message: RaftMessage) {
         if self.is_term_durable(ctx) {
-            self.send(ctx, to, message.into());
+            self.send_raft(ctx, to, message);
         } else {
             self.term.answers.insert(to, message);
         }
     }
 
     /// Sends the messages that waited for the disk.
-    pub(super) fn on_raft_durable(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn on_raft_durable(&mut self, ctx: &mut Context<'_>) {
         if !self.is_term_durable(ctx) {
             return;
         }
         for (to, message) in core::mem::take(&mut self.term.answers) {
-            self.send(ctx, to, message.into());
+            self.send_raft(ctx, to, message);
         }
         match &self.status {
             Status::Primary(_) => self.on_leader_durable(ctx),
@@ -228,13 +228,13 @@ impl Replica {
     }
 
     /// Follows up on changes that repair or a snapshot made to the log.
-    pub(super) fn settle_raft(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn settle_raft(&mut self, ctx: &mut Context<'_>) {
         self.adopt_last_term(ctx);
         self.lead_if_repaired(ctx);
     }
 
     /// Enters the term of the last entry, if it is later than the current one (rule 10).
-    pub(super) fn adopt_last_term(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn adopt_last_term(&mut self, ctx: &mut Context<'_>) {
         let (last_term, _) = self.log_end();
         if last_term > self.view && last_term.epoch() == self.view.epoch() {
             ctx.marks.hit_raft(RaftMark::TermFromLog);
@@ -243,7 +243,7 @@ impl Replica {
     }
 
     /// Retransmits the requests that are still unanswered.
-    pub(super) fn resend_raft(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn resend_raft(&mut self, ctx: &mut Context<'_>) {
         self.request_missing(ctx);
         self.probe_silent_followers(ctx);
         self.request_votes(ctx);
@@ -273,22 +273,16 @@ impl Replica {
         ops.find(|op| self.term_at(*op) <= term).unwrap_or(least)
     }
 
-    fn truncate_above(&mut self, ctx: &mut StepContext<'_>, above: Op) {
+    fn truncate_above(&mut self, ctx: &mut Context<'_>, above: Op) {
         assert!(above >= self.commit, "term {} drops the commit at {}", self.view, self.commit);
         self.log.truncate_above(above);
         ctx.journal.append(Record::Truncation { group: self.init.group, above });
     }
 
     /// Sends `message` to the other voters for which `is_wanted` holds, and arms the resend timer.
-    fn ask_voters(
-        &mut self,
-        ctx: &mut StepContext<'_>,
-        message: RaftMessage,
-        is_wanted: impl Fn(usize) -> bool,
-    ) {
-        let message = VsrMessage::from(message);
+    fn ask_voters(&mut self, ctx: &mut Context<'_>, message: RaftMessage, is_wanted: impl Fn(usize) -> bool) {
         for to in self.members.others().filter(|to| self.members.is_voter(*to) && is_wanted(*to)) {
-            self.send(ctx, to, message.clone());
+            self.send_raft(ctx, to, message.clone());
         }
         self.schedule_resend(ctx);
     }

@@ -1,7 +1,7 @@
 //! Raft's part of a restart and of entering an epoch.
 
 use super::{Election, Term};
-use crate::consensus::StepContext;
+use crate::consensus::Context;
 use crate::consensus::replica::{Replica, Status};
 use crate::types::{Monotonic, NodeId, Op, RaftMark};
 
@@ -26,7 +26,7 @@ impl Replica {
     }
 
     /// Stands for election at once if this replica led or campaigned before its restart.
-    pub(in crate::consensus::replica) fn begin_raft(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn begin_raft(&mut self, ctx: &mut Context<'_>) {
         self.adopt_last_term(ctx);
         if matches!(self.status, Status::Election(_)) && self.likely_leader() == Some(self.members.me()) {
             self.start_pre_vote(ctx);
@@ -35,10 +35,7 @@ impl Replica {
 
     /// Drops the no-ops that leaders of the previous epoch put after its last entry (rule 4).
     /// Returns the op above which the journal must be truncated with the next hard state.
-    pub(in crate::consensus::replica) fn drop_stale_noops(
-        &mut self,
-        ctx: &mut StepContext<'_>,
-    ) -> Option<Op> {
+    pub(in crate::consensus::replica) fn drop_stale_noops(&mut self, ctx: &mut Context<'_>) -> Option<Op> {
         let at = self.membership().at;
         self.log.header(at.next()).filter(|header| header.view().epoch() < self.view.epoch())?;
         ctx.marks.hit_raft(RaftMark::NoopTruncated);

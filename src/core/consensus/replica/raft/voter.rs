@@ -1,18 +1,18 @@
 //! Answers requests for votes and pre-votes (rules 1 and 6).
 
 use super::LogEnd;
-use crate::consensus::StepContext;
+use crate::consensus::Context;
 use crate::consensus::raft::RaftMessage;
 use crate::consensus::replica::{Replica, Status};
 use crate::types::{RaftMark, View};
 
 impl Replica {
-    pub(super) fn on_pre_vote(&mut self, ctx: &mut StepContext<'_>, from: usize, term: View, log: LogEnd) {
+    pub(super) fn on_pre_vote(&mut self, ctx: &mut Context<'_>, from: usize, term: View, log: LogEnd) {
         // A voter whose disk is still busy with one election could not vote in the next either.
         let is_ready = term > self.view && self.is_term_durable(ctx);
         let granted = is_ready && !self.stays_with_leader(ctx, from) && self.is_up_to_date(ctx, log);
         let term = if granted { term } else { self.durable.0 };
-        self.send(ctx, from, RaftMessage::PreVoteReply { term, granted }.into());
+        self.send_raft(ctx, from, RaftMessage::PreVoteReply { term, granted });
         if self.leads() {
             self.probe(ctx, from);
         }
@@ -20,7 +20,7 @@ impl Replica {
 
     pub(super) fn on_request_vote(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         term: View,
         log: LogEnd,
@@ -33,7 +33,7 @@ impl Replica {
     }
 
     /// Enters `term`, and returns true if the candidate has this replica's vote in it.
-    fn vote(&mut self, ctx: &mut StepContext<'_>, from: usize, term: View, log: LogEnd) -> bool {
+    fn vote(&mut self, ctx: &mut Context<'_>, from: usize, term: View, log: LogEnd) -> bool {
         let candidate = Some(self.members.node(from));
         if term == self.view && (self.term.vote.is_some() || self.term.leader.is_some()) {
             if self.term.vote != candidate {
@@ -55,7 +55,7 @@ impl Replica {
     }
 
     /// Compares a candidate's log with the headers here, which include corrupt entries (rule 9).
-    fn is_up_to_date(&self, ctx: &mut StepContext<'_>, log: LogEnd) -> bool {
+    fn is_up_to_date(&self, ctx: &mut Context<'_>, log: LogEnd) -> bool {
         let is_up_to_date = log >= self.log_end();
         if !is_up_to_date {
             ctx.marks.hit_raft(RaftMark::VoteRefusedForLog);
@@ -65,7 +65,7 @@ impl Replica {
 
     /// Returns true if a request from `from` for a later term must not disturb the current leader.
     /// A leader that makes such a request has itself stopped leading.
-    fn stays_with_leader(&mut self, ctx: &mut StepContext<'_>, from: usize) -> bool {
+    fn stays_with_leader(&mut self, ctx: &mut Context<'_>, from: usize) -> bool {
         self.on_not_leading(ctx, from);
         let stays = self.hears_leader(ctx);
         if stays {
@@ -75,7 +75,7 @@ impl Replica {
     }
 
     /// Returns true on the leader, and on a follower that does not suspect it.
-    pub(super) fn hears_leader(&self, ctx: &StepContext<'_>) -> bool {
+    pub(super) fn hears_leader(&self, ctx: &Context<'_>) -> bool {
         match &self.status {
             Status::Primary(_) => true,
             Status::Backup(backup) => self.hears_primary(backup, ctx),

@@ -8,11 +8,11 @@ use super::Election;
 use crate::collections::sorted::SortedMap;
 use crate::consensus::raft::RaftMessage;
 use crate::consensus::replica::{Replica, Status};
-use crate::consensus::{Discard, StepContext};
+use crate::consensus::{Context, Discard};
 use crate::types::{Hash, Op, RaftMark, u64_of};
 
 impl Replica {
-    pub(super) fn win(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn win(&mut self, ctx: &mut Context<'_>) {
         ctx.marks.hit_raft(RaftMark::ElectionWon);
         self.status = Status::Election(Election::Winner { absent: SortedMap::new() });
         self.term.pre_votes = None;
@@ -25,7 +25,7 @@ impl Replica {
         self.lead_if_repaired(ctx);
     }
 
-    pub(super) fn lead_if_repaired(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn lead_if_repaired(&mut self, ctx: &mut Context<'_>) {
         if self.is_winner() && self.missing().is_none() {
             self.lead(ctx);
         }
@@ -41,14 +41,14 @@ impl Replica {
         Some((op, self.log.hash(op)?))
     }
 
-    pub(super) fn query_corrupt_entry(&mut self, ctx: &mut StepContext<'_>) {
+    pub(super) fn query_corrupt_entry(&mut self, ctx: &mut Context<'_>) {
         if let Some((op, hash)) = self.doubtful_entry() {
             self.ask_voters(ctx, RaftMessage::QueryEntry { term: self.view, op, hash }, |_| true);
         }
     }
 
     /// Reports the entry as absent, or treats the query as a repair request.
-    pub(super) fn on_query_entry(&mut self, ctx: &mut StepContext<'_>, from: usize, op: Op, hash: Hash) {
+    pub(super) fn on_query_entry(&mut self, ctx: &mut Context<'_>, from: usize, op: Op, hash: Hash) {
         if op >= self.log.base_op() && !self.log.contains(op, hash) {
             self.answer(ctx, from, RaftMessage::EntryAbsent { term: self.view, op, hash });
         } else {
@@ -58,7 +58,7 @@ impl Replica {
 
     pub(super) fn on_entry_absent(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         hash: Hash,
     ) -> Result<(), Discard> {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::{Harness, follow, founding, init, kinds, log_of, prepare};
 use crate::codec;
 use crate::consensus::raft::RaftMessage;
-use crate::consensus::{Beat, Discard, Replica, VsrMessage};
+use crate::consensus::{Beat, Discard, GroupMessage, Replica, VsrMessage};
 use crate::engine::{Record, RecoveredEntry, RecoveredLog};
 use crate::types::{
     CommitIndex, Entry, EntryHeader, EntryKind, MembershipChange, NoMarks, NodeId, Op, Ordinal, Protocol,
@@ -229,6 +229,9 @@ fn an_envelope_survives_the_wire_and_the_notation() {
         let carried = VsrMessage::from(message.clone());
         assert_eq!(alloc::format!("{carried}"), alloc::format!("{message}"));
         assert_eq!(alloc::format!("{carried}").parse(), Ok(carried.clone()));
+        let typed = GroupMessage::from(carried.clone());
+        assert!(matches!(&typed, GroupMessage::Raft(opened) if *opened == message));
+        assert_eq!(VsrMessage::from(typed), carried);
         assert_eq!(RaftMessage::open(&codec::decode(&codec::encode(&carried)).unwrap()), Some(message));
     }
 }

@@ -2,12 +2,12 @@
 //! and an entry commits once a quorum holds it durably.
 
 use crate::consensus::replica::{Backup, Beat, Replica, Status, ViewChangeRequest};
-use crate::consensus::{Discard, StepContext, VsrMessage};
+use crate::consensus::{Context, Discard, VsrMessage};
 use crate::types::{CommitIndex, Entry, Hash, Mark, Op, View};
 
 impl Replica {
     /// Sends the primary's new entry to the backups, and starts to count acknowledgements for it.
-    pub(in crate::consensus::replica) fn prepare(&mut self, ctx: &mut StepContext<'_>, entry: &Entry) {
+    pub(in crate::consensus::replica) fn prepare(&mut self, ctx: &mut Context<'_>, entry: &Entry) {
         let (view, commit) = (self.view, self.commit());
         for to in self.members.others() {
             self.send(ctx, to, VsrMessage::Prepare { view, commit, entry: entry.clone() });
@@ -19,7 +19,7 @@ impl Replica {
 
     pub(in crate::consensus::replica) fn on_prepare(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         view: View,
         commit: CommitIndex,
@@ -62,7 +62,7 @@ impl Replica {
 
     /// Stores a prepared entry at or directly after the head, then any buffered prepares that
     /// follow it.
-    fn take_prepared(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
+    fn take_prepared(&mut self, ctx: &mut Context<'_>, entry: Entry) -> Result<(), Discard> {
         self.extend_or_fill(ctx, entry)?;
         loop {
             let next = self.log.head_op().next();
@@ -79,7 +79,7 @@ impl Replica {
 
     pub(in crate::consensus::replica) fn on_prepare_ok(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         view: View,
         (first, to, hash): (Op, Op, Hash),
@@ -101,7 +101,7 @@ impl Replica {
     }
 
     /// Counts the primary's own durable records as acknowledgements.
-    pub(in crate::consensus::replica) fn acknowledge_own(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn acknowledge_own(&mut self, ctx: &mut Context<'_>) {
         let (me, first, to) = (self.members.me(), self.commit.next(), self.log.durable_to());
         if let Status::Primary(primary) = &mut self.status {
             primary.tracker.acknowledge(me, first, to);
@@ -109,7 +109,7 @@ impl Replica {
         self.advance_commit(ctx);
     }
 
-    fn advance_commit(&mut self, ctx: &mut StepContext<'_>) {
+    fn advance_commit(&mut self, ctx: &mut Context<'_>) {
         let (majority, next) = (self.members.majority(), self.next_majority());
         let Status::Primary(primary) = &mut self.status else { return };
         let commit = primary.tracker.advance(majority, next);
@@ -120,7 +120,7 @@ impl Replica {
     }
 
     /// On a backup, acknowledges the ops that have become durable since the last acknowledgement.
-    pub(in crate::consensus::replica) fn acknowledge(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn acknowledge(&mut self, ctx: &mut Context<'_>) {
         let to = self.log.durable_to();
         let Status::Backup(backup) = &mut self.status else { return };
         let first = backup.acknowledged.next();
@@ -130,7 +130,7 @@ impl Replica {
         }
     }
 
-    fn send_prepare_ok(&self, ctx: &mut StepContext<'_>, from: Op, to: Op) {
+    fn send_prepare_ok(&self, ctx: &mut Context<'_>, from: Op, to: Op) {
         let Some(hash) = self.log.header(to).map(|header| header.hash()) else { return };
         let message = VsrMessage::PrepareOk { view: self.view, from, to, hash };
         self.send(ctx, self.primary_of(self.view), message);
@@ -138,11 +138,7 @@ impl Replica {
 
     /// Handles the primary's heartbeat: repeats acknowledgements that may have been lost, and
     /// schedules a request for missing entries.
-    pub(in crate::consensus::replica) fn on_primary_heartbeat(
-        &mut self,
-        ctx: &mut StepContext<'_>,
-        beat: Beat,
-    ) {
+    pub(in crate::consensus::replica) fn on_primary_heartbeat(&mut self, ctx: &mut Context<'_>, beat: Beat) {
         let Status::Backup(backup) = &mut self.status else { return };
         backup.hear(ctx, beat.head, beat.commit);
         self.view_change_requests.fill(ViewChangeRequest::default());
@@ -160,7 +156,7 @@ impl Replica {
     }
 
     /// Shortens the view change timeout after the primary reports that it no longer leads.
-    pub(in crate::consensus::replica) fn on_primary_lost(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn on_primary_lost(&mut self, ctx: &mut Context<'_>) {
         let Status::Backup(backup) = &mut self.status else { return };
         if core::mem::take(&mut backup.led) {
             ctx.marks.hit(Mark::PrimaryLost);
@@ -171,7 +167,7 @@ impl Replica {
 }
 
 impl Backup {
-    fn hear(&mut self, ctx: &StepContext<'_>, prepared: Op, commit: CommitIndex) {
+    fn hear(&mut self, ctx: &Context<'_>, prepared: Op, commit: CommitIndex) {
         self.announced_commit = self.announced_commit.max(commit.op_or_genesis());
         self.prepared = self.prepared.max(prepared);
         self.led = true;

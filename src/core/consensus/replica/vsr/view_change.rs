@@ -4,13 +4,13 @@ use alloc::vec::Vec;
 
 use super::choose::{Choice, ChosenLog, chains, choose};
 use crate::consensus::replica::{Backup, Phase, Primary, Replica, Status, ViewChange, ViewChangeRequest};
-use crate::consensus::{Discard, DoViewChange, StepContext, SuffixEntry, VsrMessage};
+use crate::consensus::{Context, Discard, DoViewChange, SuffixEntry, VsrMessage};
 use crate::types::{EntryHeader, Mark, Op, View};
 
 impl Replica {
     /// Asks for the next view. The request is repeated until that view comes or the primary is
     /// heard again.
-    pub(in crate::consensus::replica) fn start_view_change(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn start_view_change(&mut self, ctx: &mut Context<'_>) {
         if !self.votes() {
             return self.schedule_resend(ctx);
         }
@@ -24,7 +24,7 @@ impl Replica {
 
     /// Broadcasts this replica's `StartViewChange`. A request for view v + 1 implies that view v
     /// exists, so it waits until v is durable here.
-    fn send_start_view_change(&self, ctx: &mut StepContext<'_>) {
+    fn send_start_view_change(&self, ctx: &mut Context<'_>) {
         let (durable_view, _) = self.durable;
         let view = self.view_change_requests[self.members.me()].view;
         if durable_view == self.view && view > self.view {
@@ -33,7 +33,7 @@ impl Replica {
     }
 
     /// Repeats this replica's `StartViewChange`, or withdraws it if the primary was heard since.
-    fn resend_start_view_change(&mut self, ctx: &mut StepContext<'_>) {
+    fn resend_start_view_change(&mut self, ctx: &mut Context<'_>) {
         let me = self.members.me();
         if self.view_change_requests[me].view <= self.view {
             return;
@@ -50,7 +50,7 @@ impl Replica {
 
     pub(in crate::consensus::replica) fn on_start_view_change(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         view: View,
     ) -> Result<(), Discard> {
@@ -104,7 +104,7 @@ impl Replica {
     }
 
     /// Enters the highest view that a quorum has asked for. Expired requests do not count.
-    fn count_view_change_requests(&mut self, ctx: &mut StepContext<'_>) {
+    fn count_view_change_requests(&mut self, ctx: &mut Context<'_>) {
         let (now, lasts) = (ctx.now.monotonic, ctx.timeouts.resend.times(REQUEST_LIFETIME_RESENDS));
         let expired = |request: &ViewChangeRequest| request.view > self.view && now.since(request.at) > lasts;
         if self.view_change_requests.iter().any(expired) {
@@ -123,7 +123,7 @@ impl Replica {
 
     /// Enters `view` and leaves all earlier views. The `DoViewChange` is sent once the view is
     /// durable.
-    pub(in crate::consensus::replica) fn enter(&mut self, ctx: &mut StepContext<'_>, view: View) {
+    pub(in crate::consensus::replica) fn enter(&mut self, ctx: &mut Context<'_>, view: View) {
         assert!(view > self.view, "views only grow");
         assert!(view.epoch() == self.view.epoch(), "an epoch is entered by its membership alone");
         self.view = view;
@@ -156,7 +156,7 @@ impl Replica {
     }
 
     /// Advances the view change after the hard state has become durable or entries were repaired.
-    pub(in crate::consensus::replica) fn advance_view_change(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn advance_view_change(&mut self, ctx: &mut Context<'_>) {
         let durable = self.durable == (self.view, self.log_view);
         let Status::ViewChange(change) = &self.status else { return };
         match &change.phase {
@@ -175,7 +175,7 @@ impl Replica {
 
     /// Sends the `DoViewChange` to the view's primary, which may be this replica. Entries that have
     /// become durable since the last send are marked present.
-    fn send_do_view_change(&mut self, ctx: &mut StepContext<'_>) {
+    fn send_do_view_change(&mut self, ctx: &mut Context<'_>) {
         let Status::ViewChange(change) = &self.status else { return };
         let mut message = change.message.clone();
         for slot in &mut message.suffix {
@@ -195,7 +195,7 @@ impl Replica {
 
     pub(in crate::consensus::replica) fn on_do_view_change(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         message: DoViewChange,
     ) -> Result<(), Discard> {
@@ -230,7 +230,7 @@ impl Replica {
 
     /// On the new primary, chooses the log as soon as the messages allow. This requires its own
     /// message, which counts only once the view is durable.
-    fn choose_log(&mut self, ctx: &mut StepContext<'_>) {
+    fn choose_log(&mut self, ctx: &mut Context<'_>) {
         let Status::ViewChange(ViewChange { phase: Phase::Collecting(messages), .. }) = &self.status else {
             return;
         };
@@ -248,7 +248,7 @@ impl Replica {
 
     pub(in crate::consensus::replica) fn on_start_view(
         &mut self,
-        ctx: &mut StepContext<'_>,
+        ctx: &mut Context<'_>,
         from: usize,
         view: View,
         start: ChosenLog,
@@ -279,7 +279,7 @@ impl Replica {
 
     /// Adopts the view's log if it connects to the local log, and otherwise requests the entries in
     /// between. The old log is not truncated until its replacement is available.
-    fn try_adopt(&mut self, ctx: &mut StepContext<'_>) {
+    fn try_adopt(&mut self, ctx: &mut Context<'_>) {
         let Status::ViewChange(ViewChange { phase: Phase::CatchingUp(chosen), .. }) = &self.status else {
             return;
         };
@@ -328,7 +328,7 @@ impl Replica {
     /// Replaces the log above `common_op` with `headers`. Returns the op above which the log was
     /// truncated, if it was. Catch-up may have fetched entries that were committed after the view
     /// started. Those follow the last header and are kept.
-    fn adopt(&mut self, ctx: &mut StepContext<'_>, headers: &[EntryHeader], common_op: Op) -> Option<Op> {
+    fn adopt(&mut self, ctx: &mut Context<'_>, headers: &[EntryHeader], common_op: Op) -> Option<Op> {
         let whole = headers.last().is_some_and(|head| head.op() == common_op);
         let keep = if whole { common_op.max(self.commit) } else { common_op };
         if keep > common_op {
@@ -350,7 +350,7 @@ impl Replica {
     }
 
     /// Starts the view on the new primary once no payload is missing and the log view is durable.
-    fn try_start(&mut self, ctx: &mut StepContext<'_>, durable: bool) {
+    fn try_start(&mut self, ctx: &mut Context<'_>, durable: bool) {
         if self.log.first_missing_above(self.applied).is_some() {
             ctx.marks.hit(Mark::StartWaitsForPayloads);
             self.request_missing(ctx);
@@ -370,13 +370,13 @@ impl Replica {
         self.arm_progress_timer(ctx);
     }
 
-    fn send_start_view(&self, ctx: &mut StepContext<'_>, to: usize) {
+    fn send_start_view(&self, ctx: &mut Context<'_>, to: usize) {
         let (view, commit, headers) = (self.view, self.commit, self.suffix_headers());
         self.send(ctx, to, VsrMessage::StartView { view, commit, headers });
     }
 
     /// Retransmits the requests that are still unanswered.
-    pub(in crate::consensus::replica) fn resend(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn resend(&mut self, ctx: &mut Context<'_>) {
         self.resend_start_view_change(ctx);
         match &self.status {
             Status::Primary(_) | Status::Election(_) | Status::Outside => self.request_missing(ctx),

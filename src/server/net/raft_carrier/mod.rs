@@ -1,24 +1,18 @@
 //! The runtime's interface to a transport that carries Raft's messages in place of the peer links.
 
-use std::fmt::Debug;
+mod released;
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronon_core::consensus::VsrMessage;
-use chronon_core::node::Message;
-use chronon_core::types::{ENTRY_HEADER_BYTES, GroupId, Membership, NodeId, View};
+use chronon_core::consensus::internal::GroupMessage;
+use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::node::internal::PeerMessage;
+use chronon_core::types::{ENTRY_HEADER_BYTES, NodeId};
+pub use released::{RaftCarrier, payload_bytes};
 
 use super::peer_resolver::Place;
 use crate::wake::Wake;
-
-/// The sending half of the transport. No method may block.
-pub trait RaftCarrier: Debug + Send + Sync {
-    /// Sends a message, or returns it for the peer link.
-    fn send(&self, to: NodeId, message: Message) -> Option<Message>;
-    /// Sets the address that a linked peer has announced, or removes it.
-    fn set_peer(&self, node: NodeId, address: Option<Place>);
-    /// Reports a Raft group's membership and term.
-    fn set_membership(&self, group: GroupId, membership: &Membership, term: View);
-}
 
 /// A running transport.
 #[derive(Debug)]
@@ -35,16 +29,17 @@ pub struct RaftInbox(Arc<Mutex<Queue>>);
 
 #[derive(Debug, Default)]
 struct Queue {
-    messages: Vec<(NodeId, Message)>,
+    messages: Vec<(NodeId, PeerMessage)>,
     bytes: usize,
     wake: Option<Wake>,
 }
 
 impl RaftInbox {
     /// Queues a message and wakes the node. Returns false if the inbox is full.
-    pub fn push(&self, from: NodeId, message: Message) -> bool {
+    #[doc(hidden)] // Unstable.
+    pub fn deliver(&self, from: NodeId, message: PeerMessage) -> bool {
         let mut queue = self.lock();
-        let bytes = queue.bytes + size_of::<Message>() + payload_bytes(&message);
+        let bytes = queue.bytes + size_of::<PeerMessage>() + carried_bytes(&message);
         if bytes > INBOX_BYTES_MAX {
             return false;
         }
@@ -62,7 +57,7 @@ impl RaftInbox {
         self.lock().wake = Some(wake);
     }
 
-    pub(crate) fn receive(&self, messages: &mut Vec<(NodeId, Message)>) {
+    pub(crate) fn receive(&self, messages: &mut Vec<(NodeId, PeerMessage)>) {
         let mut queue = self.lock();
         queue.bytes = 0;
         messages.append(&mut queue.messages);
@@ -74,13 +69,17 @@ impl RaftInbox {
 }
 
 /// Returns the size of the entries or file contents in a message of a Raft group.
-pub fn payload_bytes(message: &Message) -> usize {
+#[doc(hidden)] // Unstable.
+pub fn carried_bytes(message: &PeerMessage) -> usize {
     match message {
-        Message::Group { body: VsrMessage::Entries { entries, .. }, .. } => {
-            entries.iter().map(|entry| ENTRY_HEADER_BYTES + entry.payload().len()).sum()
-        }
-        Message::SnapshotChunk(chunk) => chunk.bytes.as_slice().len(),
-        Message::ChunkPiece(piece) => piece.bytes.as_slice().len(),
+        PeerMessage::Group {
+            body:
+                GroupMessage::Vsr(VsrMessage::Entries { entries, .. })
+                | GroupMessage::Raft(RaftMessage::AppendEntries { entries, .. }),
+            ..
+        } => entries.iter().map(|entry| ENTRY_HEADER_BYTES + entry.payload().len()).sum(),
+        PeerMessage::SnapshotChunk(chunk) => chunk.bytes.as_slice().len(),
+        PeerMessage::ChunkPiece(piece) => piece.bytes.as_slice().len(),
         _ => 0,
     }
 }

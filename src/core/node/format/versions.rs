@@ -6,12 +6,12 @@
 
 use alloc::vec::Vec;
 
-use super::{ChunkGone, ClockBeat, GroupBeat, Heartbeat, Message, RequestChunk, RequestSnapshot};
 use crate::codec::frame::ProtocolVersion;
 use crate::codec::wire::{DecodeDerive, Encode, EncodeDerive, Encoder, error};
 use crate::codec::{self, CodecError};
 use crate::consensus::VsrMessage;
 use crate::engine::{ChunkPiece, SnapshotChunk, Witnessed};
+use crate::node::{ChunkGone, ClockBeat, GroupBeat, Heartbeat, Message, RequestChunk, RequestSnapshot};
 use crate::types::{BootId, GroupId};
 
 impl Message {
