@@ -106,6 +106,11 @@ impl Log {
         self.base.op
     }
 
+    /// Returns the op up to which a snapshot covers the log.
+    pub(super) fn covered_to(&self) -> Op {
+        self.covered_to
+    }
+
     /// Returns the op up to which every slot is durable or covered by a snapshot.
     pub(super) fn durable_to(&self) -> Op {
         self.durable_to
@@ -230,6 +235,8 @@ impl Log {
 
     /// Notes that a snapshot covers the log up to `op`, so corrupt entries up to it need no repair.
     pub(super) fn cover(&mut self, op: Op) {
+        assert!(op >= self.base.op, "no gap lies between a snapshot and the log");
+        assert!(op <= self.head_op(), "a snapshot ends within the log");
         self.covered_to = op;
         self.durable_to = self.durable_to.max(op);
         self.advance_durable();
@@ -265,6 +272,7 @@ impl Log {
 
     /// Removes all slots above `op`.
     pub(super) fn truncate_above(&mut self, op: Op) {
+        assert!(op >= self.covered_to, "entries in a snapshot are never truncated");
         let keep = usize_of(op.above(self.base.op));
         self.slots.truncate(keep);
         self.durable_to = self.durable_to.min(op);
@@ -322,6 +330,7 @@ impl Log {
         while self.is_durable(self.durable_to.next()) {
             self.durable_to = self.durable_to.next();
         }
+        assert!(self.durable_to <= self.head_op(), "only entries of the log are durable");
     }
 
     fn slots_above(&self, op: Op) -> impl Iterator<Item = &Slot> {

@@ -20,6 +20,7 @@ mod floor;
 mod forced_reconfiguration;
 mod gray_failure;
 mod hard_state;
+mod invariants;
 mod leadership_transfer;
 mod log;
 mod members;
@@ -372,6 +373,7 @@ impl Replica {
         }
         self.advance_forced_reconfiguration(ctx);
         self.advance_leadership_transfer(ctx);
+        self.check_invariants();
     }
 
     fn note_durable(&mut self, ctx: &mut Context<'_>) {
@@ -573,6 +575,7 @@ impl Replica {
     fn commit_up_to(&mut self, ctx: &mut Context<'_>, op: Op) {
         let op = self.end_of_epoch(self.log.held_to(self.commit, op));
         if op > self.commit {
+            assert!(op <= self.log.head_op(), "the commit advances only within the log");
             self.commit = op;
             ctx.journal.note_commit(self.init.group, CommitIndex::At(op));
         }

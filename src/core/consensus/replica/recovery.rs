@@ -98,7 +98,7 @@ impl Replica {
             gaps: SortedSet::new(),
             left_behind: SortedSet::new(),
             log: recovered.log,
-            commit,
+            commit: commit.max(snapshot.op()),
             applied: snapshot.op(),
             view_change_requests: vec![ViewChangeRequest::default(); members.len()],
             last_heartbeat: None,

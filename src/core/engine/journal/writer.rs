@@ -320,6 +320,7 @@ impl Journal {
         let mut through = None;
         while self.in_flight.front().is_some_and(|flush| flush.written && flush.synced) {
             let Some(flush) = self.in_flight.pop_front() else { break };
+            assert!(flush.number == self.barrier + 1, "flushes become durable in order");
             self.barrier = flush.number;
             if flush.last_ordinal.is_some() {
                 self.durable = flush.number;
@@ -330,6 +331,7 @@ impl Journal {
             let idle = self.in_flight.is_empty() && flush.last_ordinal.is_some();
             self.idle_since = idle.then_some(now);
         }
+        assert!(self.durable <= self.barrier, "a durable flush has passed its barrier");
         through
     }
 
@@ -384,6 +386,13 @@ impl Journal {
         };
         let longest = usize_of(u64::from(self.config.flush_bytes_max)) + 2 * BLOCK_BYTES;
         let built = build(&plan, self.buffers.take(bound - measure.lent, longest));
+        let bytes = built.data.bytes();
+        assert!(bytes <= bound, "a flush fits the room before the segment's footer");
+        assert!(bytes.is_multiple_of(BLOCK_BYTES), "no two flushes share a block");
+        assert!(
+            self.barrier + u64_of(self.in_flight.len()) == self.number,
+            "each flush is durable or in flight"
+        );
         let (write, barrier) = (ids(), ids());
         self.number = plan.number;
         self.in_flight.push_back(InFlight {
@@ -398,8 +407,8 @@ impl Journal {
             synced: false,
         });
         let (file, offset) = (FileId::Segment(self.segment.meta.slot), self.segment.at);
-        self.segment.note(self.number, u64_of(built.data.bytes()), &records, &self.holdings);
-        self.written += u64_of(built.data.bytes());
+        self.segment.note(self.number, u64_of(bytes), &records, &self.holdings);
+        self.written += u64_of(bytes);
         self.segment.fresh &= !whole;
         self.hash = built.hash;
         self.directory = built.directory;

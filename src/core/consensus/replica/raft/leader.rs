@@ -14,6 +14,7 @@ use crate::types::{Entry, EntryKind, Hash, Op, RaftMark, u64_of, usize_of};
 impl Replica {
     /// Starts to lead after an election, with a no-op (rule 2).
     pub(super) fn lead(&mut self, ctx: &mut Context<'_>) {
+        assert!(self.term.vote == Some(self.members.node(self.members.me())), "a winner voted for itself");
         if self.ends_epoch() {
             ctx.marks.hit_raft(RaftMark::MembershipInherited);
         }

@@ -186,6 +186,7 @@ impl Replica {
     }
 
     fn write_vote(&mut self, ctx: &mut Context<'_>, vote: Option<NodeId>) {
+        assert!(self.term.vote.is_none(), "a replica votes once in a term");
         self.term.vote = vote;
         self.write_hard_state(ctx, None);
         self.term.vote_record = ctx.journal.last();
@@ -231,6 +232,14 @@ impl Replica {
     pub(super) fn settle_raft(&mut self, ctx: &mut Context<'_>) {
         self.adopt_last_term(ctx);
         self.lead_if_repaired(ctx);
+        assert!(self.log_view == self.view, "the log view is the term");
+        match self.status {
+            Status::Primary(_) => {
+                assert!(self.term.leader == Some(self.members.me()), "a term has one leader")
+            }
+            Status::Backup(_) => assert!(self.term.leader.is_some(), "a follower knows its leader"),
+            Status::Election(_) | Status::ViewChange(_) | Status::Outside => {}
+        }
     }
 
     /// Enters the term of the last entry, if it is later than the current one (rule 10).

@@ -36,7 +36,8 @@ impl Replica {
     /// Drops the no-ops that leaders of the previous epoch put after its last entry (rule 4).
     /// Returns the op above which the journal must be truncated with the next hard state.
     pub(in crate::consensus::replica) fn drop_stale_noops(&mut self, ctx: &mut Context<'_>) -> Option<Op> {
-        let at = self.membership().at;
+        // Entries in a snapshot stay, even if a faulty peer gave them a term of the previous epoch.
+        let at = Some(self.membership().at).filter(|at| *at >= self.log.covered_to())?;
         self.log.header(at.next()).filter(|header| header.view().epoch() < self.view.epoch())?;
         ctx.marks.hit_raft(RaftMark::NoopTruncated);
         self.log.truncate_above(at);
