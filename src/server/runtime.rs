@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! loop: wait for readiness or for the node's deadline
-//!       feed every ready input to Node::step and perform the effects
+//!       feed every ready input to Node::handle and perform the effects
 //!       if nothing was ready, or after FEEDS_MAX busy rounds: step(Timeout), if it is due
 //!       write once to each connection
 //! ```
@@ -22,10 +22,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use chronon_broker::io::{LocalStatus, NodeReply, RequestId};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, VirtualDisk};
 use chronon_core::kernel::{AttemptDone, ChrApplication};
-use chronon_core::node::{
-    AdminRequest, Effect, Effects, HaltReason, Input, Message, Node, NodeConfig, Reply, Role, Route,
-};
-use chronon_core::types::{ClientId, Epoch, GroupId, Monotonic, NodeId, Now, Protocol, RequestNumber, Wall};
+use chronon_core::node::internal::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
+use chronon_core::node::{AdminRequest, HaltReason, Node, NodeConfig, Reply, Role, Route};
+use chronon_core::types::{Epoch, GroupId, Monotonic, NodeId, Now, Protocol, Wall};
 use mio::net::TcpListener;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
@@ -148,7 +147,7 @@ pub struct Runtime<A: ChrApplication> {
     events: Events,
     /// The number of consecutive rounds that had input.
     feeds: u32,
-    effects: Effects,
+    effects: NodeEffects,
     scratch: Vec<u8>,
     inbox: Inbox,
     metrics: DriverMetrics,
@@ -166,7 +165,7 @@ pub struct Runtime<A: ChrApplication> {
 #[derive(Default)]
 struct Inbox {
     disk: Vec<DiskDone>,
-    messages: Vec<(NodeId, Message)>,
+    messages: Vec<(NodeId, PeerMessage)>,
     questions: Vec<ClientRequest>,
     attempts: Vec<(GroupId, AttemptDone)>,
 }
@@ -242,7 +241,7 @@ impl<A: ChrApplication> Runtime<A> {
             status_due: Some(now),
             events: Events::with_capacity(EVENTS_MAX),
             feeds: 0,
-            effects: Effects::new(),
+            effects: NodeEffects::new(),
             scratch: vec![0; SCRATCH_BYTES],
             inbox: Inbox::default(),
             metrics,
@@ -308,7 +307,7 @@ impl<A: ChrApplication> Runtime<A> {
         self.feeds = if self.feed()? { self.feeds + 1 } else { 0 };
         if self.timeout_is_due() && (self.feeds == 0 || self.feeds >= FEEDS_MAX) {
             self.feeds = 0;
-            self.step(Input::Timeout)?;
+            self.step(NodeInput::Timeout)?;
         }
         if self.stop.is_to_leave() {
             self.leave()?;
@@ -338,7 +337,7 @@ impl<A: ChrApplication> Runtime<A> {
             return Ok(());
         }
         self.next_transfer = Some(now + TRANSFER_INTERVAL);
-        self.step(Input::Leave)?;
+        self.step(NodeInput::Leave)?;
         let is_shared = |group| self.node.membership(group).is_some_and(|members| members.voters.len() > 1);
         let groups = self.node.status().groups;
         if !groups.iter().any(|group| group.role == Role::Primary && is_shared(group.group)) {
@@ -429,26 +428,28 @@ impl<A: ChrApplication> Runtime<A> {
         // Feed these first, or a later input could make the node time out an attempt that has
         // finished.
         for (group, done) in inbox.attempts.drain(..) {
-            self.step(Input::SideEffectDone { group, done })?;
+            self.step(NodeInput::SideEffectDone { group, done })?;
         }
         for done in inbox.disk.drain(..) {
             if let Some(since) = self.barriers.remove(&done.id) {
                 self.metrics.flushed(since.elapsed());
             }
-            self.step(Input::Disk(done))?;
+            self.step(NodeInput::Disk(done))?;
         }
         for (from, message) in inbox.messages.drain(..) {
-            self.step(Input::Message { from, message })?;
+            self.step(NodeInput::Message { from, message })?;
         }
         for question in inbox.questions.drain(..) {
             match question {
-                ClientRequest::Request { route, request } => self.step(Input::Client { route, request })?,
-                ClientRequest::Query { route, query } => self.step(Input::Query { route, query })?,
+                ClientRequest::Request { route, request } => {
+                    self.step(NodeInput::Client { route, request })?
+                }
+                ClientRequest::Query { route, query } => self.step(NodeInput::Query { route, query })?,
                 ClientRequest::LookUp { route, look_up: LookUp { group, sought } } => {
-                    self.step(Input::LookUp { route, group, sought })?;
+                    self.step(NodeInput::LookUp { route, group, sought })?;
                 }
                 ClientRequest::Order { route, order, epoch } => self.administer(route, order, epoch)?,
-                ClientRequest::Work { route, work } => self.step(Input::Work { route, work })?,
+                ClientRequest::Work { route, work } => self.step(NodeInput::Work { route, work })?,
                 ClientRequest::Status { route, with_consensus } => {
                     let report = self.report();
                     match local::request_id(route) {
@@ -472,12 +473,11 @@ impl<A: ChrApplication> Runtime<A> {
         epoch: Option<Epoch>,
     ) -> Result<(), RuntimeError> {
         let Some(answer) = self.node.refusal_of(&order, epoch) else {
-            return self.step(Input::Order { route, order });
+            return self.step(NodeInput::Order { route, order });
         };
-        let (group, client, number) = (order.group, ClientId::new(0), RequestNumber::new(0));
         match local::request_id(route) {
             Some(id) => self.broker_replies.push((id, NodeReply::Answer(answer))),
-            None => self.clients.reply(route, &Reply { group, client, number, answer }),
+            None => self.clients.reply(route, &Reply::for_operator(order.group, answer)),
         }
         Ok(())
     }
@@ -486,38 +486,42 @@ impl<A: ChrApplication> Runtime<A> {
         self.node.deadline().is_some_and(|deadline| self.clock.until(deadline).is_zero())
     }
 
-    fn step(&mut self, input: Input) -> Result<(), RuntimeError> {
+    fn step(&mut self, input: NodeInput) -> Result<(), RuntimeError> {
         if self.status_due.is_none() {
             self.status_due = Some(Instant::now() + STATUS_EVERY);
         }
         self.track.step_node(&mut self.node, self.clock.now(), input, &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {
-                Effect::Send { to, message } => self.peers.send(to, message),
-                Effect::Disk(op) => {
+                NodeEffect::Send { to, message } => self.peers.send(to, message),
+                NodeEffect::Disk(op) => {
                     if let DiskOp::Barrier { id } = &op {
                         self.barriers.insert(*id, Instant::now());
                     }
                     self.disk.submit(op);
                 }
-                Effect::Reply { route, reply } if let Some(id) = local::request_id(route) => {
+                NodeEffect::Reply { route, reply } if let Some(id) = local::request_id(route) => {
                     self.broker_replies.push((id, NodeReply::Answer(reply.answer)));
                 }
-                Effect::Answer { route, answer, .. } if let Some(id) = local::request_id(route) => {
+                NodeEffect::Answer { route, answer, .. } if let Some(id) = local::request_id(route) => {
                     self.broker_replies.push((id, NodeReply::Query(answer)));
                 }
-                Effect::Found { route, found } if let Some(id) = local::request_id(route) => {
+                NodeEffect::Found { route, found } if let Some(id) = local::request_id(route) => {
                     self.broker_replies.push((id, NodeReply::LookUp(found)));
                 }
-                Effect::Reply { route, reply } => self.clients.reply(route, &reply),
-                Effect::Answer { route, number, answer } => self.clients.answer(route, number, answer),
-                Effect::Execute { group, attempt } => self.webhooks.execute(group, attempt),
-                Effect::Worked { route, number, answer, .. } => {
+                NodeEffect::AdminReply { route, group, answer } => match local::request_id(route) {
+                    Some(id) => self.broker_replies.push((id, NodeReply::Answer(answer))),
+                    None => self.clients.reply(route, &Reply::for_operator(group, answer)),
+                },
+                NodeEffect::Reply { route, reply } => self.clients.reply(route, &reply),
+                NodeEffect::Answer { route, number, answer } => self.clients.answer(route, number, answer),
+                NodeEffect::Execute { group, attempt } => self.webhooks.execute(group, attempt),
+                NodeEffect::Worked { route, number, answer, .. } => {
                     self.clients.worked(route, &Worked { number, answer });
                 }
-                Effect::Found { route, found } => self.clients.found(route, &found),
-                Effect::Meet { node, address } => self.peers.add_peer(node, &address, Instant::now()),
-                Effect::Halt(reason) => return Err(RuntimeError::Halted(HaltWords(reason))),
+                NodeEffect::Found { route, found } => self.clients.found(route, &found),
+                NodeEffect::Meet { node, address } => self.peers.add_peer(node, &address, Instant::now()),
+                NodeEffect::Halt(reason) => return Err(RuntimeError::Halted(HaltWords(reason))),
             }
         }
         Ok(())

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex};
 use chronon_broker::recording::{Decoder, Ending, Machine, Origin, Record};
 use chronon_core::builtin::Builtin;
 use chronon_core::kernel::Command;
-use chronon_core::node::{Effect, Input, Node, NodeConfig, Request, Route};
+use chronon_core::node::internal::{NodeEffect, NodeInput};
+use chronon_core::node::{Node, NodeConfig, Request, Route};
 use chronon_core::types::{ClientId, ClusterId, GroupId, NodeId, Now, Wall};
 
 use super::{Recorder, Track, files};
@@ -74,10 +75,11 @@ fn run_node(recorder: &Recorder) {
     let mut node = Node::new(config, Builtin, [0; 32]);
     for _ in 0..STEPS {
         let command = Command { body: vec![7; 16 << 10].into(), ..Command::register(ClientId::new(1)) };
-        let input = Input::Client { route: Route(1), request: Request { group: GroupId::new(0), command } };
+        let input =
+            NodeInput::Client { route: Route(1), request: Request { group: GroupId::new(0), command } };
         let mut effects = Vec::new();
         track.step_node(&mut node, Now::default(), input, &mut effects);
-        assert!(matches!(effects[..], [Effect::Reply { .. }]), "{effects:?}");
+        assert!(matches!(effects[..], [NodeEffect::Reply { .. }]), "{effects:?}");
     }
 }
 

@@ -8,7 +8,7 @@ use chronon_broker::config::Config;
 use chronon_broker::io::{Effect, Input};
 use chronon_broker::recording::{EffectDigest, Machine, NodeInput, RecordRef};
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{self, Node, NodeConfig};
+use chronon_core::node::{self, Node, NodeConfig, internal};
 use chronon_core::types::{Assignment, Marks, Monotonic, NodeId, Now};
 
 use super::queues::Queues;
@@ -41,20 +41,22 @@ impl Track {
         track
     }
 
-    /// Calls [`Node::step`] and records it. `effects` must be empty.
+    /// Calls [`Node::handle`] and records it. `effects` must be empty.
     pub(crate) fn step_node<A: ChrApplication, M: Marks>(
         &mut self,
         node: &mut Node<A, M>,
         now: Now,
-        input: node::Input,
-        effects: &mut node::Effects,
+        input: internal::NodeInput,
+        effects: &mut internal::NodeEffects,
     ) {
         if !self.is_recording() {
-            return node.step(now, input, effects);
+            return node.handle(now, input, effects);
         }
-        self.push(&RecordRef::NodeInput(now, NodeInput(&input)));
-        node.step(now, input, effects);
-        let digest = self.digest.add_node_step(effects);
+        // A recording holds the bytes of the released types.
+        self.push(&RecordRef::NodeInput(now, NodeInput(&input.clone().into())));
+        node.handle(now, input, effects);
+        let released: node::Effects = effects.iter().cloned().map(node::Effect::from).collect();
+        let digest = self.digest.add_node_step(&released);
         self.push(&RecordRef::Effects(digest));
     }
 
