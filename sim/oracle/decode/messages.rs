@@ -1,6 +1,7 @@
 //! An account of consensus messages that is the same for VSR and Raft.
 
 use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::types::{Entry, Op, View};
 
@@ -37,6 +38,22 @@ pub(crate) enum Act<'a> {
 
 impl<'a> Act<'a> {
     pub(crate) fn of(message: &'a VsrMessage) -> Self {
+        match MessageView::of(message) {
+            MessageView::Vsr(message) => Self::of_vsr(message),
+            MessageView::Raft(message, entries) => match message {
+                RaftMessage::AppendEntries { term, commit, .. } => {
+                    Self::Proposed { view: term, commit, entries }
+                }
+                RaftMessage::AppendAccepted { term, op, .. } => Self::Acknowledged { view: term, op },
+                RaftMessage::PreVote { term, .. } => Self::Suspected { view: term },
+                RaftMessage::VoteReply { term, granted: true } => Self::Voted { view: term },
+                RaftMessage::TimeoutNow { .. } => Self::Transferred,
+                _ => Self::Other,
+            },
+        }
+    }
+
+    fn of_vsr(message: &'a VsrMessage) -> Self {
         match message {
             VsrMessage::Prepare { view, commit, entry } => Self::Proposed {
                 view: *view,
@@ -47,18 +64,7 @@ impl<'a> Act<'a> {
             VsrMessage::StartViewChange { view } => Self::Suspected { view: *view },
             VsrMessage::DoViewChange(message) => Self::Voted { view: message.view },
             VsrMessage::HandOver { .. } => Self::Transferred,
-            VsrMessage::Entries { entries, .. } => match RaftMessage::open(message) {
-                None => Self::Supplied { entries },
-                // The first entry is the envelope.
-                Some(RaftMessage::AppendEntries { term, commit, .. }) => {
-                    Self::Proposed { view: term, commit, entries: &entries[1..] }
-                }
-                Some(RaftMessage::AppendAccepted { term, op, .. }) => Self::Acknowledged { view: term, op },
-                Some(RaftMessage::PreVote { term, .. }) => Self::Suspected { view: term },
-                Some(RaftMessage::VoteReply { term, granted: true }) => Self::Voted { view: term },
-                Some(RaftMessage::TimeoutNow { .. }) => Self::Transferred,
-                Some(_) => Self::Other,
-            },
+            VsrMessage::Entries { entries, .. } => Self::Supplied { entries },
             _ => Self::Other,
         }
     }

@@ -4,6 +4,7 @@
 use std::sync::mpsc;
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::node::{Answer, Effect, GroupStatus, Message, Role, Route};
 use chronon_core::types::{GroupId, NodeId, Op, Protocol, Protocols, View};
@@ -101,9 +102,11 @@ impl Narrator {
                 self.emit_planned(at, None, format!("node {node} halts: {reason}"));
             }
             if let Effect::Send { to, message: Message::Group { group, body } } = effect {
-                let (term, does) = match RaftMessage::open(body) {
-                    Some(RaftMessage::RequestVote { term, .. }) => (term, "stands for election".to_owned()),
-                    Some(RaftMessage::VoteReply { term, granted: true }) => {
+                let (term, does) = match MessageView::of(body) {
+                    MessageView::Raft(RaftMessage::RequestVote { term, .. }, _) => {
+                        (term, "stands for election".to_owned())
+                    }
+                    MessageView::Raft(RaftMessage::VoteReply { term, granted: true }, _) => {
                         (term, format!("votes for node {to}"))
                     }
                     _ => continue,

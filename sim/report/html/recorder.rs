@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::engine::{DiskOp, DiskOpId};
 use chronon_core::node::{Answer, Effect, GroupStatus, Input, Message, NodeStatus, Route};
@@ -267,7 +268,7 @@ impl Record {
             [first, last].map(|header| header.map_or((0, None), named))
         };
         let mut ends = match body {
-            _ if let Some(raft) = RaftMessage::open(body) => match &raft {
+            _ if let MessageView::Raft(raft, _) = MessageView::of(body) => match &raft {
                 RaftMessage::AppendEntries { entries, .. } => between(
                     entries.first().map(|entry| entry.header()),
                     entries.last().map(|entry| entry.header()),

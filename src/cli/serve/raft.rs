@@ -56,8 +56,8 @@ pub(super) fn start(
     (config.tls, config.node_tls, config.metrics) = (settings.tls.clone(), node_tls, metrics.clone());
     let inbox = RaftInbox::default();
     let queue = inbox.clone();
-    let transport = RaftTransport::start(bind("raft_listen", listen)?, config, move |from, message| {
-        queue.push(from, message)
+    let transport = RaftTransport::spawn(bind("raft_listen", listen)?, config, move |from, message| {
+        queue.deliver(from, message)
     })
     .context("cannot serve RaftService")?;
     let listen = transport.address();

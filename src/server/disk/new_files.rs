@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-use chronon_core::engine::FileId;
+use chronon_core::engine::{FileId, Removal};
 use chronon_core::types::GroupId;
 use rustix::fs::OFlags;
 
@@ -40,15 +40,17 @@ impl DataDirectory {
     /// place, because a full disk has no space for a second file.
     pub(crate) fn allocate(&self, file: FileId, bytes: u64, pace: Pace) -> io::Result<()> {
         let path = self.path_of(file);
-        if let (0, FileId::Archive { group, number }) = (bytes, file) {
-            return self.remove_chunks(group, number);
-        }
-        if bytes == 0 {
-            return match OpenOptions::new().write(true).open(&path) {
-                Ok(file) => file.set_len(0).and_then(|()| file.sync_all()),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                Err(error) => Err(error),
-            };
+        match Removal::of_allocation(file, bytes) {
+            None => {}
+            Some(Removal::Chunks { group, last }) => return self.remove_chunks(group, last),
+            Some(Removal::Archive(group)) => return self.remove_archive(group),
+            Some(Removal::File(_)) => {
+                return match OpenOptions::new().write(true).open(&path) {
+                    Ok(file) => file.set_len(0).and_then(|()| file.sync_all()),
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                    Err(error) => Err(error),
+                };
+            }
         }
         let zeros = AlignedBuffer::new(LATE_PIECE_BYTES);
         let zeros = |_, most: usize| &zeros.as_slice()[..most.min(LATE_PIECE_BYTES)];
@@ -119,6 +121,15 @@ impl DataDirectory {
         let _ = self.remove_spare_chunks();
     }
 
+    /// Durably removes all chunks of `group`, and the spare files.
+    fn remove_archive(&self, group: GroupId) -> io::Result<()> {
+        self.remove_chunks(group, u64::MAX)?;
+        // The node may get the group again, and start at its first chunk.
+        self.removed.lock().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        self.remove_spare_chunks()?;
+        sync_directory(&self.path.join(ARCHIVE))
+    }
+
     /// Removes the chunks of `group` up to `last`. The folder may be very large, so it is listed
     /// only if `last` is not close to the previous removal. If `last` is already gone, also removes
     /// the spare files.
@@ -135,12 +146,6 @@ impl DataDirectory {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
-        }
-        if (FileId::Archive { group, number: last }) == FileId::whole_archive(group) {
-            // The node may get the group again, and start at its first chunk.
-            removed.remove(&group);
-            self.remove_spare_chunks()?;
-            return sync_directory(&self.path.join(ARCHIVE));
         }
         if is_repeated {
             self.remove_spare_chunks()?;
