@@ -11,6 +11,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Delivery, DeliveryState, Disposition, GrantId, GroupOptions, MemberId, Settlement,
 };
+use chronon_core::model::Feature;
 use chronon_core::types::Op;
 
 use super::Compared;
@@ -113,7 +114,7 @@ impl Attempts {
             granted,
             deadline: open.until.as_nanos(),
             state: State::Open,
-            is_tracked: times.tracks_fates,
+            is_tracked: times.schema.has(Feature::LateAcks),
             refused: None,
         };
         self.events.insert(seq, Recent { latest, previous });
@@ -138,7 +139,7 @@ impl Attempts {
         let is_past_grace = self.limits.is_some_and(|limits| {
             attempt.number >= limits.last_attempt && attempt.grace_until(limits.ack_timeout_max) <= times.now
         });
-        times.tracks_fates
+        times.schema.has(Feature::LateAcks)
             && settlement.disposition == Disposition::Ack
             && matches!(attempt.state, State::Overdue | State::Unknown)
             && !is_past_grace

@@ -5,6 +5,7 @@ use chronon_core::events::{
     Deliveries, Delivery, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode,
     Settled, Settlement,
 };
+use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
 use super::Compared;
@@ -354,7 +355,7 @@ impl Consumers {
         let Settlement { seq, attempt, granted, .. } = *settlement;
         let last = self.released.get(&seq).max(self.left.get(&seq));
         let Some(&(released_at, next)) = last else { return false };
-        times.tracks_fates
+        times.schema.has(Feature::LateAcks)
             && settlement.disposition == Disposition::Ack
             && released_at > granted
             && attempt.checked_add(1) == Some(next)

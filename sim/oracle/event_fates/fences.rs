@@ -2,6 +2,7 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsAnswer, EventsCommand, ExtendedCommand, KeyHalf, NewEvent, Published};
+use chronon_core::model::PublishOutcome;
 use chronon_core::types::Hash;
 
 use super::Compared;
@@ -42,10 +43,10 @@ pub(super) fn check(
             Published::Accepted { .. } if is_fenced && !may_stay => {
                 ("DedupHolds", "to go to the child that has its key")
             }
-            _ if result.is_moved() && !is_fenced => {
+            _ if PublishOutcome::from(result) == PublishOutcome::KeyMoved && !is_fenced => {
                 ("KeyOrder", "to stay, because no split has moved its key")
             }
-            _ if result.is_moved() && is_duplicate => {
+            _ if PublishOutcome::from(result) == PublishOutcome::KeyMoved && is_duplicate => {
                 ("DedupHolds", "to be a duplicate of an event from before the split")
             }
             _ => continue,

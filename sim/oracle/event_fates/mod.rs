@@ -458,11 +458,7 @@ fn ask(executor: &Executor<Builtin>, question: EventsQuery) -> EventsView {
     let ctx = &mut QueryContext { op: executor.applied() };
     match Builtin.query(executor.state(), BuiltinQuery::Events(question), ctx) {
         BuiltinView::Events(view) => view,
-        BuiltinView::Balance(_)
-        | BuiltinView::Value(_)
-        | BuiltinView::Letter(_)
-        | BuiltinView::Topics(_)
-        | BuiltinView::WrongKind => EventsView::Unknown,
+        _ => EventsView::Unknown,
     }
 }
 

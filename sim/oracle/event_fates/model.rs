@@ -11,7 +11,8 @@ use chronon_core::events::{
     Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
     ExtendedCommand, FateQuery, FateView, Forwarded, Holder, Published, Stored,
 };
-use chronon_core::kernel::Outcome;
+use chronon_core::kernel::{Outcome, Schema};
+use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::Compared;
@@ -35,8 +36,8 @@ pub(super) struct Model {
     pub logs: SortedSet<String>,
     plans: Plans,
     histories: SortedMap<String, History>,
-    /// True once the log has activated schema 2.
-    tracks_fates: bool,
+    /// A lower bound on the active schema.
+    schema: Schema,
     /// The id of the last deleted topic of each name, and true if the name is in use again.
     closed: SortedMap<String, (u32, bool)>,
     /// Consensus time, by op.
@@ -59,7 +60,7 @@ impl Model {
     }
 
     pub(super) fn activated(&mut self) {
-        self.tracks_fates = true;
+        self.schema = Schema::introducing(Feature::Fates);
     }
 
     /// Returns the names of all topics.
@@ -186,7 +187,7 @@ impl Model {
         answer: &ExtendedAnswer,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        if !self.tracks_fates {
+        if !self.schema.has(Feature::Fates) {
             let command = variant_name(command);
             return Err(Broken::new(
                 "FateIsTrue",
@@ -259,7 +260,7 @@ impl Model {
         let times = self.at();
         if let Some(topic) = topic_of(&command) {
             let history = self.histories.entry(topic.clone()).or_default();
-            history.record((&command, &answer), extended, (times.now, self.tracks_fates));
+            history.record((&command, &answer), extended, (times.now, self.schema.has(Feature::Fates)));
         }
         fences::check(&self.topics, (&command, &answer), extended, times.now, compared)?;
         self.plans.told(&command, &answer, times.now, compared)?;
@@ -501,13 +502,7 @@ impl Model {
     }
 
     fn at(&self) -> Times {
-        Times {
-            now: self.now,
-            op: self.op,
-            woken: self.woken,
-            audited: self.audited,
-            tracks_fates: self.tracks_fates,
-        }
+        Times { now: self.now, op: self.op, woken: self.woken, audited: self.audited, schema: self.schema }
     }
 
     /// Compares every state that the application reports with the model.
@@ -585,7 +580,7 @@ impl Model {
         ask: impl Fn(&FateQuery) -> FateView,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        let histories = self.histories.iter_mut().filter(|_| self.tracks_fates);
+        let histories = self.histories.iter_mut().filter(|_| self.schema.has(Feature::Fates));
         let mut histories =
             histories.filter_map(|(name, history)| Some((name, self.topics.get(name)?, history)));
         histories

@@ -2,6 +2,7 @@
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{GrantId, Published, Source};
+use chronon_core::model::PublishOutcome;
 use chronon_core::types::Op;
 
 use super::Compared;
@@ -64,7 +65,7 @@ impl Sources {
                 }
             }
             // The child of a split decides on it.
-            Some(result) if result.is_moved() => {}
+            Some(result) if PublishOutcome::from(result) == PublishOutcome::KeyMoved => {}
             Some(Published::Refused(_)) => {
                 let last = known.refused.entry(grant.seq).or_default();
                 *last = grant.op.max(*last);

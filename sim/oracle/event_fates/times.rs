@@ -1,5 +1,6 @@
 //! The point in a partition's log at which the model makes a check.
 
+use chronon_core::kernel::Schema;
 use chronon_core::types::Op;
 
 /// A partition's current time and progress.
@@ -11,6 +12,6 @@ pub(super) struct Times {
     pub woken: u64,
     /// Time of the previous audit.
     pub audited: u64,
-    /// True once the log has activated schema 2.
-    pub tracks_fates: bool,
+    /// A lower bound on the active schema.
+    pub schema: Schema,
 }

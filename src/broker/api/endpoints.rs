@@ -5,6 +5,7 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use chronon_core::catalog::Endpoint;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::model::EndpointSecrets;
 use chronon_core::types::Nanos;
 use chronon_status::EndpointReport;
 
@@ -61,6 +62,7 @@ pub struct EndpointState {
 impl SetEndpoint {
     /// Returns the call that reproduces an endpoint.
     pub fn to(topic: String, endpoint: &Endpoint) -> Self {
+        let EndpointSecrets { signing, headers } = endpoint.decoded_secrets();
         Self {
             topic,
             name: endpoint.name.clone(),
@@ -71,8 +73,8 @@ impl SetEndpoint {
             attempts_max: Some(endpoint.attempts_max),
             backoff: Some(endpoint.rest),
             backoff_max: Some(endpoint.rest_max),
-            secrets: endpoint.signing_secrets().cloned().collect(),
-            headers: Some(endpoint.headers().map(|(name, value)| Header::new(name, value)).collect()),
+            secrets: signing.into_iter().map(str::to_owned).collect(),
+            headers: Some(headers.into_iter().map(|(name, value)| Header::new(name, value)).collect()),
             rate_per_s: Some(endpoint.rate),
             breaker_failures: Some(endpoint.failures_max),
         }
@@ -84,7 +86,11 @@ impl SetEndpoint {
         let kept = Self::to(String::new(), before);
         let signing = if self.secrets.is_empty() { &kept.secrets } else { &self.secrets };
         let headers = self.headers.as_ref().or(kept.headers.as_ref()).into_iter().flatten();
-        let headers = headers.map(|header| Endpoint::header_secret(&header.name, &header.value));
+        let signing: Vec<String> = signing.iter().map(|secret| padded(secret)).collect();
+        let secrets = EndpointSecrets {
+            signing: signing.iter().map(String::as_str).collect(),
+            headers: headers.map(|header| (header.name.as_str(), header.value.as_str())).collect(),
+        };
         Endpoint {
             name: self.name.clone(),
             target: self.target.clone(),
@@ -94,7 +100,7 @@ impl SetEndpoint {
             attempts_max: self.attempts_max.unwrap_or(before.attempts_max),
             rest: self.backoff.unwrap_or(before.rest),
             rest_max: self.backoff_max.unwrap_or(before.rest_max),
-            secrets: signing.iter().map(|secret| padded(secret)).chain(headers).collect(),
+            secrets: secrets.encode(),
             rate: self.rate_per_s.unwrap_or(before.rate),
             failures_max: self.breaker_failures.unwrap_or(before.failures_max),
         }

@@ -6,6 +6,7 @@
 use chronon_core::builtin::BuiltinError;
 use chronon_core::catalog::CatalogError;
 use chronon_core::events::{EventsError, Refusal, STAGED_MAX};
+use chronon_core::model::Rejection;
 
 use super::topics::topic_of;
 
@@ -50,25 +51,25 @@ pub(crate) fn of_events(error: &EventsError) -> String {
 
 /// Returns the message for an event that a partition has rejected.
 pub fn of_refusal(refusal: &Refusal) -> String {
-    match refusal {
-        &Refusal::ID_IS_STAGED => {
+    match Rejection::from(refusal) {
+        Rejection::IdInTransaction => {
             "an open transaction has this message id; try again when it has ended".to_owned()
         }
-        &Refusal::TOO_MANY_STAGED => format!(
+        Rejection::TooManyStaged => format!(
             "the partition has reached its limit of {STAGED_MAX} events in open transactions; commit more often"
         ),
-        Refusal::ExpiresTooEarly => {
+        Rejection::ExpiresTooEarly => {
             "expires_ts must be later than both schedule_ts and the current time".to_owned()
         }
-        Refusal::TooManyPending { max } => format!(
+        Rejection::TooManyPending(max) => format!(
             "the topic has reached its limit of {max} events that are not due yet; publish later, or raise pending_max \
              with `chronon topic alter`"
         ),
-        Refusal::TooManyIds { max } => format!(
+        Rejection::TooManyIds(max) => format!(
             "the topic has reached its limit of {max} message ids, and is strict about its deduplication window; \
              publish later, or raise dedup_ids_max with `chronon topic alter`"
         ),
-        other => other.to_string(),
+        _ => refusal.to_string(),
     }
 }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
-use chronon_core::events::{LOG_KEPT_MAX, TopicConfig};
+use chronon_core::events::TopicConfig;
+use chronon_core::model::Retention;
 use chronon_core::types::Nanos;
 
 use super::topics::KnownTopic;
@@ -49,12 +50,8 @@ impl LogSettings {
 
     /// Returns the defaults of a new log, with the other limits of `base`.
     pub fn new_log(base: &TopicConfig) -> Self {
-        let config = TopicConfig {
-            kept_max: LOG_KEPT_MAX,
-            retain_age: Some(WEEK),
-            retain_bytes: None,
-            ..base.clone()
-        };
+        let mut config = TopicConfig { retain_age: Some(WEEK), retain_bytes: None, ..base.clone() };
+        config.set_retention(Retention::Log);
         Self { config, stored: BTreeMap::new() }
     }
 
@@ -97,7 +94,7 @@ impl LogSettings {
             changes.iter().any(|(key, value)| value.is_some() && (key == AGE || key == BYTES));
         if next.is_compacted() || sets_retention {
             // Otherwise native consumers would remove records that these settings keep.
-            next.config.kept_max = LOG_KEPT_MAX;
+            next.config.set_retention(Retention::Log);
         }
         Ok(next)
     }
@@ -138,7 +135,7 @@ impl LogSettings {
     }
 
     fn default_of(&self, key: &str) -> &'static str {
-        if key == AGE && self.config.kept_max != LOG_KEPT_MAX {
+        if key == AGE && self.config.retention() != Retention::Log {
             return "-1";
         }
         KEYS.iter().find(|(known, ..)| *known == key).map_or("", |(_, default, _)| default)
@@ -250,7 +247,7 @@ mod tests {
         let native = LogSettings { config: TopicConfig::default(), stored: BTreeMap::new() };
         for (key, value) in [(AGE, "-1"), (BYTES, "1000")] {
             let log = set(&set(&native, key, value).unwrap(), "segment.ms", "5").unwrap();
-            assert_eq!((log.config.kept_max, log.config.retain_age), (LOG_KEPT_MAX, None));
+            assert_eq!((log.config.retention(), log.config.retain_age), (Retention::Log, None));
         }
         let longest = i64::MAX.to_string();
         assert_eq!(set(&native, AGE, &longest).unwrap().get(AGE), longest);

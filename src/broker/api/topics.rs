@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{PartitionView, TopicConfig};
+use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Nanos, Protocol};
 use chronon_status::GroupReport;
 
@@ -228,29 +229,24 @@ impl Partition {
         id == self.id || id == self.shown_id
     }
 
-    /// Returns the name by which its group's commands and queries know this partition. That is the
-    /// topic's name, with a suffix unless the partition is the topic's first in the group.
-    pub(crate) fn state_name(&self) -> String {
-        if self.is_first_in_group {
-            return self.topic.name.clone();
+    /// Returns the name by which its consensus group knows this partition.
+    pub(crate) fn name(&self) -> PartitionName<'_> {
+        PartitionName {
+            topic: &self.topic.name,
+            position: (!self.is_first_in_group).then(|| self.position()),
         }
-        format!("{}{POSITION_MARK}{}", self.topic.name, self.position())
     }
-}
 
-/// Splits the name that a group has for a partition into the topic, and the position if it has one.
-pub fn read_state_name(name: &str) -> (&str, Option<u32>) {
-    let split = name.rsplit_once(POSITION_MARK);
-    split.and_then(|(topic, position)| Some((topic, Some(position.parse().ok()?)))).unwrap_or((name, None))
+    /// Returns [`Self::name`] for the `topic` of a command or a query.
+    pub(crate) fn state_name(&self) -> String {
+        self.name().encode()
+    }
 }
 
 /// Returns the topic of the name that a group has for a partition.
 pub fn topic_of(state_name: &str) -> &str {
-    read_state_name(state_name).0
+    PartitionName::decode(state_name).topic
 }
-
-/// Separates a topic from a position. The broker creates no topic whose name contains it.
-pub(crate) const POSITION_MARK: &str = "\0partition-";
 
 impl AlterTopic {
     /// Returns a configuration with these changes.

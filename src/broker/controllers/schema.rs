@@ -6,7 +6,8 @@ use std::sync::Arc;
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::events::FateQuery;
-use chronon_core::events::internal::CONTINUITY_SCHEMA;
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer};
 use chronon_core::types::{GroupId, NodeId};
 
@@ -19,7 +20,7 @@ use crate::topics;
 pub(super) fn upgrade_group(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     cx.repeat((), |cx, ()| {
         cx.sleep(cx.config().timeouts.reconcile)?;
-        if local_schema(cx, group)? >= Some(CONTINUITY_SCHEMA.0) {
+        if local_schema(cx, group)?.is_some_and(is_newest) {
             return Ok(Next::Done);
         }
         if cx.leads(group)? {
@@ -34,7 +35,7 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
     let catalog = cx.placement().catalog;
     cx.repeat((), |cx, ()| {
         cx.sleep(cx.config().timeouts.reconcile)?;
-        if cx.attempt("read the catalog's schema", catalog_schema)?.flatten() >= Some(CONTINUITY_SCHEMA.0) {
+        if cx.attempt("read the catalog's schema", catalog_schema)?.flatten().is_some_and(is_newest) {
             return Ok(Next::Done);
         }
         if cx.leads(catalog)? {
@@ -43,7 +44,7 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
                     return committed(topics::request_activation(cx, catalog)?);
                 }
                 require_upgraded_nodes(cx)?;
-                committed(topics::request_schema(cx, catalog, CONTINUITY_SCHEMA)?)
+                committed(topics::request_schema(cx, catalog, Schema::introducing(Feature::NEWEST))?)
             })?;
         }
         Ok(Next::Again)
@@ -51,11 +52,15 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
     cx.once(|shared| shared.placed.has_newest_schema = true)
 }
 
-fn local_schema(cx: &mut Context<'_>, group: GroupId) -> Step<Option<u32>> {
-    cx.once(|shared| shared.status.group(group).map(|report| report.schema))
+fn is_newest(schema: Schema) -> bool {
+    schema.has(Feature::NEWEST)
 }
 
-fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<u32>> {
+fn local_schema(cx: &mut Context<'_>, group: GroupId) -> Step<Option<Schema>> {
+    cx.once(|shared| shared.status.group(group).map(|report| Schema(report.schema)))
+}
+
+fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<Schema>> {
     let catalog = cx.placement().catalog;
     let local = local_schema(cx, catalog)?;
     if local.is_some() || !cx.once(|shared| shared.is_placed())? {
@@ -63,9 +68,11 @@ fn catalog_schema(cx: &mut Context<'_>) -> Step<Option<u32>> {
     }
     let holder = cx.once(|shared| shared.router.reader(catalog))?;
     match cx.ask(holder, NodeRequest::Status)? {
-        NodeReply::Status(status) => {
-            Ok(status.groups.iter().find(|report| report.group == catalog.get()).map(|report| report.schema))
-        }
+        NodeReply::Status(status) => Ok(status
+            .groups
+            .iter()
+            .find(|report| report.group == catalog.get())
+            .map(|report| Schema(report.schema))),
         other => Err(Refused::unexpected(&other).into()),
     }
 }

@@ -7,6 +7,7 @@ use chronon_core::events::{
     BATCH_MAX, LogAnswer, LogCommand, MovedEvent, NameHash, Published, Settled, SplitKey, StagedAck,
     StagedPart,
 };
+use chronon_core::model::PublishOutcome;
 use chronon_core::types::GroupId;
 
 use crate::api::{Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact};
@@ -25,7 +26,8 @@ pub(super) struct Share {
 /// Makes the coordinator note a group before anything is staged there.
 pub(super) type Enrol<'a> = &'a dyn Fn(&mut Context<'_>, GroupId) -> Step<()>;
 
-type Results = (Vec<Receipt>, Vec<Settled>);
+/// The results of a share. An event whose key has moved has no receipt.
+type Results = (Vec<Option<Receipt>>, Vec<Settled>);
 
 /// The events of one share, on their way through the splits of their topic.
 struct Walk<'a> {
@@ -68,11 +70,15 @@ pub(super) fn apply_at_once(cx: &mut Context<'_>, work: &Transact, shares: &[Sha
     if groups(shares).len() > 1 || shares.iter().any(Share::has_former_owners) {
         return Ok(None);
     }
-    let staged = collect(shares, if shares.is_empty() { Vec::new() } else { send(cx, None, work, shares)? });
+    let results = if shares.is_empty() { Vec::new() } else { send(cx, None, work, shares)? };
+    if results.iter().flat_map(|(receipts, _)| receipts).any(Option::is_none) {
+        return Ok(None);
+    }
+    let staged = collect(shares, results);
     if staged.is_accepted() {
         free_credits(cx, work, &staged)?;
     }
-    Ok(Some(staged).filter(|staged| !staged.events.iter().any(|receipt| receipt.published.is_moved())))
+    Ok(Some(staged))
 }
 
 /// Stages the work in a transaction that has noted the [`groups`] of the shares.
@@ -92,8 +98,7 @@ pub(super) fn stage(
         let first = send(cx, Some(transaction), work, &shares.iter().map(direct).collect::<Vec<_>>())?;
         let all =
             cx.each(&shares.iter().zip(first).collect::<Vec<_>>(), |cx, (share, (receipts, acks))| {
-                let staged =
-                    |at: usize| receipts.get(at).filter(|receipt| !receipt.published.is_moved()).cloned();
+                let staged = |at: usize| receipts.get(at).cloned().flatten();
                 let rest: Vec<usize> = (0..share.events.len())
                     .filter(|at| staged(*at).is_none())
                     .map(|at| share.events[at])
@@ -103,7 +108,7 @@ pub(super) fn stage(
                     if rest.is_empty() { Vec::new() } else { topics::route(cx, &share.partition, &walk)? }
                         .into_iter();
                 Ok((
-                    (0..share.events.len()).filter_map(|at| staged(at).or_else(|| routed.next())).collect(),
+                    (0..share.events.len()).map(|at| staged(at).or_else(|| routed.next())).collect(),
                     acks.clone(),
                 ))
             })?;
@@ -132,8 +137,10 @@ fn send(
     match topics::log_command(cx, &partitions, command)? {
         LogAnswer::Staged(results) => {
             let of_share = |(partition, (events, acks)): (&Partition, (Vec<Published>, _))| {
-                let receipt =
-                    |published| Receipt { partition_id: partition.shown_id, published, was_cancelled: false };
+                let receipt = |published: Published| match PublishOutcome::from(&published) {
+                    PublishOutcome::KeyMoved => None,
+                    _ => Some(Receipt { partition_id: partition.shown_id, published, was_cancelled: false }),
+                };
                 (events.into_iter().map(receipt).collect(), acks)
             };
             Ok(partitions.iter().zip(results).map(of_share).collect())
@@ -152,7 +159,7 @@ fn collect(shares: &[Share], results: Vec<Results>) -> Staged {
         events.extend(share.events.iter().copied().zip(receipts));
         acks.extend(share.acks.iter().copied().zip(settled));
     }
-    Staged { acks: acks.into_values().collect(), events: events.into_values().collect() }
+    Staged { acks: acks.into_values().collect(), events: events.into_values().flatten().collect() }
 }
 
 impl Share {
@@ -201,7 +208,6 @@ impl Routed for Walk<'_> {
             self.work,
             &[Share { partition: to.clone(), events, acks: Vec::new() }],
         )?;
-        let receipts = results.into_iter().flat_map(|(receipts, _)| receipts);
-        Ok(receipts.map(|receipt| (!receipt.published.is_moved()).then_some(receipt)).collect())
+        Ok(results.into_iter().flat_map(|(receipts, _)| receipts).collect())
     }
 }

@@ -66,10 +66,11 @@ pub(crate) fn store(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoin
     let before = topics::existing(cx, &request.topic)?;
     let before = before.topic.endpoints.iter().find(|known| known.name == request.name);
     let endpoint = request.resolve(before);
-    if endpoint.headers().next().is_some() {
+    let has_headers = !endpoint.decoded_secrets().headers.is_empty();
+    if has_headers {
         check_headers_fit(request, before)?;
     }
-    if endpoint.headers().next().is_some() || endpoint.origin().is_some() {
+    if has_headers || endpoint.origin().is_some() {
         // An earlier release would post without the headers, or reveal those of an event.
         access::activate_for(cx, "use custom headers or scheduled webhooks")?;
     }

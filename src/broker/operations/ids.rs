@@ -10,6 +10,7 @@ use chronon_core::events::{
     BATCH_MAX, Due, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError, Expires,
     ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published, SplitKey, Stored,
 };
+use chronon_core::model::PublishOutcome;
 
 use super::page::Found;
 use crate::api::{
@@ -260,7 +261,8 @@ impl Routed for Replacement<'_> {
         let (event, rearms) = (self.event.clone(), self.rearms);
         match topics::extended(cx, to, &ExtendedCommand::Replace { topic: to.state_name(), event, rearms })? {
             Some(ExtendedAnswer::Replaced { published, cancelled }) => {
-                Ok(vec![(!published.is_moved()).then(|| (to.clone(), published, cancelled.len()))])
+                let is_judged = PublishOutcome::from(&published) != PublishOutcome::KeyMoved;
+                Ok(vec![is_judged.then(|| (to.clone(), published, cancelled.len()))])
             }
             Some(other) => Err(Refused::unexpected(&other).into()),
             None => topics::refuse_feature(cx, "replacing an event"),

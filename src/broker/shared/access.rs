@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::catalog::access::{ACCESS_SCHEMA, AccessState};
+use chronon_core::catalog::access::AccessState;
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 
 /// A copy of the catalog's access state.
 #[derive(Clone, Debug, Default)]
@@ -58,13 +60,14 @@ impl AccessCopy {
 
     /// Records the status of the local replica.
     pub(crate) fn note_replica(&mut self, now: Duration, schema: u32, applied: u64) {
-        self.is_active |= schema >= ACCESS_SCHEMA.0;
+        let schema = Schema(schema);
+        self.is_active |= schema.has(Feature::AccessControl);
         if self.usage == AccessUse::Used {
             return;
         }
-        if schema == ACCESS_SCHEMA.0 {
+        if schema.has(Feature::AccessControl) && !schema.has(Feature::AnnouncedAccess) {
             self.usage = AccessUse::Unannounced;
-        } else if schema < ACCESS_SCHEMA.0 || Some(applied) <= self.unused_at {
+        } else if !schema.has(Feature::AccessControl) || Some(applied) <= self.unused_at {
             self.usage = AccessUse::Unused;
             self.current_at = self.current_at.map(|_| now);
         } else {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{NewEvent, SplitKey};
+use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::{KnownTopic, Partition, read_state_name, routing_key};
+use crate::api::{KnownTopic, Partition, routing_key};
 use crate::config::{Config, KeyHash};
 use crate::units::usize_of;
 
@@ -159,8 +160,10 @@ impl Placement {
     ) -> Option<Partition> {
         let first =
             || (0..).zip(&topic.routes).find(|(_, (of, _))| *of == group).map(|(position, _)| position);
-        let position =
-            read_state_name(name).1.or_else(first).filter(|at| usize_of(*at) < topic.routes.len())?;
+        let position = PartitionName::decode(name)
+            .position
+            .or_else(first)
+            .filter(|at| usize_of(*at) < topic.routes.len())?;
         Some(self.nth(topic, position))
             .filter(|partition| partition.group == group && partition.state_name() == name)
     }

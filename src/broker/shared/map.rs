@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::CONTINUITY_SCHEMA;
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::placement::{GroupEntry, Map, NodeReport};
 use chronon_core::types::{GroupId, Op};
 use chronon_status::CutOff;
@@ -84,7 +85,7 @@ impl Shared {
             && let Some(mut assignment) = map.assignment(self.config.node)
         {
             if self.placed.has_newest_schema {
-                assignment.schema = CONTINUITY_SCHEMA.0;
+                assignment.schema = Schema::introducing(Feature::NEWEST).0;
             }
             self.placed.sent = map.version;
             let nodes = map.nodes.iter().map(|(node, entry)| (*node, entry.address.clone())).collect();

@@ -4,11 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
-use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
-    EventsCommand, ExtendedCommand, LogCommand, NewEvent, PublishedEvents, RecordBatch, Stored,
-};
+use chronon_core::events::internal::Command;
+use chronon_core::events::{EventsCommand, LogCommand, NewEvent, PublishedEvents, RecordBatch, Stored};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
@@ -78,6 +76,7 @@ impl PayloadCache {
                 self.bytes += cached.bytes;
                 self.entries.insert(key, Arc::new(cached));
                 self.order.push_back(key);
+                assert!(self.order.len() == self.entries.len(), "each cached entry can be evicted");
             }
         }
     }
@@ -86,7 +85,7 @@ impl PayloadCache {
         while self.bytes + bytes > self.bytes_max
             && let Some(oldest) = self.order.pop_front()
         {
-            self.bytes -= self.entries.remove(&oldest).map_or(0, |entry| entry.bytes);
+            self.bytes -= self.entries.remove(&oldest).expect("the order lists cached entries").bytes;
         }
     }
 }
@@ -96,7 +95,7 @@ impl CachedEntry {
     fn of(group: GroupId, entry: &Entry) -> Option<Self> {
         let (at, mut bytes) = (entry.header().timestamp(), entry.payload().len() + ENTRY_BYTES);
         let mut cached = |body: Blob| {
-            let Some(Ok(command)) = LogCommand::read(body.as_slice()) else { return (body, OnceLock::new()) };
+            let Some(command) = Command::decode_log(body.as_slice()) else { return (body, OnceLock::new()) };
             // The cache must have room for the records after decompression.
             if let LogCommand::Append { batches, .. } = &command {
                 bytes += batches
@@ -205,22 +204,20 @@ impl Events {
 
     fn of(Blob(body): &Blob, at: Timestamp) -> Self {
         let now = |events: Vec<NewEvent>| events.into_iter().map(|event| (at, event)).collect();
-        let others = || match codec::decode(body) {
-            Ok(EventsCommand::Occur { events, .. }) => now(events),
-            Ok(EventsCommand::Recur { event, .. }) => now(vec![event]),
-            Ok(EventsCommand::Forward { events, .. }) => {
+        let others = || match Command::decode(body) {
+            Ok(Command::Base(EventsCommand::Occur { events, .. })) => now(events),
+            Ok(Command::Base(EventsCommand::Recur { event, .. })) => now(vec![event]),
+            Ok(Command::Base(EventsCommand::Forward { events, .. })) => {
                 now(events.into_iter().map(|forwarded| forwarded.event).collect())
             }
-            Ok(EventsCommand::Restore { events, .. }) => {
+            Ok(Command::Base(EventsCommand::Restore { events, .. })) => {
                 now(events.into_iter().map(|known| known.event).collect())
             }
-            Ok(EventsCommand::Carry { events, .. }) => {
+            Ok(Command::Base(EventsCommand::Carry { events, .. })) => {
                 events.into_iter().map(|carried| (carried.accepted_at, carried.event)).collect()
             }
-            _ => now(ExtendedCommand::read(body)
-                .and_then(Result::ok)
-                .map(ExtendedCommand::into_events)
-                .unwrap_or_default()),
+            Ok(Command::Extended(command)) => now(command.into_events()),
+            _ => Vec::new(),
         };
         PublishedEvents::of(body).map_or_else(|| Self::Others(others()), Self::Published)
     }

@@ -9,9 +9,9 @@
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::internal::CONTINUITY_SCHEMA;
-use chronon_core::events::{FATES_SCHEMA, FateQuery, FateView};
+use chronon_core::events::{FateQuery, FateView};
 use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
@@ -62,7 +62,7 @@ enum Activation {
 }
 
 fn try_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Activation> {
-    if tracks_fates(cx, group, Freshness::Stale)? {
+    if least_schema(cx, group, Freshness::Stale)?.has(Feature::Fates) {
         return Ok(Activation::Active);
     }
     let answer = request_activation(cx, group)?;
@@ -74,7 +74,7 @@ fn try_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Activation> {
         Ok(other) => cx.report(pending(format!("the primary answered {other:?}")))?,
     }
     // Another broker may have activated it first.
-    Ok(match tracks_fates(cx, group, Freshness::Linearizable)? {
+    Ok(match least_schema(cx, group, Freshness::Linearizable)?.has(Feature::Fates) {
         true => Activation::Active,
         false if is_declined => Activation::Declined,
         false => Activation::Unanswered,
@@ -85,12 +85,12 @@ fn try_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Activation> {
 /// is no answer.
 pub(crate) fn request_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Result<Answer, String>> {
     if cx.once(|shared| !shared.is_placed() || shared.placed.has_newest_schema)? {
-        let answer = request_schema(cx, group, CONTINUITY_SCHEMA)?;
+        let answer = request_schema(cx, group, Schema::introducing(Feature::NEWEST))?;
         if !matches!(answer, Ok(Answer::Declined { .. })) {
             return Ok(answer);
         }
     }
-    request_schema(cx, group, FATES_SCHEMA)
+    request_schema(cx, group, Schema::introducing(Feature::Fates))
 }
 
 /// Asks a group's primary once to activate a schema.
@@ -111,17 +111,16 @@ pub(crate) fn request_schema(
     Ok(answer)
 }
 
-/// Returns true if schema 2 is active.
-pub(super) fn tracks_fates(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<bool> {
-    if cx.once(|shared| shared.tracking_fates.contains(&group))? {
-        return Ok(true);
+/// Returns a lower bound on a group's schema. A replica tells only whether it has [`Feature::Fates`].
+pub(super) fn least_schema(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<Schema> {
+    if !cx.once(|shared| shared.tracking_fates.contains(&group))? {
+        match &*fates_as(cx, group, freshness, &FateQuery::IsTracking)? {
+            FateView::IsTracking(true) => cx.once(|shared| shared.tracking_fates.insert(group))?,
+            FateView::IsTracking(false) => return Ok(Schema::FIRST),
+            other => return Err(Refused::unexpected(other).into()),
+        };
     }
-    let view = fates_as(cx, group, freshness, &FateQuery::IsTracking)?;
-    let FateView::IsTracking(is_tracking) = *view else { return Err(Refused::unexpected(&view).into()) };
-    if is_tracking {
-        cx.once(|shared| shared.tracking_fates.insert(group))?;
-    }
-    Ok(is_tracking)
+    Ok(Schema::introducing(Feature::Fates))
 }
 
 /// Asks the local replica of a group about fates. This works under both schemas.

@@ -8,10 +8,11 @@ use chronon_core::catalog::{
 };
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
+use chronon_core::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
-use crate::api::{DeletedCounts, KnownTopic, POSITION_MARK, Partition, Refused, error_text};
+use crate::api::{DeletedCounts, KnownTopic, Partition, Refused, error_text};
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, encoded, refused};
 use crate::units::{u32_of, usize_of};
@@ -93,7 +94,8 @@ pub(crate) fn check_new(cx: &mut Context<'_>, name: &str, partitions: u32) -> St
 /// Checks that the groups can name and hold the partitions of a new topic.
 pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> Step<()> {
     let formatted = cx.placement().groups.len();
-    let name_bytes_max = usize_of(NAME_BYTES_MAX) - format!("{POSITION_MARK}{}", PARTITIONS_MAX - 1).len();
+    let last_partition = PartitionName { topic: "", position: Some(PARTITIONS_MAX - 1) };
+    let name_bytes_max = usize_of(NAME_BYTES_MAX) - last_partition.encode().len();
     let (groups, topics, held) = cx.once(|Shared { catalog, placed, .. }| {
         let others = || catalog.topics().filter(|known| known.name != name);
         let mut held = SortedMap::<GroupId, usize>::new();
@@ -109,8 +111,8 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
     let is_full = held + wanted > GROUP_PARTITIONS_MAX.max(topics + 1);
     let why = if count > PARTITIONS_MAX {
         format!("cannot create {count} partitions: a topic has at most {PARTITIONS_MAX}")
-    } else if name.contains(POSITION_MARK) {
-        format!("a topic's name must not contain {POSITION_MARK:?}")
+    } else if let Some(reserved) = PartitionName::reserved_in(name) {
+        format!("a topic's name must not contain {reserved:?}")
     } else if usize_of(count) > formatted && name.len() > name_bytes_max {
         format!(
             "a topic with more than {formatted} partitions has a name of at most {name_bytes_max} bytes; use a shorter one"

@@ -8,6 +8,7 @@ use chronon_core::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
     NewEvent, Published, PublishedEvents, RestoredEvent, SplitKey,
 };
+use chronon_core::model::PublishOutcome;
 use chronon_core::types::Blob;
 
 use super::partition::execute;
@@ -75,8 +76,7 @@ impl Routed for PublishCommand {
         let part = subset
             .map(|subset| cx.once(|_| Self::new(to, self.events(subset.iter().copied()).collect())))
             .transpose()?;
-        let receipts = publish_one(cx, to, part.as_ref().unwrap_or(self))?;
-        Ok(receipts.into_iter().map(|receipt| (!receipt.published.is_moved()).then_some(receipt)).collect())
+        publish_one(cx, to, part.as_ref().unwrap_or(self))
     }
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn publish_occurrences(
     let commands = cx.once(|_| Arc::new(PublishCommand::of(partition, events)))?;
     let receipts = cx.each(&commands, |cx, command| {
         let mut receipts = publish_one(cx, partition, command)?;
-        for (index, receipt) in receipts.iter_mut().enumerate().filter(|(_, of)| of.published.is_moved()) {
+        for (index, receipt) in receipts.iter_mut().enumerate().filter(|(_, receipt)| receipt.is_none()) {
             // The fence does not apply to a restore.
             let restore = || {
                 let events = command
@@ -125,33 +125,44 @@ pub(crate) fn publish_occurrences(
                     .map(|event| RestoredEvent { event, endings: Vec::new() });
                 encoded(&EventsCommand::Restore { topic: partition.state_name(), events: events.collect() })
             };
-            receipt.published = match execute(cx, partition, restore)?.1 {
+            let published = match execute(cx, partition, restore)?.1 {
                 EventsAnswer::Published(mut results) if results.len() == 1 => results.swap_remove(0),
                 other => return Err(Refused::unexpected(&other).into()),
             };
+            *receipt = Some(Receipt { partition_id: partition.shown_id, published, was_cancelled: false });
         }
-        Ok(receipts)
+        Ok(receipts.into_iter().flatten().collect::<Vec<_>>())
     })?;
     Ok(receipts.concat())
 }
 
-fn publish_one(cx: &mut Context<'_>, partition: &Partition, command: &PublishCommand) -> Step<Vec<Receipt>> {
+/// Executes one command. An event whose key has moved gets no receipt.
+fn publish_one(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    command: &PublishCommand,
+) -> Step<Vec<Option<Receipt>>> {
     let results = match execute(cx, partition, || command.body.clone())?.1 {
         EventsAnswer::Published(results) if results.len() == command.count => results,
         other => return Err(Refused::unexpected(&other).into()),
     };
     if !command.traced.is_empty() {
         cx.once(|shared| {
-            for (index, traced) in command.traced.iter().filter(|(index, _)| !results[*index].is_moved()) {
-                shared.report_publish(traced.clone(), partition, &results[*index]);
+            for (index, traced) in &command.traced {
+                if PublishOutcome::from(&results[*index]) != PublishOutcome::KeyMoved {
+                    shared.report_publish(traced.clone(), partition, &results[*index]);
+                }
             }
         })?;
     }
     let cancelled = cancelled_duplicates(cx, partition, &results)?;
-    let receipt = |published| Receipt {
-        partition_id: partition.shown_id,
-        was_cancelled: matches!(published, Published::Duplicate { offset } if cancelled.contains(&offset)),
-        published,
+    let receipt = |published: Published| {
+        let was_cancelled = match PublishOutcome::from(&published) {
+            PublishOutcome::KeyMoved => return None,
+            PublishOutcome::Duplicate { offset } => cancelled.contains(&offset),
+            PublishOutcome::Accepted { .. } | PublishOutcome::Refused(_) => false,
+        };
+        Some(Receipt { partition_id: partition.shown_id, published, was_cancelled })
     };
     Ok(results.into_iter().map(receipt).collect())
 }

@@ -6,10 +6,11 @@ use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{
     EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, FateQuery, FateView,
 };
+use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
-use super::activation::{decide_schema, fates_as, tracks_fates};
+use super::activation::{decide_schema, fates_as, least_schema};
 use super::partition::execute;
 use crate::api::{Partition, Refused};
 use crate::task::{Context, Step, encoded};
@@ -22,7 +23,9 @@ pub(crate) fn extended(
 ) -> Step<Option<ExtendedAnswer>> {
     // Settlements are too frequent to attempt the activation for each.
     let is_active = match command {
-        ExtendedCommand::Settle { .. } => tracks_fates(cx, partition.group, Freshness::Stale)?,
+        ExtendedCommand::Settle { .. } => {
+            least_schema(cx, partition.group, Freshness::Stale)?.has(Feature::Fates)
+        }
         _ => decide_schema(cx, partition.group)?,
     };
     if !is_active {

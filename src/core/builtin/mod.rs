@@ -1,22 +1,21 @@
 //! The applications built into the `chronon` binary. Each group's [`GroupInit::kind`] selects one.
 
-use alloc::string::String;
-use alloc::vec::Vec;
+mod format;
+mod model;
+mod released;
 
 use bytes::Bytes;
 
-use crate::catalog::access::{AccessPage, AccessQuery};
-use crate::catalog::{Catalog, CatalogError, CatalogQuery, CatalogState, Layout, Topic};
-use crate::codec;
+use crate::catalog::{Catalog, CatalogError, CatalogState};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::coordinator::{Coordinated, CoordinatorQuery};
 use crate::demos::bank::{Bank, BankError, BankState};
-use crate::demos::post::{Letter, Post, PostError, PostState};
+use crate::demos::post::{Post, PostError, PostState};
 use crate::demos::register::{RegisterError, RegisterState, Registers};
-use crate::events::{Events, EventsError, EventsQuery, EventsState, EventsView, FateQuery, FateView};
-use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema, SideEffectId};
-use crate::placement::{MapQuery, MapView};
-use crate::types::{Blob, GroupInit, Op, Timestamp};
+use crate::events::{Events, EventsError, EventsState};
+use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
+use crate::types::{GroupInit, Op, Timestamp};
+use model::{Query, View};
+pub use released::{BuiltinQuery, BuiltinView};
 
 /// The valid values of [`GroupInit::kind`].
 pub const KINDS: [&str; 5] = ["bank", "catalog", "events", "post", "register"];
@@ -40,110 +39,6 @@ pub enum BuiltinState {
     Register(RegisterState),
     /// A kind that this build does not know. Every replica rejects every command.
     Unknown,
-}
-
-/// A query to one of the built-in applications.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum BuiltinQuery {
-    /// Reads the balance of a bank account.
-    Balance {
-        /// The account number.
-        account: u64,
-    },
-    /// Queries the catalog of the event database.
-    Catalog(CatalogQuery),
-    /// Queries a partition of the event database.
-    Events(EventsQuery),
-    /// Reads a register. A group of kind `events` decodes the key as a [`FateQuery`], and one of
-    /// kind `catalog` as an [`AccessQuery`].
-    Value {
-        /// The register's key.
-        key: Blob,
-    },
-    /// Reads the state of a post office letter.
-    Letter {
-        /// The id of the side effect that delivers the letter.
-        letter: SideEffectId,
-    },
-}
-
-impl BuiltinQuery {
-    /// Wraps a fate query. It travels as a `Value` query because this enum cannot gain a variant.
-    pub fn fates(query: &FateQuery) -> Self {
-        Self::Value { key: Blob::from(codec::encode(query)) }
-    }
-
-    /// Wraps a query for the catalog's placement map in the same way.
-    pub fn placement(query: MapQuery) -> Self {
-        Self::Value { key: Blob::from(query.key()) }
-    }
-
-    /// Wraps a query for topics in the same way, so that the answer includes their layouts.
-    pub fn layouts(query: &CatalogQuery) -> Self {
-        Self::Value { key: Blob::from(query.layouts_key()) }
-    }
-
-    /// Wraps a query for the catalog's coordinator in the same way.
-    pub fn coordinator(query: &CoordinatorQuery) -> Self {
-        Self::Value { key: Blob::from(query.key()) }
-    }
-
-    /// Wraps a query for the catalog's access state in the same way.
-    pub fn access(query: &AccessQuery) -> Self {
-        Self::Value { key: Blob::from(codec::encode(query)) }
-    }
-}
-
-/// The answer to a [`BuiltinQuery`].
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-pub enum BuiltinView {
-    /// The account's balance, if it is open.
-    Balance(Option<u64>),
-    /// Topics with their names.
-    Topics(Vec<(String, Topic)>),
-    /// The answer from a partition of the event database.
-    Events(EventsView),
-    /// The register's value, if it is set. A group of kind `events` answers with an encoded
-    /// [`FateView`], and one of kind `catalog` with an [`AccessPage`].
-    Value(Option<Blob>),
-    /// The letter, if it is still retained.
-    Letter(Option<Letter>),
-    /// The query does not apply to the group's kind.
-    WrongKind,
-}
-
-impl BuiltinView {
-    /// Unwraps the answer to [`BuiltinQuery::fates`]. Returns `None` for any other answer.
-    pub fn fates(&self) -> Option<FateView> {
-        let Self::Value(Some(value)) = self else { return None };
-        codec::decode(value.as_slice()).ok()
-    }
-
-    /// Unwraps the answer to [`BuiltinQuery::placement`]. Returns `None` for any other answer.
-    pub fn placement(&self) -> Option<MapView> {
-        let Self::Value(Some(value)) = self else { return None };
-        codec::decode(value.as_slice()).ok()
-    }
-
-    /// Unwraps the answer to [`BuiltinQuery::layouts`]. Returns `None` for any other answer.
-    pub fn layouts(&self) -> Option<Vec<(String, Topic, Layout)>> {
-        let Self::Value(Some(value)) = self else { return None };
-        codec::decode(value.as_slice()).ok()
-    }
-
-    /// Unwraps the answer to [`BuiltinQuery::coordinator`]. Returns `None` for any other answer.
-    pub fn coordinator(&self) -> Option<Coordinated> {
-        let Self::Value(Some(value)) = self else { return None };
-        codec::decode(value.as_slice()).ok()
-    }
-
-    /// Unwraps the answer to [`BuiltinQuery::access`]. Returns `None` for any other answer.
-    pub fn access(&self) -> Option<AccessPage> {
-        let Self::Value(Some(value)) = self else { return None };
-        codec::decode(value.as_slice()).ok()
-    }
 }
 
 /// An error from one of the built-in applications.
@@ -205,59 +100,22 @@ impl ChrApplication for Builtin {
     }
 
     fn query(&self, state: &BuiltinState, request: BuiltinQuery, ctx: &mut QueryContext) -> BuiltinView {
-        match (state, request) {
-            (BuiltinState::Bank(state), BuiltinQuery::Balance { account }) => {
-                BuiltinView::Balance(Bank.query(state, account, ctx))
+        let Some(query) = Query::decode(state, &request) else { return BuiltinView::WrongKind };
+        let view = match query {
+            Query::Access(state, query) => View::Access(state.access_page(&query)),
+            Query::Balance(state, account) => View::Balance(Bank.query(state, account, ctx)),
+            Query::Coordinator(state, query) => View::Coordinator(state.ask_coordinator(&query)),
+            Query::Events(state, query) => View::Events(state.view(query)),
+            Query::Fates(state, query) => View::Fates(state.fates(&query)),
+            Query::Layouts(state, query) => {
+                View::Layouts(state.with_layouts(Catalog.query(state, query, ctx)))
             }
-            (BuiltinState::Catalog(state), BuiltinQuery::Catalog(query)) => {
-                BuiltinView::Topics(Catalog.query(state, query, ctx))
-            }
-            (BuiltinState::Catalog(state), BuiltinQuery::Value { key })
-                if let Some(query) = MapQuery::read(key.as_slice()) =>
-            {
-                BuiltinView::Value(Some(Blob::from(codec::encode(&state.map_view(query)))))
-            }
-            (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => {
-                if let Some(query) = CoordinatorQuery::read(key.as_slice()) {
-                    return BuiltinView::Value(Some(Blob::from(codec::encode(
-                        &state.ask_coordinator(&query),
-                    ))));
-                }
-                if let Some(query) = CatalogQuery::read_layouts_key(key.as_slice()) {
-                    let topics = state.with_layouts(Catalog.query(state, query, ctx));
-                    return BuiltinView::Value(Some(Blob::from(codec::encode(&topics))));
-                }
-                match codec::decode(key.as_slice()) {
-                    Ok(query) => {
-                        BuiltinView::Value(Some(Blob::from(codec::encode(&state.access_page(&query)))))
-                    }
-                    Err(_) => BuiltinView::WrongKind,
-                }
-            }
-            (BuiltinState::Events(state), BuiltinQuery::Events(query)) => {
-                BuiltinView::Events(Events.query(state, query, ctx))
-            }
-            (BuiltinState::Events(state), BuiltinQuery::Value { key }) => match codec::decode(key.as_slice())
-            {
-                Ok(query) => BuiltinView::Value(Some(Blob::from(codec::encode(&state.fates(&query))))),
-                Err(_) => BuiltinView::WrongKind,
-            },
-            (BuiltinState::Post(state), BuiltinQuery::Letter { letter }) => {
-                BuiltinView::Letter(Post.query(state, letter, ctx))
-            }
-            (BuiltinState::Register(state), BuiltinQuery::Value { key }) => {
-                BuiltinView::Value(Registers.query(state, key, ctx))
-            }
-            (
-                BuiltinState::Bank(_)
-                | BuiltinState::Catalog(_)
-                | BuiltinState::Events(_)
-                | BuiltinState::Post(_)
-                | BuiltinState::Register(_)
-                | BuiltinState::Unknown,
-                _,
-            ) => BuiltinView::WrongKind,
-        }
+            Query::Letter(state, letter) => View::Letter(Post.query(state, letter, ctx)),
+            Query::Placement(state, query) => View::Placement(state.map_view(query)),
+            Query::Register(state, key) => View::Register(Registers.query(state, key.clone(), ctx)),
+            Query::Topics(state, query) => View::Topics(Catalog.query(state, query.clone(), ctx)),
+        };
+        view.encode()
     }
 
     fn snapshot(&self, state: &BuiltinState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
@@ -346,25 +204,11 @@ impl ChrApplication for Builtin {
     }
 
     fn is_query_ready(&self, state: &BuiltinState, request: &BuiltinQuery) -> bool {
-        match (state, request) {
-            (BuiltinState::Events(state), BuiltinQuery::Events(request)) => {
-                Events.is_query_ready(state, request)
-            }
-            (BuiltinState::Events(state), BuiltinQuery::Value { key }) => {
-                codec::decode(key.as_slice()).ok().is_none_or(|query| state.has_fate_news(&query))
-            }
-            (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => {
-                CoordinatorQuery::read(key.as_slice()).is_none_or(|query| state.has_coordinator_news(&query))
-            }
-            (
-                BuiltinState::Bank(_)
-                | BuiltinState::Catalog(_)
-                | BuiltinState::Events(_)
-                | BuiltinState::Post(_)
-                | BuiltinState::Register(_)
-                | BuiltinState::Unknown,
-                _,
-            ) => true,
+        match Query::decode(state, request) {
+            Some(Query::Coordinator(state, query)) => state.has_coordinator_news(&query),
+            Some(Query::Events(state, query)) => Events.is_query_ready(state, query),
+            Some(Query::Fates(state, query)) => state.has_fate_news(&query),
+            _ => true,
         }
     }
 

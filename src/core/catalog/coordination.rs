@@ -5,6 +5,7 @@ use alloc::string::String;
 use super::{CatalogState, Topic};
 use crate::collections::PersistentMap;
 use crate::coordinator::{Cluster, Coordinated, CoordinatorCommand, CoordinatorQuery, TopicPartition};
+use crate::model::Feature;
 use crate::placement::Map;
 use crate::types::{GroupId, Timestamp};
 
@@ -12,6 +13,9 @@ struct Surroundings<'a>(&'a PersistentMap<String, Topic>, &'a Map);
 
 impl CatalogState {
     pub(super) fn coordinate(&mut self, command: CoordinatorCommand, now: Timestamp) -> Coordinated {
+        if self.schema.has(Feature::TimedProducerIds) {
+            self.coordinator.advance_producer_ids(now);
+        }
         self.coordinator.execute(command, &Surroundings(&self.topics, &self.placement), now)
     }
 

@@ -10,6 +10,8 @@ use alloc::vec::Vec;
 use crate::catalog::CatalogError;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{GroupOptions, Mode, Start};
+use crate::kernel::Schema;
+use crate::model::EndpointSecrets;
 use crate::types::{Nanos, u64_of};
 
 /// An endpoint of a topic.
@@ -54,27 +56,6 @@ impl Endpoint {
         self.target.strip_prefix(ORIGIN_SCHEME)
     }
 
-    /// Returns the secrets with which requests are signed.
-    pub fn signing_secrets(&self) -> impl Iterator<Item = &String> {
-        self.secrets.iter().filter(|secret| Self::header_in(secret).is_none())
-    }
-
-    /// Returns the names and values of the custom headers.
-    pub fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.secrets.iter().filter_map(|secret| Self::header_in(secret))
-    }
-
-    /// Returns the entry of [`Self::secrets`] that holds a custom header. Headers are stored there
-    /// because this struct and backups have no other place for a secret.
-    pub fn header_secret(name: &str, value: &str) -> String {
-        format!("{HEADER_PREFIX}{name}:{value}")
-    }
-
-    /// Reverses [`Self::header_secret`]. Returns `None` for a signing secret.
-    pub fn header_in(secret: &str) -> Option<(&str, &str)> {
-        secret.strip_prefix(HEADER_PREFIX)?.split_once(':')
-    }
-
     /// Returns the name of the endpoint's consumer group.
     pub fn group(&self) -> String {
         format!("{ENDPOINT_GROUP_PREFIX}{}", self.name)
@@ -100,8 +81,15 @@ impl Endpoint {
     ///
     /// # Errors
     /// [`CatalogError::BadEndpoint`].
-    pub(super) fn check(&self) -> Result<(), CatalogError> {
+    pub(super) fn check(&self, schema: Schema) -> Result<(), CatalogError> {
         let refuse = |why: String| Err(CatalogError::BadEndpoint(why));
+        let EndpointSecrets { signing, headers } = self.secrets_under(schema);
+        let header_bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if headers.len() > HEADERS_MAX || header_bytes > HEADERS_BYTES_MAX {
+            return refuse(format!(
+                "it has at most {HEADERS_MAX} headers of {HEADERS_BYTES_MAX} bytes in all"
+            ));
+        }
         if self.name.is_empty() || u64_of(self.name.len()) > NAME_BYTES_MAX {
             return refuse(format!("its name must have 1 to {NAME_BYTES_MAX} bytes"));
         }
@@ -122,27 +110,13 @@ impl Endpoint {
                 "it is left alone after 1 to {FAILURES_MAX} failures in a row, or never for 0"
             ));
         }
-        if u64_of(self.secrets.len()) > SECRETS_MAX {
+        if u64_of(signing.len()) > SECRETS_MAX {
             return refuse(format!("it has {SECRETS_MAX} secrets at most"));
         }
-        if self.secrets.iter().any(|secret| secret.is_empty() || u64_of(secret.len()) > SECRET_BYTES_MAX) {
+        if signing.iter().any(|secret| secret.is_empty() || u64_of(secret.len()) > SECRET_BYTES_MAX) {
             return refuse(format!("a secret must have 1 to {SECRET_BYTES_MAX} bytes"));
         }
         Ok(())
-    }
-
-    /// Validates the endpoint under schema 2, where custom headers have limits of their own.
-    ///
-    /// # Errors
-    /// [`CatalogError::BadEndpoint`].
-    pub(super) fn check_with_headers(&self) -> Result<(), CatalogError> {
-        let bytes: usize = self.headers().map(|(name, value)| name.len() + value.len()).sum();
-        if self.headers().count() > HEADERS_MAX || bytes > HEADERS_BYTES_MAX {
-            return Err(CatalogError::BadEndpoint(format!(
-                "it has at most {HEADERS_MAX} headers of {HEADERS_BYTES_MAX} bytes in all"
-            )));
-        }
-        Self { secrets: self.signing_secrets().cloned().collect(), ..self.clone() }.check()
     }
 
     /// Checks that a change to `other` keeps the ordering mode and the kind of target, URL or
@@ -166,8 +140,6 @@ pub const ORIGIN_SCHEME: &str = "origin:";
 pub const HEADERS_MAX: usize = 16;
 /// The maximum size of their names and values together, in bytes.
 pub const HEADERS_BYTES_MAX: usize = 8 << 10;
-/// The prefix of an entry of [`Endpoint::secrets`] that is a header. No signing secret has a colon.
-const HEADER_PREFIX: &str = "header:";
 /// The name prefix of an endpoint's consumer group.
 pub const ENDPOINT_GROUP_PREFIX: &str = "endpoint:";
 /// The maximum number of endpoints of a topic.

@@ -12,7 +12,9 @@
 pub mod access;
 mod coordination;
 mod endpoint;
+mod format;
 mod layout;
+mod model;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -25,20 +27,21 @@ use bytes::Bytes;
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::coordinator::{self, Coordinator, CoordinatorCommand};
-use crate::events::internal::CONTINUITY_SCHEMA;
+use crate::coordinator::{self, Coordinator};
 use crate::events::{NAME_BYTES_MAX, TopicConfig, check_name};
 use crate::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
 };
-use crate::placement::{Map, MapQuery, MapView, PlacementCommand};
+use crate::model::Feature;
+use crate::placement::{Map, MapQuery, MapView};
 use crate::types::{GroupInit, Timestamp, u64_of};
-use access::{ACCESS_SCHEMA, AccessCommand, AccessPage, AccessQuery, AccessState};
+use access::{AccessPage, AccessQuery, AccessState};
 use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{
     ENDPOINT_GROUP_PREFIX, Endpoint, HEADERS_BYTES_MAX, HEADERS_MAX, ORIGIN_SCHEME, TOPIC_SCHEME,
 };
 pub use layout::{Layout, LayoutCommand, LayoutError, Split};
+use model::Command;
 
 /// A command to the catalog. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -192,8 +195,7 @@ pub struct CatalogState {
     access: AccessState,
     placement: Map,
     coordinator: Box<Coordinator>,
-    /// True once [`ACCESS_SCHEMA`] is active.
-    has_access: bool,
+    schema: Schema,
 }
 
 /// A snapshot row. `LastNumber` comes first.
@@ -220,7 +222,7 @@ enum Key {
 }
 
 impl ChrApplication for Catalog {
-    const SCHEMA: Schema = CONTINUITY_SCHEMA;
+    const SCHEMA: Schema = Schema::introducing(Feature::NEWEST);
     type State = CatalogState;
     type QueryRequest = CatalogQuery;
     type QueryResponse = Vec<(String, Topic)>;
@@ -236,12 +238,12 @@ impl ChrApplication for Catalog {
         event: Event<'_>,
         ctx: &mut ApplyContext<'_>,
     ) -> Result<Bytes, CatalogError> {
-        if matches!(event, Event::Wakeup) && state.has_access {
+        if matches!(event, Event::Wakeup) && state.schema.has(Feature::Coordinator) {
             state.coordinator.wake(ctx.timestamp());
             return Ok(Bytes::new());
         }
         let Event::Command(body) = event else { return Err(CatalogError::Malformed) };
-        state.apply(body, ctx.timestamp(), ctx.schema()).map(Bytes::from)
+        state.apply(body, ctx.timestamp()).map(Bytes::from)
     }
 
     fn query(
@@ -301,23 +303,7 @@ impl ChrApplication for Catalog {
 
     /// Allows the commands that an operator needs to free space, or to end somebody's access.
     fn allowed_when_disk_full(&self, _state: &CatalogState, command: &[u8]) -> bool {
-        if PlacementCommand::read(command).is_some()
-            || CoordinatorCommand::read(command).is_some()
-            || matches!(LayoutCommand::read(command), Some(Ok(LayoutCommand::Configure { .. })))
-        {
-            return true;
-        }
-        if let Some(command) = AccessCommand::read(command) {
-            return command.is_ok_and(|command| command.is_urgent());
-        }
-        matches!(
-            codec::decode(command),
-            Ok(CatalogCommand::Alter { .. }
-                | CatalogCommand::RemoveEndpoint { .. }
-                | CatalogCommand::Pause { .. }
-                | CatalogCommand::Delete { .. }
-                | CatalogCommand::Remove { .. })
-        )
+        Command::decode(command).is_ok_and(|command| command.is_urgent())
     }
 
     fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
@@ -325,7 +311,7 @@ impl ChrApplication for Catalog {
     }
 
     fn restore(&self, state: &mut CatalogState, from: Schema, chunk: &[u8]) -> Result<(), CatalogError> {
-        state.has_access = from >= ACCESS_SCHEMA;
+        state.schema = from;
         let rows: Vec<Row> = read_rows(chunk).map_err(|NoRows| CatalogError::Malformed)?;
         for row in rows {
             match row {
@@ -350,14 +336,14 @@ impl ChrApplication for Catalog {
     }
 
     fn migrate(&self, state: &mut CatalogState, _from: Schema, to: Schema) {
-        state.has_access = to >= ACCESS_SCHEMA;
+        state.schema = to;
     }
 }
 
 impl CatalogState {
     /// Returns a page of the access state, which is empty under schema 1.
     pub fn access_page(&self, query: &AccessQuery) -> AccessPage {
-        self.access.page(query, self.has_access)
+        self.access.page(query, self.schema.has(Feature::AccessControl))
     }
 
     /// Answers a query for the placement map.
@@ -370,34 +356,22 @@ impl CatalogState {
     }
 
     /// Executes a command body, and returns the encoded answer.
-    fn apply(&mut self, body: &[u8], now: Timestamp, schema: Schema) -> Result<Vec<u8>, CatalogError> {
-        if let Some(command) = CoordinatorCommand::read(body).filter(|_| self.has_access) {
-            let command = command.map_err(|_| CatalogError::Malformed)?;
-            if schema >= CONTINUITY_SCHEMA {
-                self.coordinator.advance_producer_ids(now);
-            }
-            return Ok(codec::encode(&self.coordinate(command, now)));
+    fn apply(&mut self, body: &[u8], now: Timestamp) -> Result<Vec<u8>, CatalogError> {
+        let command = Command::decode(body).map_err(|_| CatalogError::Malformed)?;
+        if command.feature().is_some_and(|feature| !self.schema.has(feature)) {
+            return Err(CatalogError::Malformed);
         }
-        let answer = self.change(body, now)?;
+        let answer = match command {
+            Command::Topic(command) => codec::encode(&self.execute(command)?),
+            Command::Access(command) => codec::encode(&self.access.execute(command, now)),
+            Command::Layout(command) => codec::encode(&self.change_layout(command)),
+            Command::Placement(command) => {
+                codec::encode(&self.placement.execute(command, &self.partitions_by_group()))
+            }
+            Command::Coordinator(command) => return Ok(codec::encode(&self.coordinate(command, now))),
+        };
         self.coordinator.note_catalog_change();
         Ok(answer)
-    }
-
-    fn change(&mut self, body: &[u8], now: Timestamp) -> Result<Vec<u8>, CatalogError> {
-        if let Some(command) = AccessCommand::read(body).filter(|_| self.has_access) {
-            let command = command.map_err(|_| CatalogError::Malformed)?;
-            return Ok(codec::encode(&self.access.execute(command, now)));
-        }
-        if let Some(command) = PlacementCommand::read(body).filter(|_| self.has_access) {
-            let command = command.map_err(|_| CatalogError::Malformed)?;
-            return Ok(codec::encode(&self.placement.execute(command, &self.partitions_by_group())));
-        }
-        if let Some(command) = LayoutCommand::read(body).filter(|_| self.has_access) {
-            let command = command.map_err(|_| CatalogError::Malformed)?;
-            return Ok(codec::encode(&self.change_layout(command)));
-        }
-        let command = codec::decode(body).map_err(|_| CatalogError::Malformed)?;
-        Ok(codec::encode(&self.execute(command)?))
     }
 
     fn execute(&mut self, command: CatalogCommand) -> Result<Topic, CatalogError> {
@@ -433,9 +407,9 @@ impl CatalogState {
                 self.topics.remove(&name).ok_or(CatalogError::UnknownTopic(name))
             }
             CatalogCommand::SetEndpoint { topic, endpoint } => {
-                let allows_headers = self.has_access;
+                let schema = self.schema;
                 let topic = self.topic(topic)?;
-                set_endpoint(&mut topic.endpoints, endpoint, allows_headers)?;
+                set_endpoint(&mut topic.endpoints, endpoint, schema)?;
                 Ok(topic.clone())
             }
             CatalogCommand::RemoveEndpoint { topic, endpoint } => {
@@ -505,13 +479,9 @@ impl CatalogState {
 fn set_endpoint(
     endpoints: &mut Vec<Endpoint>,
     endpoint: Endpoint,
-    allows_headers: bool,
+    schema: Schema,
 ) -> Result<(), CatalogError> {
-    if allows_headers {
-        endpoint.check_with_headers()?
-    } else {
-        endpoint.check()?
-    }
+    endpoint.check(schema)?;
     match endpoints.binary_search_by(|known| known.name.cmp(&endpoint.name)) {
         Ok(place) => {
             let known = endpoints.get_mut(place).ok_or(CatalogError::Malformed)?;
@@ -564,7 +534,7 @@ mod tests {
     }
 
     fn set_endpoint(endpoints: &mut Vec<Endpoint>, endpoint: Endpoint) -> Result<(), CatalogError> {
-        super::set_endpoint(endpoints, endpoint, false)
+        super::set_endpoint(endpoints, endpoint, Schema::FIRST)
     }
 
     #[test]
@@ -573,9 +543,10 @@ mod tests {
             let secrets = alloc::vec![Endpoint::header_secret("A", &"v".repeat(bytes)); count];
             Endpoint { secrets, ..endpoint("a") }
         };
-        let is_accepted = |endpoint, is_2| super::set_endpoint(&mut Vec::new(), endpoint, is_2).is_ok();
-        assert!(is_accepted(with(16, 511), true) && !is_accepted(with(16, 511), false));
-        assert!(!is_accepted(with(16, 512), true) && !is_accepted(with(17, 1), true));
+        let is_accepted =
+            |endpoint, schema| super::set_endpoint(&mut Vec::new(), endpoint, Schema(schema)).is_ok();
+        assert!(is_accepted(with(16, 511), 2) && !is_accepted(with(16, 511), 1));
+        assert!(!is_accepted(with(16, 512), 2) && !is_accepted(with(17, 1), 2));
     }
 
     fn endpoint(name: &str) -> Endpoint {

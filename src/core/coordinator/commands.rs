@@ -5,7 +5,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::codec::{self, CodecError};
 use crate::types::{Blob, GroupId, Nanos, NodeId};
 
 /// A command of the catalog's schema 2. Its log form is [`CoordinatorCommand::body`], and its answer is
@@ -179,18 +178,3 @@ pub struct Link {
     /// The last transaction of this transactional id to which the connection has added, or 0.
     pub added: u64,
 }
-
-impl CoordinatorCommand {
-    /// Encodes the command for the log.
-    pub fn body(&self) -> Vec<u8> {
-        codec::encode(&(TAG, self))
-    }
-
-    /// Decodes a command body. Returns `None` for a body of another command type.
-    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
-        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
-    }
-}
-
-/// The first four bytes of a body. `CatalogCommand` has its variant index there, which is far lower.
-const TAG: u32 = 6 << 16;

@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 use super::commands::{CommittedOffset, MemberRef, ProducerEpoch, TopicPartition, TransactionKey};
 use super::error::{CoordinatorError, Phase};
-use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, GroupId, NodeId};
 
@@ -238,18 +237,3 @@ impl GroupState {
         }
     }
 }
-
-impl CoordinatorQuery {
-    /// Encodes the query as the key of a `Value` query.
-    pub(crate) fn key(&self) -> Vec<u8> {
-        codec::encode(&(TAG, self))
-    }
-
-    /// Decodes such a key. Returns `None` for the key of another query.
-    pub(crate) fn read(key: &[u8]) -> Option<Self> {
-        codec::decode(key.strip_prefix(&[TAG])?).ok()
-    }
-}
-
-/// The first byte of a key. It differs from those of the catalog's other queries.
-const TAG: u8 = b'K';

@@ -2,6 +2,7 @@
 //! removed.
 
 use crate::events::topic::TopicConfig;
+use crate::model::Retention;
 use crate::types::{Nanos, Timestamp};
 
 /// Retention bounds. An event that exceeds any of them may be removed.
@@ -21,7 +22,10 @@ impl Bounds {
     /// Returns the bounds of a topic's configuration.
     pub(in crate::events) fn of(config: &TopicConfig, now: Timestamp) -> Self {
         Self {
-            kept_max: Some(config.kept_max),
+            kept_max: match config.retention() {
+                Retention::Queue(kept_max) => Some(kept_max),
+                Retention::Log => None,
+            },
             since: config.retain_age.and_then(|age| before(now, age)),
             bytes: config.retain_bytes,
             below: None,

@@ -12,9 +12,9 @@ use core::ops::Bound;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::events::api::answer::Published;
 use crate::events::api::command::{GrantId, Source};
 use crate::events::api::error::Refusal;
+use crate::model::{PublishOutcome, Rejection};
 use crate::types::Op;
 
 /// The deduplication state for one source.
@@ -94,11 +94,11 @@ impl ForwardDedup {
 
     /// Returns the result for a delivery if it is already decided. The inner `None` means that the
     /// event has arrived or the delivery has finished; no forwarder waits for a finished one.
-    pub(in crate::events) fn known(&mut self, grant: GrantId) -> Option<Option<Published>> {
+    pub(in crate::events) fn known(&mut self, grant: GrantId) -> Option<Option<PublishOutcome>> {
         match self.received.get_mut(&grant.seq) {
             Some(Received { granted, refused: Some(why) }) => match grant.op.cmp(granted) {
                 Ordering::Less => Some(None),
-                Ordering::Equal => Some(Some(Published::Refused((**why).clone()))),
+                Ordering::Equal => Some(Some(PublishOutcome::Refused(Rejection::from(&**why)))),
                 Ordering::Greater => None,
             },
             Some(last) => {
@@ -116,8 +116,9 @@ impl ForwardDedup {
     }
 
     /// Records that a delivery's event was accepted or refused.
-    pub(in crate::events) fn note(&mut self, grant: GrantId, refused: Option<Refusal>) {
-        self.restore(grant.seq, Received { granted: grant.op, refused: refused.map(Box::new) });
+    pub(in crate::events) fn note(&mut self, grant: GrantId, refused: Option<Rejection>) {
+        let refused = refused.map(|rejection| Box::new(rejection.into()));
+        self.restore(grant.seq, Received { granted: grant.op, refused });
     }
 
     pub(in crate::events) fn restore(&mut self, seq: u64, received: Received) {

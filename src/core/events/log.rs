@@ -15,6 +15,7 @@ use crate::events::api::log_command::{LogAnswer, LogCommand, LogId, RECORDS_MAX,
 use crate::events::api::log_view::{LogPage, LogRead};
 use crate::events::group::Moment;
 use crate::events::partition::Partition;
+use crate::model::PublishOutcome;
 use crate::types::u64_of;
 
 impl EventsState {
@@ -138,11 +139,19 @@ impl EventsState {
         }
         let (before, own) = (transaction.is_none().then(|| self.clone()), transaction.unwrap_or(AT_ONCE));
         let mut results: Vec<(Vec<Published>, Vec<Settled>)> = Vec::new();
+        let mut has_refusal = false;
         for part in parts {
             let (partition, agenda) = self.log(&part.log)?;
             let mut published = Vec::with_capacity(part.events.len());
             for event in &part.events {
-                published.push(partition.stage_event(own, &event.into(), stored, moment));
+                let outcome = partition.stage_event(own, &event.into(), stored, moment);
+                has_refusal |= match outcome {
+                    PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. } => false,
+                    // The broker stages a moved event in the child, which one command cannot do.
+                    PublishOutcome::KeyMoved => transaction.is_none(),
+                    PublishOutcome::Refused(_) => true,
+                };
+                published.push(outcome.into());
                 stored.item += 1;
             }
             results.push((
@@ -151,12 +160,7 @@ impl EventsState {
             ));
             partition.grant(None, moment, agenda);
         }
-        // The broker stages a moved event in the child, which one command cannot do.
-        let is_refused =
-            |of: &Published| matches!(of, Published::Refused(_)) && (before.is_some() || !of.is_moved());
-        let has_refusal = results.iter().any(|(events, acks)| {
-            events.iter().any(is_refused) || acks.iter().any(|of| *of != Settled::Done)
-        });
+        has_refusal |= results.iter().any(|(_, acks)| acks.iter().any(|of| *of != Settled::Done));
         match before {
             Some(before) if has_refusal => *self = before,
             Some(_) => self.resolve(numbers, (own, true), moment),

@@ -32,17 +32,20 @@ mod backlog;
 mod bounds;
 mod continuity;
 mod fates;
+mod format;
 mod forwarding_dedup;
 mod group;
 mod ids;
 mod in_place;
 mod log;
 mod log_state;
+mod model;
 mod name;
 mod partition;
 mod query;
 mod recurring;
 mod references;
+mod released;
 mod schedule;
 mod snapshot;
 mod split;
@@ -61,6 +64,7 @@ use bytes::Bytes;
 use crate::codec;
 use crate::collections::PersistentMap;
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
+use crate::model::Feature;
 use crate::types::{GroupInit, Nanos, Op, Timestamp, u64_of};
 use agenda::{Agenda, Alarm};
 pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled};
@@ -81,32 +85,34 @@ pub use api::view::{
 };
 use bounds::Bounds;
 pub use fates::{
-    Activity, ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateReport, FateView, GroupActivity,
-    NamedEvents, Statuses,
+    Activity, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, GroupActivity, NamedEvents,
+    Statuses,
 };
+pub use format::PublishedEvents;
 use group::Moment;
 pub use group::{ATTEMPT_REASON_BYTES_MAX, ATTEMPTS_KEPT, AttemptOutcome, DeliveryAttempt};
 use ids::PREFETCH_MAX;
-pub use in_place::PublishedEvents;
 use in_place::{EventInPlace, PublishInPlace};
-use internal::CONTINUITY_SCHEMA;
 use log_state::Participants;
+use model::Command;
 pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
 use recurring::Plan;
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
+pub use released::{FATES_SCHEMA, LOG_KEPT_MAX};
 pub use split::{InheritedGroup, KeyHalf, MovedEvent, SPLIT_DEPTH_MAX, SplitKey};
 pub use status::EventStatus;
 pub use timers::Timers;
 pub use topic::{
-    KEY_BYTES_MAX, LOG_KEPT_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, RECORD_META_BYTES_MAX,
+    KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, RECORD_META_BYTES_MAX,
     RECORD_META_KEY, TopicConfig, WHY_BYTES_MAX,
 };
 
 /// Unstable items for the other crates of Chronon. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::api::planning::{CONTINUITY_SCHEMA, Declaration, PlanCursor, Room, UnplannedPage};
+    pub use super::api::planning::{Declaration, PlanCursor, Room, UnplannedPage};
+    pub use super::model::Command;
 }
 
 /// The former name of [`GrantId`].
@@ -125,13 +131,12 @@ pub struct EventsState {
     /// a stale catalog from reopening a topic.
     closed: BTreeMap<u32, Op>,
     agenda: Agenda,
-    /// True once schema 2 is active.
-    tracks_fates: bool,
+    schema: Schema,
     transactions: Participants,
 }
 
 impl ChrApplication for Events {
-    const SCHEMA: Schema = CONTINUITY_SCHEMA;
+    const SCHEMA: Schema = Schema::introducing(Feature::NEWEST);
     type State = EventsState;
     type QueryRequest = EventsQuery;
     type QueryResponse = EventsView;
@@ -149,35 +154,7 @@ impl ChrApplication for Events {
     ) -> Result<Bytes, EventsError> {
         let moment = Moment { now: ctx.timestamp(), op: ctx.op() };
         match event {
-            Event::Command(body) => {
-                if let Some(read) = ExtendedCommand::read(body) {
-                    let command = read.map_err(|_| EventsError::Malformed)?;
-                    if matches!(command, ExtendedCommand::Declare(_)) && ctx.schema() < CONTINUITY_SCHEMA {
-                        return Err(EventsError::Malformed);
-                    }
-                    let answer = state.execute_extended(command, ctx.index(), moment)?;
-                    return Ok(Bytes::from(codec::encode(&answer)));
-                }
-                if let Some(read) = LogCommand::read(body).filter(|_| state.tracks_fates) {
-                    let command = read.map_err(|_| EventsError::Malformed)?;
-                    return Ok(Bytes::from(codec::encode(&state.execute_log(
-                        command,
-                        ctx.index(),
-                        moment,
-                    )?)));
-                }
-                let answer = if let Some(read) = PublishInPlace::read(body) {
-                    let PublishInPlace { topic, events } = read.map_err(|_| EventsError::Malformed)?;
-                    state.publish(topic, &events, ctx.index(), moment)?
-                } else {
-                    let command = codec::decode(body).map_err(|_| EventsError::Malformed)?;
-                    if ctx.schema() >= CONTINUITY_SCHEMA {
-                        state.protect_occurrences(&command, moment)?;
-                    }
-                    state.execute(command, ctx.index(), moment)?
-                };
-                Ok(Bytes::from(codec::encode(&answer)))
-            }
+            Event::Command(body) => state.apply(body, ctx.index(), moment).map(Bytes::from),
             Event::Wakeup => {
                 state.run_alarms(moment);
                 Ok(Bytes::new())
@@ -202,41 +179,17 @@ impl ChrApplication for Events {
         snapshot::write(state, &from, out)
     }
 
-    fn restore(&self, state: &mut EventsState, _from: Schema, chunk: &[u8]) -> Result<(), EventsError> {
-        snapshot::read(state, chunk)
+    fn restore(&self, state: &mut EventsState, from: Schema, chunk: &[u8]) -> Result<(), EventsError> {
+        snapshot::read(state, from, chunk)
     }
 
-    fn migrate(&self, state: &mut EventsState, from: Schema, to: Schema) {
-        if from < FATES_SCHEMA && to >= FATES_SCHEMA {
-            state.track_fates();
-        }
+    fn migrate(&self, state: &mut EventsState, _from: Schema, to: Schema) {
+        state.activate(to);
     }
 
     /// Allows the commands that let consumers progress or that free space.
     fn allowed_when_disk_full(&self, _state: &EventsState, command: &[u8]) -> bool {
-        if let Some(read) = ExtendedCommand::read(command) {
-            return read.is_ok_and(|command| command.frees_space());
-        }
-        if let Some(read) = LogCommand::read(command) {
-            return read.is_ok_and(|command| command.frees_space());
-        }
-        matches!(
-            codec::decode(command),
-            Ok(EventsCommand::Cancel { .. }
-                | EventsCommand::Forget { .. }
-                | EventsCommand::Attach { .. }
-                | EventsCommand::Claim { .. }
-                | EventsCommand::Settle { .. }
-                | EventsCommand::Detach { .. }
-                | EventsCommand::Retain { .. }
-                | EventsCommand::Discard { .. }
-                | EventsCommand::DeleteGroup { .. }
-                | EventsCommand::Close { .. }
-                | EventsCommand::Open { .. }
-                | EventsCommand::MakeGroup { .. }
-                | EventsCommand::Seek { .. }
-                | EventsCommand::Carry { .. })
-        )
+        Command::decode(command).is_ok_and(|command| command.frees_space())
     }
 
     fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
@@ -261,6 +214,27 @@ impl ChrApplication for Events {
 }
 
 impl EventsState {
+    /// Executes a command body, and returns the encoded answer.
+    fn apply(&mut self, body: &[u8], index: u32, moment: Moment) -> Result<Vec<u8>, EventsError> {
+        let command = Command::decode(body).map_err(|_| EventsError::Malformed)?;
+        if command.feature().is_some_and(|feature| !self.schema.has(feature)) {
+            return Err(EventsError::Malformed);
+        }
+        Ok(match command {
+            Command::Publish(PublishInPlace { topic, events }) => {
+                codec::encode(&self.publish(topic, &events, index, moment)?)
+            }
+            Command::Base(command) => {
+                if self.schema.has(Feature::ScheduleContinuity) {
+                    self.protect_occurrences(&command, moment)?;
+                }
+                codec::encode(&self.execute(command, index, moment)?)
+            }
+            Command::Extended(command) => codec::encode(&self.execute_extended(command, index, moment)?),
+            Command::Log(command) => codec::encode(&self.execute_log(command, index, moment)?),
+        })
+    }
+
     fn execute(
         &mut self,
         command: EventsCommand,
@@ -282,7 +256,8 @@ impl EventsState {
                 let mut results = Vec::with_capacity(events.len());
                 for (item, event) in (0..).zip(&events) {
                     let stored = Stored { op: moment.op, index, item };
-                    results.push(partition.forward(source, event, stored, moment, agenda));
+                    results
+                        .push(partition.forward(source, event, stored, moment, agenda).map(Published::from));
                 }
                 partition.grant(None, moment, agenda);
                 Ok(EventsAnswer::Forwarded(results))
@@ -459,7 +434,7 @@ impl EventsState {
         }
         let number = self.partitions.last().map_or(1, |(last, _)| last + 1);
         self.numbers.insert(topic.clone(), number);
-        self.partitions.insert(number, Partition::new(number, (topic, id), config, self.tracks_fates));
+        self.partitions.insert(number, Partition::new(number, (topic, id), config, self.schema));
         Ok(EventsAnswer::Opened)
     }
 
@@ -497,7 +472,7 @@ impl EventsState {
                 partition.prefetch(&events[next.clone()], &names[next], moment);
             }
             let stored = Stored { op: moment.op, index, item };
-            results.push(partition.publish_routed((event, name), stored, moment, agenda));
+            results.push(partition.publish_routed((event, name), stored, moment, agenda).into());
         }
         partition.grant(None, moment, agenda);
         Ok(EventsAnswer::Published(results))
@@ -518,7 +493,7 @@ impl EventsState {
         let mut results = Vec::with_capacity(events.len());
         for (item, (restored, statuses)) in (0..).zip(events) {
             let stored = Stored { op: moment.op, index, item };
-            results.push(partition.restore((restored, statuses), stored, moment, agenda)?);
+            results.push(partition.restore((restored, statuses), stored, moment, agenda)?.into());
         }
         partition.grant(None, moment, agenda);
         Ok(EventsAnswer::Published(results))
@@ -573,11 +548,11 @@ impl EventsState {
                 (Alarm::BackoffEnded { seq, .. }, Some(group)) => group.end_backoff(seq),
                 (Alarm::Unsettled { topic, group: number, seq }, Some(group)) => {
                     let place = group::GroupKey { topic, group: number };
-                    group.time_out(place, seq, self.tracks_fates, moment, agenda);
+                    group.time_out(place, seq, self.schema.has(Feature::LateAcks), moment, agenda);
                 }
                 (Alarm::LeaseExpired { topic, group: number, member }, Some(group)) => {
                     let place = group::GroupKey { topic, group: number };
-                    group.expire_member(place, member, self.tracks_fates, moment, agenda);
+                    group.expire_member(place, member, self.schema.has(Feature::LateAcks), moment, agenda);
                 }
                 (Alarm::Grant { .. }, Some(group)) => group.clear_deferred(),
             }
@@ -597,6 +572,7 @@ impl EventsState {
         let unknown = || EventsError::UnknownTopic(String::from(topic));
         let number = self.number_of(topic).ok_or_else(unknown)?;
         let partition = self.partitions.get_mut(&number).ok_or_else(unknown)?;
+        assert!(partition.closes.is_none(), "no command reaches a deleted partition");
         Ok((partition, &mut self.agenda))
     }
 

@@ -21,7 +21,7 @@ use crate::events::schedule::{Record, Slot};
 use crate::types::u64_of;
 
 impl EventsState {
-    pub(super) fn view(&self, query: &EventsQuery) -> EventsView {
+    pub(crate) fn view(&self, query: &EventsQuery) -> EventsView {
         match query {
             EventsQuery::Topics => {
                 EventsView::Topics(self.numbers.iter().map(|(name, _)| name.clone()).collect())

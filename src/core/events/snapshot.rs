@@ -35,7 +35,8 @@ use crate::events::partition::splitting::Splits;
 use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
 use crate::events::topic::TopicConfig;
-use crate::kernel::{Chunk, Cursor, NoRows, read_rows, write_rows};
+use crate::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
+use crate::model::Feature;
 use crate::types::{Op, Timestamp};
 
 /// A snapshot row. Rows are numerous and often moved, so large, rare variants are boxed.
@@ -109,9 +110,9 @@ pub(super) fn write(state: &EventsState, from: &Cursor, out: &mut Chunk) -> Opti
 ///
 /// # Errors
 /// [`EventsError::Malformed`] if the chunk cannot be decoded, or a row has no parent.
-pub(super) fn read(state: &mut EventsState, slice: &[u8]) -> Result<(), EventsError> {
+pub(super) fn read(state: &mut EventsState, schema: Schema, slice: &[u8]) -> Result<(), EventsError> {
     let rows: Vec<Row> = read_rows(slice).map_err(|NoRows| EventsError::Malformed)?;
-    rows.into_iter().try_for_each(|row| take(state, row)).ok_or(EventsError::Malformed)
+    rows.into_iter().try_for_each(|row| take(state, schema, row)).ok_or(EventsError::Malformed)
 }
 
 /// Consecutive rows of one kind. Sections are boxed, because the compiler instantiates an inner
@@ -132,8 +133,8 @@ fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item
     let closed = closed.map(|(id, op)| ((NO_PARTITION, RowKey::Closed(*id)), Row::Closed(*id, *op)));
     let begun = state.partitions.get(&number).map(|partition| sections_of(partition, place));
     let later = state.partitions.range(Bound::Excluded(&number));
-    let schema =
-        (after.is_none() && state.tracks_fates).then_some(((NO_PARTITION, RowKey::Head), Row::TracksFates));
+    let schema = (after.is_none() && state.schema.has(Feature::Fates))
+        .then_some(((NO_PARTITION, RowKey::Head), Row::TracksFates));
     let mut sections: Vec<Section<'_>> =
         vec![Box::new(schema.into_iter()), Box::new(closed), Box::new(transactions)];
     sections.extend(begun.unwrap_or_default());
@@ -264,9 +265,9 @@ fn rows_of_group(
 }
 
 /// Restores one row. Returns `None` if its partition, source or group is missing.
-fn take(state: &mut EventsState, row: Row) -> Option<()> {
+fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
     if let Row::TracksFates = row {
-        state.tracks_fates = true;
+        state.schema = schema.max(Schema::introducing(Feature::Fates));
         return Some(());
     }
     if let Row::Closed(id, op) = row {
@@ -285,7 +286,7 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
             }
             Some(at) => state.agenda.set(at, Alarm::Close { topic: number }),
         }
-        let mut partition = Partition::new(number, (name, id), config, state.tracks_fates);
+        let mut partition = Partition::new(number, (name, id), config, state.schema);
         partition.closes = closes;
         partition.next_offset = next_offset;
         partition.backlog.restore_next(next_seq);
@@ -340,7 +341,7 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
                 agenda.set(at, Alarm::Grant { topic: last, group: number });
             }
             let mut group = Group::restored(*head);
-            group.records_attempts = partition.tracks_fates;
+            group.records_attempts = partition.schema.has(Feature::Fates);
             partition.groups.insert(number, group);
         }
         Row::Of(row) => {

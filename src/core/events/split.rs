@@ -3,12 +3,10 @@
 //! Each split of a partition moves the keys that have one further bit of their hash set. The parent
 //! records that in its *fence*. See `docs/internals/events.md`.
 
-use alloc::string::{String, ToString};
+use alloc::string::String;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::answer::Published;
 use crate::events::api::command::{GrantId, GroupOptions, NewEvent};
-use crate::events::api::error::Refusal;
 use crate::events::name::NameHash;
 use crate::types::Hash;
 
@@ -73,21 +71,5 @@ impl KeyHalf {
     }
 }
 
-impl Published {
-    /// The result for an event whose key a split has moved. Neither this enum nor [`Refusal`] can
-    /// gain a variant, so it is a refusal that no other cause produces.
-    pub(in crate::events) fn moved() -> Self {
-        Self::Refused(Refusal::NameTooLong { what: MOVED.to_string(), max: 0 })
-    }
-
-    /// Returns true if the partition did not take the event, because a split has moved its key.
-    /// Brokers send such an event on to the child, so their clients never see this result.
-    pub fn is_moved(&self) -> bool {
-        matches!(self, Self::Refused(Refusal::NameTooLong { what, .. }) if what == MOVED)
-    }
-}
-
 /// The number of times that the keys of one original partition can be halved.
 pub const SPLIT_DEPTH_MAX: u8 = 16;
-
-const MOVED: &str = "a key that a split has moved";

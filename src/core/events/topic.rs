@@ -67,9 +67,6 @@ pub const KEY_BYTES_MAX: u32 = 255;
 pub const META_BYTES_MAX: u32 = 64 << 10;
 /// A consumer's failure reason is truncated to this many bytes.
 pub const WHY_BYTES_MAX: usize = 512;
-/// The value of `kept_max` that makes a topic a *log*, whose settled events stay until their age or
-/// size removes them. It is the highest integer that JSON readers keep exactly.
-pub const LOG_KEPT_MAX: u64 = (1 << 53) - 1;
 /// The meta key under which an event keeps the exact key, headers and timestamp of its Kafka record.
 pub const RECORD_META_KEY: &str = "\0chronon-record";
 /// Under schema 2, this many bytes of that pair's value do not count against [`META_BYTES_MAX`].

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, wire};
 use crate::kernel::side_effect::{Place, SideEffect, SideEffectId, SideEffectOutcome};
+use crate::model::Feature;
 use crate::types::{GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, Timestamp};
 
 /// A version of an application's behaviour. A group changes it only through an activation entry in
@@ -19,6 +20,24 @@ pub struct Schema(pub u32);
 impl Schema {
     /// The schema of a newly created group.
     pub const FIRST: Self = Self(1);
+
+    /// Unstable: returns the first schema of the built-in applications that has a feature.
+    #[doc(hidden)]
+    pub const fn introducing(feature: Feature) -> Self {
+        Self(feature.first_schema())
+    }
+
+    /// Unstable: returns true if the built-in applications have a feature under this schema.
+    #[doc(hidden)]
+    pub const fn has(self, feature: Feature) -> bool {
+        self.0 >= feature.first_schema()
+    }
+}
+
+impl Default for Schema {
+    fn default() -> Self {
+        Self::FIRST
+    }
 }
 
 impl fmt::Display for Schema {

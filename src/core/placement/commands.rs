@@ -9,7 +9,6 @@ use super::error::{PlacementError, ZONE_BYTES_MAX};
 use super::layout::Layout;
 use super::map::{GROUPS_MAX, GroupEntry, Map, Members, Move, NodeEntry, NodeState, Settings, Usage};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::codec::{self, CodecError};
 use crate::collections::sorted::Order as _;
 use crate::types::{
     ADDRESS_BYTES_MAX, Epoch, GroupId, GroupInit, LEARNERS_MAX, NODE_REPLICAS_MAX, Nanos, NodeId,
@@ -101,18 +100,6 @@ pub enum PlacementCommand {
     Revive(NodeId),
     /// Removes a leaving node that holds nothing.
     Forget(NodeId),
-}
-
-impl PlacementCommand {
-    /// Encodes the command for the catalog's log.
-    pub fn body(&self) -> Vec<u8> {
-        codec::encode(&(TAG, self))
-    }
-
-    /// Decodes a command body. Returns `None` for a body of another command type.
-    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
-        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
-    }
 }
 
 type Done = Result<(), PlacementError>;
@@ -456,5 +443,3 @@ const MOVES_IN_MAX: usize = 1;
 const MOVES_OUT_MAX: usize = 2;
 /// The lowest id of a founded group, which sets these apart from the groups of formatting.
 const FIRST_FOUNDED: u32 = 100;
-/// The first four bytes of a body. They differ from those of the catalog's other commands.
-const TAG: u32 = 0x50 << 16;

@@ -8,8 +8,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::model::Feature;
 use crate::types::{AssignedGroup, Assignment, Epoch, GroupId, GroupInit, Nanos, NodeId, Protocol, usize_of};
 
 /// The placement of all groups. It is empty until an operator turns placement on.
@@ -226,7 +226,7 @@ impl Map {
             adopted: adopted.map(|group| group.init.group).collect(),
             peers: peers.into_iter().copied().filter(|peer| *peer != node).collect(),
             copy_rate: self.settings?.move_rate,
-            schema: SCHEMA,
+            schema: Feature::Placement.first_schema(),
         })
     }
 
@@ -295,22 +295,6 @@ impl Members {
     }
 }
 
-impl MapQuery {
-    /// Encodes the query as the key of a catalog's `Value` query.
-    pub fn key(self) -> Vec<u8> {
-        codec::encode(&(QUERY_TAG, self))
-    }
-
-    /// Decodes such a key. Returns `None` for the key of another query.
-    pub fn read(key: &[u8]) -> Option<Self> {
-        codec::decode(key.strip_prefix(&[QUERY_TAG])?).ok()
-    }
-}
-
 /// Maximum number of groups. The whole map must fit one answer.
 pub(super) const GROUPS_MAX: usize = 2000;
 const EVENTS: &str = "events";
-/// The first byte of a query. An access query starts with 0 or 1.
-const QUERY_TAG: u8 = b'P';
-/// The schema that introduced placement.
-const SCHEMA: u32 = 2;

@@ -5,6 +5,7 @@ use chronon_core::events::{
     Due, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, KEY_BYTES_MAX, KeptView,
     MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent, PastName, Published, Refusal, TopicConfig,
 };
+use chronon_core::model::PublishOutcome;
 use chronon_core::types::Nanos;
 
 use super::picture::{Change, Picture};
@@ -51,7 +52,7 @@ impl Limits {
                 continue;
             }
             // `fences.rs` checks these.
-            if result.is_moved()
+            if PublishOutcome::from(result) == PublishOutcome::KeyMoved
                 && matches!(said.0, EventsCommand::Publish { .. } | EventsCommand::Forward { .. })
             {
                 continue;

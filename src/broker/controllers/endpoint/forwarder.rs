@@ -10,8 +10,9 @@ use std::time::Duration;
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::{
     Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, MovedEvent,
-    NameHash, NewEvent, Published, Source, SplitKey,
+    NameHash, NewEvent, Refusal, Source, SplitKey,
 };
+use chronon_core::model::{PublishOutcome, Rejection};
 
 use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes};
 use crate::batches::Batches;
@@ -43,7 +44,7 @@ pub(super) struct Forward {
 }
 
 /// The result of a forward. `Ok(None)` means that the event was forwarded before.
-pub(super) type Arrival = Result<Option<Published>, Refused>;
+pub(super) type Arrival = Result<Option<PublishOutcome>, Refused>;
 
 /// A source, and the id of the target partition.
 type Route = (Arc<Membership>, i32);
@@ -59,7 +60,7 @@ struct Queue {
 enum Event {
     TargetFound(Box<Forward>, Result<Arc<KnownTopic>, Refused>),
     /// The route's command has ended, or with `None`, its first batch is complete.
-    Sent(Route, Option<Result<Vec<Option<Published>>, Refused>>),
+    Sent(Route, Option<Result<Vec<Option<PublishOutcome>>, Refused>>),
 }
 
 /// The forwards of one batch.
@@ -149,7 +150,7 @@ impl Forwarder {
 }
 
 impl Routed for Command {
-    type Result = Option<Published>;
+    type Result = Option<PublishOutcome>;
 
     fn keys(&self) -> Vec<SplitKey> {
         self.events.iter().map(|forwarded| SplitKey::of(&forwarded.event)).collect()
@@ -184,17 +185,20 @@ impl Routed for Command {
             EventsAnswer::Forwarded(results)
                 if results.len() == subset.map_or(self.events.len(), <[_]>::len) =>
             {
-                let unless_moved = |result: Self::Result| {
-                    (!result.as_ref().is_some_and(Published::is_moved)).then_some(result)
-                };
-                Ok(results.into_iter().map(unless_moved).collect())
+                let outcomes = results.iter().map(|result| result.as_ref().map(PublishOutcome::from));
+                Ok(outcomes
+                    .map(|outcome| (outcome != Some(PublishOutcome::KeyMoved)).then_some(outcome))
+                    .collect())
             }
             other => Err(Refused::unexpected(&other).into()),
         }
     }
 }
 
-fn arrivals(ids: Vec<PostId>, answer: Result<Vec<Option<Published>>, Refused>) -> Vec<(PostId, Arrival)> {
+fn arrivals(
+    ids: Vec<PostId>,
+    answer: Result<Vec<Option<PublishOutcome>>, Refused>,
+) -> Vec<(PostId, Arrival)> {
     let error = match answer {
         Ok(results) => return ids.into_iter().zip(results.into_iter().map(Ok)).collect(),
         // The error concerns the whole batch, so retry instead of dead-lettering each event.
@@ -208,8 +212,17 @@ fn arrivals(ids: Vec<PostId>, answer: Result<Vec<Option<Published>>, Refused>) -
 pub(super) fn disposition(endpoint: &Endpoint, attempt: u32, arrival: Arrival) -> Disposition {
     let is_last = endpoint.attempts_max > 0 && attempt >= endpoint.attempts_max;
     match arrival {
-        Ok(None | Some(Published::Accepted { .. } | Published::Duplicate { .. })) => Disposition::Ack,
-        Ok(Some(Published::Refused(refusal))) => Disposition::Term { why: refusal.to_string() },
+        Ok(None | Some(PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. })) => {
+            Disposition::Ack
+        }
+        Ok(Some(PublishOutcome::KeyMoved)) => unreachable!("routing follows a moved key to its partition"),
+        // The transaction may still abort, and a later attempt then arrives.
+        Ok(Some(PublishOutcome::Refused(Rejection::IdInTransaction))) => {
+            Disposition::Nack { rest: None, why: "an open transaction has its message id".to_owned() }
+        }
+        Ok(Some(PublishOutcome::Refused(rejection))) => {
+            Disposition::Term { why: Refusal::from(rejection).to_string() }
+        }
         Err(Refused::Invalid(why)) => Disposition::Term { why },
         Err(Refused::NotFound(why)) if is_last => Disposition::Term { why },
         Err(other) => Disposition::Nack { rest: None, why: other.to_string() },
@@ -246,26 +259,36 @@ const QUEUED_MAX: Duration = Duration::from_millis(500);
 mod tests {
     use chronon_core::types::Nanos;
 
-    use super::{Disposition, Endpoint, Refused, disposition};
+    use super::{Disposition, Endpoint, PublishOutcome, Refused, Rejection, disposition};
+
+    fn endpoint(attempts_max: u32) -> Endpoint {
+        Endpoint {
+            name: "onward".to_owned(),
+            target: "topic:missing".to_owned(),
+            concurrency: 1,
+            timeout: Nanos::from_secs(1),
+            is_ordered: false,
+            attempts_max,
+            rest: Nanos::from_secs(1),
+            rest_max: Nanos::from_secs(1),
+            secrets: Vec::new(),
+            rate: 0,
+            failures_max: 0,
+        }
+    }
+
+    #[test]
+    fn a_forward_waits_for_the_transaction_that_holds_its_id() {
+        let after = |rejection| disposition(&endpoint(3), 1, Ok(Some(PublishOutcome::Refused(rejection))));
+        assert!(matches!(after(Rejection::IdInTransaction), Disposition::Nack { .. }));
+        assert!(matches!(after(Rejection::TooManyIds(7)), Disposition::Term { .. }));
+    }
 
     #[test]
     fn a_forward_to_a_missing_topic_is_dead_lettered_only_at_its_last_attempt() {
         let is_dead = |attempts_max, attempt| {
-            let endpoint = Endpoint {
-                name: "onward".to_owned(),
-                target: "topic:missing".to_owned(),
-                concurrency: 1,
-                timeout: Nanos::from_secs(1),
-                is_ordered: false,
-                attempts_max,
-                rest: Nanos::from_secs(1),
-                rest_max: Nanos::from_secs(1),
-                secrets: Vec::new(),
-                rate: 0,
-                failures_max: 0,
-            };
             let missing = Err(Refused::NotFound("no such topic".to_owned()));
-            matches!(disposition(&endpoint, attempt, missing), Disposition::Term { .. })
+            matches!(disposition(&endpoint(attempts_max), attempt, missing), Disposition::Term { .. })
         };
         assert_eq!([2, 3, 4].map(|attempt| is_dead(3, attempt)), [false, true, true]);
         assert!(!is_dead(0, 9), "0 means no limit");

@@ -48,7 +48,9 @@ pub(super) fn request(
     (accepted, mut event, own_headers): (Timestamp, NewEvent, Vec<Header>),
     present: Duration,
 ) -> Result<(Post, Sent), String> {
-    let mut custom: Vec<Header> = endpoint.headers().map(|(name, value)| Header::new(name, value)).collect();
+    let secrets = endpoint.decoded_secrets();
+    let mut custom: Vec<Header> =
+        secrets.headers.into_iter().map(|(name, value)| Header::new(name, value)).collect();
     let target = match endpoint.origin() {
         Some(origin) => {
             Header::check_all(&own_headers).map_err(|error| error.to_string())?;
@@ -76,7 +78,7 @@ pub(super) fn request(
         target,
         key: headers::webhook_id(&position(partition, delivery, accepted), &endpoint.name),
         token: format!("{}:{}", partition.group, delivery.grant.op),
-        secrets: endpoint.signing_secrets().cloned().collect(),
+        secrets: secrets.signing.into_iter().map(str::to_owned).collect(),
         signed_at: present.as_secs(),
         headers: all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         content_type: content_type

@@ -1,12 +1,10 @@
 //! The commands that change the access state. Each is safe to repeat.
 
 use alloc::string::String;
-use alloc::vec::Vec;
 
 use super::error::{AccessError, IDENTITIES_MAX, TOKENS_MAX};
 use super::{AccessState, Identity, JwtIssuer, Token, TokenId};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::codec::{self, CodecError};
 use crate::types::{Blob, Hash, Nanos, Timestamp, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`AccessCommand::body`].
@@ -66,16 +64,6 @@ pub enum AccessCommand {
 pub type AccessAnswer = Result<Option<Token>, AccessError>;
 
 impl AccessCommand {
-    /// Encodes the command for the log.
-    pub fn body(&self) -> Vec<u8> {
-        codec::encode(&(TAG, self))
-    }
-
-    /// Decodes a command body. Returns `None` for a body of another command type.
-    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
-        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
-    }
-
     /// Returns true if the command is accepted while a quorum's disks are full.
     pub(in crate::catalog) fn is_urgent(&self) -> bool {
         matches!(self, Self::Recover { .. } | Self::DeleteIdentity { .. } | Self::RevokeToken(_))
@@ -204,5 +192,3 @@ impl AccessState {
 
 /// The name of the first administrator.
 pub const ADMIN: &str = "admin";
-/// The first four bytes of a body. `CatalogCommand` has its variant index there, which is far lower.
-const TAG: u32 = 2 << 16;

@@ -12,6 +12,7 @@ mod commands;
 mod error;
 mod identity;
 mod jwt;
+mod released;
 #[cfg(test)]
 mod tests;
 
@@ -23,12 +24,12 @@ use core::ops::Bound;
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::kernel::Schema;
 use crate::types::{Blob, Hash, Timestamp};
 pub use commands::{ADMIN, AccessAnswer, AccessCommand};
 pub use error::AccessError;
 pub use identity::{Action, Identity, Pattern, Quota, Right};
 pub use jwt::{JwtAlgorithm, JwtIssuer, JwtKey};
+pub use released::ACCESS_SCHEMA;
 
 /// The access state of a cluster. A clone is cheap.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -240,7 +241,5 @@ impl AccessQuery {
     }
 }
 
-/// The first schema of the catalog that accepts [`AccessCommand`].
-pub const ACCESS_SCHEMA: Schema = Schema(2);
 /// The target size of a page. The row that reaches it is the last.
 const PAGE_BYTES: usize = 256 << 10;

@@ -167,17 +167,12 @@ fn pages_and_snapshot_slices_add_up_to_the_state() {
 #[test]
 fn schema_1_refuses_access_commands_and_keeps_its_snapshot() {
     let (mut state, body) = (CatalogState::default(), AccessCommand::Enable { hash: hash(1) }.body());
-    assert_eq!(
-        state.apply(&body, Timestamp::default(), crate::kernel::Schema::FIRST),
-        Err(CatalogError::Malformed)
-    );
+    assert_eq!(state.apply(&body, Timestamp::default()), Err(CatalogError::Malformed));
     let mut slice = Vec::new();
     assert_eq!(Catalog.snapshot(&state, Cursor::START, &mut slice), None);
     let hex: String = slice.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, "08000000000000000000000000000000");
 
     Catalog.migrate(&mut state, Schema::FIRST, Catalog::SCHEMA);
-    assert!(
-        state.apply(&body, Timestamp::default(), super::ACCESS_SCHEMA).is_ok() && state.access.is_enabled()
-    );
+    assert!(state.apply(&body, Timestamp::default()).is_ok() && state.access.is_enabled());
 }

@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 use super::{Layout, Split};
 use crate::catalog::{CatalogError, CatalogState, PARTITIONS_MAX, Topic};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::codec::{self, CodecError};
 use crate::events::{KeyHalf, SPLIT_DEPTH_MAX, TopicConfig};
 use crate::placement::PlacementError;
 use crate::types::{Protocol, u64_of};
@@ -118,21 +117,6 @@ pub enum LayoutError {
     /// The configuration has another revision.
     #[error("the topic was changed concurrently; try again")]
     OtherRevision,
-}
-
-impl LayoutCommand {
-    /// Encodes the command for the log.
-    pub fn body(&self) -> Vec<u8> {
-        codec::encode(&(TAG, self))
-    }
-
-    /// Decodes a command body. Returns `None` for a body of another command type.
-    ///
-    /// # Errors
-    /// [`CodecError`] if the body is malformed.
-    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
-        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
-    }
 }
 
 impl CatalogState {
@@ -250,6 +234,3 @@ impl Layout {
         parents.iter().zip(from..).map(split).collect()
     }
 }
-
-/// The first four bytes of a body. `CatalogCommand` has its variant index there, which is far lower.
-const TAG: u32 = 5 << 16;

@@ -4,7 +4,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::codec::{self, CodecError};
 use crate::events::api::answer::{Published, Settled};
 use crate::events::api::command::{Due, GrantId, MemberId, NewEvent, RestoredEvent};
 use crate::events::api::error::Refusal;
@@ -229,33 +228,13 @@ pub struct PlacedEvent {
 }
 
 impl LogCommand {
-    /// Encodes the command for the log.
-    pub fn body(&self) -> Vec<u8> {
-        codec::encode(&(TAG, self))
-    }
-
-    /// Decodes a command body. Returns `None` for a body of another command type.
-    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
-        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
-    }
-
     /// Returns true if the command is accepted while a quorum's disks are full.
     pub(in crate::events) fn frees_space(&self) -> bool {
         !matches!(self, Self::Append { .. } | Self::Stage { .. } | Self::Restore { .. })
     }
 }
 
-impl Refusal {
-    /// An open transaction has staged the message id. This enum cannot gain a variant, so it is a
-    /// retryable refusal that no other cause produces.
-    pub const ID_IS_STAGED: Self = Self::TooManyIds { max: u64::MAX };
-    /// Likewise: the partition has [`STAGED_MAX`] staged events.
-    pub const TOO_MANY_STAGED: Self = Self::TooManyPending { max: u64::MAX };
-}
-
 /// The maximum number of records in one command.
 pub const RECORDS_MAX: usize = 1 << 16;
 /// The maximum number of staged events in a partition. One log entry may have to commit all of them.
 pub const STAGED_MAX: usize = 1_000_000;
-/// The first four bytes of a body. `EventsCommand` has its variant index there, which is far lower.
-const TAG: u32 = 3 << 16;

@@ -7,7 +7,6 @@ use super::command::{NewEvent, Rule};
 use super::view::RecurringView;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::name::EventName;
-use crate::kernel::Schema;
 use crate::types::Op;
 
 /// A new or changed schedule that continues where its predecessor's plan ends.
@@ -57,7 +56,3 @@ pub struct Room {
     /// By its limit of message ids. This is a lower bound.
     pub ids: u64,
 }
-
-/// The first schema under which no command loses an occurrence of a schedule, and producer ids
-/// follow the clock.
-pub const CONTINUITY_SCHEMA: Schema = Schema(3);

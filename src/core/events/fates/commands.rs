@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use super::EventStatus;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::codec::{self, CodecError};
 use crate::events::api::answer::{EventsAnswer, Published};
 use crate::events::api::command::{
     Due, GrantId, MemberId, NewEvent, PastName, RestoredEvent, Rule, Settlement,
@@ -144,19 +143,6 @@ pub enum ExtendedAnswer {
 }
 
 impl ExtendedCommand {
-    /// Encodes the command for the log.
-    pub fn body(&self) -> Vec<u8> {
-        codec::encode(&(TAG, self))
-    }
-
-    /// Decodes a command body. Returns `None` for a body of another command type.
-    ///
-    /// # Errors
-    /// [`CodecError`] if the body is malformed.
-    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
-        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
-    }
-
     /// Returns the events that the command carries, in the order of their `Stored::item`.
     pub fn into_events(self) -> Vec<NewEvent> {
         match self {
@@ -177,6 +163,3 @@ impl ExtendedCommand {
         matches!(self, Self::Settle { .. } | Self::Cancel { .. })
     }
 }
-
-/// The first four bytes of a body. `EventsCommand` has its variant index there, which is far lower.
-const TAG: u32 = 2 << 16;

@@ -1,11 +1,11 @@
-//! Activation of schema 2, and execution of its commands.
+//! Activation of schemas, and execution of an [`ExtendedCommand`].
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::{EventStatus, ExtendedAnswer, ExtendedCommand};
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::{EventsAnswer, Published};
+use crate::events::api::answer::EventsAnswer;
 use crate::events::api::command::{Due, Expires, NewEvent, PastEnd, PastName, Stored};
 use crate::events::api::error::EventsError;
 use crate::events::group::Moment;
@@ -16,22 +16,27 @@ use crate::events::partition::{Partition, due_ms, expires_ms};
 use crate::events::schedule::{Slot, at_ms};
 use crate::events::split::SPLIT_DEPTH_MAX;
 use crate::events::{BATCH_MAX, EventsState, check_range};
+use crate::kernel::Schema;
+use crate::model::{Feature, PublishOutcome};
 use crate::types::{Timestamp, u64_of, usize_of};
 
 impl EventsState {
-    /// Activates schema 2.
-    pub(in crate::events) fn track_fates(&mut self) {
-        self.tracks_fates = true;
+    /// Switches to a later schema, and builds the state that its features need.
+    pub(in crate::events) fn activate(&mut self, schema: Schema) {
+        let before = core::mem::replace(&mut self.schema, schema);
+        let gains = |feature| schema.has(feature) && !before.has(feature);
         let numbers: Vec<u32> = self.partitions.iter().map(|(number, _)| *number).collect();
         for number in numbers {
-            if let Some(partition) = self.partitions.get_mut(&number) {
-                partition.tracks_fates = true;
+            let Some(partition) = self.partitions.get_mut(&number) else { continue };
+            partition.schema = schema;
+            if gains(Feature::Fates) {
                 partition.groups.values_mut().for_each(|group| group.records_attempts = true);
                 partition.adopt_duplicates();
-                partition
-                    .backlog
-                    .saved(None)
-                    .for_each(|(seq, ready)| partition.log.times.note(seq, ready.record.due_ms));
+            }
+            if gains(Feature::Logs) {
+                for (seq, ready) in partition.backlog.saved(None) {
+                    partition.log.times.note(seq, ready.record.due_ms);
+                }
             }
         }
     }
@@ -42,9 +47,6 @@ impl EventsState {
         index: u32,
         moment: Moment,
     ) -> Result<ExtendedAnswer, EventsError> {
-        if !self.tracks_fates {
-            return Err(EventsError::Malformed);
-        }
         match command {
             ExtendedCommand::Settle { topic, group, member, settlements, statuses, after } => self
                 .settle((&topic, &group), member, (settlements, &statuses), after, moment)
@@ -64,7 +66,7 @@ impl EventsState {
                 let stored = Stored { op: moment.op, index, item: 0 };
                 let (published, cancelled) = partition.replace((&event, rearms), stored, moment, agenda);
                 partition.grant(None, moment, agenda);
-                Ok(ExtendedAnswer::Replaced { published, cancelled })
+                Ok(ExtendedAnswer::Replaced { published: published.into(), cancelled })
             }
             ExtendedCommand::Recur { topic, schedule, rule, event, revision } => {
                 let (partition, agenda) = self.partition(&topic)?;
@@ -172,7 +174,7 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> (Published, Vec<u64>) {
+    ) -> (PublishOutcome, Vec<u64>) {
         let event = EventInPlace { allow_duplicate: true, ..EventInPlace::from(event) };
         let name = event.name();
         let has_fired = |newest: &&Named| {
@@ -182,18 +184,18 @@ impl Partition {
             && self.ids.scheduled(name).next().is_none()
             && let Some(fired) = self.ids.newest(name).filter(has_fired)
         {
-            return (Published::Duplicate { offset: fired.offset }, Vec::new());
+            return (PublishOutcome::Duplicate { offset: fired.offset }, Vec::new());
         }
         // The replacement of a moved key stays beside the events of its id, so that it is atomic.
         let has_moved = self.has_moved(&event);
         let is_over = |named: &Named| named.is_over(moment.now, self.config.dedup_window);
         if has_moved && self.ids.scheduled(name).next().is_none() && self.ids.newest(name).is_none_or(is_over)
         {
-            return (Published::moved(), Vec::new());
+            return (PublishOutcome::KeyMoved, Vec::new());
         }
         // Publishing comes first: a refused event must leave the scheduled one in place.
         let published = self.publish((&event, name), stored, moment, agenda);
-        let Published::Accepted { offset, .. } = published else { return (published, Vec::new()) };
+        let PublishOutcome::Accepted { offset, .. } = published else { return (published, Vec::new()) };
         self.ids.give_name_to(name, offset);
         if has_moved {
             self.note_moved_ids(moment.now);

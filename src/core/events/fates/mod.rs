@@ -26,7 +26,3 @@ pub use commands::{ExtendedAnswer, ExtendedCommand};
 pub use queries::{FateQuery, FateReport, FateView, NamedEvents, Statuses};
 
 use crate::events::status::EventStatus;
-use crate::kernel::Schema;
-
-/// The first schema that records fates and accepts [`ExtendedCommand`].
-pub const FATES_SCHEMA: Schema = Schema(2);

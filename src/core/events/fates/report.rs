@@ -10,12 +10,13 @@ use crate::events::api::view::{EventsQuery, EventsView};
 use crate::events::ids::{Fate, Named};
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
+use crate::model::Feature;
 
 impl EventsState {
     /// Answers a query about fates.
     pub fn fates(&self, query: &FateQuery) -> FateView {
         let view = match query {
-            FateQuery::IsTracking => Some(FateView::IsTracking(self.tracks_fates)),
+            FateQuery::IsTracking => Some(FateView::IsTracking(self.schema.has(Feature::Fates))),
             FateQuery::Named { topic, event } => {
                 self.partition_of(topic).map(|partition| FateView::Named(partition.named(event)))
             }

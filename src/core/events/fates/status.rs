@@ -7,6 +7,7 @@ use crate::events::group::{Group, Unsettled};
 use crate::events::ids::Fate;
 use crate::events::partition::Partition;
 use crate::events::query::delivery_state;
+use crate::model::Feature;
 
 impl Partition {
     /// Returns the status of an event, given the fate that its name has.
@@ -36,7 +37,7 @@ impl Partition {
 
     /// Returns the fate that a name keeps once its event has left the backlog.
     pub(in crate::events) fn last_fate(&self, seq: u64, ready: &Ready) -> Fate {
-        if !self.tracks_fates {
+        if !self.schema.has(Feature::Fates) {
             return Fate::Settled;
         }
         // The usual case needs no allocation: every group acknowledged the event.
@@ -55,7 +56,7 @@ impl Partition {
     /// Records why a group is done with an event, where its other state would suggest an
     /// acknowledgement.
     pub(in crate::events) fn note_outcome(&mut self, group: u32, seq: u64, status: EventStatus) {
-        if self.tracks_fates
+        if self.schema.has(Feature::Fates)
             && let Some(group) = self.groups.get_mut(&group)
         {
             group.note_outcome(seq, status);
@@ -66,7 +67,7 @@ impl Partition {
     /// releases the event.
     pub(in crate::events) fn keep_acknowledgement(&mut self, number: u32, seq: u64) {
         let (Some(group), Some(ready)) = (self.groups.get(&number), self.backlog.get(seq)) else { return };
-        if !self.tracks_fates || !has_acknowledged(group, seq, &ready) {
+        if !self.schema.has(Feature::Fates) || !has_acknowledged(group, seq, &ready) {
             return;
         }
         self.acknowledged_earlier.insert(seq);

@@ -19,7 +19,7 @@ use crate::types::{Blob, Nanos};
 
 fn tracking(kept_max: u64, config: TopicConfig) -> Fixture {
     let mut fixture = Fixture::keeping(kept_max, config);
-    fixture.state.track_fates();
+    fixture.upgrade();
     fixture
 }
 
@@ -29,7 +29,7 @@ impl Fixture {
         command: ExtendedCommand,
     ) -> Result<ExtendedAnswer, EventsError> {
         let moment = self.moment();
-        self.state.execute_extended(command, 0, moment)
+        self.state.apply(&command.body(), 0, moment).map(|answer| codec::decode(&answer).expect("an answer"))
     }
 
     fn named(&self, event: EventName) -> NamedEvents {
@@ -185,7 +185,7 @@ fn a_cancel_removes_every_scheduled_event_with_the_id_even_from_schema_1() {
     fixture.send(duplicate("a", Due::In(5000)));
     assert_eq!(fixture.cancel_all("a"), Err(EventsError::Malformed));
     assert_eq!(fixture.all("a"), [(0, Ready)]);
-    fixture.state.track_fates();
+    fixture.upgrade();
     fixture.send(duplicate("a", Due::In(6000)));
     assert_eq!(fixture.all("a"), [(2, Scheduled), (1, Scheduled), (0, Ready)]);
     assert_eq!(fixture.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![2, 1])));

@@ -69,6 +69,7 @@ impl Partition {
         let end = self.backlog.next_seq();
         let below = Some(below.unwrap_or(end)).filter(|below| *below <= end)?;
         self.log.head.floor = self.log.head.floor.max(below);
+        assert!(self.log.head.floor <= end, "a log starts no later than it ends");
         self.apply_retention(moment, agenda);
         Some(self.log_start())
     }
@@ -139,7 +140,8 @@ impl Partition {
         let mut results = Vec::with_capacity(events.len());
         for (item, PlacedEvent { seq, timestamp, is_named, restored, statuses }) in (0..).zip(events) {
             let seq = self.skip_to(*seq);
-            results.push(self.restore((restored, statuses), Stored { item, ..first }, moment, agenda)?);
+            results
+                .push(self.restore((restored, statuses), Stored { item, ..first }, moment, agenda)?.into());
             self.log.times.note(seq, *timestamp);
             let name = NameHash::of(&restored.event.name);
             if !is_named && self.ids.get(name).is_some_and(|named| named.fate == Fate::Ready { seq }) {

@@ -4,13 +4,13 @@ use alloc::collections::BTreeSet;
 
 use crate::events::agenda::Agenda;
 use crate::events::api::command::{Due, Stored};
-use crate::events::api::error::Refusal;
 use crate::events::api::log_command::{AppendError, RecordBatch, STAGED_MAX};
 use crate::events::group::Moment;
 use crate::events::log_state::Incoming;
 use crate::events::name::NameHash;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms};
 use crate::events::schedule::{EVENT_BYTES_MAX, Record, at_ms};
+use crate::model::Rejection;
 use crate::types::u64_of;
 
 impl Partition {
@@ -32,7 +32,9 @@ impl Partition {
         if !is_open {
             return Err(AppendError::TransactionOver);
         }
-        let duplicates = self.check_batch(batch, transaction, moment).map_err(AppendError::Refused)?;
+        let duplicates = self
+            .check_batch(batch, transaction, moment)
+            .map_err(|rejection| AppendError::Refused(rejection.into()))?;
         let (base, mut marks) = (self.backlog.next_seq(), batch.marked.iter().peekable());
         for (index, &(key, bytes)) in (0..).zip(&batch.records) {
             let mark = marks.next_if(|mark| mark.index == index);
@@ -69,13 +71,13 @@ impl Partition {
         batch: &RecordBatch,
         transaction: Option<u64>,
         moment: Moment,
-    ) -> Result<BTreeSet<u32>, Refusal> {
+    ) -> Result<BTreeSet<u32>, Rejection> {
         let max = self.config.payload_bytes_max.min(EVENT_BYTES_MAX);
         if batch.records.iter().any(|(_, bytes)| *bytes > max) {
-            return Err(Refusal::PayloadTooLong { max });
+            return Err(Rejection::PayloadTooLong(max));
         }
         if transaction.is_some() && self.log.staged_count() + batch.records.len() > STAGED_MAX {
-            return Err(Refusal::TOO_MANY_STAGED);
+            return Err(Rejection::TooManyStaged);
         }
         self.ids.forget_old(moment.now, self.config.dedup_window, IDS_FORGOTTEN_AT_ONCE * batch.marked.len());
         let (mut names, mut duplicates, mut scheduled) = (BTreeSet::new(), BTreeSet::new(), 0);

@@ -15,7 +15,7 @@ use crate::events::api::view::{Held, HeldPlace};
 use crate::events::backlog::Ready;
 use crate::events::partition::Partition;
 use crate::events::schedule::Slot;
-use crate::events::topic::LOG_KEPT_MAX;
+use crate::model::Retention;
 use crate::types::Op;
 
 impl EventsState {
@@ -80,7 +80,7 @@ impl Partition {
                 Holder::Ready { seq },
                 record.stored,
                 record.bytes,
-                ended && self.config.kept_max != LOG_KEPT_MAX,
+                ended && self.config.retention() != Retention::Log,
             )
         });
         recurring.chain(scheduled).chain(ready)

@@ -5,6 +5,7 @@ use crate::events::group::GroupKey;
 use crate::events::ids::Fate;
 use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
+use crate::model::Feature;
 
 impl Partition {
     /// Expires a ready event whose alarm has fired.
@@ -25,7 +26,7 @@ impl Partition {
             self.groups.iter_mut().filter(|(_, group)| group.is_for(seq) && !group.retiring())
         {
             let dropped = if letters_too { group.drop_letter(seq) } else { None };
-            if dropped.is_some() && self.tracks_fates {
+            if dropped.is_some() && self.schema.has(Feature::Fates) {
                 group.note_outcome(seq, EventStatus::Dropped);
             }
             let expires = dropped.is_none() && !ready.expired;

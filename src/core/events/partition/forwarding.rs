@@ -5,12 +5,12 @@
 //! their record or message id is still known.
 
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::Published;
 use crate::events::api::command::{Forwarded, GrantId, Source, Stored};
 use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::group::Moment;
 use crate::events::in_place::EventInPlace;
 use crate::events::partition::Partition;
+use crate::model::PublishOutcome;
 
 impl Partition {
     /// Advances a source's watermark, adding the source if it is new. Returns its number.
@@ -48,18 +48,20 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> Option<Published> {
+    ) -> Option<PublishOutcome> {
         let Forwarded { grant, event } = forwarded;
         if let Some(known) = self.sources.get_mut(&source).and_then(|arrivals| arrivals.known(*grant)) {
             return known;
         }
         let event = EventInPlace::from(event);
         let published = self.publish_routed((&event, event.name()), stored, moment, agenda);
-        if published.is_moved() {
-            return Some(published);
-        }
+        let refused = match &published {
+            PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. } => None,
+            PublishOutcome::Refused(rejection) => Some(rejection.clone()),
+            // The child records the arrival.
+            PublishOutcome::KeyMoved => return Some(published),
+        };
         if let Some(arrivals) = self.sources.get_mut(&source) {
-            let refused = if let Published::Refused(why) = &published { Some(why.clone()) } else { None };
             arrivals.note(*grant, refused);
         }
         Some(published)

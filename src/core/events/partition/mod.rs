@@ -20,11 +20,11 @@ use alloc::vec::Vec;
 
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::answer::{Deliveries, Published};
+use crate::events::api::answer::Deliveries;
 use crate::events::api::command::{
     Due, Ending, Expires, GroupOptions, MemberId, PastName, RestoredEvent, Start, Stored,
 };
-use crate::events::api::error::{EventsError, Refusal, check_name};
+use crate::events::api::error::{EventsError, check_name};
 use crate::events::backlog::Backlog;
 use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::group::{Candidate, Group, GroupKey, Moment};
@@ -39,6 +39,8 @@ use crate::events::status::EventStatus;
 use crate::events::topic::{
     KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, RECORD_META_BYTES_MAX, RECORD_META_KEY, TopicConfig,
 };
+use crate::kernel::Schema;
+use crate::model::{Feature, PublishOutcome, Rejection};
 use crate::types::{Nanos, Timestamp, u64_of};
 
 /// A partition. Its consumer groups are numbered in order of creation.
@@ -66,8 +68,7 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) retain_at: Option<Timestamp>,
     /// The parts of the log that hold payloads. Derived from the other fields.
     pub(in crate::events) references: References,
-    /// True once schema 2 is active.
-    pub(in crate::events) tracks_fates: bool,
+    pub(in crate::events) schema: Schema,
     /// Retained events that a group acknowledged before it was deleted or moved.
     pub(in crate::events) acknowledged_earlier: IntervalSet,
     pub(in crate::events) splits: splitting::Splits,
@@ -79,7 +80,7 @@ impl Partition {
         number: u32,
         (name, id): (String, u32),
         config: TopicConfig,
-        tracks_fates: bool,
+        schema: Schema,
     ) -> Self {
         Self {
             number,
@@ -97,7 +98,7 @@ impl Partition {
             sources: BTreeMap::new(),
             retain_at: None,
             references: References::default(),
-            tracks_fates,
+            schema,
             acknowledged_earlier: IntervalSet::default(),
             splits: splitting::Splits::default(),
             log: LogState::default(),
@@ -126,31 +127,31 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> Published {
+    ) -> PublishOutcome {
         if let Some(refusal) = self.refusal(event) {
-            return Published::Refused(refusal);
+            return PublishOutcome::Refused(refusal);
         }
         self.ids.forget_old(moment.now, self.config.dedup_window, IDS_FORGOTTEN_AT_ONCE);
         self.ids.duplicates.forget_old(moment.now, &self.config, IDS_FORGOTTEN_AT_ONCE);
         let known = self.holder_of(name, moment.now).map(|named| named.offset);
         if let Some(offset) = known.filter(|_| !event.allow_duplicate) {
-            return Published::Duplicate { offset };
+            return PublishOutcome::Duplicate { offset };
         }
         if known.is_none() && self.log.staged_as(name).is_some() {
-            return Published::Refused(Refusal::ID_IS_STAGED);
+            return PublishOutcome::Refused(Rejection::IdInTransaction);
         }
         if known.is_none() && !self.ids.make_room(&self.config) {
-            return Published::Refused(Refusal::TooManyIds { max: self.config.dedup_ids_max });
+            return PublishOutcome::Refused(Rejection::TooManyIds(self.config.dedup_ids_max));
         }
         let due_ms = due_ms(event.due, moment);
         let (offset, bytes) = (self.next_offset, u32::try_from(event.bytes()).unwrap_or(u32::MAX));
         let record = Record { offset, due_ms, stored, name: name.tag(), key: key_of(event), bytes };
         let expires = expires_ms(event.expires, record.due().max(moment.now));
         if expires.is_some_and(|expires| at_ms(expires) <= record.due().max(moment.now)) {
-            return Published::Refused(Refusal::ExpiresTooEarly);
+            return PublishOutcome::Refused(Rejection::ExpiresTooEarly);
         }
         if record.due() > moment.now && self.schedule.len() >= self.config.pending_max {
-            return Published::Refused(Refusal::TooManyPending { max: self.config.pending_max });
+            return PublishOutcome::Refused(Rejection::TooManyPending(self.config.pending_max));
         }
         self.next_offset += 1;
         self.references.add(stored.op);
@@ -161,13 +162,16 @@ impl Partition {
         let named = Named { offset, accepted_at: moment.now, fate };
         if known.is_none() {
             self.ids.add(name, named);
-        } else if self.tracks_fates {
+        } else if self.schema.has(Feature::Fates) {
             self.ids.duplicates.put(name.tag(), named);
         }
-        if self.tracks_fates && !event.partition_key.is_empty() && matches!(fate, Fate::Scheduled { .. }) {
+        if self.schema.has(Feature::Fates)
+            && !event.partition_key.is_empty()
+            && matches!(fate, Fate::Scheduled { .. })
+        {
             self.ids.keyed.add(NameHash::new("", event.message_id).tag(), record.slot());
         }
-        Published::Accepted { offset: record.offset, due_ms }
+        PublishOutcome::Accepted { offset: record.offset, due_ms }
     }
 
     /// Returns the event that holds this name. An ended event that is retained for future groups
@@ -194,7 +198,7 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> Result<Published, EventsError> {
+    ) -> Result<PublishOutcome, EventsError> {
         let seq = self.backlog.next_seq();
         let event = EventInPlace::from(&restored.event);
         let published = self.publish((&event, event.name()), stored, moment, agenda);
@@ -337,7 +341,7 @@ impl Partition {
         let number = self.next_group();
         let start = self.place_of(options.start);
         let mut group = Group::new(name.to_string(), options.clone(), start, moment.op);
-        group.records_attempts = self.tracks_fates;
+        group.records_attempts = self.schema.has(Feature::Fates);
         self.groups.insert(number, group);
         Ok(number)
     }
@@ -454,7 +458,7 @@ impl Partition {
         let record = due.record();
         let expires = self.expiries.remove(&record.offset).map(at_ms);
         let seq = self.backlog.open(due, moment.now, expires);
-        if self.tracks_fates {
+        if self.schema.has(Feature::Logs) {
             self.log.times.note(seq, record.due_ms);
         }
         if let Some(expires) = expires {
@@ -502,10 +506,10 @@ impl Partition {
         Ok(record)
     }
 
-    fn refusal(&self, event: &EventInPlace<'_>) -> Option<Refusal> {
+    fn refusal(&self, event: &EventInPlace<'_>) -> Option<Rejection> {
         let EventInPlace { partition_key, message_id, ordering_key, .. } = event;
         if message_id.is_empty() {
-            return Some(Refusal::NoMessageId);
+            return Some(Rejection::NoMessageId);
         }
         let names = [
             ("message_id", message_id, MESSAGE_ID_BYTES_MAX),
@@ -514,17 +518,18 @@ impl Partition {
         ];
         for (what, name, max) in names {
             if u64_of(name.len()) > u64::from(max) {
-                return Some(Refusal::NameTooLong { what: what.to_string(), max });
+                return Some(Rejection::NameTooLong(what.to_string(), max));
             }
         }
         let max = self.config.payload_bytes_max;
         if u64_of(event.payload.len()) > u64::from(max) {
-            return Some(Refusal::PayloadTooLong { max });
+            return Some(Rejection::PayloadTooLong(max));
         }
-        let record = event.meta.iter().find(|(key, _)| self.tracks_fates && *key == RECORD_META_KEY);
+        let record =
+            event.meta.iter().find(|(key, _)| self.schema.has(Feature::Logs) && *key == RECORD_META_KEY);
         let exempt = record.map_or(0, |(_, value)| value.len().min(RECORD_META_BYTES_MAX));
         (u64_of(event.meta_bytes() - exempt) > u64::from(META_BYTES_MAX))
-            .then_some(Refusal::MetaTooLong { max: META_BYTES_MAX })
+            .then_some(Rejection::MetaTooLong(META_BYTES_MAX))
     }
 }
 

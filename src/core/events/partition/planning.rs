@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use crate::collections::sorted::Order as _;
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::answer::{EventsAnswer, Published};
+use crate::events::api::answer::EventsAnswer;
 use crate::events::api::command::{NewEvent, Rule, Stored};
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::api::planning::Declaration;
@@ -19,6 +19,7 @@ use crate::events::recurring::{
     Plan, RECURRING_PAYLOAD_BYTES_MAX, Recurring, SCHEDULE_NAME_BYTES_MAX, SCHEDULES_MAX,
 };
 use crate::events::schedule::at_ms;
+use crate::model::PublishOutcome;
 use crate::types::u64_of;
 
 impl Partition {
@@ -145,11 +146,11 @@ impl Partition {
         for (item, event) in (0..).zip(events) {
             let in_place = EventInPlace::from(event);
             let result = self.publish((&in_place, in_place.name()), stored(item), moment, agenda);
-            if let Published::Accepted { due_ms, .. } = result {
+            if let PublishOutcome::Accepted { due_ms, .. } = result {
                 planned.push(event.name.clone());
                 dues.push(due_ms);
             }
-            published.push(result);
+            published.push(result.into());
         }
         dues.order();
         // Asking for the next plan halfway leaves the planner enough time. A rule with no more

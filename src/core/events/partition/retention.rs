@@ -15,6 +15,7 @@ use crate::events::group::{Ended, Group, Moment};
 use crate::events::ids::PREFETCH_MAX;
 use crate::events::log_state::TIME_PAGE;
 use crate::events::partition::Partition;
+use crate::model::Feature;
 use crate::types::{Timestamp, u64_of};
 
 impl Partition {
@@ -22,7 +23,9 @@ impl Partition {
     pub(in crate::events) fn apply_retention(&mut self, moment: Moment, agenda: &mut Agenda) {
         let bounds = Bounds { below: Some(self.log.head.floor), ..Bounds::of(&self.config, moment.now) };
         // A record batch or a truncation can leave more than one log entry removes.
-        if self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE && self.tracks_fates {
+        if self.evict(&bounds, EVENTS_AT_ONCE, agenda).0 == EVENTS_AT_ONCE
+            && self.schema.has(Feature::ResumedRetention)
+        {
             self.clear_retain_alarm(agenda);
             agenda.set(*self.retain_at.insert(moment.now.next()), Alarm::Retain { topic: self.number });
         }

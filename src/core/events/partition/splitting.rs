@@ -9,14 +9,14 @@ use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::Published;
 use crate::events::api::command::{Source, Stored};
-use crate::events::api::error::{EventsError, Refusal};
+use crate::events::api::error::EventsError;
 use crate::events::group::Moment;
 use crate::events::in_place::EventInPlace;
 use crate::events::name::NameHash;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
 use crate::events::split::{InheritedGroup, KeyHalf, MovedEvent, SplitKey};
+use crate::model::{PublishOutcome, Rejection};
 use crate::types::Timestamp;
 
 /// The splits that a partition has taken part in. The default has none.
@@ -72,7 +72,7 @@ impl Partition {
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> Published {
+    ) -> PublishOutcome {
         let (window, older) = (self.config.dedup_window, self.ids.older);
         // A restore adds ids to a parent that has none at first, so the window must pass too.
         self.splits.holds_moved_since.take_if(|since| older.is_empty() && moment.now.since(*since) >= window);
@@ -80,14 +80,14 @@ impl Partition {
             && self.log.staged_as(name).is_some()
             && self.holder_of(name, moment.now).is_none()
         {
-            return Published::Refused(Refusal::ID_IS_STAGED);
+            return PublishOutcome::Refused(Rejection::IdInTransaction);
         }
         if !self.has_moved(event) {
             return self.publish((event, name), stored, moment, agenda);
         }
         self.ids.forget_old(moment.now, window, IDS_FORGOTTEN_AT_ONCE);
         let original = self.holder_of(name, moment.now).filter(|_| !event.allow_duplicate);
-        original.map_or_else(Published::moved, |named| Published::Duplicate { offset: named.offset })
+        original.map_or(PublishOutcome::KeyMoved, |named| PublishOutcome::Duplicate { offset: named.offset })
     }
 
     /// Returns true if the event's key is behind the fence.

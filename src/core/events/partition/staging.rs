@@ -3,9 +3,8 @@
 use alloc::format;
 
 use crate::events::agenda::Agenda;
-use crate::events::api::answer::{Published, Settled};
+use crate::events::api::answer::Settled;
 use crate::events::api::command::Stored;
-use crate::events::api::error::Refusal;
 use crate::events::api::log_command::{STAGED_MAX, StagedAck};
 use crate::events::group::Moment;
 use crate::events::ids::{Fate, Named};
@@ -14,6 +13,7 @@ use crate::events::log_state::Incoming;
 use crate::events::name::NameHash;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms, expires_ms, key_of};
 use crate::events::schedule::{Record, at_ms};
+use crate::model::{PublishOutcome, Rejection};
 use crate::types::{Op, Timestamp, u64_of};
 
 impl Partition {
@@ -24,8 +24,8 @@ impl Partition {
         event: &EventInPlace<'_>,
         stored: Stored,
         moment: Moment,
-    ) -> Published {
-        self.try_stage(transaction, event, stored, moment).unwrap_or_else(Published::Refused)
+    ) -> PublishOutcome {
+        self.try_stage(transaction, event, stored, moment).unwrap_or_else(PublishOutcome::Refused)
     }
 
     pub(in crate::events) fn stage_ack(
@@ -74,6 +74,7 @@ impl Partition {
     /// Makes a checked event scheduled or ready.
     pub(super) fn admit(&mut self, event: Incoming, moment: Moment, agenda: &mut Agenda) {
         let Incoming { record, name, bare_id, expires_ms, timestamp } = event;
+        assert!(record.offset < self.next_offset, "an admitted event has an offset of this partition");
         if let Some(expires) = expires_ms {
             self.expiries.insert(record.offset, expires);
         }
@@ -112,22 +113,22 @@ impl Partition {
         name: NameHash,
         transaction: Option<u64>,
         now: Timestamp,
-    ) -> Result<Option<u64>, Refusal> {
+    ) -> Result<Option<u64>, Rejection> {
         match (self.holder_of(name, now), self.log.staged_as(name)) {
             (Some(named), _) => Ok(Some(named.offset)),
-            (None, Some((other, _))) if Some(other) != transaction => Err(Refusal::ID_IS_STAGED),
+            (None, Some((other, _))) if Some(other) != transaction => Err(Rejection::IdInTransaction),
             (None, own) => Ok(own.map(|(_, offset)| offset)),
         }
     }
 
     /// Checks that further names and scheduled events fit. Each staged event counts as both.
-    pub(super) fn check_room(&self, names: u64, scheduled: u64) -> Result<(), Refusal> {
+    pub(super) fn check_room(&self, names: u64, scheduled: u64) -> Result<(), Rejection> {
         let staged = u64_of(self.log.staged_count());
         if names > 0 && !self.ids.has_room_for(names + staged, &self.config) {
-            return Err(Refusal::TooManyIds { max: self.config.dedup_ids_max });
+            return Err(Rejection::TooManyIds(self.config.dedup_ids_max));
         }
         if scheduled > 0 && self.schedule.len() + scheduled + staged > self.config.pending_max {
-            return Err(Refusal::TooManyPending { max: self.config.pending_max });
+            return Err(Rejection::TooManyPending(self.config.pending_max));
         }
         Ok(())
     }
@@ -145,7 +146,7 @@ impl Partition {
         event: &EventInPlace<'_>,
         stored: Stored,
         moment: Moment,
-    ) -> Result<Published, Refusal> {
+    ) -> Result<PublishOutcome, Rejection> {
         self.refusal(event).map_or(Ok(()), Err)?;
         self.ids.forget_old(moment.now, self.config.dedup_window, IDS_FORGOTTEN_AT_ONCE);
         self.ids.duplicates.forget_old(moment.now, &self.config, IDS_FORGOTTEN_AT_ONCE);
@@ -153,19 +154,19 @@ impl Partition {
         if let Some(offset) =
             self.original_of(name, Some(transaction), moment.now)?.filter(|_| !event.allow_duplicate)
         {
-            return Ok(Published::Duplicate { offset });
+            return Ok(PublishOutcome::Duplicate { offset });
         }
         if self.has_moved(event) {
-            return Ok(Published::moved());
+            return Ok(PublishOutcome::KeyMoved);
         }
         let due_ms = due_ms(event.due, moment);
         let due = at_ms(due_ms).max(moment.now);
         let expires_ms = expires_ms(event.expires, due);
         if expires_ms.is_some_and(|expires| at_ms(expires) <= due) {
-            return Err(Refusal::ExpiresTooEarly);
+            return Err(Rejection::ExpiresTooEarly);
         }
         if self.log.staged_count() >= STAGED_MAX {
-            return Err(Refusal::TOO_MANY_STAGED);
+            return Err(Rejection::TooManyStaged);
         }
         self.check_room(1, u64::from(due > moment.now))?;
         let (offset, bytes) = (self.take_offset(stored.op), u32::try_from(event.bytes()).unwrap_or(u32::MAX));
@@ -173,6 +174,6 @@ impl Partition {
         let bare_id = (!event.partition_key.is_empty()).then(|| NameHash::new("", event.message_id).tag());
         self.log
             .stage(transaction, Incoming { record, name: Some(name), bare_id, expires_ms, timestamp: None });
-        Ok(Published::Accepted { offset, due_ms })
+        Ok(PublishOutcome::Accepted { offset, due_ms })
     }
 }

@@ -161,7 +161,7 @@ proptest! {
         let (mut source, mut target) = (Fixture::new(TopicConfig::default()), Fixture::new(forgetful()));
         let mode = if is_ordered { Mode::Ordered } else { Mode::Shared };
         if accepts_late_acks {
-            source.state.track_fates();
+            source.upgrade();
         }
         let options = GroupOptions { attempts_max, start: Start::Earliest, ..options(mode) };
         source.attach("f", 1, 4, options.clone());

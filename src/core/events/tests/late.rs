@@ -13,7 +13,7 @@ use crate::types::Nanos;
 /// Returns a partition of schema 2 in which member 1 holds event `a` and has no free credit.
 fn holding(options: GroupOptions) -> (Fixture, Delivery) {
     let mut fixture = Fixture::keeping(10, TopicConfig::default());
-    fixture.state.track_fates();
+    fixture.upgrade();
     fixture.publish("a", "k", Due::In(0));
     let held = fixture.grant_one(1, &options);
     (fixture, held)
@@ -85,7 +85,7 @@ fn schema_1_refuses_a_late_ack() {
     let held = fixture.grant_one(1, &options(Mode::Shared));
     fixture.pass(550);
     assert!(!fixture.acks(&held));
-    fixture.state.track_fates();
+    fixture.upgrade();
     assert!(!fixture.acks(&held), "schema 1 kept no record of the attempt");
 }
 
@@ -190,7 +190,7 @@ fn an_operator_s_command_voids_an_overdue_attempt() {
 fn an_expired_event_or_dropped_dead_letter_takes_no_late_ack() {
     for (options, dead_max) in [(options(Mode::Shared), 9), (one_attempt(), 9), (one_attempt(), 0)] {
         let mut fixture = Fixture::keeping(10, TopicConfig { dead_max, ..TopicConfig::default() });
-        fixture.state.track_fates();
+        fixture.upgrade();
         let expires = (dead_max > 0).then_some(Expires::After(800));
         let events = vec![NewEvent { expires, ..event("a", "", Due::In(0)) }];
         fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("a topic");

@@ -17,7 +17,7 @@ fn log() -> LogId {
 
 fn fixture() -> Fixture {
     let mut fixture = Fixture::keeping(100, TopicConfig::default());
-    fixture.state.track_fates();
+    fixture.upgrade();
     fixture
 }
 
@@ -41,7 +41,7 @@ impl Fixture {
         while let Some(cursor) = from {
             let mut chunk = Vec::new();
             from = snapshot::write(&self.state, &cursor, &mut chunk);
-            snapshot::read(&mut copy, &chunk).unwrap();
+            snapshot::read(&mut copy, self.state.schema, &chunk).unwrap();
         }
         assert!(copy == self.state);
         answer

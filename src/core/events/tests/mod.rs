@@ -23,6 +23,7 @@ use super::{
     EventsQuery, EventsState, EventsView, Expires, GrantId, GroupOptions, KeptFrom, MemberId, Mode, Moment,
     NewEvent, Published, Refusal, Settled, Settlement, Start, TopicConfig,
 };
+use crate::kernel::ChrApplication;
 use crate::types::{Blob, Nanos, Op, Timestamp};
 
 pub(super) const MS: u64 = 1_000_000;
@@ -47,6 +48,11 @@ impl Fixture {
         let mut fixture = Self { state: EventsState::default(), op: 0, now_ms: 1000, stays: false };
         fixture.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("a new topic");
         fixture
+    }
+
+    /// Activates the newest schema.
+    pub(super) fn upgrade(&mut self) {
+        self.state.activate(super::Events::SCHEMA);
     }
 
     /// Puts the next command in the same log entry as the previous one.

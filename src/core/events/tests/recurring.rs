@@ -215,7 +215,7 @@ fn a_declaration_keeps_due_occurrences_and_unplanned_instants() {
     // The clock moves without a wake-up, as after an outage.
     for (now_ms, until_ms, withdrawn) in [(1250, 1250, alloc::vec![2, 3]), (9000, 1400, Vec::new())] {
         let mut fixture = Fixture::new(TopicConfig::default());
-        fixture.state.track_fates();
+        fixture.upgrade();
         let (revision, start_ms, _) = fixture.recurs(100);
         assert_eq!(fixture.plans((revision, start_ms), 100, 4), Ok(1400));
         fixture.now_ms = now_ms;

@@ -356,7 +356,7 @@ proptest! {
         let mut fixture = Fixture::keeping(3, config);
         for (number, step) in course.into_iter().enumerate() {
             if number == tracks_from {
-                fixture.state.track_fates();
+                fixture.upgrade();
             }
             fixture.take(step);
             fixture.check();

@@ -10,6 +10,7 @@ use crate::events::{
     Due, EventsAnswer, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, Forwarded, GrantId,
     InheritedGroup, KeyHalf, Mode, Published, Source, SplitKey, TopicConfig, snapshot,
 };
+use crate::model::PublishOutcome;
 use crate::types::{Nanos, Op};
 
 const HALF: KeyHalf = KeyHalf { bit: 0, moves_keys: false };
@@ -18,7 +19,7 @@ const LATER: Due = Due::In(1_000_000);
 fn partition() -> Fixture {
     let mut fixture =
         Fixture::new(TopicConfig { dedup_window: Nanos::from_secs(1), ..TopicConfig::default() });
-    fixture.state.track_fates();
+    fixture.upgrade();
     fixture
 }
 
@@ -102,7 +103,10 @@ fn a_forward_that_arrived_before_the_fence_does_not_move() {
     parent.ask(forward(&old, 0)).expect("a valid command");
     fence(&mut parent, HALF);
     assert_eq!(parent.ask(forward(&old, 0)), Ok(EventsAnswer::Forwarded(vec![None])));
-    assert_eq!(parent.ask(forward(&new, 1)), Ok(EventsAnswer::Forwarded(vec![Some(Published::moved())])));
+    assert_eq!(
+        parent.ask(forward(&new, 1)),
+        Ok(EventsAnswer::Forwarded(vec![Some(PublishOutcome::KeyMoved.into())]))
+    );
 }
 
 #[test]

@@ -1,0 +1,127 @@
+//! The wire form of queries and answers.
+//!
+//! Those that [`BuiltinQuery`] and [`BuiltinView`] have no variant for travel as a register's key and
+//! value. The kind of the consensus group and a tag tell them apart.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::BuiltinState;
+use super::model::{Query, View};
+use super::released::{BuiltinQuery, BuiltinView};
+use crate::catalog::access::{AccessPage, AccessQuery};
+use crate::catalog::{CatalogQuery, Layout, Topic};
+use crate::codec;
+use crate::coordinator::{Coordinated, CoordinatorQuery};
+use crate::events::{FateQuery, FateView};
+use crate::format::tags;
+use crate::placement::{MapQuery, MapView};
+use crate::types::Blob;
+
+impl<'a> Query<'a> {
+    /// Returns `None` for a query that is malformed, or that the group's application does not have.
+    #[inline]
+    pub(super) fn decode(state: &'a BuiltinState, request: &'a BuiltinQuery) -> Option<Self> {
+        Some(match (state, request) {
+            (BuiltinState::Bank(state), BuiltinQuery::Balance { account }) => Self::Balance(state, *account),
+            (BuiltinState::Catalog(state), BuiltinQuery::Catalog(query)) => Self::Topics(state, query),
+            (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => match key.as_slice() {
+                [tags::COORDINATOR_QUERY, rest @ ..] => Self::Coordinator(state, codec::decode(rest).ok()?),
+                [tags::LAYOUT_QUERY, rest @ ..] => Self::Layouts(state, codec::decode(rest).ok()?),
+                [tags::PLACEMENT_QUERY, rest @ ..] => Self::Placement(state, codec::decode(rest).ok()?),
+                untagged => Self::Access(state, codec::decode(untagged).ok()?),
+            },
+            (BuiltinState::Events(state), BuiltinQuery::Events(query)) => Self::Events(state, query),
+            (BuiltinState::Events(state), BuiltinQuery::Value { key }) => {
+                Self::Fates(state, codec::decode(key.as_slice()).ok()?)
+            }
+            (BuiltinState::Post(state), BuiltinQuery::Letter { letter }) => Self::Letter(state, *letter),
+            (BuiltinState::Register(state), BuiltinQuery::Value { key }) => Self::Register(state, key),
+            _ => return None,
+        })
+    }
+}
+
+impl View {
+    pub(super) fn encode(self) -> BuiltinView {
+        let value = |bytes: Vec<u8>| BuiltinView::Value(Some(Blob::from(bytes)));
+        match self {
+            Self::Access(page) => value(codec::encode(&page)),
+            Self::Balance(balance) => BuiltinView::Balance(balance),
+            Self::Coordinator(answer) => value(codec::encode(&answer)),
+            Self::Events(view) => BuiltinView::Events(view),
+            Self::Fates(view) => value(codec::encode(&view)),
+            Self::Layouts(topics) => value(codec::encode(&topics)),
+            Self::Letter(letter) => BuiltinView::Letter(letter),
+            Self::Placement(view) => value(codec::encode(&view)),
+            Self::Register(content) => BuiltinView::Value(content),
+            Self::Topics(topics) => BuiltinView::Topics(topics),
+        }
+    }
+}
+
+impl BuiltinQuery {
+    /// Wraps a fate query. It travels as a `Value` query because this enum cannot gain a variant.
+    pub fn fates(query: &FateQuery) -> Self {
+        Self::Value { key: Blob::from(codec::encode(query)) }
+    }
+
+    /// Wraps a query for the catalog's placement map in the same way.
+    pub fn placement(query: MapQuery) -> Self {
+        Self::Value { key: Blob::from(query.key()) }
+    }
+
+    /// Wraps a query for topics in the same way, so that the answer includes their layouts.
+    pub fn layouts(query: &CatalogQuery) -> Self {
+        Self::Value { key: Blob::from(codec::encode(&(tags::LAYOUT_QUERY, query))) }
+    }
+
+    /// Wraps a query for the catalog's coordinator in the same way.
+    pub fn coordinator(query: &CoordinatorQuery) -> Self {
+        Self::Value { key: Blob::from(codec::encode(&(tags::COORDINATOR_QUERY, query))) }
+    }
+
+    /// Wraps a query for the catalog's access state in the same way.
+    pub fn access(query: &AccessQuery) -> Self {
+        Self::Value { key: Blob::from(codec::encode(query)) }
+    }
+}
+
+impl BuiltinView {
+    /// Unwraps the answer to [`BuiltinQuery::fates`]. Returns `None` for any other answer.
+    pub fn fates(&self) -> Option<FateView> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::placement`]. Returns `None` for any other answer.
+    pub fn placement(&self) -> Option<MapView> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::layouts`]. Returns `None` for any other answer.
+    pub fn layouts(&self) -> Option<Vec<(String, Topic, Layout)>> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::coordinator`]. Returns `None` for any other answer.
+    pub fn coordinator(&self) -> Option<Coordinated> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unwraps the answer to [`BuiltinQuery::access`]. Returns `None` for any other answer.
+    pub fn access(&self) -> Option<AccessPage> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+}
+
+impl MapQuery {
+    /// Encodes the query as the key of a catalog's `Value` query.
+    pub fn key(self) -> Vec<u8> {
+        codec::encode(&(tags::PLACEMENT_QUERY, self))
+    }
+}

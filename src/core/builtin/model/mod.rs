@@ -1,0 +1,43 @@
+//! Every query of the built-in applications, and its answer.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::catalog::access::{AccessPage, AccessQuery};
+use crate::catalog::{CatalogQuery, CatalogState, Layout, Topic};
+use crate::coordinator::{Coordinated, CoordinatorQuery};
+use crate::demos::bank::BankState;
+use crate::demos::post::{Letter, PostState};
+use crate::demos::register::RegisterState;
+use crate::events::{EventsQuery, EventsState, EventsView, FateQuery, FateView};
+use crate::kernel::SideEffectId;
+use crate::placement::{MapQuery, MapView};
+use crate::types::Blob;
+
+/// A decoded query, with the state that answers it.
+pub(super) enum Query<'a> {
+    Access(&'a CatalogState, AccessQuery),
+    Balance(&'a BankState, u64),
+    Coordinator(&'a CatalogState, CoordinatorQuery),
+    Events(&'a EventsState, &'a EventsQuery),
+    Fates(&'a EventsState, FateQuery),
+    Layouts(&'a CatalogState, CatalogQuery),
+    Letter(&'a PostState, SideEffectId),
+    Placement(&'a CatalogState, MapQuery),
+    Register(&'a RegisterState, &'a Blob),
+    Topics(&'a CatalogState, &'a CatalogQuery),
+}
+
+/// The answer to the [`Query`] of the same name.
+pub(super) enum View {
+    Access(AccessPage),
+    Balance(Option<u64>),
+    Coordinator(Coordinated),
+    Events(EventsView),
+    Fates(FateView),
+    Layouts(Vec<(String, Topic, Layout)>),
+    Letter(Option<Letter>),
+    Placement(MapView),
+    Register(Option<Blob>),
+    Topics(Vec<(String, Topic)>),
+}

@@ -1,0 +1,56 @@
+//! The queries and answers of version 0.1.0, in which all later ones travel too.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::catalog::{CatalogQuery, Topic};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::demos::post::Letter;
+use crate::events::{EventsQuery, EventsView};
+use crate::kernel::SideEffectId;
+use crate::types::Blob;
+
+/// A query to one of the built-in applications.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub enum BuiltinQuery {
+    /// Reads the balance of a bank account.
+    Balance {
+        /// The account number.
+        account: u64,
+    },
+    /// Queries the catalog of the event database.
+    Catalog(CatalogQuery),
+    /// Queries a partition of the event database.
+    Events(EventsQuery),
+    /// Reads a register. A group of kind `events` decodes the key as a `FateQuery`, and one of
+    /// kind `catalog` as an `AccessQuery`.
+    Value {
+        /// The register's key.
+        key: Blob,
+    },
+    /// Reads the state of a post office letter.
+    Letter {
+        /// The id of the side effect that delivers the letter.
+        letter: SideEffectId,
+    },
+}
+
+/// The answer to a [`BuiltinQuery`].
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub enum BuiltinView {
+    /// The account's balance, if it is open.
+    Balance(Option<u64>),
+    /// Topics with their names.
+    Topics(Vec<(String, Topic)>),
+    /// The answer from a partition of the event database.
+    Events(EventsView),
+    /// The register's value, if it is set. A group of kind `events` answers with an encoded
+    /// `FateView`, and one of kind `catalog` with an `AccessPage`.
+    Value(Option<Blob>),
+    /// The letter, if it is still retained.
+    Letter(Option<Letter>),
+    /// The query does not apply to the group's kind.
+    WrongKind,
+}

@@ -1,0 +1,71 @@
+//! The log form of the catalog's commands.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::access::AccessCommand;
+use super::endpoint::Endpoint;
+use super::layout::LayoutCommand;
+use super::model::Command;
+use crate::codec::{self, CodecError};
+use crate::coordinator::CoordinatorCommand;
+use crate::format::tags;
+use crate::kernel::Schema;
+use crate::model::{EndpointSecrets, Feature};
+use crate::placement::PlacementCommand;
+
+impl Command {
+    pub(super) fn decode(body: &[u8]) -> Result<Self, CodecError> {
+        match tags::split(body) {
+            Some((tags::ACCESS, rest)) => codec::decode(rest).map(Self::Access),
+            Some((tags::COORDINATOR, rest)) => codec::decode(rest).map(Self::Coordinator),
+            Some((tags::LAYOUT, rest)) => codec::decode(rest).map(Self::Layout),
+            Some((tags::PLACEMENT, rest)) => codec::decode(rest).map(Self::Placement),
+            _ => codec::decode(body).map(Self::Topic),
+        }
+    }
+}
+
+impl AccessCommand {
+    /// Encodes the command for the log.
+    pub fn body(&self) -> Vec<u8> {
+        codec::encode(&(tags::ACCESS, self))
+    }
+}
+
+impl CoordinatorCommand {
+    /// Encodes the command for the log.
+    pub fn body(&self) -> Vec<u8> {
+        codec::encode(&(tags::COORDINATOR, self))
+    }
+}
+
+impl LayoutCommand {
+    /// Encodes the command for the log.
+    pub fn body(&self) -> Vec<u8> {
+        codec::encode(&(tags::LAYOUT, self))
+    }
+}
+
+impl PlacementCommand {
+    /// Encodes the command for the log.
+    pub fn body(&self) -> Vec<u8> {
+        codec::encode(&(tags::PLACEMENT, self))
+    }
+}
+
+impl Endpoint {
+    /// Unstable: returns the signing secrets and the custom headers.
+    #[doc(hidden)]
+    pub fn decoded_secrets(&self) -> EndpointSecrets<'_> {
+        EndpointSecrets::decode(&self.secrets)
+    }
+
+    /// Reads the secrets as a schema does. Without headers, every entry is a signing secret.
+    pub(super) fn secrets_under(&self, schema: Schema) -> EndpointSecrets<'_> {
+        if schema.has(Feature::EndpointHeaders) {
+            return self.decoded_secrets();
+        }
+        EndpointSecrets { signing: self.secrets.iter().map(String::as_str).collect(), headers: Vec::new() }
+    }
+}

@@ -1,0 +1,42 @@
+//! Every command of the catalog, as one type.
+
+use super::CatalogCommand;
+use super::access::AccessCommand;
+use super::layout::LayoutCommand;
+use crate::coordinator::CoordinatorCommand;
+use crate::model::Feature;
+use crate::placement::PlacementCommand;
+
+/// A decoded command.
+pub(super) enum Command {
+    Topic(CatalogCommand),
+    Access(AccessCommand),
+    Coordinator(CoordinatorCommand),
+    Layout(LayoutCommand),
+    Placement(PlacementCommand),
+}
+
+impl Command {
+    /// Returns the feature without which the command is malformed, as it is for an earlier build.
+    pub(super) fn feature(&self) -> Option<Feature> {
+        match self {
+            Self::Topic(_) => None,
+            Self::Access(_) => Some(Feature::AccessControl),
+            Self::Coordinator(_) => Some(Feature::Coordinator),
+            Self::Layout(_) => Some(Feature::Layouts),
+            Self::Placement(_) => Some(Feature::Placement),
+        }
+    }
+
+    /// Returns true if the command is accepted while a quorum's disks are full.
+    pub(super) fn is_urgent(&self) -> bool {
+        match self {
+            Self::Topic(command) => {
+                !matches!(command, CatalogCommand::Create { .. } | CatalogCommand::SetEndpoint { .. })
+            }
+            Self::Access(command) => command.is_urgent(),
+            Self::Layout(command) => matches!(command, LayoutCommand::Configure { .. }),
+            Self::Coordinator(_) | Self::Placement(_) => true,
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Reads single events from an encoded `Publish` command.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::codec;
+use crate::events::api::command::NewEvent;
+use crate::events::in_place::EventInPlace;
+use crate::events::name::EventName;
+use crate::format::tags;
+use crate::types::Blob;
+
+/// An index of the events in an encoded `Publish` command. It stores only the start of each event.
+#[derive(Debug)]
+pub struct PublishedEvents {
+    body: Bytes,
+    starts: Vec<usize>,
+}
+
+impl PublishedEvents {
+    /// Indexes a command body. Returns `None` unless it is a valid `Publish`.
+    pub fn of(body: &Bytes) -> Option<Self> {
+        let mut rest = tags::strip(body, tags::PUBLISH)?;
+        let (_topic, count): (&str, u64) = codec::take_in_place(&mut rest).ok()?;
+        let start = |_| {
+            let start = body.len() - rest.len();
+            codec::take_in_place::<EventInPlace<'_>>(&mut rest).ok().map(|_| start)
+        };
+        Some(Self { starts: (0..count).map(start).collect::<Option<_>>()?, body: body.clone() })
+    }
+
+    /// Decodes the event at this index, without copying its payload.
+    pub fn get(&self, item: usize) -> Option<NewEvent> {
+        let event: EventInPlace<'_> =
+            codec::take_in_place(&mut &self.body[*self.starts.get(item)?..]).ok()?;
+        Some(NewEvent {
+            name: EventName {
+                partition_key: event.partition_key.to_string(),
+                message_id: event.message_id.to_string(),
+            },
+            ordering_key: event.ordering_key.to_string(),
+            due: event.due,
+            expires: event.expires,
+            payload: Blob(self.body.slice_ref(event.payload)),
+            meta: event.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
+            allow_duplicate: event.allow_duplicate,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::{String, ToString};
+    use alloc::vec;
+    use alloc::vec::Vec;
+
+    use super::PublishedEvents;
+    use crate::codec;
+    use crate::events::model::Command;
+    use crate::events::{Due, EventName, EventsCommand, Expires, NewEvent};
+    use crate::types::Blob;
+
+    fn event(message_id: &str) -> NewEvent {
+        NewEvent {
+            name: EventName { partition_key: "p".to_string(), message_id: message_id.to_string() },
+            ordering_key: "k".to_string(),
+            due: Due::At(-7),
+            expires: Some(Expires::After(9)),
+            payload: Blob::from(vec![1, 2, 3]),
+            meta: vec![("of".to_string(), "a test".to_string())],
+            allow_duplicate: true,
+        }
+    }
+
+    #[test]
+    fn borrowed_decoding_matches_the_encoding() {
+        let events = vec![event("a"), NewEvent { expires: None, meta: Vec::new(), ..event("b") }];
+        let body = codec::encode(&EventsCommand::Publish { topic: "t".to_string(), events: events.clone() });
+        let Ok(Command::Publish(read)) = Command::decode(&body) else { panic!("it publishes") };
+        assert_eq!(read.topic, "t");
+        assert!(read.events.into_iter().eq(events.iter().map(Into::into)));
+        let published = PublishedEvents::of(&body.into()).expect("it publishes");
+        assert!((0..).map_while(|item| published.get(item)).eq(events));
+    }
+
+    #[test]
+    fn bytes_that_are_cut_or_left_over_are_malformed() {
+        let events = vec![event("a")];
+        let mut body = codec::encode(&EventsCommand::Publish { topic: "t".to_string(), events });
+        assert!(Command::decode(&body[..body.len() - 1]).is_err());
+        body.push(0);
+        assert!(Command::decode(&body).is_err());
+    }
+
+    #[test]
+    fn other_commands_are_left_alone() {
+        let event = EventName { partition_key: String::new(), message_id: "a".to_string() };
+        let body = codec::encode(&EventsCommand::Cancel { topic: "t".to_string(), event });
+        assert!(matches!(Command::decode(&body), Ok(Command::Base(EventsCommand::Cancel { .. }))));
+    }
+}

@@ -1,0 +1,23 @@
+//! The schema that introduced each feature.
+
+use crate::model::Feature;
+
+impl Feature {
+    /// A feature of the newest schema. A consensus group that has it has all others.
+    pub const NEWEST: Self = Self::ScheduleContinuity;
+
+    pub(crate) const fn first_schema(self) -> u32 {
+        match self {
+            Self::Fates
+            | Self::LateAcks
+            | Self::Logs
+            | Self::ResumedRetention
+            | Self::AccessControl
+            | Self::Coordinator
+            | Self::EndpointHeaders
+            | Self::Layouts
+            | Self::Placement => 2,
+            Self::ScheduleContinuity | Self::AnnouncedAccess | Self::TimedProducerIds => 3,
+        }
+    }
+}

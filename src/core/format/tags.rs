@@ -1,0 +1,32 @@
+//! All prefixes that select a family of commands or queries.
+//!
+//! A command of schema 1 starts with its variant index, a `u32`. Each later family has a far higher
+//! number there, so an earlier build finds its commands malformed. Tags are unique within an
+//! application, whose decoder matches on all of them.
+
+// Commands of the event database.
+/// The variant index of `EventsCommand::Publish`, which is decoded in place.
+pub(crate) const PUBLISH: u32 = 1;
+pub(crate) const EXTENDED: u32 = 2 << 16;
+pub(crate) const LOG: u32 = 3 << 16;
+
+// Commands of the catalog.
+pub(crate) const ACCESS: u32 = 2 << 16;
+pub(crate) const LAYOUT: u32 = 5 << 16;
+pub(crate) const COORDINATOR: u32 = 6 << 16;
+pub(crate) const PLACEMENT: u32 = 0x50 << 16;
+
+// Queries of the catalog. An access query has no tag, and starts with 0 or 1.
+pub(crate) const COORDINATOR_QUERY: u8 = b'K';
+pub(crate) const LAYOUT_QUERY: u8 = b'L';
+pub(crate) const PLACEMENT_QUERY: u8 = b'P';
+
+/// Splits a command's body into its tag and the rest.
+pub(crate) fn split(body: &[u8]) -> Option<(u32, &[u8])> {
+    body.split_first_chunk().map(|(tag, rest)| (u32::from_le_bytes(*tag), rest))
+}
+
+/// Returns the rest of a command's body, if it has this tag.
+pub(crate) fn strip(body: &[u8], tag: u32) -> Option<&[u8]> {
+    body.strip_prefix(&tag.to_le_bytes())
+}

@@ -1,0 +1,31 @@
+//! The abilities that schemas add to the catalog and to the event database.
+
+/// An ability that a consensus group has from some schema on. Test for it with `Schema::has`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum Feature {
+    /// Partitions record the status of every event and attempt, and accept `ExtendedCommand`.
+    Fates,
+    /// A consumer may acknowledge an attempt that has timed out.
+    LateAcks,
+    /// Partitions serve as Kafka logs, and take part in transactions.
+    Logs,
+    /// Retention that exceeds the work of one log entry continues in the next.
+    ResumedRetention,
+    /// No command loses an occurrence of a recurring schedule.
+    ScheduleContinuity,
+    /// The catalog holds identities and tokens.
+    AccessControl,
+    /// Another access command always precedes the one that enables access control.
+    AnnouncedAccess,
+    /// The catalog coordinates Kafka groups and transactions.
+    Coordinator,
+    /// Producer ids follow the clock.
+    TimedProducerIds,
+    /// Endpoints have custom headers.
+    EndpointHeaders,
+    /// Topics have splits, settings and groups of their own.
+    Layouts,
+    /// The catalog assigns consensus groups to nodes.
+    Placement,
+}

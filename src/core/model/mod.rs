@@ -1,0 +1,16 @@
+//! Unstable types for the other crates of Chronon. They may change in any release.
+//!
+//! These types say what a value means, and have no encoding. The `format` modules convert them to
+//! stored bytes, and the `released` modules to the public types of earlier versions.
+
+mod endpoint_secrets;
+mod feature;
+mod partition_name;
+mod publish;
+mod retention;
+
+pub use endpoint_secrets::EndpointSecrets;
+pub use feature::Feature;
+pub use partition_name::PartitionName;
+pub use publish::{PublishOutcome, Rejection};
+pub use retention::Retention;

@@ -1,0 +1,6 @@
+//! Functions of earlier versions that a node no longer calls.
+
+mod endpoints;
+mod readers;
+#[cfg(test)]
+mod tests;

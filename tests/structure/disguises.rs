@@ -1,0 +1,106 @@
+//! Only `format/` and `released/` folders know the forms in which earlier versions store newer data.
+//!
+//! Tests, comments and re-exports from those folders are exempt.
+
+use crate::sources::{all_files, is_rust, read, relative, root};
+
+/// Data that is stored in a field with another meaning.
+struct Disguise {
+    /// The item that working code uses in its place.
+    model: &'static str,
+    /// Pieces of source text that reveal the stored form.
+    signs: &'static [&'static str],
+    /// Paths in which a sign has its plain meaning.
+    exempt: &'static [&'static str],
+}
+
+const DISGUISES: &[Disguise] = &[
+    Disguise {
+        model: "the typed queries of `builtin`",
+        signs: &["BuiltinQuery::Value", "BuiltinView::Value", "MapQuery::read"],
+        // These use the register demo itself.
+        exempt: &[
+            "sim/oracle/linearizability.rs",
+            "sim/workload/mod.rs",
+            "src/cli/demos/kv.rs",
+            "src/cli/status/kinds.rs",
+            "src/lab/bench/reads.rs",
+        ],
+    },
+    Disguise {
+        model: "`Command::decode`",
+        signs: &["TAG: u", "tags::", "Command::read("],
+        // These check the core's decoder, so they do not use it.
+        exempt: &["sim/oracle/event_fates/", "sim/workload/fates.rs"],
+    },
+    Disguise {
+        model: "`PublishOutcome::KeyMoved`",
+        signs: &["a key that a split has moved", ".is_moved(", "::is_moved"],
+        exempt: &[],
+    },
+    Disguise {
+        model: "`Rejection`",
+        signs: &["ID_IS_STAGED", "TOO_MANY_STAGED", "Refusal::TooMany"],
+        // The oracle of the topic's limits.
+        exempt: &["sim/oracle/event_fates/steps/limits.rs"],
+    },
+    Disguise { model: "`Retention`", signs: &["LOG_KEPT_MAX", "kept_max ==", "kept_max !="], exempt: &[] },
+    Disguise { model: "`PartitionName`", signs: &["\\0partition-", "POSITION_MARK"], exempt: &[] },
+    Disguise {
+        model: "`EndpointSecrets`",
+        signs: &["\"header:", "header_secret", "header_in(", "signing_secrets(", "endpoint.headers()"],
+        exempt: &[],
+    },
+    Disguise {
+        model: "`Schema::has`",
+        signs: &["FATES_SCHEMA", "ACCESS_SCHEMA", "Schema(2)", "tracks_fates", "has_access"],
+        exempt: &[],
+    },
+];
+
+#[test]
+fn working_code_knows_no_disguise() {
+    let mut found = Vec::new();
+    for path in all_files().iter().filter(|path| is_rust(path)) {
+        found.extend(findings(&relative(path, root()), &read(path)));
+    }
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[test]
+fn a_planted_disguise_is_caught_only_in_working_code() {
+    for sign in DISGUISES.iter().flat_map(|disguise| disguise.signs) {
+        assert!(
+            !findings("src/broker/a.rs", &format!("#[cfg(test)]\nmod tests;\n{sign}")).is_empty(),
+            "{sign}"
+        );
+        for path in ["src/core/format/a.rs", "src/core/events/released/a.rs", "sim/a/tests.rs"] {
+            assert!(findings(path, sign).is_empty(), "{path}: {sign}");
+        }
+        let exempt = format!("// {sign}\n#[cfg(test)]\nmod tests {{\n{sign}\n}}");
+        assert!(findings("src/broker/a.rs", &exempt).is_empty(), "{sign}");
+    }
+}
+
+fn findings(path: &str, source: &str) -> Vec<String> {
+    let is_product = path.starts_with("src/") || path.starts_with("sim/");
+    if !is_product || path.split('/').any(|part| ["format", "released", "tests", "tests.rs"].contains(&part))
+    {
+        return Vec::new();
+    }
+    let code = source.split_once("#[cfg(test)]\nmod tests {").map_or(source, |(code, _)| code);
+    let mut found = Vec::new();
+    for Disguise { model, signs, exempt } in DISGUISES {
+        if exempt.iter().any(|prefix| path.starts_with(prefix)) {
+            continue;
+        }
+        for sign in signs.iter().filter(|sign| code.contains(**sign)) {
+            for (number, line) in (1..).zip(code.lines().map(str::trim)) {
+                if line.contains(sign) && !line.starts_with("//") && !line.starts_with("pub use released::") {
+                    found.push(format!("{path}:{number}: `{sign}` belongs to a stored form; use {model}"));
+                }
+            }
+        }
+    }
+    found
+}
