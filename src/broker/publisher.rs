@@ -249,6 +249,8 @@ impl Publisher {
                 }
                 let bytes: usize = singles.iter().map(|single| single.bytes).sum();
                 lane.queued_bytes -= bytes;
+                assert!(lane.turns.len() == lane.queues.len(), "each queue has one turn");
+                assert!(lane.queues.is_empty() == (lane.queued_bytes == 0), "a lane counts its queued bytes");
                 let (calls, events) = singles.into_iter().map(|single| (single.call, single.event)).unzip();
                 let (command, commands) = (shared.scheduler.number(), PublishCommand::of(&partition, events));
                 self.commands.insert(command, (calls, bytes));
@@ -273,6 +275,7 @@ impl Publisher {
         shared.publish_bytes -= bytes;
         match receipts {
             Ok(receipts) => {
+                assert!(receipts.len() == calls.len(), "each publish gets a receipt");
                 for (call, receipt) in calls.into_iter().zip(receipts) {
                     respond(shared, call, Ok(Response::Publish(receipt)));
                 }

@@ -290,6 +290,7 @@ impl Router {
         let pool = self.pool(group);
         pool.bytes -= memory_of(&body);
         pool.busy -= 1;
+        assert!(pool.is_idle() == (pool.bytes == 0), "a pool counts the bytes of its commands");
         let is_executed = matches!(result, Ok(_) | Err(Failure::Refused(_)));
         let grows = is_executed && !session.is_unused() && pool.given_up > 0;
         if is_executed {

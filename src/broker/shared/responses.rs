@@ -141,6 +141,7 @@ impl Responses {
             scheduler.wake(waiter, Outcome::Woken);
         }
         if !is_open && account.sent == 0 {
+            assert!(account.reserved == 0, "a closed call reserves no bytes");
             self.accounts.remove(&call);
         }
         self.wake_starved(scheduler);

@@ -194,6 +194,7 @@ impl Membership {
 
     /// Begins the next generation, if no further member is awaited.
     pub(super) fn try_next_generation(&mut self, now: Timestamp) {
+        assert!(self.state == PreparingRebalance, "only a rebalance begins a generation");
         let is_excused = |member: &Member| self.is_overdue(now) && member.join.member.instance.is_some();
         let is_complete =
             now >= self.not_before && self.members.values().all(|of| of.is_waiting || is_excused(of));
@@ -298,6 +299,7 @@ impl Membership {
 
     /// Changes the phase, which answers every join or sync that waits.
     fn enter(&mut self, state: GroupState, now: Timestamp) {
+        assert!(!self.members.is_empty(), "a Kafka group without members stays empty");
         (self.state, self.deadline) = (state, now.after(self.rebalance_timeout()));
         for member in self.members.values_mut().filter(|member| member.is_waiting) {
             member.is_waiting = false;

@@ -219,7 +219,8 @@ impl Coordinator {
     fn put_group(&mut self, name: String, group: Group) {
         self.bytes += group.bytes();
         index(&mut self.timers, group.wakes_at.map(|at| (at, Key::Group(name.clone()))), Some(&()));
-        self.groups.insert(name, group);
+        let replaced = self.groups.insert(name, group);
+        assert!(replaced.is_none(), "a Kafka group is taken out before it changes");
     }
 
     fn take_transaction(&mut self, key: &TransactionKey) -> Option<Transaction> {
@@ -232,7 +233,12 @@ impl Coordinator {
     fn put_transaction(&mut self, key: TransactionKey, known: Transaction) {
         self.bytes += known.bytes();
         self.index_transaction(&key, &known, true);
-        self.transactions.insert(key, known);
+        assert!(
+            self.decided.len() <= self.unfinished.len(),
+            "only an unfinished transaction awaits resolution"
+        );
+        let replaced = self.transactions.insert(key, known);
+        assert!(replaced.is_none(), "a transaction is taken out before it changes");
     }
 
     fn index_transaction(&mut self, key: &TransactionKey, known: &Transaction, is_present: bool) {

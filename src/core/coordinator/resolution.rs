@@ -79,6 +79,7 @@ impl Coordinator {
     }
 
     fn release_offsets(&mut self, known: &mut Transaction, revision: u64, now: Timestamp) {
+        assert!(!known.is_unfinished(), "only a complete transaction releases its offsets");
         for (name, offsets) in core::mem::take(&mut known.offsets) {
             let mut group = self.take_group(&name).unwrap_or_default();
             for (at, offset) in offsets.into_iter().filter(|_| known.phase == Phase::Committed) {

@@ -167,6 +167,9 @@ impl Coordinator {
         if self.unfinished.len() >= UNFINISHED_MAX {
             return Err(Error::Full);
         }
+        assert!(!known.is_unfinished(), "an id has one transaction at a time");
+        assert!(known.groups.is_empty(), "all consensus groups have resolved the id's last transaction");
+        assert!(known.offsets.is_empty(), "the id's last transaction has released its offsets");
         self.summary.last_transaction += 1;
         (known.number, known.phase) = (self.summary.last_transaction, Phase::Open);
         known.wakes_at = Some(now.after(known.timeout));
@@ -210,6 +213,7 @@ impl Coordinator {
     }
 
     fn decide(&mut self, known: &mut Transaction, phase: Phase) {
+        assert!(matches!(known.phase, Phase::Open | Phase::Prepared), "a transaction is decided once");
         self.summary.revision += 1;
         (known.phase, known.decided, known.wakes_at) = (phase, Some(self.summary.revision), None);
     }

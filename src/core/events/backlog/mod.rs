@@ -109,6 +109,7 @@ impl Backlog {
         let seq = self.next_seq;
         self.next_seq += 1;
         let record = *due.record();
+        assert!(record.due() <= at, "no event is ready before its due time");
         self.bytes += u64::from(record.bytes);
         self.events.insert(seq, Ready { record, settled_by: 0, ended: false, at, expires, expired: false });
         seq
@@ -141,7 +142,8 @@ impl Backlog {
         });
         let Some(ends) = ends else { panic!("event {seq} of the ready sequence was settled by all before") };
         if ends {
-            self.ended.insert(seq);
+            let is_new = self.ended.insert(seq);
+            assert!(is_new, "event {seq} ends once");
         }
     }
 
@@ -226,6 +228,7 @@ impl Backlog {
 
     /// Restores the next sequence number from a snapshot, before the events.
     pub(in crate::events) fn restore_next(&mut self, next_seq: u64) {
+        assert!(next_seq >= self.next_seq, "no sequence number is used twice");
         self.next_seq = next_seq;
     }
 

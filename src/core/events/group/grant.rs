@@ -36,6 +36,8 @@ impl Group {
         moment: Moment,
         agenda: &mut Agenda,
     ) {
+        assert!(self.head.floor <= self.head.next, "a consumer group's floor never passes its next event");
+        assert!(self.head.next <= end, "a consumer group stays within the ready sequence");
         if self.head.is_paused {
             return;
         }
@@ -132,7 +134,8 @@ impl Group {
     fn is_blocked(&mut self, seq: u64, attempts: u32, key: u64) -> bool {
         match self.busy.get(&key) {
             Some(holder) if *holder != seq => {
-                self.held.insert((key, seq), attempts);
+                let replaced = self.held.insert((key, seq), attempts);
+                assert!(replaced.is_none(), "event {seq} waits for its key once");
                 true
             }
             Some(_) => false,
@@ -183,11 +186,12 @@ impl Group {
         // The event may have been discarded before a seek.
         self.unsettled.remove(&seq);
         self.outcomes.remove(&seq);
-        self.open.insert(seq, Open { member, attempt, granted, until, key });
+        let replaced = self.open.insert(seq, Open { member, attempt, granted, until, key });
+        assert!(replaced.is_none(), "event {seq} has one open delivery");
         agenda.set(until, Alarm::Unsettled { topic, group, seq });
-        if let Some(known) = self.members.get_mut(&member) {
-            known.open.insert(GrantId { op: granted, seq });
-        }
+        let holder = self.members.get_mut(&member).expect("only a member gets a delivery");
+        holder.open.insert(GrantId { op: granted, seq });
+        assert!(u64_of(holder.open.len()) <= u64::from(holder.credits), "a grant needs a free credit");
     }
 }
 

@@ -36,6 +36,7 @@ impl Group {
         since: Op,
         agenda: &mut Agenda,
     ) -> Self {
+        assert!(!self.retiring(), "a consumer group has one successor");
         let mut group = Self::restored(Head {
             since,
             retiring: None,

@@ -48,6 +48,7 @@ impl Group {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<(), EventsError> {
+        assert!(!self.retiring(), "a retiring consumer group takes no member");
         if !self.members.contains_key(&member) {
             if u64_of(self.members.len()) >= u64::from(MEMBERS_MAX) {
                 return Err(EventsError::TooMany {

@@ -140,7 +140,8 @@ impl Group {
     /// Buffers a delivery whose backoff alarm has fired.
     pub(in crate::events) fn end_backoff(&mut self, seq: u64) {
         if let Some(backoff) = self.resting.remove(&seq) {
-            self.again.insert(seq, backoff.attempts);
+            let replaced = self.again.insert(seq, backoff.attempts);
+            assert!(replaced.is_none(), "event {seq} is not buffered during its backoff");
         }
     }
 

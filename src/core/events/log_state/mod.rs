@@ -89,7 +89,8 @@ impl LogState {
 
     pub(in crate::events) fn stage(&mut self, transaction: u64, event: Incoming) {
         let key = (transaction, event.record.offset);
-        self.staged.insert(key, event);
+        let replaced = self.staged.insert(key, event);
+        assert!(replaced.is_none(), "each staged event has its own offset");
         if let Some(name) = event.name {
             self.staged_names.insert((name, key), ());
         }
@@ -100,7 +101,7 @@ impl LogState {
         let key = *self.staged.ceiling(&(transaction, 0)).filter(|(key, _)| key.0 == transaction)?.0;
         let event = self.staged.remove(&key)?;
         if let Some(name) = event.name {
-            self.staged_names.remove(&(name, key));
+            self.staged_names.remove(&(name, key)).expect("a staged event holds its name");
         }
         Some(event)
     }
