@@ -9,6 +9,7 @@
 //! enforces this.
 //!
 //! ```text
+//! 8  released     functions of earlier versions that a node no longer calls
 //! 7  node         one node: composes storage, consensus and kernel for any application
 //!    builtin      the applications that the binaries ship
 //! 6  catalog      the registry of topics
@@ -18,8 +19,10 @@
 //! 3  consensus    Viewstamped Replication and Raft
 //! 2  engine       storage: journal, manifest, snapshots, archive; emits DiskOp, takes DiskDone
 //! 1  types        ids, units, log entries, the text notation
+//!    format       the stored forms of the model: tags, schemas, packed fields
 //! 0  codec        serialisation and framing; the only user of bincode
 //!    collections  copy-on-write maps and sets
+//!    model        the working types, which have no encoding
 //! ```
 #![no_std]
 
@@ -39,10 +42,14 @@ pub mod coordinator;
 pub mod demos;
 pub mod engine;
 pub mod events;
+mod format;
 mod former_paths;
 pub mod kernel;
+#[doc(hidden)]
+pub mod model;
 pub mod node;
 pub mod placement;
+mod released;
 
 pub use former_paths::*;
 

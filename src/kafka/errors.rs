@@ -8,6 +8,7 @@ use chronon_broker::api::{LogError, Refused, error_text};
 use chronon_broker::records::BatchError;
 use chronon_core::coordinator::CoordinatorError;
 use chronon_core::events::{AppendError, Refusal};
+use chronon_core::model::Rejection;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::StrBytes;
 
@@ -127,10 +128,12 @@ impl Family {
     }
 
     fn of_refusal(self, refusal: &Refusal) -> Code {
-        match refusal {
-            &Refusal::ID_IS_STAGED => self.retry(),
-            Refusal::PayloadTooLong { .. } | Refusal::MetaTooLong { .. } => Code::MessageTooLarge,
-            Refusal::TooManyPending { .. } | Refusal::TooManyIds { .. } => Code::PolicyViolation,
+        match Rejection::from(refusal) {
+            Rejection::IdInTransaction => self.retry(),
+            Rejection::PayloadTooLong(_) | Rejection::MetaTooLong(_) => Code::MessageTooLarge,
+            Rejection::TooManyPending(_) | Rejection::TooManyIds(_) | Rejection::TooManyStaged => {
+                Code::PolicyViolation
+            }
             _ => Code::InvalidRecord,
         }
     }

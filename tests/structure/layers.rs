@@ -12,9 +12,11 @@ use crate::module::{Kind, Mention, SourceFile, attributes};
 use crate::sources::{product_files, read, root};
 
 /// The top-level modules of the core and their layers.
-const LAYERS: [(&str, u8); 14] = [
+const LAYERS: [(&str, u8); 17] = [
     ("codec", 0),
     ("collections", 0),
+    ("model", 0),
+    ("format", 1),
     ("types", 1),
     ("engine", 2),
     ("consensus", 3),
@@ -27,6 +29,7 @@ const LAYERS: [(&str, u8); 14] = [
     ("builtin", 7),
     ("node", 7),
     ("former_paths", 8),
+    ("released", 8),
 ];
 
 /// Imports that the layers would allow but the design does not: the node must run any application.

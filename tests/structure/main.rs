@@ -6,6 +6,7 @@
 mod check;
 mod cycles;
 mod dependencies;
+mod disguises;
 mod layers;
 mod marks;
 mod module;

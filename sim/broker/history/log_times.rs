@@ -2,8 +2,8 @@
 
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::CONTINUITY_SCHEMA;
 use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op};
 
 use super::findings::Findings;
@@ -36,7 +36,9 @@ impl LogTimes {
             *end = (entry.op(), (entry.header().timestamp().as_nanos() / MILLISECOND) as i64);
             if entry.header().kind() == EntryKind::Activation {
                 self.inactive.remove(&group);
-                if codec::decode::<Schema>(entry.payload()).is_ok_and(|schema| schema >= CONTINUITY_SCHEMA) {
+                if codec::decode::<Schema>(entry.payload())
+                    .is_ok_and(|schema| schema.has(Feature::ScheduleContinuity))
+                {
                     self.continuous.insert(group);
                 }
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronon_core::catalog::access::{AccessState, Action, Quota};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::LOG_KEPT_MAX;
+use chronon_core::model::Retention;
 
 use super::bucket::Bucket;
 use super::check::Principal;
@@ -119,7 +119,7 @@ impl Usage {
                 *number,
                 own.map(|(_, view)| {
                     // The records of a log without native consumers wait for nobody.
-                    let is_log = view.config.kept_max == LOG_KEPT_MAX && view.groups.is_empty();
+                    let is_log = view.config.retention() == Retention::Log && view.groups.is_empty();
                     view.scheduled + if is_log { 0 } else { view.ready }
                 })
                 .sum(),

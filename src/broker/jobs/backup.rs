@@ -12,8 +12,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::events::internal::Command;
 use chronon_core::events::{
     Due, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
     FateQuery, FateView, NewEvent, Rule, Stored,
@@ -359,20 +359,14 @@ impl Reading<'_> {
 /// Returns the events of a topic that an entry reschedules, replaces or cancels.
 fn changed_events<'a>(entry: &'a Entry, topic: &'a str) -> impl Iterator<Item = EventName> + 'a {
     commands(entry.payload()).flatten().filter_map(move |command| {
-        let body = command.body.as_slice();
-        let (of, event) = match (ExtendedCommand::read(body), codec::decode(body)) {
-            (
-                Some(Ok(
-                    ExtendedCommand::Reschedule { topic, event, .. }
-                    | ExtendedCommand::Cancel { topic, event },
-                )),
-                _,
+        let (of, event) = match Command::decode(command.body.as_slice()).ok()? {
+            Command::Extended(
+                ExtendedCommand::Reschedule { topic, event, .. } | ExtendedCommand::Cancel { topic, event },
             )
-            | (
-                None,
-                Ok(EventsCommand::Reschedule { topic, event, .. } | EventsCommand::Cancel { topic, event }),
+            | Command::Base(
+                EventsCommand::Reschedule { topic, event, .. } | EventsCommand::Cancel { topic, event },
             ) => (topic, event),
-            (Some(Ok(ExtendedCommand::Replace { topic, event, .. })), _) => (topic, event.name),
+            Command::Extended(ExtendedCommand::Replace { topic, event, .. }) => (topic, event.name),
             _ => return None,
         };
         (of == topic).then_some(event)

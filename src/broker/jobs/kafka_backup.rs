@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::coordinator::MemberRef;
-use chronon_core::events::{
-    EventStatus, LOG_KEPT_MAX, LogCommand, NewEvent, PlacedEvent, RECORD_META_KEY, RestoredEvent,
-};
+use chronon_core::events::{EventStatus, LogCommand, NewEvent, PlacedEvent, RECORD_META_KEY, RestoredEvent};
+use chronon_core::model::Retention;
 
 use crate::access::Viewer;
 use crate::api::{
@@ -47,8 +46,10 @@ pub(super) fn committed_offsets(
 
 /// Returns the topics whose offsets a restore keeps: logs, and those in which a group has committed.
 pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaRecord]) -> SortedSet<String> {
-    let logs =
-        topics.iter().filter(|known| known.topic.config.kept_max == LOG_KEPT_MAX).map(|known| &known.name);
+    let logs = topics
+        .iter()
+        .filter(|known| known.topic.config.retention() == Retention::Log)
+        .map(|known| &known.name);
     let offsets = committed
         .iter()
         .flat_map(|of| if let KafkaRecord::Offsets { offsets, .. } = of { &offsets[..] } else { &[] });

@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use chronon_client::ClientError;
 use chronon_core::codec;
 use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
 use chronon_core::placement::{Change, PlacementCommand, PlacementError};
 use chronon_core::types::{Blob, Nanos, NodeId};
@@ -208,7 +209,7 @@ fn activate(Catalog { group, holders }: &Catalog) -> anyhow::Result<()> {
         Survey::of_connected(holders)
             .groups()
             .iter()
-            .any(|(_, of)| of.group == group.get() && of.schema >= SCHEMA.0)
+            .any(|(_, of)| of.group == group.get() && Schema(of.schema).has(Feature::Placement))
     };
     match holders
         .connector()
@@ -236,5 +237,5 @@ fn parse_zone(text: &str) -> Result<(NodeId, String), String> {
 }
 
 const RECORDED: &str = "the change is recorded; `chronon cluster plan` shows its progress";
-const SCHEMA: Schema = Schema(2);
+const SCHEMA: Schema = Schema::introducing(Feature::Placement);
 const POLL: Duration = Duration::from_millis(500);

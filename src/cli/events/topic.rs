@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_core::events::LOG_KEPT_MAX;
+use chronon_core::model::Retention;
 use chronon_core::types::Protocol;
 use chronon_text::format_span;
 use clap::{Args, Subcommand};
@@ -344,7 +344,7 @@ async fn create(
 
 /// Describes a topic's settings and limits.
 fn settings_answer(info: &ext::TopicInfo) -> Answer {
-    let is_log = info.kept_max == LOG_KEPT_MAX;
+    let is_log = Retention::decode(info.kept_max) == Retention::Log;
     let window = Duration::from_millis(u64::try_from(info.dedup_window_ms).unwrap_or_default());
     let age = Duration::from_millis(u64::try_from(info.retain_age_ms).unwrap_or_default());
     let text = format!(

@@ -4,7 +4,8 @@
 use chronon_broker::api::{CallId, Handshake, LogError, Refused, Request, Response};
 use chronon_core::coordinator::CoordinatorError::{Concurrent, StaleLink};
 use chronon_core::coordinator::Link;
-use chronon_core::events::{AppendError, Refusal};
+use chronon_core::events::AppendError;
+use chronon_core::model::Rejection;
 
 use super::super::calls::{Caller, TIMEOUT_NS, Turn};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -117,7 +118,7 @@ impl Session {
                 self.close()
             }
             Err(Refused::Overloaded(_)) | Ok(Response::AddToTransaction(Err(Concurrent))) => {}
-            Ok(Response::Produce(results)) if results.contains(&Err(ID_IS_STAGED)) => {
+            Ok(Response::Produce(results)) if results.contains(&Err(id_in_transaction())) => {
                 self.is_in_doubt |= results.iter().any(Result::is_ok);
             }
             _ => {
@@ -203,6 +204,9 @@ impl Session {
     }
 }
 
-const ID_IS_STAGED: LogError = LogError::Append(AppendError::Refused(Refusal::ID_IS_STAGED));
+fn id_in_transaction() -> LogError {
+    LogError::Append(AppendError::Refused(Rejection::IdInTransaction.into()))
+}
+
 /// Stands for a call whose reply never reaches the client. Calls count from 1.
 const NO_CALL: CallId = CallId(0);

@@ -86,6 +86,7 @@ fn read_headers(headers: Vec<ext::HttpHeader>) -> Vec<Header> {
 }
 
 fn detail(message: ext::Endpoint, endpoint: &Endpoint) -> ext::EndpointDetail {
-    let header_names = endpoint.headers().map(|(name, _)| name.to_owned()).collect();
+    let header_names =
+        endpoint.decoded_secrets().headers.into_iter().map(|(name, _)| name.to_owned()).collect();
     ext::EndpointDetail { endpoint: Some(message), header_names }
 }

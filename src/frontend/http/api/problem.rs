@@ -53,6 +53,7 @@ pub(super) enum Code {
     Conflict,
     NotScheduled,
     LeaseLost,
+    IdInTransaction,
     TooLarge,
     UnsupportedMediaType,
     OverQuota,
@@ -80,7 +81,9 @@ impl Code {
             Self::ApiDisabled | Self::NoRoute | Self::NotFound => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
-            Self::Conflict | Self::NotScheduled | Self::LeaseLost => StatusCode::CONFLICT,
+            Self::Conflict | Self::NotScheduled | Self::LeaseLost | Self::IdInTransaction => {
+                StatusCode::CONFLICT
+            }
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::OverQuota | Self::TopicFull => StatusCode::TOO_MANY_REQUESTS,
@@ -93,7 +96,7 @@ impl Code {
 impl Problem {
     pub(super) fn new(code: Code, detail: impl Into<String>) -> Self {
         let retry = match code {
-            Code::OverQuota | Code::TopicFull | Code::RequestTimeout => Retry::Later,
+            Code::OverQuota | Code::TopicFull | Code::IdInTransaction | Code::RequestTimeout => Retry::Later,
             Code::Overloaded | Code::Unavailable => Retry::Elsewhere,
             _ => Retry::Never,
         };

@@ -20,6 +20,7 @@ _CLASSES: dict[str, type[ChrononError]] = {
     "host_not_allowed": errors.PermissionDeniedError,
     "not_found": errors.NotFoundError,
     "conflict": errors.ConflictError,
+    "id_in_transaction": errors.ConflictError,
     "not_scheduled": errors.NotScheduledError,
     "lease_lost": errors.LeaseLostError,
     "over_quota": errors.RateLimitError,

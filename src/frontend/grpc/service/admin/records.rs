@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use chronon_core::catalog::Endpoint;
 use chronon_core::codec;
 use chronon_core::events::Expires;
+use chronon_core::model::EndpointSecrets;
 
 use super::backup_statuses::{read_ending, read_name, write_ending, write_name};
 use crate::grpc::service::convert::{self, signed, span_ms};
@@ -60,8 +60,9 @@ pub(crate) fn write(record: BackupRecord) -> What {
         BackupRecord::Endpoint(endpoint) => {
             // The format has no field for headers. An earlier release refuses these as invalid secrets.
             let headers =
-                endpoint.headers.iter().flatten().map(|of| Endpoint::header_secret(&of.name, &of.value));
-            let secrets = endpoint.secrets.iter().cloned().chain(headers).collect();
+                endpoint.headers.iter().flatten().map(|header| (&*header.name, &*header.value)).collect();
+            let signing = endpoint.secrets.iter().map(String::as_str).collect();
+            let secrets = EndpointSecrets { signing, headers }.encode();
             What::Endpoint(SetEndpointRequest { endpoint: Some(effects::to_message(endpoint)), secrets })
         }
         // The options are in the event's meta.
@@ -116,9 +117,10 @@ pub(crate) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
         }
         What::Endpoint(endpoint) => {
             let mut endpoint = effects::read(endpoint)?;
-            let headers = endpoint.secrets.iter().filter_map(|secret| Endpoint::header_in(secret));
-            endpoint.headers = Some(headers.map(|(name, value)| Header::new(name, value)).collect());
-            endpoint.secrets.retain(|secret| Endpoint::header_in(secret).is_none());
+            let EndpointSecrets { signing, headers } = EndpointSecrets::decode(&endpoint.secrets);
+            endpoint.headers =
+                Some(headers.into_iter().map(|(name, value)| Header::new(name, value)).collect());
+            endpoint.secrets = signing.into_iter().map(str::to_owned).collect();
             BackupRecord::Endpoint(endpoint)
         }
         What::Recurring(schedule) => BackupRecord::Schedule(recurring::read(schedule)?),

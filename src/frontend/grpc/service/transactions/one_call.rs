@@ -3,7 +3,8 @@
 
 use std::time::Instant;
 
-use chronon_core::events::{Published, Refusal};
+use chronon_core::events::Published;
+use chronon_core::model::Rejection;
 use tonic::{Request, Response, Status};
 
 use super::parts::{self, decode_all};
@@ -62,7 +63,7 @@ fn check_committed(staged: &Staged) -> Result<(), Status> {
         let Published::Refused(refusal) = &receipt.published else { continue };
         let why = format!("events[{index}]: {}", error_text::of_refusal(refusal));
         // The abort has ended the deliveries, so only a request without any can succeed later.
-        let may_retry = staged.acks.is_empty() && *refusal == Refusal::ID_IS_STAGED;
+        let may_retry = staged.acks.is_empty() && Rejection::from(refusal) == Rejection::IdInTransaction;
         return Err(if may_retry { Status::aborted(why) } else { Status::invalid_argument(why) });
     }
     Ok(())

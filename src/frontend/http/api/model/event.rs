@@ -1,6 +1,7 @@
 //! Events, their states and their receipts, as responses show them.
 
 use chronon_core::events::{DeliveryState, EventStatus, Expires, Published, Refusal};
+use chronon_core::model::Rejection;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
@@ -200,10 +201,11 @@ impl Receipt {
 }
 
 fn refused(refusal: &Refusal) -> Problem {
-    let code = match refusal {
-        Refusal::ExpiresTooEarly => return Problem::invalid("ttl", "the event would have expired already"),
-        Refusal::PayloadTooLong { .. } | Refusal::MetaTooLong { .. } => Code::TooLarge,
-        Refusal::TooManyPending { .. } | Refusal::TooManyIds { .. } => Code::TopicFull,
+    let code = match Rejection::from(refusal) {
+        Rejection::IdInTransaction => Code::IdInTransaction,
+        Rejection::ExpiresTooEarly => return Problem::invalid("ttl", "the event would have expired already"),
+        Rejection::PayloadTooLong(_) | Rejection::MetaTooLong(_) => Code::TooLarge,
+        Rejection::TooManyPending(_) | Rejection::TooManyIds(_) | Rejection::TooManyStaged => Code::TopicFull,
         _ => Code::Invalid,
     };
     Problem::new(code, error_text::of_refusal(refusal))
@@ -222,5 +224,25 @@ impl<'de> Deserialize<'de> for State {
             let words: Vec<&str> = EventStatus::ALL.iter().map(|status| status.word()).collect();
             D::Error::custom(format!("{word:?} is not one of {}", words.join(", ")))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Rejection, refused};
+
+    #[test]
+    fn an_id_in_a_transaction_is_a_conflict_and_not_a_full_topic() {
+        let cases = [
+            (Rejection::IdInTransaction, 409, "id_in_transaction"),
+            (Rejection::TooManyIds(7), 429, "topic_full"),
+            (Rejection::TooManyStaged, 429, "topic_full"),
+        ];
+        for (rejection, status, code) in cases {
+            let problem = serde_json::to_value(refused(&rejection.into())).unwrap();
+            assert_eq!(problem["status"], status);
+            assert_eq!(problem["code"], code);
+            assert_eq!(problem["retry"], "later");
+        }
     }
 }

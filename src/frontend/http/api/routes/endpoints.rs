@@ -186,12 +186,13 @@ async fn endpoints(cx: &Context, topic: Option<String>) -> Result<Vec<Endpoint>,
 impl Endpoint {
     fn of(cx: &Context, topic: String, endpoint: catalog::Endpoint, breaker: Option<Breaker>) -> Self {
         let is_url = endpoint.topic().or(endpoint.origin()).is_none();
-        let signed = endpoint.signing_secrets().next().is_some();
+        let secrets = endpoint.decoded_secrets();
+        let signed = !secrets.signing.is_empty();
         Self {
             topic,
             group: endpoint.group(),
             forbidden: is_url && !cx.gateway().poster.allows(&endpoint.target),
-            header_names: endpoint.headers().map(|(name, _)| name.to_owned()).collect(),
+            header_names: secrets.headers.into_iter().map(|(name, _)| name.to_owned()).collect(),
             signed,
             name: endpoint.name,
             target: endpoint.target,

@@ -2,7 +2,8 @@
 
 use std::time::SystemTime;
 
-use chronon_core::events::{LOG_KEPT_MAX, PartitionView, TopicConfig};
+use chronon_core::events::{PartitionView, TopicConfig};
+use chronon_core::model::Retention;
 use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -280,7 +281,7 @@ impl TopicSettings {
             max_payload_bytes: config.payload_bytes_max,
             max_pending: Count(config.pending_max),
             max_retained: Count(config.kept_max),
-            log: config.kept_max == LOG_KEPT_MAX,
+            log: config.retention() == Retention::Log,
             max_dead_letters: config.dead_max,
             dedup_window: span_text(config.dedup_window),
             max_dedup_ids: Count(config.dedup_ids_max),
