@@ -7,6 +7,7 @@ mod check;
 mod cycles;
 mod dependencies;
 mod front_ends;
+mod disguises;
 mod layers;
 mod marks;
 mod module;
