@@ -8,12 +8,12 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use chronon_core::types::{GroupInit, NodeId};
 
-use crate::config::{Ahead, Asks, Fork, WorldConfig};
-use crate::faults::plan::{Fault, FaultKind};
+use crate::config::{Ahead, Asks, Fork, RunConfig};
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::Draw;
 use crate::run::Simulation;
 use crate::run::toy::{Toy, ToyWorkload, toy};
-use crate::scenario::{nodes_up_to, quiet_config};
+use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::{Asking, Workload};
 use crate::world::RESTORED_EVERY;
@@ -71,8 +71,8 @@ impl Workload<Forgetful> for Counts {
 
 /// Returns the simulation and a run that exposes the bug amid noise. Only one late crash of its
 /// eleven faults is needed, and its fork is irrelevant.
-pub(crate) fn failing() -> (Simulation<Toy, ToyWorkload>, WorldConfig) {
-    let mut config = quiet_config(&nodes_up_to(4), &["count", "count"]);
+pub(crate) fn failing() -> (Simulation<Toy, ToyWorkload>, RunConfig) {
+    let mut config = quiet_run(&nodes_up_to(4), &["count", "count"]);
     config.engine.segment_bytes = 112 << 10;
     config.engine.flush_bytes_max = 32 << 10;
     config.engine.sealed_segments_target = 3;

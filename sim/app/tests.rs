@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use super::{
     Application, Applied, ApplyContext, Draw, Invariant, Nanos, Retry, SideEffect, Testbed, Timestamp,
 };
-use crate::config::Setup;
-use crate::report::explain::explain_setup;
-use crate::scenario::{nodes_up_to, quiet_config};
+use crate::config::RunConfig;
+use crate::report::explain::explain_run;
+use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::SECOND;
 
 /// Reminders that ring once, 100 ms after they are set.
@@ -69,16 +69,16 @@ fn testbed(invariant: Invariant<Pending>) -> Testbed<Reminders> {
     Testbed::new(Reminders, events, invariant).with_queries(|_| ())
 }
 
-fn quiet() -> Setup {
-    let mut config = quiet_config(&nodes_up_to(3), &["app"]);
+fn quiet() -> RunConfig {
+    let mut config = quiet_run(&nodes_up_to(3), &["app"]);
     config.faults_ns = SECOND;
-    config.into()
+    config
 }
 
 #[test]
 fn timers_side_effects_and_snapshots_work_under_faults() {
     let simulation = testbed(|_| Ok(())).simulation();
-    let report = simulation.run_setup(simulation.setup_of_seed(1), None);
+    let report = simulation.execute(simulation.draw_run(1), None);
     assert_eq!(report.cause, None);
     assert!(report.tally.attempts["took_effect"] > 10, "{:?}", report.tally.attempts);
     assert!(report.counts.iter().any(|(name, count)| name == "RestoreKeepsState" && count > 0));
@@ -87,7 +87,7 @@ fn timers_side_effects_and_snapshots_work_under_faults() {
 #[test]
 fn the_trace_has_commands_replies_and_rejections_in_words() {
     let mut trace = String::new();
-    testbed(|_| Ok(())).simulation().run_setup(quiet(), Some(&mut |line| trace.push_str(line)));
+    testbed(|_| Ok(())).simulation().execute(quiet(), Some(&mut |line| trace.push_str(line)));
     for words in ["body=`Set { name: 2 }`", "done(`1`)", "`rejected: 2 is set"] {
         assert!(trace.contains(words), "{words}");
     }
@@ -97,7 +97,7 @@ fn the_trace_has_commands_replies_and_rejections_in_words() {
 #[test]
 fn a_broken_invariant_names_its_event_and_the_timeline_has_the_earlier_ones() {
     let few = |pending: &Pending| if pending.len() < 2 { Ok(()) } else { Err("two are pending".to_owned()) };
-    let explanation = explain_setup(&testbed(few).simulation(), quiet(), &|report| report, 1, &|_| {});
+    let explanation = explain_run(&testbed(few).simulation(), &quiet(), &|report| report, 1, &|_| {});
     let text = explanation.to_string();
     for words in ["after `Set { name: ", "`, two are pending", "sends `Set { name: ", "gets `1` from op"] {
         assert!(text.contains(words), "{words}: {text}");

@@ -11,10 +11,9 @@ use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
 use super::{print, print_record};
-use crate::config::Setup;
 use crate::run::{ALL_HELD, NOTHING_COMPARED, Report, Simulation};
 use crate::scenario::Scenario;
-use crate::search::exhaust::{Crashes, Explored, Scope, explore_setup, little_to_do, run_with_setup};
+use crate::search::exhaust::{Crashes, Explored, Scope, explore_scope, run_with_crashes, small_run};
 use crate::search::swarm::Record;
 use crate::search::swarm::record::program;
 use crate::time::WorldTime;
@@ -78,7 +77,7 @@ where
             let scenario = Scenario::load(file, simulation.kinds())?;
             // The scenario must pass without crashes. Its expectations do not apply to the runs
             // with crashes.
-            let report = scenario.judge(simulation.run_setup(scenario.setup_under(args.consensus), None));
+            let report = scenario.judge(simulation.execute(scenario.run_config_under(args.consensus), None));
             if report.cause.is_some() {
                 print_record(
                     &Record::of_scenario(&report, &scenario.name, &args.of()).under(args.consensus),
@@ -86,10 +85,11 @@ where
                 );
                 return Ok(report.exit_code());
             }
-            scenario.setup_under(args.consensus)
+            scenario.run_config_under(args.consensus)
         }
-        None => Setup::from(little_to_do(args.nodes, args.requests, simulation.kinds()))
-            .under(args.consensus.unwrap_or_default()),
+        None => {
+            small_run(args.nodes, args.requests, simulation.kinds()).under(args.consensus.unwrap_or_default())
+        }
     };
     let from = WorldTime::from_nanos(args.from);
     if args.from >= config.faults_ns {
@@ -118,7 +118,7 @@ where
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         let mut tell = |line: &str| print::exit_on_error(writeln!(out, "{line}"));
         let tell: Option<&mut dyn FnMut(&str)> = if args.trace { Some(&mut tell) } else { None };
-        let report = run_with_setup(simulation, &scope, crashes, tell);
+        let report = run_with_crashes(simulation, &scope, crashes, tell);
         print::exit_on_error(out.flush());
         drop(out);
         print_record(&args.record(&report, crashes), json);
@@ -126,7 +126,7 @@ where
     }
     let stop = interrupt::flag()?;
     let began = Instant::now();
-    let found = explore_setup(simulation, &scope, super::jobs(args.jobs), &stop);
+    let found = explore_scope(simulation, &scope, super::jobs(args.jobs), &stop);
     let wall = began.elapsed().as_secs_f64();
     let failure = found.failure.as_ref().map(|(crashes, report)| args.record(report, crashes));
     if let Some(record) = &failure {

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::progress::Progress;
 use super::subject::SubjectArgs;
-use crate::report::explain::{Explanation, Need, NoReturn, explain_setup};
+use crate::report::explain::{Explanation, Need, NoReturn, explain_run};
 use crate::run::Simulation;
 use crate::workload::Workload;
 
@@ -36,7 +36,7 @@ where
     let tell = |what: &'static str| {
         progress.lock().unwrap_or_else(PoisonError::into_inner).advance(format!("finished {what}"));
     };
-    let explanation = explain_setup(simulation, &subject.config, &judge, super::jobs(args.jobs), &tell);
+    let explanation = explain_run(simulation, &subject.config, &judge, super::jobs(args.jobs), &tell);
     progress.into_inner().unwrap_or_else(PoisonError::into_inner).finish();
     let name = &subject.name;
     if json {

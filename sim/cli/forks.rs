@@ -23,7 +23,7 @@ where
 {
     let subject = what.find(simulation)?;
     let (jobs, never) = (super::jobs(None), |_: &_| false);
-    let reports = simulation.futures_setup(&subject.config, (step, count), subject.ahead(), jobs, &never);
+    let reports = simulation.execute_forks(&subject.config, (step, count), subject.ahead(), jobs, &never);
     let reports = reports.map_err(|report| fork_past_end(step, &report))?;
     let records: Vec<Record> =
         reports.into_iter().map(|report| subject.record(&subject.judge(report))).collect();

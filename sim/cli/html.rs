@@ -8,8 +8,8 @@ use chronon_core::kernel::ChrApplication;
 
 use super::print_record;
 use super::subject::Subject;
-use crate::report::explain::point_of_no_return_setup;
-use crate::report::html::watch_setup;
+use crate::report::explain::find_no_return;
+use crate::report::html::watch_run;
 use crate::run::Simulation;
 use crate::workload::Workload;
 
@@ -29,10 +29,10 @@ where
     // Open the file first, so that a bad path fails before the run.
     let mut file =
         OpenOptions::new().create(true).write(true).truncate(true).open(path).map_err(unwritable)?;
-    let (report, picture) = watch_setup(simulation, subject.config.clone());
+    let (report, picture) = watch_run(simulation, subject.config.clone());
     let report = subject.judge(report);
     let record = subject.record(&report);
-    let no_return = point_of_no_return_setup(simulation, &subject.config, &report, super::jobs(None));
+    let no_return = find_no_return(simulation, &subject.config, &report, super::jobs(None));
     let page = picture.page(&subject.name, &record.replay, &report, no_return.as_ref());
     file.write_all(page.as_bytes()).map_err(unwritable)?;
     print_record(&record, json);

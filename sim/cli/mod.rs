@@ -36,7 +36,7 @@ use std::process::ExitCode;
 use chronon_core::kernel::ChrApplication;
 use clap::{CommandFactory, Parser, Subcommand};
 
-use crate::faults::staged::Staged;
+use crate::faults::plan::kind::STAGED_WORDS;
 use crate::run::{Cause, Simulation, WRONG_USAGE};
 use crate::scenario;
 use crate::search::swarm::record::{self, Record};
@@ -280,15 +280,15 @@ fn replay<A: ChrApplication, W: Workload<A>>(
 ) -> u8 {
     let config = subject.config.clone();
     let report = if check_determinism {
-        simulation.check_determinism_setup(config)
+        simulation.execute_twice(config)
     } else if trace {
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         let mut tell = |line: &str| print::line(&mut out, format_args!("{line}"));
-        let report = simulation.run_setup(config.clone(), Some(&mut tell));
+        let report = simulation.execute(config.clone(), Some(&mut tell));
         print::exit_on_error(out.flush());
-        simulation.confirm_setup(report, config)
+        simulation.confirm_failure(report, config)
     } else {
-        simulation.run_and_confirm_setup(config)
+        simulation.execute_and_confirm(config)
     };
     let report = subject.judge(report);
     let record = subject.record(&report);
@@ -302,7 +302,7 @@ fn replay<A: ChrApplication, W: Workload<A>>(
 /// Writes `subject` as a scenario file, if `save` names one.
 fn save_scenario(subject: &Subject, save: Option<&Path>) -> Result<(), String> {
     let Some(path) = save else { return Ok(()) };
-    let text = scenario::text_of_setup(&subject.name, &subject.config) + &subject.expectations();
+    let text = scenario::text_of_run(&subject.name, &subject.config) + &subject.expectations();
     std::fs::write(path, text).map_err(|error| format!("--save {}: {error}", path.display()))
 }
 
@@ -348,7 +348,7 @@ fn print_record(record: &Record, json: bool) {
     if more > 0 {
         println!("  and {} that did not run as planned; --json lists all", plural(more, "more fault"));
     }
-    for (word, _) in Staged::WORDS {
+    for (word, _) in STAGED_WORDS {
         if let Some(count) = tally.spared.get(*word) {
             println!(
                 "  {word}: spared {}, whose moment did not come or whose target was down",

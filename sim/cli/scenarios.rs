@@ -45,7 +45,7 @@ pub(super) fn run<A: ChrApplication, W: Workload<A>>(
     let mut codes = Vec::new();
     for (file, scenario) in files.iter().zip(&scenarios) {
         let run_under = |consensus| {
-            let mut report = simulation.run_and_confirm_setup(scenario.setup_under(consensus));
+            let mut report = simulation.execute_and_confirm(scenario.run_config_under(consensus));
             if args.consensus.is_some() || scenario.has_expectations_for(consensus) {
                 report = scenario.judge(report);
             }
@@ -80,7 +80,7 @@ pub(super) fn run<A: ChrApplication, W: Workload<A>>(
 fn runs_of(scenario: &Scenario, asked: Option<Protocol>) -> Vec<Option<Protocol>> {
     match (scenario.is_for_both_protocols(), asked) {
         (true, None) => Protocol::ALL.iter().copied().map(Some).collect(),
-        (false, Some(_)) if scenario.setup().common_consensus() != asked => Vec::new(),
+        (false, Some(_)) if scenario.run_config().common_consensus() != asked => Vec::new(),
         _ => vec![asked],
     }
 }

@@ -12,7 +12,7 @@ use super::format::{self, FILE_OR_FORMAT};
 use super::interrupt;
 use super::progress::Progress;
 use super::subject::SubjectArgs;
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::oracle::promise_of;
 use crate::run::Simulation;
 use crate::scenario;
@@ -74,12 +74,12 @@ where
     // The name goes into a one-line TOML comment.
     let name = subject.name.replace(char::is_control, " ");
     let config = subject.config.clone();
-    let first = simulation.run_unless_setup(config.clone(), is_stopped);
+    let first = simulation.execute_unless(config.clone(), is_stopped);
     if is_stopped() {
         eprintln!("interrupted before {name} failed; no file was written");
         return Ok(interrupt::INTERRUPTED);
     }
-    let first = simulation.confirm_setup(first, config.clone());
+    let first = simulation.confirm_failure(first, config.clone());
     let Some(cause) = first.cause.clone() else {
         return Err(match subject.judge(first).cause {
             // An unmet expectation cannot be shrunk: an empty run would miss it too.
@@ -99,14 +99,14 @@ where
     let unwritable = |error: std::io::Error| format!("{}: {error}", out.display());
     // Open the file first, so that a bad path fails before the search.
     OpenOptions::new().create(true).append(true).open(out).map_err(unwritable)?;
-    let (before, began) = (Size::of_setup(&config), Instant::now());
+    let (before, began) = (Size::of_run(&config), Instant::now());
     let mut progress = Progress::new("smaller runs", None);
     let effort = Effort { jobs: super::jobs(args.jobs), time: Some(Duration::from_nanos(args.time)) };
     // Ctrl-C abandons the runs in progress. The smallest run so far is still written.
     let tell = &mut |standing: Standing| {
         progress.advance(format!("{}, {} runs tried", size_text(standing.size), standing.tried));
     };
-    let shrunk = simulation.shrink(config, (cause, first.simulated), effort, &stop, tell);
+    let shrunk = simulation.shrink_run(config, (cause, first.simulated), effort, &stop, tell);
     progress.finish();
     let text = text_of(&name, before, &shrunk);
     fs::write(out, text).map_err(unwritable)?;
@@ -114,9 +114,16 @@ where
     Ok(shrunk.cause.exit_code())
 }
 
-fn print_shrunk(out: &Path, name: &str, before: Size, shrunk: &Shrunk<Setup>, took: Duration, json: bool) {
+fn print_shrunk(
+    out: &Path,
+    name: &str,
+    before: Size,
+    shrunk: &Shrunk<RunConfig>,
+    took: Duration,
+    json: bool,
+) {
     let Shrunk { config, cause, at, tried, finished } = shrunk;
-    let (after, file) = (Size::of_setup(config), out.display());
+    let (after, file) = (Size::of_run(config), out.display());
     if json {
         println!(
             "{}",
@@ -159,7 +166,7 @@ fn size_text(size: Size) -> String {
 }
 
 /// Returns the scenario file, headed by a comment that describes the failure.
-fn text_of(name: &str, before: Size, shrunk: &Shrunk<Setup>) -> String {
+fn text_of(name: &str, before: Size, shrunk: &Shrunk<RunConfig>) -> String {
     let Shrunk { config, cause, at, .. } = shrunk;
     let promise =
         promise_of(cause.word()).map_or_else(String::new, |promise| format!("\n# The invariant: {promise}."));
@@ -168,6 +175,6 @@ fn text_of(name: &str, before: Size, shrunk: &Shrunk<Setup>) -> String {
     format!(
         "# Failed at {at}: {cause}{promise}\n#\n# Shrunk from {name}, which has {}.\n{}",
         size_text(before),
-        scenario::text_of_setup(&title, config)
+        scenario::text_of_run(&title, config)
     )
 }

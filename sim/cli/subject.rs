@@ -8,7 +8,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
 use clap::Args;
 
-use crate::config::{Ahead, Setup};
+use crate::config::{Ahead, RunConfig};
 use crate::run::{Future, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::scenario::files::current_path;
@@ -47,7 +47,7 @@ pub(super) struct Subject {
     /// Its name in messages.
     pub(super) name: String,
     /// Its configuration.
-    pub(super) config: Setup,
+    pub(super) config: RunConfig,
     what: String,
     /// True if `--seed` replaced the scenario's seed.
     is_reseeded: bool,
@@ -92,7 +92,7 @@ impl SubjectArgs {
         let looks_like_a_file = Path::new(what).exists() || what.ends_with(".toml") || what.contains('/');
         let mut subject = if looks_like_a_file {
             let scenario = Scenario::load(Path::new(what), simulation.kinds())?;
-            let (mut name, mut config) = (scenario.name.clone(), scenario.setup_under(consensus));
+            let (mut name, mut config) = (scenario.name.clone(), scenario.run_config_under(consensus));
             if let Some(seed) = seed {
                 (name, config.seed) = (format!("{name}, seed {seed}"), seed);
             }
@@ -103,7 +103,7 @@ impl SubjectArgs {
         } else {
             let seed = parse_seed(what).map_err(|error| format!("{error}; there is no such file either"))?;
             let (name, config) =
-                (format!("seed {seed}"), simulation.with_consensus(consensus).setup_of_seed(seed));
+                (format!("seed {seed}"), simulation.with_consensus(consensus).draw_run(seed));
             Subject {
                 name,
                 config,
@@ -116,7 +116,7 @@ impl SubjectArgs {
         };
         if let (Some(step), Some(branch)) = (fork_at, branch) {
             let future = Future { step, branch };
-            let config = simulation.setup_of_future(subject.config.clone(), future, subject.ahead());
+            let config = simulation.run_of_fork(subject.config.clone(), future, subject.ahead());
             subject.config = config.map_err(|report| fork_past_end(step, &report))?;
             subject.name = format!("{}, branch {branch} from step {step} on", subject.name);
             subject.future = Some(future);

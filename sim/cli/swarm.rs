@@ -13,7 +13,7 @@ use super::print_record;
 use super::progress::Progress;
 use crate::config::BEYOND_BUDGET;
 use crate::run::{Report, Simulation};
-use crate::scenario::{Scenario, text_of_setup};
+use crate::scenario::{Scenario, text_of_run};
 use crate::search::results_file::{Results, ResultsError};
 use crate::search::swarm::{self, Header, Past, Record, Summary, SwarmPlan, swarm, swarm_of_scenario};
 use crate::time::SECOND;
@@ -197,9 +197,9 @@ fn header_of(args: &SwarmArgs, scenario: Option<&Scenario>, past: Option<&Past>)
 
 /// Identifies the runs of a scenario, regardless of its file's name, comments and seed.
 fn hash_of(scenario: &Scenario) -> String {
-    let mut setup = scenario.setup();
+    let mut setup = scenario.run_config();
     setup.seed = 0;
-    let text = text_of_setup(&scenario.name, setup) + &scenario.expectations();
+    let text = text_of_run(&scenario.name, &setup) + &scenario.expectations();
     blake3::hash(text.as_bytes()).to_hex().as_str().to_owned()
 }
 

@@ -230,7 +230,7 @@ fn a_swarm_runs_a_scenario_under_each_seed_and_its_replay_commands_repeat_the_ru
         let (cli, _) = parsed::<CustomCli>(&record.replay).expect(&record.replay);
         let SharedCommand::Replay { what, .. } = cli.command else { panic!("a replay") };
         let setup = what.find(&simulation).expect("a scenario").config;
-        assert_eq!(simulation.run_setup(setup, None).hash.to_string(), record.trace);
+        assert_eq!(simulation.execute(setup, None).hash.to_string(), record.trace);
     }
     std::fs::write(&file, scenario).expect("a file");
     for changed in [format!("'{file}'"), String::new()] {

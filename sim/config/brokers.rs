@@ -6,8 +6,8 @@ use chronon_core::types::{Archiving, GroupId, GroupInit};
 
 use super::cron::{Cron, SimZone};
 use super::kafka::{KAFKA, KafkaUser};
-use super::{LONG_COMMAND_BYTES, PlacementSetup, WorldConfig};
-use crate::faults::plan::FaultKind;
+use super::{LONG_COMMAND_BYTES, PlacementSetup, RunConfig};
+use crate::faults::plan::kind::FaultKind;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -88,7 +88,7 @@ pub struct TimedPublish {
 
 impl BrokerSetup {
     /// Gives about a third of all seeds brokers, and adds their groups to `world`.
-    pub(super) fn draw(world: &mut WorldConfig) -> Option<Self> {
+    pub(super) fn draw(world: &mut RunConfig) -> Option<Self> {
         let mut draw = Randomness::new(world.seed, 0).draw(Purpose::Config, 0, &[BROKERS]);
         // A broker expects a replica of each of its groups on its node.
         let has_fixed_members = world.groups.iter().all(|init| !world.changes_members_of(init.group));
@@ -177,7 +177,7 @@ impl BrokerSetup {
 
     /// Returns the brokers that remain in a `world` with fewer groups, if they have the groups that
     /// they need.
-    pub(crate) fn within(&self, world: &WorldConfig) -> Option<Self> {
+    pub(crate) fn within(&self, world: &RunConfig) -> Option<Self> {
         let own = || world.groups.iter().filter(|init| self.groups.contains(&init.group));
         let is_whole = ["catalog", "events"].iter().all(|kind| own().any(|init| init.kind == *kind));
         let (groups, remove_node) =
@@ -188,7 +188,7 @@ impl BrokerSetup {
 }
 
 /// Drops groups beyond the first few, and raises the limits that a broker's commands would exceed.
-fn make_room(world: &mut WorldConfig) {
+fn make_room(world: &mut RunConfig) {
     let before = world.groups.len() as u64;
     let dropped = world.groups.split_off(world.groups.len().min(CLIENT_GROUPS_MAX));
     dropped.iter().for_each(|init| world.forget_unused(&init.kind));
@@ -204,7 +204,7 @@ fn make_room(world: &mut WorldConfig) {
     world.heal_ns = HEAL_NS;
 }
 
-fn add_groups(world: &mut WorldConfig, draw: &mut Draw) -> Vec<GroupId> {
+fn add_groups(world: &mut RunConfig, draw: &mut Draw) -> Vec<GroupId> {
     let (first, cluster) = (world.groups.len() as u32 + 1, world.groups[0].cluster);
     let groups: Vec<GroupId> = (first..=first + draw.between(1, 3) as u32).map(GroupId::new).collect();
     for group in &groups {

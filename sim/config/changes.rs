@@ -3,13 +3,13 @@
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId};
 
-use super::WorldConfig;
+use super::RunConfig;
 use crate::faults::changes::{Change, Wanted};
 
-impl WorldConfig {
+impl RunConfig {
     /// Returns the nodes that host a replica of the group, ascending: its initial voters and all
     /// nodes that join later.
-    pub fn hosts(&self, init: &GroupInit) -> Vec<NodeId> {
+    pub(crate) fn hosts(&self, init: &GroupInit) -> Vec<NodeId> {
         let joining = self.changes_of(init.group).filter_map(|change| match change.what {
             Wanted::Members(MembershipChange::AddLearner { node, .. }) => Some(node),
             _ => None,
@@ -21,17 +21,17 @@ impl WorldConfig {
     }
 
     /// Returns the groups that `node` hosts a replica of.
-    pub fn hosted_by(&self, node: NodeId) -> impl Iterator<Item = &GroupInit> {
+    pub(crate) fn hosted_by(&self, node: NodeId) -> impl Iterator<Item = &GroupInit> {
         self.groups.iter().filter(move |init| self.hosts(init).contains(&node))
     }
 
     /// Returns the changes planned for `group`, in order.
-    pub fn changes_of(&self, group: GroupId) -> impl Iterator<Item = &Change> {
+    pub(crate) fn changes_of(&self, group: GroupId) -> impl Iterator<Item = &Change> {
         self.changes.iter().filter(move |change| change.group == group)
     }
 
     /// Returns true if the membership of `group` changes during the run.
-    pub fn changes_members_of(&self, group: GroupId) -> bool {
+    pub(crate) fn changes_members_of(&self, group: GroupId) -> bool {
         self.changes_of(group).any(|change| matches!(change.what, Wanted::Members(_)))
     }
 
@@ -39,7 +39,7 @@ impl WorldConfig {
     ///
     /// # Errors
     /// The index of the first invalid change, and the reason.
-    pub fn check_changes(&self) -> Result<(), (usize, String)> {
+    pub(crate) fn check_changes(&self) -> Result<(), (usize, String)> {
         for init in &self.groups {
             let mut membership = Membership::founding(init);
             for (place, change) in self.changes.iter().enumerate() {

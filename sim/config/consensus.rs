@@ -4,21 +4,21 @@ use std::num::NonZeroU64;
 
 use chronon_core::types::Protocol;
 
-use super::Setup;
-use crate::faults::staged::Staged;
+use super::RunConfig;
+use crate::faults::plan::kind::FaultKind;
 use crate::random::{Purpose, Randomness};
 
-impl Setup {
+impl RunConfig {
     /// Returns this run with all its groups under `protocol`.
     #[must_use]
-    pub fn under(mut self, protocol: Protocol) -> Self {
+    pub(crate) fn under(mut self, protocol: Protocol) -> Self {
         self.consensus = self.groups.iter().map(|init| (init.group, protocol)).collect();
         self.forget_unused_consensus();
         self
     }
 
     /// Returns the protocol of all groups, or `None` if they differ.
-    pub fn common_consensus(&self) -> Option<Protocol> {
+    pub(crate) fn common_consensus(&self) -> Option<Protocol> {
         let is_common =
             |protocol: &Protocol| self.groups.iter().all(|init| self.consensus.of(init.group) == *protocol);
         Protocol::ALL.iter().copied().find(is_common)
@@ -41,7 +41,7 @@ impl Setup {
         self.consensus = self.groups.iter().map(|init| (init.group, self.consensus.of(init.group))).collect();
         if self.consensus.are_all_vsr() {
             self.snapshot_threshold = None;
-            self.staged.retain(|fault| !matches!(fault.what, Staged::DropRaft { .. }));
+            self.plan.retain(|fault| !matches!(fault.what, FaultKind::DropRaft { .. }));
         }
     }
 }
@@ -54,11 +54,11 @@ mod tests {
 
     use chronon_core::collections::sorted::SortedSet;
 
-    use super::{Protocol, Setup};
+    use super::{Protocol, RunConfig};
 
     #[test]
     fn seeds_run_vsr_raft_or_both_and_some_have_a_threshold() {
-        let setups = (0..60).map(|seed| Setup::of_seed(seed, &["bank"]));
+        let setups = (0..60).map(|seed| RunConfig::of_seed(seed, &["bank"]));
         let drawn: SortedSet<_> =
             setups.map(|setup| (setup.common_consensus(), setup.snapshot_threshold.is_some())).collect();
         let (vsr, raft) = (Some(Protocol::Vsr), Some(Protocol::Raft));
@@ -68,10 +68,13 @@ mod tests {
     #[test]
     fn choosing_a_protocol_changes_nothing_else_of_a_seed() {
         for seed in 0..20 {
-            let mut setup = Setup::of_seed(seed, &["bank"]);
+            let mut setup = RunConfig::of_seed(seed, &["bank"]);
             setup.draw_consensus(Some(Protocol::Raft));
             assert_eq!(setup.common_consensus(), Some(Protocol::Raft));
-            assert_eq!(Setup::drawn(setup.world.clone()), setup.under(Protocol::Vsr));
+            assert_eq!(
+                RunConfig::drawn(RunConfig::base_of_seed(seed, &["bank"])),
+                setup.under(Protocol::Vsr)
+            );
         }
     }
 }

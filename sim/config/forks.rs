@@ -1,11 +1,11 @@
 //! Forks in a configuration: points after which a run follows another branch of its seed.
 
-use chronon_core::collections::sorted::Order as _;
-
 use super::kafka::suits_kafka;
 use super::staged::draw_staged;
-use super::{Fork, Setup, WorldConfig};
-use crate::faults::plan::{Fault, FaultKind, PlanShape, draw_plan};
+use super::{Fork, RunConfig};
+use crate::faults::plan::PlanShape;
+use crate::faults::plan::draw::draw_plan;
+use crate::faults::plan::kind::{Fault, FaultKind, sort_plan};
 use crate::random::Randomness;
 
 /// The source of the faults after a fork.
@@ -19,30 +19,9 @@ pub enum Ahead {
     Nothing,
 }
 
-impl Setup {
-    /// Like [`WorldConfig::fork`], and also chooses the later staged faults.
-    pub fn fork(&mut self, fork: Fork, ahead: Ahead) {
-        self.world.fork(fork, ahead);
-        if ahead == Ahead::Drawn && self.broker.as_ref().is_some_and(|broker| !broker.kafka.is_empty()) {
-            self.plan.retain(|fault| fault.at <= fork.at || suits_kafka(fault));
-        }
-        if ahead == Ahead::Drawn && self.placement().is_some() {
-            // Placement needs the latest build on every node.
-            self.plan.retain(|fault| fault.at <= fork.at || !matches!(fault.what, FaultKind::Install { .. }));
-        }
-        let later = match ahead {
-            Ahead::Drawn => draw_staged(&Randomness::new(self.seed, fork.branch), &self.world),
-            Ahead::Planned => return,
-            Ahead::Nothing => Vec::new(),
-        };
-        self.staged.retain(|fault| fault.at <= fork.at);
-        self.staged.extend(later.into_iter().filter(|fault| fault.at > fork.at));
-    }
-}
-
-impl WorldConfig {
-    /// Returns the faults that `branch` of the seed draws for this cluster.
-    pub fn plan_of_branch(&self, branch: u64) -> Vec<Fault> {
+impl RunConfig {
+    /// Returns the timed faults that `branch` of the seed draws for this cluster.
+    pub(crate) fn plan_of_branch(&self, branch: u64) -> Vec<Fault> {
         let (nodes, clients) = (self.nodes.len() as u32, self.client_ids().len() as u32);
         let shape = PlanShape { nodes, clients, until_ns: self.faults_ns };
         let mut plan = draw_plan(&Randomness::new(self.seed, branch), shape);
@@ -56,11 +35,11 @@ impl WorldConfig {
 
     /// Adds `fork`, drops any fork that is not earlier, and chooses the later faults according to
     /// `ahead`.
-    pub fn fork(&mut self, fork: Fork, ahead: Ahead) {
+    pub(crate) fn fork(&mut self, fork: Fork, ahead: Ahead) {
         self.forks.retain(|known| known.at < fork.at);
         self.forks.push(fork);
         let mut later = match ahead {
-            Ahead::Drawn => self.plan_of_branch(fork.branch),
+            Ahead::Drawn => self.draw_after_fork(fork.branch),
             Ahead::Planned => return,
             Ahead::Nothing => Vec::new(),
         };
@@ -68,11 +47,24 @@ impl WorldConfig {
             // A disk loss that the operator answers with a membership change happens in every
             // branch.
             later.extend(self.plan.iter().filter(|fault| fault.what.loses_a_disk()).cloned());
-            later.order_by_key(|fault| fault.at);
         }
         later.retain(|fault| fault.at > fork.at);
+        sort_plan(&mut later);
         // Faults that have begun are identified by their index, so they stay in place.
         self.plan.retain(|fault| fault.at <= fork.at);
         self.plan.extend(later);
+    }
+
+    fn draw_after_fork(&self, branch: u64) -> Vec<Fault> {
+        let mut plan = self.plan_of_branch(branch);
+        if self.broker.as_ref().is_some_and(|broker| !broker.kafka.is_empty()) {
+            plan.retain(suits_kafka);
+        }
+        if self.placement().is_some() {
+            // Placement needs the latest build on every node.
+            plan.retain(|fault| !matches!(fault.what, FaultKind::Install { .. }));
+        }
+        plan.extend(draw_staged(&Randomness::new(self.seed, branch), self));
+        plan
     }
 }

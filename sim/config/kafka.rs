@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use chronon_core::codec::frame::ProtocolVersion;
 
-use super::WorldConfig;
-use crate::faults::plan::{Fault, FaultKind};
+use super::RunConfig;
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::Draw;
 use crate::time::SECOND;
 
@@ -74,7 +74,7 @@ impl KafkaUser {
     }
 }
 
-impl WorldConfig {
+impl RunConfig {
     /// Gives a seed of [`KAFKA`] a short fault phase, and little work besides that of its users.
     pub(crate) fn prepare_for_kafka(&mut self) {
         if !KAFKA.contains(&self.seed) {

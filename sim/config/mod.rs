@@ -11,24 +11,24 @@ mod habits;
 mod kafka;
 mod placed_seeds;
 mod placement;
-mod setup;
+mod seed;
 mod staged;
 
+use std::num::{NonZeroU32, NonZeroU64};
 use std::ops::Range;
 
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::collections::sorted::Order as _;
 use chronon_core::engine::EngineConfig;
-use chronon_core::node::{Limits, NodeConfig, Timeouts, flush_bytes_least};
-use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, Nanos, NodeId};
+use chronon_core::node::{Limits, NodeConfig, Timeouts};
+use chronon_core::types::{GroupId, GroupInit, Nanos, NodeId, Protocols};
 
 use crate::env::disk::DiskModel;
 use crate::env::net::NetModel;
 use crate::env::sink::SinkModel;
-use crate::faults::changes::{Change, draw_changes, draw_replacement, draw_survival};
-use crate::faults::plan::{Damage, Fault, FaultKind, PlanShape, draw_excess};
-use crate::random::{Draw, Purpose, Randomness};
-use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
+use crate::faults::changes::Change;
+use crate::faults::plan::kind::Fault;
+pub use crate::released::config::{Setup, WorldConfig};
+use crate::time::{MILLISECOND, SECOND, WorldTime};
 pub use brokers::{BrokerSetup, TimedPublish};
 pub use cron::{Cron, SimZone};
 pub use forks::Ahead;
@@ -37,7 +37,6 @@ pub(crate) use kafka::KAFKA_TOPICS;
 pub use kafka::{KAFKA, KafkaUser};
 pub use placed_seeds::{LARGE, PLACED};
 pub use placement::{PlacementSetup, PlacementStep};
-pub use setup::Setup;
 
 /// Maximum number of nodes in a run without placement.
 pub const NODES_MAX: u32 = 7;
@@ -52,61 +51,214 @@ pub const OPERATIONS_MIN: u64 = 200;
 /// One in this many seeds has a group of the workload's rare kind.
 pub const RARE_KIND_EVERY: u64 = 8;
 
-/// The cluster, clients, environment and timed faults of one run. A [`Setup`] adds the rest.
+/// The seeds that always exceed their fault budget. About one in twenty other seeds does.
+pub const BEYOND_BUDGET: Range<u64> = 0xbad0_0000_0000_0000..0xbad1_0000_0000_0000;
+
+/// A command limit large enough that some payloads are written without being copied.
+pub(crate) const LONG_COMMAND_BYTES: u32 = 13 << 10;
+
+/// The cluster, clients, environment and faults of one run.
+///
+/// A new setting needs a line in each of these places:
+///
+/// | Place | Purpose |
+/// |---|---|
+/// | `Default` | Its default, which must leave existing scenarios unchanged |
+/// | `seed.rs`: `drawn` | Its draw for a seed |
+/// | `scenario`: `parse`, `save.rs`, `descriptions.rs` | Its key in scenario files |
+/// | `search/shrink/candidates.rs`: `resets` | Its removal from a failing run |
+/// | `search/edit.rs` | Its adjustment when a node, group or client is removed, if it names one |
+/// | `released/config.rs` | Its public field, so that programs can repeat a seed that draws it |
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct WorldConfig {
+#[non_exhaustive]
+pub(crate) struct RunConfig {
     /// The seed of all random draws.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The nodes, ascending.
-    pub nodes: Vec<NodeId>,
+    pub(crate) nodes: Vec<NodeId>,
     /// The groups, ascending.
-    pub groups: Vec<GroupInit>,
+    pub(crate) groups: Vec<GroupInit>,
     /// The storage engine settings of every node.
-    pub engine: EngineConfig,
+    pub(crate) engine: EngineConfig,
     /// The limits of every node.
-    pub limits: Limits,
+    pub(crate) limits: Limits,
     /// The timeouts of every node.
-    pub timeouts: Timeouts,
+    pub(crate) timeouts: Timeouts,
     /// The behaviour of every disk.
-    pub disk: DiskModel,
+    pub(crate) disk: DiskModel,
     /// The behaviour of every network link.
-    pub net: NetModel,
+    pub(crate) net: NetModel,
     /// The behaviour of the external systems that receive side effects.
-    pub sinks: SinkModel,
+    pub(crate) sinks: SinkModel,
     /// The behaviour of the operator who handles dead-lettered side effects.
-    pub operator: OperatorModel,
+    pub(crate) operator: OperatorModel,
     /// The workload of event partitions.
-    pub events: EventsModel,
+    pub(crate) events: EventsModel,
     /// The drift and offset of the nodes' clocks.
-    pub clocks: ClockModel,
+    pub(crate) clocks: ClockModel,
     /// The behaviour of clients.
-    pub clients: ClientModel,
+    pub(crate) clients: ClientModel,
     /// The client sessions, ascending.
-    pub asking: Vec<Asks>,
+    pub(crate) asking: Vec<Asks>,
     /// True if messages between nodes are encoded and decoded, instead of passed as values.
-    pub bytes_on_the_wire: bool,
+    pub(crate) bytes_on_the_wire: bool,
     /// The highest protocol version that nodes support at the start.
-    pub protocol: ProtocolVersion,
+    pub(crate) protocol: ProtocolVersion,
     /// The length of the fault phase, which the healing phase follows.
-    pub faults_ns: u64,
+    pub(crate) faults_ns: u64,
     /// Clients continue in the healing phase until this many operations are acknowledged.
-    pub operations_min: u64,
+    pub(crate) operations_min: u64,
     /// The time limit for the healing phase to reach `operations_min` and converge.
-    pub heal_ns: u64,
+    pub(crate) heal_ns: u64,
     /// The faults, ordered by start time.
-    pub plan: Vec<Fault>,
+    pub(crate) plan: Vec<Fault>,
     /// The membership changes and leadership transfers, ordered by due time.
-    pub changes: Vec<Change>,
+    pub(crate) changes: Vec<Change>,
     /// True if corruption may destroy every copy of an entry and of the metadata that names it. The
     /// run may then end in a stall or with halted nodes, provided that they report the cause.
-    pub beyond_budget: bool,
+    pub(crate) beyond_budget: bool,
     /// Maximum number of disks that may be wiped or rolled back. For a second one, the scenario
     /// must keep running the nodes that can detect both losses, because no other node could.
-    pub disks_lost_max: u32,
+    pub(crate) disks_lost_max: u32,
     /// The step limit. A run that exceeds it fails, because it is probably looping.
-    pub steps_max: u64,
+    pub(crate) steps_max: u64,
     /// The points at which the run switches to another branch, ascending.
-    pub forks: Vec<Fork>,
+    pub(crate) forks: Vec<Fork>,
+    /// The brokers and their users. Only the built-in applications can have them.
+    pub(crate) broker: Option<BrokerSetup>,
+    /// The inconvenient behaviour of clients, workers and sinks.
+    pub(crate) habits: Habits,
+    /// The configuration of topics and consumer groups.
+    pub(crate) topics: TopicModel,
+    /// The consensus protocol of each group.
+    pub(crate) consensus: Protocols,
+    /// Number of applied entries after which a Raft group takes a snapshot.
+    pub(crate) snapshot_threshold: Option<NonZeroU64>,
+    /// True if the peers of a killed process see its connections close.
+    pub(crate) close_on_kill: bool,
+    /// Mean time between spurious resets of connections between nodes, or 0 for none.
+    pub(crate) reset_every_ns: u64,
+    /// Number of writes a second beyond which a node's disk stalls.
+    pub(crate) disk_writes_max: Option<NonZeroU32>,
+    /// The gap that nodes keep between small flushes even if their disks never stall.
+    pub(crate) flush_gap_ns: u64,
+}
+
+impl RunConfig {
+    /// Returns the configuration that `node` starts with.
+    pub(crate) fn node(&self, node: NodeId) -> NodeConfig {
+        NodeConfig {
+            cluster: self.groups[0].cluster,
+            node,
+            engine: self.engine,
+            limits: self.limits,
+            timeouts: self.timeouts,
+        }
+    }
+
+    /// Returns the clients that have a session, ascending.
+    pub(crate) fn client_ids(&self) -> Vec<u32> {
+        let mut clients: Vec<u32> = self.asking.iter().map(|asks| asks.client).collect();
+        clients.dedup();
+        clients
+    }
+
+    /// Resets the settings that only groups of `kind` use, unless such a group exists.
+    pub(crate) fn forget_unused(&mut self, kind: &str) {
+        match kind {
+            _ if self.groups.iter().any(|init| init.kind == kind) => {}
+            "post" => self.sinks = SinkModel::default(),
+            "events" => self.events = EventsModel::default(),
+            _ => {}
+        }
+    }
+
+    /// Returns true if some group is of `kind`.
+    pub(crate) fn has_kind(&self, kind: &str) -> bool {
+        self.groups.iter().any(|init| init.kind == kind)
+    }
+
+    /// Returns the timed faults with their indexes in the plan.
+    pub(crate) fn timed_faults(&self) -> impl DoubleEndedIterator<Item = (usize, &Fault)> {
+        self.plan.iter().enumerate().filter(|(_, fault)| !fault.what.is_staged())
+    }
+
+    /// Returns the timed faults and then the staged ones, with their indexes in the plan. Files and
+    /// reports list them in this order, and the faults of one instant begin in it.
+    pub(crate) fn listed_faults(&self) -> impl Iterator<Item = (usize, &Fault)> {
+        self.timed_faults().chain(self.plan.iter().enumerate().filter(|(_, fault)| fault.what.is_staged()))
+    }
+
+    /// Returns the number by which traces and reports know the fault at `index` of the plan. They count
+    /// timed and staged faults separately.
+    pub(crate) fn fault_number(&self, index: usize) -> usize {
+        let is_staged = self.plan[index].what.is_staged();
+        self.plan[..index].iter().filter(|fault| fault.what.is_staged() == is_staged).count()
+    }
+
+    /// Returns the placement of the brokers' groups, if the run has one.
+    pub(crate) fn placement(&self) -> Option<&PlacementSetup> {
+        self.broker.as_ref()?.placement.as_ref()
+    }
+}
+
+/// The defaults of a scenario file, without nodes, groups, sessions or a length.
+impl Default for RunConfig {
+    fn default() -> Self {
+        Self {
+            seed: 1,
+            nodes: Vec::new(),
+            groups: Vec::new(),
+            engine: EngineConfig {
+                segment_bytes: 1 << 20,
+                // Segments this small always fill quickly, so large-segment mode is turned off.
+                segment_hurried_within: Nanos::default(),
+                flush_bytes_max: 128 << 10,
+                ..EngineConfig::default()
+            },
+            limits: Limits {
+                batch_bytes_max: 32 << 10,
+                command_bytes_max: 8 << 10,
+                repair_bytes_max: 32 << 10,
+                ..Limits::default()
+            },
+            timeouts: Timeouts::default(),
+            disk: DiskModel::default(),
+            net: NetModel { delay_ns: 200_000, loss_ppm: 0, duplicate_ppm: 0 },
+            sinks: SinkModel::default(),
+            operator: OperatorModel::default(),
+            events: EventsModel::default(),
+            clocks: ClockModel::default(),
+            clients: ClientModel {
+                think_ns: 100 * MILLISECOND,
+                resend_ns: 300 * MILLISECOND,
+                give_up_ns: 20 * SECOND,
+                repeat_ppm: 0,
+                requests_max: u64::MAX,
+            },
+            asking: Vec::new(),
+            bytes_on_the_wire: false,
+            protocol: ProtocolVersion::LATEST,
+            faults_ns: 0,
+            operations_min: 0,
+            heal_ns: 60 * SECOND,
+            plan: Vec::new(),
+            changes: Vec::new(),
+            beyond_budget: false,
+            disks_lost_max: 1,
+            steps_max: 3_000_000,
+            forks: Vec::new(),
+            broker: None,
+            habits: Habits::default(),
+            topics: TopicModel::default(),
+            consensus: Protocols::default(),
+            snapshot_threshold: None,
+            close_on_kill: false,
+            reset_every_ns: 0,
+            disk_writes_max: None,
+            flush_gap_ns: 0,
+        }
+    }
 }
 
 /// A point after which all random draws come from another branch of the seed.
@@ -227,471 +379,5 @@ impl Asks {
     pub fn everything(clients: u32, groups: &[GroupInit]) -> Vec<Self> {
         let of = |client| groups.iter().map(move |init| Self { client, group: init.group });
         (1..=clients).flat_map(of).collect()
-    }
-}
-
-impl WorldConfig {
-    /// Resets the settings that only groups of `kind` use, unless such a group exists.
-    pub(crate) fn forget_unused(&mut self, kind: &str) {
-        match kind {
-            _ if self.groups.iter().any(|init| init.kind == kind) => {}
-            "post" => self.sinks = SinkModel::default(),
-            "events" => self.events = EventsModel::default(),
-            _ => {}
-        }
-    }
-
-    /// Changes one group to `kind`, in one of [`RARE_KIND_EVERY`] seeds.
-    pub(crate) fn draw_rare_kind(&mut self, kind: &str) {
-        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[RARE_KIND]);
-        if draw.below(RARE_KIND_EVERY) == 0 {
-            let group = draw.below(self.groups.len() as u64) as usize;
-            let before = std::mem::replace(&mut self.groups[group].kind, kind.to_owned());
-            self.forget_unused(&before);
-        }
-    }
-
-    /// Returns the configuration that `node` starts with.
-    pub fn node(&self, node: NodeId) -> NodeConfig {
-        NodeConfig {
-            cluster: self.groups[0].cluster,
-            node,
-            engine: self.engine,
-            limits: self.limits,
-            timeouts: self.timeouts,
-        }
-    }
-
-    /// Returns the clients that have a session, ascending.
-    pub fn client_ids(&self) -> Vec<u32> {
-        let mut clients: Vec<u32> = self.asking.iter().map(|asks| asks.client).collect();
-        clients.dedup();
-        clients
-    }
-
-    /// Draws the configuration of `seed`, for a workload that runs on groups of `kinds`.
-    ///
-    /// # Panics
-    /// If `kinds` is empty.
-    pub fn of_seed(seed: u64, kinds: &[&str]) -> Self {
-        let randomness = Randomness::new(seed, 0);
-        let mut draw = randomness.draw(Purpose::Config, 0, &[]);
-        let nodes = *draw.pick(&[1, 2, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
-        let group_count = if draw.below(10) < 4 { 1 } else { draw.between(2, u64::from(GROUPS_MAX)) as u32 };
-        let cluster = ClusterId::new(u128::from(draw.word()));
-        let mut groups: Vec<GroupInit> =
-            (1..=group_count).map(|group| draw_group(&mut draw, cluster, group, nodes, kinds)).collect();
-        let faults_ns = draw.between(60 * SECOND, 75 * SECOND);
-        let (count, clients) = draw_clients(&mut draw, group_count, faults_ns);
-        let (mut engine, mut limits) = (draw_engine(&mut draw), draw_limits(&mut draw));
-        if randomness.draw(Purpose::Config, 0, &[LENGTH]).below(4) == 0 {
-            (limits.command_bytes_max, limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
-        }
-        draw_snapshots(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[SNAPSHOTS]));
-        draw_large_segment_mode(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[LARGE_SEGMENTS]));
-        // Some journals use the smallest legal flush size, so that one step's records need several
-        // flushes.
-        if randomness.draw(Purpose::Config, 0, &[FLUSH]).below(4) == 0 {
-            engine.flush_bytes_max = flush_bytes_least(&limits) as u32;
-        }
-        let mut scrub = randomness.draw(Purpose::Config, 0, &[SCRUB]);
-        engine.scrub_every = Nanos::from_millis(scrub.between(500, 15_000));
-        engine.scrub_bytes_per_second = *scrub.pick(&[64 << 10, 512 << 10, 4 << 20]);
-        // Some runs change membership, with one extra node that can join.
-        let mut members = randomness.draw(Purpose::Config, 0, &[MEMBERS]);
-        // Some two-node runs lose one node permanently, and force a reconfiguration to the
-        // survivor.
-        let mut survival = randomness.draw(Purpose::Config, 0, &[SURVIVAL]);
-        let is_excessive = BEYOND_BUDGET.contains(&seed);
-        let loses_one = nodes == 2 && survival.coin() && !is_excessive;
-        // Some larger runs lose a disk permanently, and replace its node with a new one.
-        let mut replacement = randomness.draw(Purpose::Config, 0, &[REPLACEMENT]);
-        let replaces_one = (3..NODES_MAX).contains(&nodes) && replacement.below(6) == 0 && !is_excessive;
-        let changes_members = members.below(5) == 0 && !is_excessive || loses_one || replaces_one;
-        let all = if changes_members { (nodes + 1).min(NODES_MAX) } else { nodes };
-        let node_ids: Vec<NodeId> = (1..=u64::from(all)).map(NodeId::new).collect();
-        // Some further runs only transfer leadership.
-        let hands_over = changes_members || members.below(4) == 0;
-        let mut changes = Vec::new();
-        for init in groups.iter().filter(|_| hands_over && !loses_one && !replaces_one && members.coin()) {
-            let mut draw = randomness.draw(Purpose::Config, u64::from(init.group.get()), &[MEMBERS]);
-            changes.extend(draw_changes(&mut draw, init, &node_ids, (changes_members, faults_ns)));
-        }
-        let mut loss = Vec::new();
-        let mut beyond_budget =
-            is_excessive || !changes_members && randomness.draw(Purpose::Config, 0, &[BUDGET]).below(16) == 0;
-        if beyond_budget {
-            loss.extend(draw_excess(&randomness, PlanShape { nodes, clients: count, until_ns: faults_ns }));
-        }
-        if loses_one {
-            groups.iter_mut().for_each(|init| init.voters = node_ids[..2].to_vec());
-            let (lost, at, fault) = draw_loss(&mut survival, &node_ids[..2], faults_ns);
-            for init in &groups {
-                let of = (lost, node_ids[2]);
-                changes.extend(draw_survival(&mut survival, init, of, (at, faults_ns)));
-            }
-            // Sometimes the survivor has lost data too.
-            if survival.below(6) == 0 {
-                beyond_budget = true;
-                let survivor = node_ids[usize::from(lost == node_ids[0])];
-                loss.extend(draw_corruption_and_crash(&mut survival, survivor, fault.at));
-            }
-            loss.push(fault);
-        }
-        if replaces_one {
-            let founders = &node_ids[..nodes as usize];
-            let (lost, at, fault) = draw_loss(&mut replacement, founders, faults_ns);
-            loss.push(fault);
-            for init in groups.iter_mut().filter(|init| init.voters.contains(&lost)) {
-                // A group of fewer than three voters would lose its quorum.
-                if init.voters.len() < 3 {
-                    init.voters = founders.to_vec();
-                }
-                let of = (lost, node_ids[nodes as usize]);
-                changes.extend(draw_replacement(&mut replacement, init, of, (at, faults_ns)));
-            }
-        }
-        changes.order_by_key(|change| change.at);
-        for init in &mut groups {
-            let about = [ARCHIVE, u64::from(init.group.get())];
-            init.archive = draw_archive(&mut randomness.draw(Purpose::Config, 0, &about));
-        }
-        let mut config = Self {
-            seed,
-            nodes: node_ids,
-            asking: Asks::everything(count, &groups),
-            groups,
-            engine,
-            limits,
-            timeouts: Timeouts {
-                clock_tolerance: draw_tolerance(&mut randomness.draw(Purpose::Config, 0, &[TOLERANCE])),
-                clock_leap: draw_leap(&mut randomness.draw(Purpose::Config, 0, &[LEAP])),
-                ..draw_timeouts(&mut draw)
-            },
-            disk: draw_disk(&mut draw, &mut randomness.draw(Purpose::Config, 0, &[ALLOCATION])),
-            net: draw_net(&mut draw),
-            sinks: SinkModel {
-                refuse_ppm: draw_refusals(&mut randomness.draw(Purpose::Config, 0, &[REFUSALS])),
-                ..draw_sinks(&mut randomness.draw(Purpose::Config, 0, &[SINKS]))
-            },
-            operator: draw_operator(&mut randomness.draw(Purpose::Config, 0, &[OPERATOR])),
-            events: draw_events(&mut randomness.draw(Purpose::Config, 0, &[EVENTS])),
-            clocks: draw_clocks(&mut draw),
-            clients,
-            bytes_on_the_wire: draw.coin(),
-            protocol: draw_protocol(&[]),
-            faults_ns,
-            operations_min: OPERATIONS_MIN,
-            heal_ns: 60 * SECOND,
-            plan: Vec::new(),
-            changes,
-            beyond_budget,
-            disks_lost_max: 1,
-            steps_max: 3_000_000,
-            forks: Vec::new(),
-        };
-        kinds.iter().for_each(|kind| config.forget_unused(kind));
-        config.plan = config.plan_of_branch(0);
-        config.plan.extend(loss);
-        config.plan.order_by_key(|fault| fault.at);
-        config.protocol = draw_protocol(&config.plan);
-        config
-    }
-}
-
-/// The seeds that always exceed their fault budget. About one in twenty other seeds does.
-pub const BEYOND_BUDGET: Range<u64> = 0xbad0_0000_0000_0000..0xbad1_0000_0000_0000;
-
-/// Draws the permanent loss of one node's disk. Returns the node, the time and the fault.
-fn draw_loss(draw: &mut Draw, nodes: &[NodeId], faults_ns: u64) -> (NodeId, u64, Fault) {
-    let (node, at) = (*draw.pick(nodes), draw.between(5 * SECOND, faults_ns / 2));
-    let what = FaultKind::Wipe { node, down_ns: draw.tailed(400 * MILLISECOND) };
-    (node, at, Fault { at: WorldTime::from_nanos(at), what })
-}
-
-/// Corrupts a recent flush of `node`, and crashes the node so that it loses its copy in memory.
-fn draw_corruption_and_crash(draw: &mut Draw, node: NodeId, at: WorldTime) -> [Fault; 2] {
-    let rot = FaultKind::Rot { node, how: Damage::Block, nth: draw.between(1, 4) };
-    let crash = FaultKind::Crash { node, down_ns: draw.tailed(400 * MILLISECOND) };
-    [rot, crash].map(|what| Fault { at, what })
-}
-
-/// Starts on the older protocol version if the plan installs another build.
-fn draw_protocol(plan: &[Fault]) -> ProtocolVersion {
-    let installs = plan.iter().any(|fault| matches!(fault.what, FaultKind::Install { .. }));
-    if installs { ProtocolVersion::V1 } else { ProtocolVersion::LATEST }
-}
-
-fn draw_group(draw: &mut Draw, cluster: ClusterId, group: u32, nodes: u32, kinds: &[&str]) -> GroupInit {
-    let mut voters: Vec<NodeId> = (1..=u64::from(nodes)).map(NodeId::new).collect();
-    if draw.below(4) == 0 {
-        draw.shuffle(&mut voters);
-        voters.truncate(draw.between(1, u64::from(nodes)) as usize);
-        voters.order();
-    }
-    // With a limit of six, seven clients evict each other constantly. Fewer clients evict only
-    // abandoned sessions.
-    let sessions_max = *draw.pick(&[6, 32, 256, 256]);
-    GroupInit {
-        cluster,
-        group: GroupId::new(group),
-        kind: (*draw.pick(kinds)).to_owned(),
-        voters,
-        sessions_max,
-        archive: None,
-    }
-}
-
-/// Two in three groups get an archive, with small chunks and often few retained.
-fn draw_archive(draw: &mut Draw) -> Option<Archiving> {
-    let chunk_bytes = *draw.pick(&[1 << 10, 4 << 10, 16 << 10, 64 << 10]);
-    let chunks_max = *draw.pick(&[2, 8, 1000]);
-    (draw.below(3) < 2).then_some(Archiving { chunk_bytes, chunks_max })
-}
-
-/// Draws the number of clients and their behaviour.
-fn draw_clients(draw: &mut Draw, groups: u32, faults_ns: u64) -> (u32, ClientModel) {
-    let count = draw.between(2, 8) as u32;
-    let requests = draw.between(500, 1400);
-    let model = ClientModel {
-        think_ns: faults_ns * u64::from(count) * u64::from(groups) / requests,
-        resend_ns: draw.between(100 * MILLISECOND, 800 * MILLISECOND),
-        give_up_ns: if draw.coin() { draw.between(3 * SECOND, 20 * SECOND) } else { 60 * SECOND },
-        repeat_ppm: if draw.coin() { draw.between(10_000, 200_000) as u32 } else { 0 },
-        requests_max: u64::MAX,
-    };
-    (count, model)
-}
-
-fn draw_engine(draw: &mut Draw) -> EngineConfig {
-    // Small segments roll over often. Each must fit the largest flush, which may be twice its
-    // limit.
-    let (segment_bytes, flush_bytes_max) = *draw.pick(&[
-        (112 << 10, 32 << 10),
-        (160 << 10, 64 << 10),
-        (320 << 10, 128 << 10),
-        (1 << 20, 64 << 10),
-    ]);
-    EngineConfig {
-        segment_bytes,
-        flush_bytes_max,
-        flushes_in_flight_max: draw.between(1, 4) as u32,
-        sealed_segments_target: draw.between(1, 4) as u32,
-        idle_mark_after: Nanos::from_millis(draw.between(1, 40)),
-        ..EngineConfig::default()
-    }
-}
-
-/// In half of the clusters a lagging replica soon needs a snapshot. Chunks are small, because
-/// states are.
-fn draw_snapshots(engine: &mut EngineConfig, draw: &mut Draw) {
-    let spare = if draw.coin() { draw.between(0, 2) } else { draw.between(4, 40) };
-    engine.sealed_segments_max = engine.sealed_segments_target + spare as u32;
-    engine.snapshot_chunk_bytes = *draw.pick(&[4 << 10, 4 << 10, 8 << 10, 64 << 10]);
-}
-
-/// Simulated clients are slow and send short commands, so the thresholds are lowered. A third of
-/// the runs can enter large-segment mode, and in a third a few commands count as a long flush.
-fn draw_large_segment_mode(engine: &mut EngineConfig, draw: &mut Draw) {
-    let within_ms = *draw.pick(&[0, 0, 0, 0, 0, 0, 500, 2_000, 10_000]);
-    engine.segment_hurried_within = Nanos::from_millis(within_ms);
-    if within_ms > 0 {
-        engine.segment_calm_after = Nanos::from_millis(within_ms * draw.between(2, 12));
-    }
-    if draw.below(3) == 0 {
-        engine.long_flush_bytes = *draw.pick(&[1, 64, 256]);
-    }
-}
-
-fn draw_limits(draw: &mut Draw) -> Limits {
-    let side_effects_max = *draw.pick(&[1, 4, 64]);
-    Limits {
-        pipeline_entries_max: *draw.pick(&[1, 2, 4, 8, 16, 32]),
-        batch_commands_max: *draw.pick(&[1, 2, 8, 64, 4096]),
-        batch_bytes_max: *draw.pick(&[1200, 2 << 10, 8 << 10, 16 << 10]),
-        command_bytes_max: 1 << 10,
-        queue_requests_max: *draw.pick(&[1, 4, 64, 1024]),
-        repair_entries_max: *draw.pick(&[1, 4, 32, 256]),
-        repair_bytes_max: *draw.pick(&[4 << 10, 16 << 10]),
-        side_effects_max,
-        outbox_bytes_max: *draw.pick(&[64, 4 << 10, 64 << 10]),
-        // Small enough for a slow sink to drain the outbox before the final checks.
-        outbox_max: side_effects_max * draw.pick(&[2, 16]),
-    }
-}
-
-fn draw_timeouts(draw: &mut Draw) -> Timeouts {
-    // One unit scales all timeouts, so fast and slow clusters keep the same proportions.
-    let unit = draw.between(MILLISECOND, 3 * MILLISECOND);
-    let span = |draw: &mut Draw, low: u64, high: u64| Nanos::from_nanos(unit * draw.between(low, high));
-    Timeouts {
-        heartbeat: span(draw, 60, 110),
-        primary_silence: span(draw, 350, 700),
-        view_change: span(draw, 400, 900),
-        resend: span(draw, 80, 200),
-        abdicate: span(draw, 1500, 3000),
-        attempt: span(draw, 300, 2000),
-        disk_patience: span(draw, 1500, 6000),
-        ..Timeouts::default()
-    }
-}
-
-/// Covers drift and an initial offset of half a second. A clock jump may or may not exceed it.
-fn draw_tolerance(draw: &mut Draw) -> Nanos {
-    Nanos::from_nanos(draw.between(600 * MILLISECOND, 2 * SECOND))
-}
-
-/// Half of the clusters follow every clock jump immediately.
-fn draw_leap(draw: &mut Draw) -> Nanos {
-    Nanos::from_nanos(if draw.coin() { draw.between(SECOND, 8 * SECOND) } else { 0 })
-}
-
-fn draw_disk(draw: &mut Draw, allocation: &mut Draw) -> DiskModel {
-    let mut model = DiskModel {
-        atomic_unit: if draw.coin() { 512 } else { 4096 },
-        write_ns: draw.between(20 * MICROSECOND, 400 * MICROSECOND),
-        read_ns: draw.between(20 * MICROSECOND, 400 * MICROSECOND),
-        barrier_ns: draw.between(50 * MICROSECOND, 3 * MILLISECOND),
-        allocate_ns: 0,
-    };
-    // Some disks preallocate so slowly that a segment fills before the next one is ready.
-    let slow = allocation.below(4) == 0;
-    model.allocate_ns =
-        if slow { allocation.between(20 * MILLISECOND, 200 * MILLISECOND) } else { model.barrier_ns };
-    model
-}
-
-fn draw_net(draw: &mut Draw) -> NetModel {
-    let mut share = |low: u64, high: u64| if draw.coin() { draw.between(low, high) as u32 } else { 0 };
-    let (loss_ppm, duplicate_ppm) = (share(1_000, 40_000), share(1_000, 60_000));
-    NetModel { delay_ns: draw.between(50 * MICROSECOND, 5 * MILLISECOND), loss_ppm, duplicate_ppm }
-}
-
-fn draw_sinks(draw: &mut Draw) -> SinkModel {
-    let mut share = |most: u64| if draw.coin() { draw.below(most) as u32 } else { 0 };
-    let (fail_ppm, silent_ppm) = (share(500_000), share(300_000));
-    let (lie_ppm, down_ppm) = (share(300_000), share(600_000));
-    let delay_ns = *draw.pick(&[MILLISECOND, 20 * MILLISECOND, 300 * MILLISECOND]);
-    SinkModel { delay_ns, fail_ppm, silent_ppm, lie_ppm, down_ppm, refuse_ppm: 0 }
-}
-
-/// In one of three clusters, sinks sometimes refuse a side effect that they would otherwise accept.
-fn draw_refusals(draw: &mut Draw) -> u32 {
-    if draw.below(3) == 0 { draw.between(50_000, 500_000) as u32 } else { 0 }
-}
-
-/// Half of the clusters have an operator who handles dead letters.
-fn draw_operator(draw: &mut Draw) -> OperatorModel {
-    if draw.coin() {
-        return OperatorModel::default();
-    }
-    OperatorModel {
-        every_ns: draw.between(300 * MILLISECOND, 6 * SECOND),
-        redrive_ppm: draw.between(50_000, 900_000) as u32,
-        discard_ppm: if draw.coin() { draw.between(10_000, 300_000) as u32 } else { 0 },
-    }
-}
-
-/// Half of the clusters keep most defaults of the event workload.
-fn draw_events(draw: &mut Draw) -> EventsModel {
-    if draw.coin() {
-        let (administer_ppm, forward_ppm) = (*draw.pick(&[0, 50_000]), *draw.pick(&[0, 300_000]));
-        return EventsModel { administer_ppm, forward_ppm, ..EventsModel::default() };
-    }
-    EventsModel {
-        publish_ppm: draw.between(150_000, 600_000) as u32,
-        batch: draw.between(1, 6) as u32,
-        delay_ns: *draw.pick(&[100 * MILLISECOND, SECOND, 20 * SECOND]),
-        again_ppm: draw.between(50_000, 500_000) as u32,
-        poison_ppm: if draw.coin() { draw.between(20_000, 200_000) as u32 } else { 0 },
-        expires_ppm: if draw.coin() { draw.between(20_000, 500_000) as u32 } else { 0 },
-        change_ppm: draw.between(20_000, 200_000) as u32,
-        past_ppm: draw.between(0, 300_000) as u32,
-        leave_ppm: draw.between(0, 60_000) as u32,
-        attach_after: if draw.below(4) == 0 { draw.below(60) } else { 0 },
-        credits_after: 0,
-        together_ns: 0,
-        ack_timeout_ns: *draw.pick(&[200 * MILLISECOND, 900 * MILLISECOND, 4 * SECOND]),
-        administer_ppm: if draw.coin() { draw.between(20_000, 300_000) as u32 } else { 0 },
-        forward_ppm: if draw.coin() { draw.between(100_000, 800_000) as u32 } else { 0 },
-    }
-}
-
-fn draw_clocks(draw: &mut Draw) -> ClockModel {
-    ClockModel {
-        drift_ppm: if draw.coin() { draw.between(1, 500) as u32 } else { 0 },
-        offset_ns: if draw.coin() { draw.tailed(500 * MILLISECOND) } else { 0 },
-    }
-}
-
-/// Draw key for the latency of file allocation.
-const ALLOCATION: u64 = 1;
-/// Draw key for the snapshot settings.
-const SNAPSHOTS: u64 = 4;
-/// Draw key for the thresholds of large-segment mode.
-const LARGE_SEGMENTS: u64 = 17;
-/// Draw key for the flush size.
-const FLUSH: u64 = 2;
-/// Draw key for exceeding the fault budget.
-const BUDGET: u64 = 3;
-/// Draw key for a group's archive settings.
-const ARCHIVE: u64 = 5;
-/// Draw key for the behaviour of sinks.
-const SINKS: u64 = 6;
-/// Draw key for the refusal rate of sinks.
-const REFUSALS: u64 = 8;
-/// Draw key for the behaviour of the operator.
-const OPERATOR: u64 = 9;
-/// Draw key for the event workload.
-const EVENTS: u64 = 10;
-/// Draw key for the clock tolerance.
-const TOLERANCE: u64 = 7;
-/// Draw key for the time that a clock jump must persist before the cluster follows it.
-const LEAP: u64 = 15;
-/// Draw key for membership changes and leadership transfers.
-const MEMBERS: u64 = 13;
-/// Draw key for the loss of one of two nodes.
-const SURVIVAL: u64 = 11;
-/// Draw key for the permanent loss of a disk and the replacement of its node.
-const REPLACEMENT: u64 = 14;
-/// Draw key for the interval and rate of scrubbing.
-const SCRUB: u64 = 12;
-/// Draw key for the maximum command length.
-const LENGTH: u64 = 18;
-/// A command limit large enough that some payloads are written without being copied.
-pub(crate) const LONG_COMMAND_BYTES: u32 = 13 << 10;
-/// Draw key for the group of the rare kind.
-const RARE_KIND: u64 = 16;
-
-#[cfg(test)]
-mod tests {
-    use super::{CLIENTS_MAX, GROUPS_MAX, NODES_MAX, WorldConfig};
-
-    #[test]
-    fn seed_configurations_differ_and_stay_within_bounds() {
-        let configs: Vec<_> =
-            (0..400).map(|seed| WorldConfig::of_seed(seed, &["bank", "register"])).collect();
-        for config in &configs {
-            assert!((1..=NODES_MAX as usize).contains(&config.nodes.len()));
-            assert!((1..=GROUPS_MAX as usize).contains(&config.groups.len()));
-            assert!((2..=CLIENTS_MAX as usize).contains(&config.client_ids().len()));
-            for group in &config.groups {
-                assert_eq!(group.validate(), Ok(()));
-            }
-            assert_eq!(config.engine.validate(config.groups.len()), Ok(()));
-            assert_eq!(config.node(config.nodes[0]).validate(), Ok(()));
-        }
-        let several = configs.iter().filter(|config| config.groups.len() > 1).count();
-        assert!(several >= 200, "{several} of 400 seeds have several groups");
-        assert!(
-            configs.iter().any(|config| config.nodes.len() == 1)
-                && configs.iter().any(|config| config.nodes.len() == 7)
-        );
-    }
-
-    #[test]
-    fn a_seed_draws_the_same_configuration_every_time() {
-        let config = || WorldConfig::of_seed(42, &["bank", "register"]);
-        assert_eq!(config(), config());
     }
 }

@@ -7,9 +7,9 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
 use super::brokers::keeps_data;
-use super::{BrokerSetup, PlacementSetup, PlacementStep, Setup, WorldConfig};
+use super::{BrokerSetup, PlacementSetup, PlacementStep, RunConfig};
 use crate::env::net::Endpoint;
-use crate::faults::plan::{Fault, FaultKind};
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -18,7 +18,7 @@ pub const PLACED: Range<u64> = 0x91ac_0000_0000_0000..0x91ad_0000_0000_0000;
 /// The seeds that grow to 30 nodes and 160 groups, and have a topic of 1,000 partitions.
 pub const LARGE: Range<u64> = 0xb160_0000_0000_0000..0xb161_0000_0000_0000;
 
-impl WorldConfig {
+impl RunConfig {
     pub(super) fn is_placed_seed(&self) -> bool {
         PLACED.contains(&self.seed) || LARGE.contains(&self.seed)
     }
@@ -44,40 +44,36 @@ impl WorldConfig {
     pub(crate) fn placed_steps_max(&self) -> u64 {
         self.nodes.len() as u64 * 1_000_000
     }
-}
 
-impl Setup {
     /// Turns placement on in some of the seeds that have brokers.
     pub(super) fn draw_placement(&mut self) {
-        let Self { world, broker: Some(broker), staged, .. } = self else { return };
-        let mut draw = Randomness::new(world.seed, 0).draw(Purpose::Config, 0, &[PLACEMENT]);
+        let Some(mut broker) = self.broker.clone() else { return };
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[PLACEMENT]);
         let is_suitable =
-            world.nodes.len() >= 3 && world.protocol == ProtocolVersion::LATEST && !broker.remove_node;
-        if !(world.is_placed_seed() || is_suitable && draw.below(3) == 0) {
+            self.nodes.len() >= 3 && self.protocol == ProtocolVersion::LATEST && !broker.remove_node;
+        if !(self.is_placed_seed() || is_suitable && draw.below(3) == 0) {
             return;
         }
-        let is_large = LARGE.contains(&world.seed);
-        let founders =
-            if is_large { 3 } else { world.nodes.len().min(*draw.pick(&[1, 2, 3, 3, 3, 3, 4, 7])) };
-        for init in world.groups.iter_mut().filter(|init| broker.groups.contains(&init.group)) {
+        let is_large = LARGE.contains(&self.seed);
+        let founders = if is_large { 3 } else { self.nodes.len().min(*draw.pick(&[1, 2, 3, 3, 3, 3, 4, 7])) };
+        for init in self.groups.iter_mut().filter(|init| broker.groups.contains(&init.group)) {
             init.voters.truncate(founders);
         }
-        let mut placement = draw_settings(&mut draw, world, founders);
+        let mut placement = draw_settings(&mut draw, self, founders);
         if is_large {
-            enlarge(world, broker, &mut placement);
-            staged.iter_mut().for_each(|fault| fault.at = fault.at.after(GROWTH_NS));
+            enlarge(self, &mut broker, &mut placement);
         }
-        draw_departures(&mut draw, world, &mut placement);
+        draw_departures(&mut draw, self, &mut placement);
         placement.steps.order_by_key(|(at, _)| *at);
-        world.plan.retain(|fault| {
+        self.plan.retain(|fault| {
             keeps_data(&fault.what) || placement.keeps_copies() && !fault.what.loses_a_disk()
         });
-        world.steps_max = world.placed_steps_max();
-        (broker.remove_node, broker.placement) = (false, Some(placement));
+        self.steps_max = self.placed_steps_max();
+        self.broker = Some(BrokerSetup { remove_node: false, placement: Some(placement), ..broker });
     }
 }
 
-fn draw_settings(draw: &mut Draw, world: &WorldConfig, founders: usize) -> PlacementSetup {
+fn draw_settings(draw: &mut Draw, world: &RunConfig, founders: usize) -> PlacementSetup {
     let at = WorldTime::from_nanos(draw.below(world.faults_ns / 6));
     let add = |node: &NodeId| (at.after(draw.below(world.faults_ns / 3)), PlacementStep::Add(*node));
     let mut steps: Vec<_> = world.nodes[founders..].iter().map(add).collect();
@@ -103,7 +99,7 @@ fn draw_settings(draw: &mut Draw, world: &WorldConfig, founders: usize) -> Place
 }
 
 /// Takes up to three nodes away, and leaves enough for every replication factor of the run.
-fn draw_departures(draw: &mut Draw, world: &WorldConfig, placement: &mut PlacementSetup) {
+fn draw_departures(draw: &mut Draw, world: &RunConfig, placement: &mut PlacementSetup) {
     let factors = placement
         .steps
         .iter()
@@ -132,7 +128,7 @@ fn draw_departures(draw: &mut Draw, world: &WorldConfig, placement: &mut Placeme
 }
 
 /// Lets the cluster grow before the faults and the users start, so that its topic uses all groups.
-fn enlarge(world: &mut WorldConfig, broker: &mut BrokerSetup, placement: &mut PlacementSetup) {
+fn enlarge(world: &mut RunConfig, broker: &mut BrokerSetup, placement: &mut PlacementSetup) {
     world.faults_ns += GROWTH_NS;
     world.plan.iter_mut().for_each(|fault| fault.at = fault.at.after(GROWTH_NS));
     postpone_message_loss(world);
@@ -148,7 +144,7 @@ fn enlarge(world: &mut WorldConfig, broker: &mut BrokerSetup, placement: &mut Pl
 
 /// Turns the network's steady loss into a fault that starts after the growth. Groups are founded only
 /// in a round in which every node answers, which is rare among 30 nodes that lose messages.
-fn postpone_message_loss(world: &mut WorldConfig) {
+fn postpone_message_loss(world: &mut RunConfig) {
     let loss_ppm = std::mem::take(&mut world.net.loss_ppm);
     if loss_ppm == 0 {
         return;

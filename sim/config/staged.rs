@@ -1,16 +1,16 @@
 //! Draws the staged faults of a seed.
 
-use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::MembershipChange;
 
-use super::WorldConfig;
+use super::RunConfig;
 use crate::faults::changes::Wanted;
-use crate::faults::staged::{Moment, Staged, StagedFault, Strike, Target};
+use crate::faults::plan::kind::{Fault, FaultKind};
+use crate::faults::staged::{Moment, Strike, Target};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-/// Draws the staged faults of a seed. Each kind occurs in about half of all seeds.
-pub(super) fn draw_staged(randomness: &Randomness, world: &WorldConfig) -> Vec<StagedFault> {
+/// Draws the staged faults of a seed, unsorted. Each kind occurs in about half of all seeds.
+pub(super) fn draw_staged(randomness: &Randomness, world: &RunConfig) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (key, draw_one) in (KINDS_KEY..).zip(KINDS) {
         let mut draw = randomness.draw(Purpose::Plan, key, &[]);
@@ -19,7 +19,7 @@ pub(super) fn draw_staged(randomness: &Randomness, world: &WorldConfig) -> Vec<S
             let mut draw = randomness.draw(Purpose::Plan, key, &[index]);
             let at = draw.below(world.faults_ns);
             let what = draw_one(&mut draw, world, world.faults_ns - at);
-            faults.push(StagedFault { at: WorldTime::from_nanos(at), what });
+            faults.push(Fault { at: WorldTime::from_nanos(at), what });
         }
     }
     // Changes are rare, so half of them get a fault of their own.
@@ -34,39 +34,38 @@ pub(super) fn draw_staged(randomness: &Randomness, world: &WorldConfig) -> Vec<S
         let mut draw = randomness.draw(Purpose::Plan, CHANGES_KEY, &[index]);
         if draw.coin() && change.at.as_nanos() < world.faults_ns {
             let at = WorldTime::from_nanos(change.at.as_nanos().saturating_sub(1));
-            faults.push(StagedFault { at, what: aimed_at(moment, &mut draw) });
+            faults.push(Fault { at, what: aimed_at(moment, &mut draw) });
         }
     }
-    faults.order_by_key(|fault| fault.at);
     faults
 }
 
 /// Draws a fault that is armed `left_ns` before the fault phase ends.
-type DrawOne = fn(&mut Draw, &WorldConfig, u64) -> Staged;
+type DrawOne = fn(&mut Draw, &RunConfig, u64) -> FaultKind;
 
 /// Most power losses come before recovery has synced its own writes.
-fn kill(draw: &mut Draw, world: &WorldConfig, _left_ns: u64) -> Staged {
+fn kill(draw: &mut Draw, world: &RunConfig, _left_ns: u64) -> FaultKind {
     let most = *draw.pick(&[4, 4, 4, 30]);
     let (node, nth) = (*draw.pick(&world.nodes), draw.between(1, most));
-    Staged::Kill { node, down_ns: draw.tailed(100 * MILLISECOND), nth }
+    FaultKind::Kill { node, down_ns: draw.tailed(100 * MILLISECOND), nth }
 }
 
-fn rerun(draw: &mut Draw, world: &WorldConfig, left_ns: u64) -> Staged {
+fn rerun(draw: &mut Draw, world: &RunConfig, left_ns: u64) -> FaultKind {
     let node = (draw.below(4) > 0).then(|| *draw.pick(&world.nodes));
     let for_ns = draw.between(200 * MILLISECOND, 3 * SECOND);
-    Staged::Rerun { node, for_ns, after_ns: draw.between(1, left_ns) }
+    FaultKind::Rerun { node, for_ns, after_ns: draw.between(1, left_ns) }
 }
 
-fn aimed(draw: &mut Draw, _world: &WorldConfig, _left_ns: u64) -> Staged {
+fn aimed(draw: &mut Draw, _world: &RunConfig, _left_ns: u64) -> FaultKind {
     use Moment::{Commit, Read, SideEffect, Snapshot, ViewChange, ViewStart};
     aimed_at(*draw.pick(&[Read, Read, Commit, ViewChange, ViewStart, Snapshot, SideEffect]), draw)
 }
 
 /// Some strikes are short, and some outlast a view change.
-fn aimed_at(moment: Moment, draw: &mut Draw) -> Staged {
+fn aimed_at(moment: Moment, draw: &mut Draw) -> FaultKind {
     let (target, strike) = (draw.pick(Target::WORDS).0, draw.pick(Strike::WORDS).0);
     let most = *draw.pick(&[300 * MILLISECOND, 4 * SECOND, 4 * SECOND]);
-    Staged::Aimed { moment, target, strike, for_ns: draw.between(most / 4, most) }
+    FaultKind::Aimed { moment, target, strike, for_ns: draw.between(most / 4, most) }
 }
 
 /// A kind's index is part of the key of its draws, so add new kinds at the end.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use chronon_core::collections::sorted::SortedMap;
 
 use crate::env::net::{Endpoint, MessageKind};
-use crate::faults::plan::{Fault, FaultKind};
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::{Key, Purpose, Randomness};
 
 /// The stored messages of all links. `T` is a message in flight.
@@ -41,7 +41,11 @@ impl<T> Default for Echoes<T> {
 impl<T: Clone> Echoes<T> {
     /// Replaces the future faults with `faults`, and takes all further draws from `randomness`.
     /// Active faults continue.
-    pub fn expect<'a>(&mut self, faults: impl IntoIterator<Item = &'a Fault>, randomness: Randomness) {
+    pub(crate) fn prepare<'a>(
+        &mut self,
+        faults: impl IntoIterator<Item = &'a Fault>,
+        randomness: Randomness,
+    ) {
         let key = |from: Endpoint, to: Endpoint| randomness.key(Purpose::Echo, from.word()).and(to.word());
         // Drop the messages that were stored for faults that will no longer happen.
         self.links.retain(|_, link| link.active > 0);
@@ -145,7 +149,7 @@ mod tests {
 
     use super::Echoes;
     use crate::env::net::{Endpoint, MessageKind};
-    use crate::faults::plan::{Fault, FaultKind};
+    use crate::faults::plan::kind::{Fault, FaultKind};
     use crate::random::Randomness;
     use crate::time::{SECOND, WorldTime};
 
@@ -155,7 +159,7 @@ mod tests {
     fn echoes() -> Echoes<u64> {
         let what = FaultKind::Echo { links: vec![(A, B)], for_ns: SECOND };
         let mut echoes = Echoes::default();
-        echoes.expect(&[Fault { at: WorldTime::ZERO, what }], Randomness::new(5, 0));
+        echoes.prepare(&[Fault { at: WorldTime::ZERO, what }], Randomness::new(5, 0));
         echoes
     }
 

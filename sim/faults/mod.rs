@@ -8,5 +8,5 @@ pub mod staged;
 
 /// Returns the name and description of every kind of fault, timed or staged.
 pub(crate) fn words() -> impl Iterator<Item = (&'static str, &'static str)> {
-    plan::FaultKind::WORDS.into_iter().chain(staged::Staged::WORDS.iter().copied())
+    plan::kind::TIMED_WORDS.into_iter().chain(plan::kind::STAGED_WORDS.iter().copied())
 }

@@ -1,6 +1,6 @@
 //! Roles, by which a scenario's fault names whichever node leads or follows when it begins.
 //!
-//! Programs match `FaultKind`, so it cannot get a field for a role. A role is therefore stored as a
+//! The released `FaultKind` has no field for a role, and must carry one. A role is therefore stored as a
 //! reserved [`NodeId`], far above the ids of a cluster. It stays in the plan while a run is edited
 //! and saved, and the world replaces it before injecting the fault.
 

@@ -17,7 +17,7 @@ use chronon_core::engine::FormatError;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{Hash, Protocol};
 
-use crate::config::{Setup, WorldConfig};
+use crate::config::RunConfig;
 use crate::oracle::{self, Counts, Oracle, Violation};
 use crate::panics::{self, Caught};
 use crate::record::marks::MarkCounts;
@@ -330,13 +330,13 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     }
 
     /// Draws the run of `seed` for this workload, as `swarm` and `replay` do.
-    pub fn setup_of_seed(&self, seed: u64) -> Setup {
-        let mut world = self.config_of_seed(seed);
+    pub(crate) fn draw_run(&self, seed: u64) -> RunConfig {
+        let mut world = self.draw_base(seed);
         if self.workload.has_brokers() {
             world.prepare_for_placement();
             world.prepare_for_kafka();
         }
-        let mut setup = Setup::drawn(world);
+        let mut setup = RunConfig::drawn(world);
         if self.workload.has_brokers() {
             setup.draw_brokers();
         }
@@ -344,10 +344,10 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         setup
     }
 
-    /// Draws the [`WorldConfig`] of `seed`. Run alone, it lacks the other settings and faults of
-    /// [`Self::setup_of_seed`].
-    pub fn config_of_seed(&self, seed: u64) -> WorldConfig {
-        let mut config = WorldConfig::of_seed(seed, self.workload.kinds());
+    /// Draws the base of `seed`, which lacks the other settings and faults of
+    /// [`Self::draw_run`].
+    pub(crate) fn draw_base(&self, seed: u64) -> RunConfig {
+        let mut config = RunConfig::base_of_seed(seed, self.workload.kinds());
         if let Some(kind) = self.workload.rare_kind() {
             config.draw_rare_kind(kind);
         }
@@ -358,28 +358,28 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// [`FormatError`] if the cluster's configuration is invalid.
-    pub fn world_setup(&self, config: impl Into<Setup>, lines: bool) -> Result<World<A, W>, FormatError> {
-        World::with_setup(config, self.application.clone(), self.workload.clone(), (self.oracles)(), lines)
+    pub(crate) fn new_world(&self, config: RunConfig, lines: bool) -> Result<World<A, W>, FormatError> {
+        World::of_run(config, self.application.clone(), self.workload.clone(), (self.oracles)(), lines)
     }
 
     /// Runs `config` to its end, and passes each trace line to `tell`, if given.
-    pub fn run_setup(&self, config: impl Into<Setup>, tell: Option<&mut dyn FnMut(&str)>) -> Report {
-        self.run_beside_setup(config, Vec::new(), tell)
+    pub(crate) fn execute(&self, config: RunConfig, tell: Option<&mut dyn FnMut(&str)>) -> Report {
+        self.execute_beside(config, Vec::new(), tell)
     }
 
     /// Runs without trace lines, and stops as soon as `is_over` returns true. The report covers the
     /// run up to that point.
-    pub fn run_unless_setup(&self, config: impl Into<Setup>, is_over: impl Fn() -> bool) -> Report {
+    pub(crate) fn execute_unless(&self, config: RunConfig, is_over: impl Fn() -> bool) -> Report {
         match self.begin(config, Vec::new(), false) {
             Ok(mut world) => world.run_while(Instant::now(), &mut None, |_| !is_over()),
             Err(report) => *report,
         }
     }
 
-    /// Like [`Self::run_setup`], with `watchers` as additional oracles.
-    pub fn run_beside_setup(
+    /// Like [`Self::execute`], with `watchers` as additional oracles.
+    pub(crate) fn execute_beside(
         &self,
-        config: impl Into<Setup>,
+        config: RunConfig,
         watchers: Vec<Box<dyn Oracle>>,
         mut tell: Option<&mut dyn FnMut(&str)>,
     ) -> Report {
@@ -393,17 +393,16 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Creates the world, or returns the report of a run that cannot start.
     pub(crate) fn begin(
         &self,
-        config: impl Into<Setup>,
+        config: RunConfig,
         watchers: Vec<Box<dyn Oracle>>,
         lines: bool,
     ) -> Result<World<A, W>, Box<Report>> {
-        let config: Setup = config.into();
         let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
         let oracles = (self.oracles)().into_iter().chain(watchers).collect();
         let (application, workload) = (self.application.clone(), self.workload.clone());
         let mut made = None;
         let panic =
-            panics::catch(|| made = Some(World::with_setup(config, application, workload, oracles, lines)));
+            panics::catch(|| made = Some(World::of_run(config, application, workload, oracles, lines)));
         let cause = match (made, panic) {
             (Some(Ok(world)), _) => return Ok(world),
             (Some(Err(error)), _) => Cause::Config(error),
@@ -415,11 +414,10 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         Err(Box::new(Report::of_nothing(seed, nodes, groups, cause)))
     }
 
-    /// Runs `config`, and repeats a failed run to rule out nondeterminism ([`Self::confirm_setup`]).
-    pub fn run_and_confirm_setup(&self, config: impl Into<Setup>) -> Report {
-        let config: Setup = config.into();
-        let report = self.run_setup(config.clone(), None);
-        self.confirm_setup(report, config)
+    /// Runs `config`, and repeats a failed run to rule out nondeterminism ([`Self::confirm_failure`]).
+    pub(crate) fn execute_and_confirm(&self, config: RunConfig) -> Report {
+        let report = self.execute(config.clone(), None);
+        self.confirm_failure(report, config)
     }
 
     /// Reruns `config` if nondeterminism could explain the failure in `report`, and reports
@@ -427,7 +425,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// An application that reads a clock makes replicas diverge and assertions fail. That must not
     /// be reported as a bug in replication.
-    pub fn confirm_setup(&self, report: Report, config: impl Into<Setup>) -> Report {
+    pub(crate) fn confirm_failure(&self, report: Report, config: RunConfig) -> Report {
         if report.cause.as_ref().is_some_and(Cause::may_be_nondeterminism) {
             self.compare_with_another(report, config)
         } else {
@@ -436,25 +434,23 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     }
 
     /// Runs `config` twice. If the runs differ, the report has the first differing trace line.
-    pub fn check_determinism_setup(&self, config: impl Into<Setup>) -> Report {
-        let config: Setup = config.into();
-        let once = self.run_setup(config.clone(), None);
+    pub(crate) fn execute_twice(&self, config: RunConfig) -> Report {
+        let once = self.execute(config.clone(), None);
         self.compare_with_another(once, config)
     }
 
     /// Reruns `config`. Returns `once` if the runs are equal, and a nondeterminism failure
     /// otherwise.
-    pub(crate) fn compare_with_another(&self, once: Report, config: impl Into<Setup>) -> Report {
+    pub(crate) fn compare_with_another(&self, once: Report, config: RunConfig) -> Report {
         let began = Instant::now();
-        let config: Setup = config.into();
         let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
-        let again = self.run_setup(config.clone(), None);
+        let again = self.execute(config.clone(), None);
         let same = once.hash == again.hash && once.cause == again.cause;
         if same && once.counts == again.counts && once.marks == again.marks {
             return Report { wall: once.wall + began.elapsed(), ..once };
         }
         let (Ok(mut one), Ok(mut other)) =
-            (self.world_setup(config.clone(), true), self.world_setup(config, true))
+            (self.new_world(config.clone(), true), self.new_world(config, true))
         else {
             return Report::of_nothing(seed, nodes, groups, Cause::ComparedNothing);
         };
@@ -535,7 +531,7 @@ impl Report {
     }
 
     fn of_world<A: ChrApplication, W: Workload<A>>(world: &World<A, W>, wall: Duration) -> Self {
-        let config = world.config();
+        let config = world.run_config();
         let (tally, counts) = (world.tally(), world.counts());
         let mut cause = world.failure().cloned().map(Cause::World);
         // Beyond its fault budget a cluster may stall before its first commit. The oracles have

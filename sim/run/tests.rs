@@ -8,8 +8,8 @@ use super::toy::toy;
 use super::{Cause, Report, gravest};
 use crate::oracle::Violation;
 use crate::random::Draw;
-use crate::report::explain::explain;
-use crate::scenario::{nodes_up_to, quiet_config};
+use crate::report::explain::explain_run;
+use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::SECOND;
 use crate::workload::{Asking, Workload};
 use crate::world::Failure;
@@ -99,18 +99,18 @@ impl Workload<Clocked> for Asks {
 #[test]
 fn a_failure_that_does_not_repeat_is_reported_as_nondeterminism() {
     let simulation = toy(Clocked, Asks);
-    let mut config = quiet_config(&nodes_up_to(3), &["clocked"]);
+    let mut config = quiet_run(&nodes_up_to(3), &["clocked"]);
     config.faults_ns = 5 * SECOND;
     // Skip runs in which the clock ticks during an oracle's own check, which detects the cause
     // directly.
-    let mut runs = (0..50).map(|_| simulation.run(config.clone(), None));
+    let mut runs = (0..50).map(|_| simulation.execute(config.clone(), None));
     let differs = |report: &Report| report.cause.as_ref().is_some_and(|cause| cause.word() == "StateSafety");
     let first = runs.find(differs).expect("the clock ticks between two replicas");
-    let cause = simulation.confirm(first, config.clone()).cause.expect("it fails");
+    let cause = simulation.confirm_failure(first, config.clone()).cause.expect("it fails");
     assert_eq!(cause.exit_code(), 13);
     let told = cause.to_string();
     assert!(told.starts_with("not deterministic: two runs of the same seed differ"), "{told}");
-    let explanation = explain(&simulation, &config, &|report| report, 2, &|_| ());
+    let explanation = explain_run(&simulation, &config, &|report| report, 2, &|_| ());
     assert!(explanation.parts.is_empty() && explanation.no_return.is_none());
     assert!(explanation.to_string().ends_with("the run is not deterministic"), "{explanation}");
 }
@@ -118,8 +118,8 @@ fn a_failure_that_does_not_repeat_is_reported_as_nondeterminism() {
 #[test]
 fn an_aborted_run_ends_at_once() {
     let simulation = toy(Clocked, Asks);
-    let config = quiet_config(&nodes_up_to(3), &["clocked"]);
+    let config = quiet_run(&nodes_up_to(3), &["clocked"]);
     let looks = std::cell::Cell::new(0);
-    let report = simulation.run_unless(config, || looks.replace(looks.get() + 1) == 20);
+    let report = simulation.execute_unless(config, || looks.replace(looks.get() + 1) == 20);
     assert!(report.steps <= 20 && report.simulated.as_nanos() < SECOND, "{} steps", report.steps);
 }

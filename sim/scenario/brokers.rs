@@ -8,7 +8,7 @@ use toml::Spanned;
 
 use super::error::Located;
 use super::value::{Ns, Number, Share, Word};
-use crate::config::{BrokerSetup, Cron, KafkaUser, SimZone, TimedPublish, WorldConfig};
+use crate::config::{BrokerSetup, Cron, KafkaUser, RunConfig, SimZone, TimedPublish};
 use crate::time::WorldTime;
 use crate::units::show_span;
 
@@ -74,7 +74,7 @@ type Users = Number<0, 100>;
 
 impl BrokerShape {
     /// Validates the table against the run's groups and length.
-    pub(super) fn read(&self, world: &WorldConfig, is_placed: bool) -> Result<BrokerSetup, Located> {
+    pub(super) fn read(&self, world: &RunConfig, is_placed: bool) -> Result<BrokerSetup, Located> {
         let count = |users: Option<Users>| users.map_or(0, Users::get);
         let span = |span: Option<Ns>| span.map_or(0, |span| span.0);
         let mut publishes = Vec::new();
@@ -134,7 +134,7 @@ impl BrokerShape {
         Ok(setup)
     }
 
-    fn groups(&self, world: &WorldConfig, is_placed: bool) -> Result<Vec<GroupId>, Located> {
+    fn groups(&self, world: &RunConfig, is_placed: bool) -> Result<Vec<GroupId>, Located> {
         let ids = self.groups.get_ref();
         let own: Vec<_> = world.groups.iter().filter(|init| ids.contains(&init.group.get())).collect();
         let catalogs = own.iter().filter(|init| init.kind == "catalog").count();

@@ -7,14 +7,13 @@ use chronon_core::types::Protocol;
 use super::error::Located;
 use super::expect::Expect;
 use super::shape::File;
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::env::net::MessageKind;
-use crate::faults::plan::FaultKind;
-use crate::faults::staged::Staged;
+use crate::faults::plan::kind::FaultKind;
 
 /// Sets the protocols and the snapshot threshold of `setup`, whose groups and faults are complete.
 /// Returns true if the scenario is meant for both protocols; `setup` then runs VSR.
-pub(super) fn apply(file: &File, expect: &Expect, setup: &mut Setup) -> Result<bool, Located> {
+pub(super) fn apply(file: &File, expect: &Expect, setup: &mut RunConfig) -> Result<bool, Located> {
     setup.snapshot_threshold =
         file.cluster.snapshot_threshold.and_then(|entries| NonZeroU64::new(entries.get().into()));
     let first_of_group = file.group.iter().find_map(|group| group.consensus.as_ref());
@@ -31,7 +30,7 @@ pub(super) fn apply(file: &File, expect: &Expect, setup: &mut Setup) -> Result<b
         let what = "a group cannot choose its protocol in a file with `consensus = \"both\"`; remove one of the keys";
         return first_of_group.map_or(Ok(true), |word| Err(Located::at(word.span(), what.to_owned())));
     };
-    for (place, init) in setup.world.groups.iter().enumerate() {
+    for (place, init) in setup.groups.iter().enumerate() {
         let protocol = match file.group.get(place).and_then(|group| group.consensus.as_ref()) {
             Some(word) => word
                 .get_ref()
@@ -52,7 +51,7 @@ pub(super) fn apply(file: &File, expect: &Expect, setup: &mut Setup) -> Result<b
 }
 
 /// Returns the protocol whose messages, marks or settings the scenario names, if any.
-fn implied(expect: &Expect, setup: &Setup) -> Option<Protocol> {
+fn implied(expect: &Expect, setup: &RunConfig) -> Option<Protocol> {
     if raft_setting(setup).is_some() || expect.names_marks_of(Protocol::Raft) {
         return Some(Protocol::Raft);
     }
@@ -64,9 +63,9 @@ fn implied(expect: &Expect, setup: &Setup) -> Option<Protocol> {
 }
 
 /// Returns the name of a setting or dropped message that has no effect without a Raft group.
-fn raft_setting(setup: &Setup) -> Option<&'static str> {
-    let dropped = setup.staged.iter().find_map(|fault| match fault.what {
-        Staged::DropRaft { kind, .. } => Some(kind.word()),
+fn raft_setting(setup: &RunConfig) -> Option<&'static str> {
+    let dropped = setup.plan.iter().find_map(|fault| match fault.what {
+        FaultKind::DropRaft { kind, .. } => Some(kind.word()),
         _ => None,
     });
     dropped.or(setup.snapshot_threshold.map(|_| "snapshot_threshold"))

@@ -468,7 +468,7 @@ const FORK: &[Description] = &[
     ("branch", "number", "", "number of the random stream that the run uses after the fork"),
 ];
 
-/// Descriptions of the other fault kinds come from `FaultKind::WORDS`.
+/// Descriptions of the other fault kinds come from `faults::words`.
 const RERUN: &[Description] = &[
     ("node", "1 or \"primary\"", "(every node)", "the receiver of the messages"),
     ("after", "span", "", "delay until each message is delivered again"),

@@ -11,11 +11,12 @@ use super::error::Located;
 use super::fault_shape::{CrashAtDiskOpShape, FaultShape, LinksShape};
 use super::value::{Dropped, EndpointShape, NodeShape, Ns};
 use super::within;
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::env::net::{DropRule, Endpoint};
-use crate::faults::plan::{Aim, Fault, FaultKind};
+use crate::faults::plan::Aim;
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::faults::roles::role_at;
-use crate::faults::staged::{Staged, StagedFault, Target};
+use crate::faults::staged::Target;
 use crate::time::WorldTime;
 
 /// The nodes, groups, clients and time range that a scenario's faults may refer to.
@@ -27,14 +28,13 @@ pub(super) struct FaultScope {
     pub(super) length_ns: u64,
 }
 
-enum AnyFault {
-    Timed(FaultKind),
-    Staged(Staged),
-}
-
 impl FaultScope {
     /// Adds the occurrences of one `[[fault]]` table to `setup`: one, or several if it has `every`.
-    pub(super) fn add_faults(&self, shape: &Spanned<FaultShape>, setup: &mut Setup) -> Result<(), Located> {
+    pub(super) fn add_faults(
+        &self,
+        shape: &Spanned<FaultShape>,
+        setup: &mut RunConfig,
+    ) -> Result<(), Located> {
         let (first, what) = self.fault(shape)?;
         let (from, mut apart) = (first.as_nanos(), u64::MAX);
         if let Some(every) = shape.get_ref().every() {
@@ -46,17 +46,11 @@ impl FaultScope {
             }
         }
         let moments = (from..self.length_ns).step_by(usize::try_from(apart).unwrap_or(usize::MAX));
-        for at in moments.map(WorldTime::from_nanos) {
-            match &what {
-                AnyFault::Timed(what) => setup.plan.push(Fault { at, what: what.clone() }),
-                AnyFault::Staged(what) => setup.staged.push(StagedFault { at, what: *what }),
-            }
-        }
+        setup.plan.extend(moments.map(|at| Fault { at: WorldTime::from_nanos(at), what: what.clone() }));
         Ok(())
     }
 
-    fn fault(&self, shape: &Spanned<FaultShape>) -> Result<(WorldTime, AnyFault), Located> {
-        let staged = |at, what| Ok((self.moment(at)?, AnyFault::Staged(what)));
+    fn fault(&self, shape: &Spanned<FaultShape>) -> Result<(WorldTime, FaultKind), Located> {
         let (at, what) = match shape.get_ref() {
             FaultShape::Crash(crash) => {
                 (&crash.at, FaultKind::Crash { node: self.target(&crash.node)?, down_ns: crash.down.0 })
@@ -99,7 +93,7 @@ impl FaultScope {
             FaultShape::Drop(drop) => {
                 let one =
                     |end: &Option<Spanned<EndpointShape>>| end.as_ref().map(|end| self.one(end)).transpose();
-                let mut rule = DropRule {
+                let rule = DropRule {
                     kind: None,
                     from: one(&drop.from)?,
                     to: one(&drop.to)?,
@@ -107,14 +101,15 @@ impl FaultScope {
                     bytes_min: drop.bytes_min.unwrap_or(0),
                     count: drop.count.unwrap_or(u32::MAX),
                 };
-                match drop.kind {
-                    Some(Dropped::Raft(kind)) => {
-                        return staged(&drop.at, Staged::DropRaft { kind, rule, for_ns: drop.span.0 });
+                let for_ns = drop.span.0;
+                let what = match drop.kind {
+                    Some(Dropped::Raft(kind)) => FaultKind::DropRaft { kind, rule, for_ns },
+                    Some(Dropped::Plain(kind)) => {
+                        FaultKind::Drop { rule: DropRule { kind: Some(kind), ..rule }, for_ns }
                     }
-                    Some(Dropped::Plain(kind)) => rule.kind = Some(kind),
-                    None => {}
-                }
-                (&drop.at, FaultKind::Drop { rule, for_ns: drop.span.0 })
+                    None => FaultKind::Drop { rule, for_ns },
+                };
+                (&drop.at, what)
             }
             FaultShape::DiskStall(stall) => {
                 (&stall.at, FaultKind::DiskStall { node: self.target(&stall.node)?, for_ns: stall.span.0 })
@@ -168,23 +163,20 @@ impl FaultScope {
             }
             FaultShape::Kill(kill) => {
                 let (node, nth) = (self.target(&kill.node)?, u64::from(kill.nth.get()));
-                return staged(&kill.at, Staged::Kill { node, down_ns: kill.down.0, nth });
+                (&kill.at, FaultKind::Kill { node, down_ns: kill.down.0, nth })
             }
             FaultShape::MessageRerun(rerun) => {
                 rerun.check(self.length_ns)?;
                 let node = rerun.node.as_ref().map(|node| self.target(node)).transpose()?;
-                return staged(
-                    &rerun.at,
-                    Staged::Rerun { node, for_ns: rerun.span.0, after_ns: rerun.after.0 },
-                );
+                (&rerun.at, FaultKind::Rerun { node, for_ns: rerun.span.0, after_ns: rerun.after.0 })
             }
             FaultShape::Aimed(aimed) => {
                 let (moment, strike, for_ns) = (aimed.moment.0, aimed.strike.0, aimed.span.0);
                 let target = aimed.target.map_or(Target::Actor, |target| target.0);
-                return staged(&aimed.at, Staged::Aimed { moment, target, strike, for_ns });
+                (&aimed.at, FaultKind::Aimed { moment, target, strike, for_ns })
             }
         };
-        Ok((self.moment(at)?, AnyFault::Timed(what)))
+        Ok((self.moment(at)?, what))
     }
 
     /// Returns the node, the operation's ordinal, the file filter and the downtime.

@@ -51,21 +51,21 @@ use std::num::NonZeroU32;
 use std::ops::Range;
 use std::path::Path;
 
-use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, PLACED_NODES_MAX, Protocol};
 use toml::Spanned;
 
-use crate::config::{Asks, CLIENTS_MAX, ClockModel, Fork, GROUPS_MAX, NODES_MAX, Setup, WorldConfig};
+use crate::config::{Asks, CLIENTS_MAX, Fork, GROUPS_MAX, NODES_MAX, RunConfig, WorldConfig};
+use crate::faults::plan::kind::sort_plan;
+pub use crate::released::scenario::{quiet_config, text_of, text_of_setup};
 use crate::run::{Cause, Report};
-use crate::time::{MILLISECOND, SECOND, WorldTime};
+use crate::time::{SECOND, WorldTime};
 use changes::changes;
 use error::Located;
 use expect::Expect;
 use fault_scope::FaultScope;
 pub use files::files_of;
 pub use keys::{Key, Table, keys};
-pub use save::{text_of, text_of_setup};
+pub(crate) use save::text_of_run;
 use shape::{ClientsShape, File, ForkShape, GroupShape};
 use value::{Count, NodesShape};
 
@@ -76,8 +76,8 @@ pub struct Scenario {
     pub name: String,
     /// The [`WorldConfig`] of the run. [`Self::setup`] returns all that the file describes.
     pub config: WorldConfig,
-    /// The run as it was parsed. `config` takes the place of its `world`.
-    parsed: Setup,
+    /// The run as it was parsed. `config` overrides the parts that it holds.
+    parsed: RunConfig,
     expect: Expect,
     is_for_both: bool,
     has_consensus_key: bool,
@@ -102,7 +102,7 @@ impl Scenario {
         let mut file: File = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let is_placed = file.placement.is_some();
         let nodes = nodes(&file.cluster.nodes, if is_placed { PLACED_NODES_MAX as u32 } else { NODES_MAX })?;
-        let mut config = Setup::from(quiet_config(&nodes, &[]));
+        let mut config = quiet_run(&nodes, &[]);
         config.seed = file.seed.unwrap_or(1);
         config.faults_ns = file.length.0;
         config.beyond_budget = file.beyond_budget;
@@ -140,8 +140,7 @@ impl Scenario {
         let groups = config.groups.iter().map(|init| init.group).collect();
         let scope = FaultScope { nodes, groups, clients: config.client_ids(), length_ns: config.faults_ns };
         file.fault.iter().try_for_each(|fault| scope.add_faults(fault, &mut config))?;
-        config.plan.order_by_key(|fault| fault.at);
-        config.staged.order_by_key(|fault| fault.at);
+        sort_plan(&mut config.plan);
         config.changes = changes(&file.change, &scope, &config.groups)?;
         file.placement.iter().try_for_each(|placement| placement.apply(&scope, &mut config))?;
         config.forks = forks(&file.fork)?;
@@ -153,7 +152,7 @@ impl Scenario {
         let has_consensus_key = file.consensus.is_some();
         Ok(Self {
             name: file.name,
-            config: config.world.clone(),
+            config: WorldConfig::of(&config),
             parsed: config,
             expect,
             is_for_both,
@@ -162,13 +161,13 @@ impl Scenario {
     }
 
     /// Returns the run that the file describes, with any changes made to [`Self::config`].
-    pub fn setup(&self) -> Setup {
-        self.setup_under(None)
+    pub(crate) fn run_config(&self) -> RunConfig {
+        self.run_config_under(None)
     }
 
-    /// Like [`Self::setup`], with all groups under `consensus` if that is given.
-    pub fn setup_under(&self, consensus: Option<Protocol>) -> Setup {
-        let setup = self.parsed.with_world(self.config.clone());
+    /// Like [`Self::run_config`], with all groups under `consensus` if that is given.
+    pub(crate) fn run_config_under(&self, consensus: Option<Protocol>) -> RunConfig {
+        let setup = self.config.overlay(self.parsed.clone());
         match consensus.or(self.is_for_both.then_some(Protocol::Vsr)) {
             Some(protocol) => setup.under(protocol),
             None => setup,
@@ -235,7 +234,7 @@ fn forks(shapes: &[ForkShape]) -> Result<Vec<Fork>, Located> {
 }
 
 /// Checks that `requests_max` lets the clients reach `operations_min`.
-fn check_requests_suffice(config: &WorldConfig) -> Result<(), Located> {
+fn check_requests_suffice(config: &RunConfig) -> Result<(), Located> {
     let most = config.clients.requests_max.saturating_mul(config.asking.len() as u64);
     if config.operations_min <= most {
         return Ok(());
@@ -247,19 +246,17 @@ fn check_requests_suffice(config: &WorldConfig) -> Result<(), Located> {
 }
 
 /// Checks that the node and storage limits are consistent with each other.
-fn check_limits(config: &WorldConfig) -> Result<(), Located> {
+fn check_limits(config: &RunConfig) -> Result<(), Located> {
     config.node(config.nodes[0]).validate().map_err(|error| Located::nowhere(error.to_string()))?;
     config.engine.validate(config.groups.len()).map_err(|error| Located::nowhere(error.to_string()))
 }
 
 /// Returns the default configuration of a scenario: no faults, and one group per kind with all
 /// nodes as voters.
-pub fn quiet_config(nodes: &[NodeId], kinds: &[&str]) -> WorldConfig {
-    let mut config = WorldConfig::of_seed(1, &["register"]);
+pub(crate) fn quiet_run(nodes: &[NodeId], kinds: &[&str]) -> RunConfig {
     let cluster = ClusterId::new(1);
     let kinds = if kinds.is_empty() { &["register"] } else { kinds };
-    config.nodes = nodes.to_vec();
-    config.groups = (1..)
+    let groups: Vec<GroupInit> = (1..)
         .zip(kinds)
         .map(|(group, kind)| GroupInit {
             cluster,
@@ -270,43 +267,14 @@ pub fn quiet_config(nodes: &[NodeId], kinds: &[&str]) -> WorldConfig {
             archive: None,
         })
         .collect();
-    config.engine = chronon_core::engine::EngineConfig {
-        segment_bytes: 1 << 20,
-        // Segments this small always fill quickly, so large-segment mode is turned off.
-        segment_hurried_within: chronon_core::types::Nanos::default(),
-        flush_bytes_max: 128 << 10,
-        ..chronon_core::engine::EngineConfig::default()
-    };
-    config.limits = chronon_core::node::Limits {
-        batch_bytes_max: 32 << 10,
-        command_bytes_max: 8 << 10,
-        repair_bytes_max: 32 << 10,
-        ..chronon_core::node::Limits::default()
-    };
-    config.timeouts = chronon_core::node::Timeouts::default();
-    config.disk = crate::env::disk::DiskModel::default();
-    config.net = crate::env::net::NetModel { delay_ns: 200_000, loss_ppm: 0, duplicate_ppm: 0 };
-    config.sinks = crate::env::sink::SinkModel::default();
-    config.operator = crate::config::OperatorModel::default();
-    config.events = crate::config::EventsModel::default();
-    config.clocks = ClockModel::default();
-    config.clients = crate::config::ClientModel {
-        think_ns: 100 * MILLISECOND,
-        resend_ns: 300 * MILLISECOND,
-        give_up_ns: 20 * SECOND,
-        repeat_ppm: 0,
-        requests_max: u64::MAX,
-    };
-    config.asking = Asks::everything(CLIENTS_DEFAULT, &config.groups);
-    config.bytes_on_the_wire = false;
-    config.protocol = ProtocolVersion::LATEST;
-    config.operations_min = 0;
-    config.beyond_budget = false;
-    config.disks_lost_max = 1;
-    config.heal_ns = 60 * SECOND;
-    config.plan = Vec::new();
-    config.changes = Vec::new();
-    config
+    RunConfig {
+        nodes: nodes.to_vec(),
+        asking: Asks::everything(CLIENTS_DEFAULT, &groups),
+        groups,
+        // A file states its length. Programs that set none get that of the default seed.
+        faults_ns: RunConfig::base_of_seed(1, &["register"]).faults_ns,
+        ..RunConfig::default()
+    }
 }
 
 /// Step budget per simulated second. A run that exceeds it is assumed to loop, and fails.
@@ -422,7 +390,7 @@ fn groups(
         groups.push(init);
     }
     if groups.is_empty() {
-        groups = quiet_config(nodes, &kinds[kinds.len().saturating_sub(1)..]).groups;
+        groups = quiet_run(nodes, &kinds[kinds.len().saturating_sub(1)..]).groups;
         groups.iter_mut().for_each(|group| group.cluster = cluster);
     }
     Ok(groups)

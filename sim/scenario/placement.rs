@@ -10,7 +10,7 @@ use toml::Spanned;
 use super::error::Located;
 use super::fault_scope::FaultScope;
 use super::value::{Ns, Number};
-use crate::config::{PlacementSetup, PlacementStep, Setup};
+use crate::config::{PlacementSetup, PlacementStep, RunConfig};
 use crate::time::{SECOND, WorldTime};
 use crate::units::show_span;
 
@@ -52,7 +52,7 @@ type Replicas = Number<1, { VOTERS_MAX as u32 }>;
 
 impl PlacementShape {
     /// Validates the table, and adds it to the run's brokers.
-    pub(super) fn apply(&self, scope: &FaultScope, config: &mut Setup) -> Result<(), Located> {
+    pub(super) fn apply(&self, scope: &FaultScope, config: &mut RunConfig) -> Result<(), Located> {
         let (usual, time) =
             (Settings::default(), |at: Option<Ns>| WorldTime::from_nanos(at.map_or(0, |at| at.0)));
         let mut placement = PlacementSetup {
@@ -68,10 +68,12 @@ impl PlacementShape {
             steps: self.steps.iter().map(|step| step.read(scope)).collect::<Result<Vec<_>, _>>()?.concat(),
         };
         placement.steps.order_by_key(|(at, _)| *at);
+        let mut groups = config.broker.iter().flat_map(|broker| &broker.groups);
+        let changes_members = groups.any(|group| config.changes_members_of(*group));
         let problem = match &mut config.broker {
             None => "it needs a [broker] table",
             Some(broker) if broker.remove_node => "use a step with `decommission` in place of `remove_node`",
-            Some(broker) if broker.groups.iter().any(|group| config.world.changes_members_of(*group)) => {
+            Some(_) if changes_members => {
                 "it chooses the members of the brokers' groups, so no [[change]] may"
             }
             _ if placement.at.max(placement.users_at).as_nanos() > scope.length_ns => {

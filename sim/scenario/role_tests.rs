@@ -3,7 +3,7 @@
 use chronon_core::builtin::KINDS;
 use chronon_core::types::{GroupId, NodeId, Protocol};
 
-use super::{Scenario, text_of_setup};
+use super::{Scenario, text_of_run};
 use crate::run::Report;
 use crate::standard;
 
@@ -23,8 +23,8 @@ fn run(faults: &[&str], protocol: Protocol) -> (Report, Vec<String>) {
         let rest = line.split_once("fault hits node ").map(|(_, rest)| rest);
         hit.extend(rest.and_then(|rest| rest.split(' ').next()).map(str::to_owned));
     };
-    let setup = parse(faults).expect("a scenario").setup_under(Some(protocol));
-    let report = standard::simulation().run_setup(setup, Some(&mut note));
+    let setup = parse(faults).expect("a scenario").run_config_under(Some(protocol));
+    let report = standard::simulation().execute(setup, Some(&mut note));
     assert!(report.cause.is_none(), "{:?}", report.cause);
     (report, hit)
 }
@@ -79,13 +79,14 @@ fn saved_and_reduced_scenarios_keep_their_roles() {
         r#"drop = { at = "3s", for = "1s", kind = "pre-vote", from = "backup", to = "primary" }"#,
         r#"kill = { at = "4s", node = "primary:2", nth = 1, down = "1s" }"#,
     ]);
-    let setup = scenario.expect("a scenario").setup();
-    let text = text_of_setup("a", &setup);
+    let setup = scenario.expect("a scenario").run_config();
+    let text = text_of_run("a", &setup);
     assert!(text.contains(r#"node = "primary", down"#), "{text}");
-    assert_eq!(Scenario::parse(&text, &KINDS).map(|saved| saved.setup()), Ok(setup.clone()));
-    assert_eq!(setup.staged[0].what.to_string(), "drop pre-vote from backup to primary for 1s");
-    assert_eq!(setup.without_node(NodeId::new(2)).map(|smaller| smaller.fault_count()), Some(5));
-    assert_eq!(setup.without_group(GroupId::new(2)).map(|smaller| smaller.fault_count()), Some(3));
+    assert_eq!(Scenario::parse(&text, &KINDS).map(|saved| saved.run_config()), Ok(setup.clone()));
+    let staged = setup.plan.iter().find(|fault| fault.what.is_staged()).expect("a staged fault");
+    assert_eq!(staged.what.to_string(), "drop pre-vote from backup to primary for 1s");
+    assert_eq!(setup.without_node(NodeId::new(2)).map(|smaller| smaller.plan.len()), Some(5));
+    assert_eq!(setup.without_group(GroupId::new(2)).map(|smaller| smaller.plan.len()), Some(3));
 }
 
 #[test]

@@ -9,36 +9,31 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 
 use super::aliases::current_name;
-use super::quiet_config;
+use super::quiet_run;
 use super::value::span;
-use crate::config::{Asks, EventsModel, Fork, Habits, OperatorModel, Setup, TopicModel, WorldConfig};
+use crate::config::{Asks, EventsModel, Fork, Habits, OperatorModel, RunConfig, TopicModel};
 use crate::env::net::{DropRule, Endpoint};
 use crate::env::sink::SinkModel;
 use crate::faults::changes::{Change, Wanted};
-use crate::faults::plan::{Fault, FaultKind};
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::faults::roles::{Role, end_text};
-use crate::faults::staged::{Moment, Staged, StagedFault, Strike, Target, word_of};
+use crate::faults::staged::{Moment, Strike, Target, word_of};
 use crate::units::show_span;
 
-/// Like [`text_of_setup`], for a configuration without later settings.
-pub fn text_of(name: &str, config: &WorldConfig) -> String {
-    text_of_setup(name, config)
-}
-
 /// Returns the text of the scenario file that reproduces `config`.
-pub fn text_of_setup(name: &str, config: impl Into<Setup>) -> String {
-    ScenarioText { name, config: &config.into() }.to_string()
+pub(crate) fn text_of_run(name: &str, config: &RunConfig) -> String {
+    ScenarioText { name, config }.to_string()
 }
 
 struct ScenarioText<'a> {
     name: &'a str,
-    config: &'a Setup,
+    config: &'a RunConfig,
 }
 
 impl fmt::Display for ScenarioText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let config = self.config;
-        let usual = Setup::from(quiet_config(&config.nodes, &[]));
+        let usual = quiet_run(&config.nodes, &[]);
         // Let the TOML formatter quote and escape the name.
         writeln!(f, "name = {}", toml::Value::from(self.name))?;
         writeln!(f, "seed = \"{:#x}\"\nlength = {}", config.seed, span(config.faults_ns))?;
@@ -60,8 +55,7 @@ impl fmt::Display for ScenarioText<'_> {
         write_habits(f, config.habits, usual.habits)?;
         config.broker.iter().try_for_each(|broker| super::brokers::write(f, broker))?;
         config.placement().map_or(Ok(()), |placement| super::placement::write(f, placement))?;
-        config.plan.iter().try_for_each(|fault| write_fault(f, fault))?;
-        config.staged.iter().try_for_each(|fault| write_staged(f, fault))?;
+        config.listed_faults().try_for_each(|(_, fault)| write_fault(f, fault))?;
         config.changes.iter().try_for_each(|change| write_change(f, change, config))?;
         config.forks.iter().try_for_each(|Fork { at, branch }| {
             writeln!(f, "\n[[fork]]\nat = {}\nbranch = {branch}", span(at.as_nanos()))
@@ -80,7 +74,7 @@ fn put<T: PartialEq>(
     if value == usual { Ok(()) } else { writeln!(f, "{key} = {}", show(value)) }
 }
 
-fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
+fn write_cluster(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig) -> fmt::Result {
     let count = config.nodes.len();
     match config.nodes.last() {
         Some(last) if last.get() != count as u64 => {
@@ -88,7 +82,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> f
         }
         _ => writeln!(f, "\n[cluster]\nnodes = {count}")?,
     }
-    let cluster = |config: &Setup| config.groups.first().map(|group| group.cluster.get());
+    let cluster = |config: &RunConfig| config.groups.first().map(|group| group.cluster.get());
     put(f, "id", cluster(config), cluster(usual), |id| format!("\"{:#x}\"", id.unwrap_or_default()))?;
     put(f, "bytes_on_the_wire", config.bytes_on_the_wire, usual.bytes_on_the_wire, plain)?;
     put(f, "protocol", config.protocol.number(), usual.protocol.number(), plain)?;
@@ -112,7 +106,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> f
 }
 
 /// Writes the limits and timeouts, which all nodes share.
-fn write_node(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
+fn write_node(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig) -> fmt::Result {
     let (engine, u) = (&config.engine, &usual.engine);
     put(f, "segment_bytes", engine.segment_bytes, u.segment_bytes, plain)?;
     put(
@@ -165,7 +159,7 @@ fn write_node(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt:
     timers.into_iter().try_for_each(|(word, ns, usual)| put(f, word, ns.as_nanos(), usual.as_nanos(), span))
 }
 
-fn write_groups(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
+fn write_groups(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig) -> fmt::Result {
     let GroupInit { sessions_max, .. } = &usual.groups[0];
     let mut next = 1;
     for group in &config.groups {
@@ -184,7 +178,7 @@ fn write_groups(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fm
     Ok(())
 }
 
-fn write_clients(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
+fn write_clients(f: &mut fmt::Formatter<'_>, config: &RunConfig, usual: &RunConfig) -> fmt::Result {
     writeln!(f, "\n[clients]")?;
     let ids = config.client_ids();
     if config.asking == Asks::everything(ids.len() as u32, &config.groups) {
@@ -289,7 +283,7 @@ fn write_habits(f: &mut fmt::Formatter<'_>, habits: Habits, u: Habits) -> fmt::R
     put(f, "unusual", habits.unusual_ppm, u.unusual_ppm, share)
 }
 
-fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &Setup) -> fmt::Result {
+fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &RunConfig) -> fmt::Result {
     let (word, node, by) = match &change.what {
         Wanted::Members(MembershipChange::AddLearner { node, .. }) => ("add", node, None),
         Wanted::Members(MembershipChange::Promote { node }) => ("promote", node, None),
@@ -311,7 +305,8 @@ fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &Setup) -> 
 fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
     write!(f, "\n[[fault]]\n{} = {{ at = {}", current_name(fault.what.word()), span(fault.at.as_nanos()))?;
     // A fault without endpoints has one node, or none.
-    let has_ends = fault.what.clone().links_mut().is_some() || matches!(fault.what, FaultKind::Drop { .. });
+    let has_ends = fault.what.clone().links_mut().is_some()
+        || matches!(fault.what, FaultKind::Drop { .. } | FaultKind::DropRaft { .. });
     if !has_ends && let [node] = &fault.what.clone().nodes_mut()[..] {
         write!(f, ", node = {}", end_of(Endpoint::Node(**node)))?;
     }
@@ -366,28 +361,20 @@ fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
             let sign = if *by_ns < 0 { "-" } else { "" };
             write!(f, ", by = \"{sign}{}\"", show_span(by_ns.unsigned_abs()))?;
         }
-    }
-    writeln!(f, " }}")
-}
-
-fn write_staged(f: &mut fmt::Formatter<'_>, fault: &StagedFault) -> fmt::Result {
-    write!(f, "\n[[fault]]\n{} = {{ at = {}", fault.what.word(), span(fault.at.as_nanos()))?;
-    fault.what.node().map_or(Ok(()), |node| write!(f, ", node = {}", end_of(Endpoint::Node(node))))?;
-    match fault.what {
-        Staged::Kill { down_ns, nth, .. } => write!(f, ", nth = {nth}, down = {}", span(down_ns))?,
-        Staged::Rerun { for_ns, after_ns, .. } => {
-            write!(f, ", for = {}, after = {}", span(for_ns), span(after_ns))?;
+        FaultKind::Kill { down_ns, nth, .. } => write!(f, ", nth = {nth}, down = {}", span(*down_ns))?,
+        FaultKind::Rerun { for_ns, after_ns, .. } => {
+            write!(f, ", for = {}, after = {}", span(*for_ns), span(*after_ns))?;
         }
-        Staged::DropRaft { kind, rule, for_ns } => {
-            write!(f, ", for = {}, kind = \"{}\"{}", span(for_ns), kind.word(), drop_of(&rule))?;
+        FaultKind::DropRaft { kind, rule, for_ns } => {
+            write!(f, ", for = {}, kind = \"{}\"{}", span(*for_ns), kind.word(), drop_of(rule))?;
         }
-        Staged::Aimed { moment, target, strike, for_ns } => write!(
+        FaultKind::Aimed { moment, target, strike, for_ns } => write!(
             f,
             ", moment = \"{}\", target = \"{}\", strike = \"{}\", for = {}",
-            word_of(Moment::WORDS, moment),
-            word_of(Target::WORDS, target),
-            word_of(Strike::WORDS, strike),
-            span(for_ns)
+            word_of(Moment::WORDS, *moment),
+            word_of(Target::WORDS, *target),
+            word_of(Strike::WORDS, *strike),
+            span(*for_ns)
         )?,
     }
     writeln!(f, " }}")

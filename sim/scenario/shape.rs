@@ -15,7 +15,7 @@ use super::value::{
     Word, seed,
 };
 use super::within;
-use crate::config::{ClientModel, EventsModel, Habits, OperatorModel, TopicModel, WorldConfig};
+use crate::config::{ClientModel, EventsModel, Habits, OperatorModel, RunConfig, TopicModel};
 use crate::env::sink::{SinkModel, Verdict};
 use crate::oracle::EventFate;
 
@@ -268,7 +268,7 @@ pub(super) struct ExpectShape {
 
 impl ClusterShape {
     /// Overrides the defaults with the values in the file.
-    pub(super) fn apply(&self, config: &mut WorldConfig) -> Result<(), Located> {
+    pub(super) fn apply(&self, config: &mut RunConfig) -> Result<(), Located> {
         if let Some(unit) = &self.atomic_unit {
             config.disk.atomic_unit = match unit.get_ref() {
                 512 => 512,

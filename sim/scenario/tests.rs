@@ -1,10 +1,10 @@
 //! Tests of parsing, validating, saving and judging scenarios.
 
-use super::{Scenario, text_of_setup};
-use crate::config::{Ahead, Fork, Setup};
+use super::{Scenario, text_of_run};
+use crate::config::{Ahead, Fork, RunConfig};
 use crate::env::net::{Endpoint, MessageKind};
-use crate::faults::plan::FaultKind;
-use crate::report::explain::explain_setup;
+use crate::released::faults::FaultKind;
+use crate::report::explain::explain_run;
 use crate::run::NOTHING_COMPARED;
 use crate::standard;
 use crate::time::{SECOND, WorldTime};
@@ -87,14 +87,14 @@ fn small_bounds_can_be_asked_for() {
 #[test]
 fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
     for seed in 0..200 {
-        let mut drawn = Setup::of_seed(seed, &["bank", "register"]);
+        let mut drawn = RunConfig::of_seed(seed, &["bank", "register"]);
         if seed % 2 == 1 {
             drawn.fork(Fork { at: WorldTime::from_nanos(30 * SECOND), branch: seed }, Ahead::Drawn);
         }
-        let text = text_of_setup("a \"saved\" seed", &drawn);
+        let text = text_of_run("a \"saved\" seed", &drawn);
         let read = Scenario::parse(&text, &["bank", "register"])
             .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
-        assert_eq!(read.setup(), drawn, "seed {seed} as\n{text}");
+        assert_eq!(read.run_config(), drawn, "seed {seed} as\n{text}");
         assert_eq!(read.name, "a \"saved\" seed");
     }
 }
@@ -102,14 +102,14 @@ fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
 #[test]
 fn a_third_of_the_seeds_have_brokers_and_are_saved_with_them() {
     let simulation = standard::simulation();
-    let all = (0..200).map(|seed| simulation.setup_of_seed(seed));
-    let with_brokers: Vec<Setup> = all.filter(|drawn| drawn.broker.is_some()).collect();
+    let all = (0..200).map(|seed| simulation.draw_run(seed));
+    let with_brokers: Vec<RunConfig> = all.filter(|drawn| drawn.broker.is_some()).collect();
     assert!((50..=85).contains(&with_brokers.len()), "{} of 200 seeds have brokers", with_brokers.len());
     for drawn in with_brokers {
-        let text = text_of_setup("brokers", &drawn);
+        let text = text_of_run("brokers", &drawn);
         let read = Scenario::parse(&text, simulation.kinds())
             .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
-        assert_eq!(read.setup(), drawn, "{text}");
+        assert_eq!(read.run_config(), drawn, "{text}");
     }
 }
 
@@ -119,10 +119,10 @@ fn a_scenario_that_is_saved_again_is_the_same_run() {
     for file in super::files_of(&dir).unwrap_or_else(|error| panic!("{error}")) {
         let first =
             Scenario::load(&file, standard::simulation().kinds()).unwrap_or_else(|error| panic!("{error}"));
-        let text = text_of_setup(&first.name, first.setup()) + &first.expectations();
+        let text = text_of_run(&first.name, &first.run_config()) + &first.expectations();
         let again = Scenario::parse(&text, standard::simulation().kinds())
             .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
-        assert_eq!((again.setup(), again.expect), (first.setup(), first.expect), "{text}");
+        assert_eq!((again.run_config(), again.expect), (first.run_config(), first.expect), "{text}");
     }
 }
 
@@ -138,7 +138,7 @@ fn an_unreached_mark_fails_the_run_and_an_unknown_mark_is_refused() {
     let expecting = |mark: &str| format!("[[group]]\nkind = \"register\"\n[expect]\nmarks = [\"{mark}\"]\n");
     let run = |mark| {
         let scenario = parse(&expecting(mark));
-        let report = standard::simulation().run_setup(scenario.setup(), None);
+        let report = standard::simulation().execute(scenario.run_config(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(run("engine: idle journal notes its last barrier"), None);
@@ -156,7 +156,7 @@ fn a_missing_event_fate_fails_the_run() {
     };
     let run = |fates| {
         let scenario = parse(&expecting(fates));
-        let report = standard::simulation().run_setup(scenario.setup(), None);
+        let report = standard::simulation().execute(scenario.run_config(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(run("accepted = 10, duplicate = 3"), None);
@@ -170,7 +170,7 @@ fn a_missing_event_fate_fails_the_run() {
 fn a_mark_that_a_scenario_rules_out_fails_a_run() {
     let ruling_out = |mark: &str| {
         let scenario = parse(&format!("[[group]]\nkind = \"register\"\n[expect]\nnever = [\"{mark}\"]\n"));
-        let report = standard::simulation().run_setup(scenario.setup(), None);
+        let report = standard::simulation().execute(scenario.run_config(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(ruling_out("engine: no space is left"), None);
@@ -191,7 +191,7 @@ fn the_longest_entry_is_measured_in_commands() {
             "disk_barrier = \"50ms\"\n[[group]]\nkind = \"register\"\n[clients]\ncount = {count}\n\
              [expect]\nentry_commands_min = 2\n"
         ));
-        let report = standard::simulation().run_setup(scenario.setup(), None);
+        let report = standard::simulation().execute(scenario.run_config(), None);
         let held = report.tally.entry_commands_max;
         (held, scenario.judge(report).cause.map(|cause| cause.to_string()))
     };
@@ -336,7 +336,7 @@ fn every_saved_seed_documents_its_failure_cause_and_fix() {
 fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
     let run = |faults: &[&str]| {
         let faults: Vec<String> = faults.iter().map(|fault| format!("[[fault]]\n{fault}\n")).collect();
-        let report = standard::simulation().run_setup(parse(&faults.concat()).setup(), None);
+        let report = standard::simulation().execute(parse(&faults.concat()).run_config(), None);
         assert_eq!(report.cause, None);
         let deviations: Vec<String> = report.deviations.iter().map(ToString::to_string).collect();
         let count = |counts: &std::collections::BTreeMap<_, u64>| counts.values().sum::<u64>();
@@ -378,8 +378,10 @@ fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
 }
 
 fn run(text: &str) -> crate::run::Report {
-    standard::simulation()
-        .run_setup(Scenario::parse(text, standard::simulation().kinds()).expect("a scenario").setup(), None)
+    standard::simulation().execute(
+        Scenario::parse(text, standard::simulation().kinds()).expect("a scenario").run_config(),
+        None,
+    )
 }
 
 #[test]
@@ -456,7 +458,7 @@ fn a_stall_beyond_the_budget_passes_and_names_its_cause() {
     let wipe = |at, node| format!("[[fault]]\nwipe = {{ at = \"{at}s\", node = {node}, down = \"1s\" }}\n");
     let text = format!("beyond_budget = true\ndisks_lost_max = 2\n{HEAD}{}{}", wipe(5, 1), wipe(6, 2));
     let scenario = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario");
-    let report = scenario.judge(standard::simulation().run_setup(scenario.setup(), None));
+    let report = scenario.judge(standard::simulation().execute(scenario.run_config(), None));
     assert_eq!(report.cause, None);
     let stall = report.stall.expect("one of three voters is left");
     assert_eq!(stall, "group 1: quorum: too many of the group's nodes have halted or lost their disks");
@@ -470,7 +472,7 @@ fn every_unmet_expectation_is_reported_and_explained_separately() {
     );
     let simulation = standard::simulation();
     let judge = |report| scenario.judge(report);
-    let explanation = explain_setup(&simulation, scenario.setup(), &judge, 2, &|_| ());
+    let explanation = explain_run(&simulation, &scenario.run_config(), &judge, 2, &|_| ());
     let cause = explanation.report.cause.expect("neither is met");
     assert_eq!(
         (cause.exit_code(), cause.site().as_str()),
@@ -485,8 +487,8 @@ fn every_unmet_expectation_is_reported_and_explained_separately() {
 #[test]
 fn running_out_of_time_for_operations_is_not_a_stall() {
     let text = format!("operations_min = 100000\nheal = \"5s\"\n{HEAD}[clients]\nthink = \"50ms\"\n");
-    let config = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario").config;
-    let report = standard::simulation().run(config, None);
+    let config = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario").run_config();
+    let report = standard::simulation().execute(config, None);
     let cause = report.cause.expect("clients take their time").to_string();
     let expected = "Heals: too few operations 5 s after all faults and changes ended, although the cluster \
                     still makes progress: ";
@@ -515,7 +517,7 @@ fn a_scenario_is_for_both_protocols_unless_it_names_one() {
                 .unwrap_or_else(|error| panic!("{}", error.show("a.toml", text)))
         };
         let scenario = read(&format!("{key}\n{HEAD}{rest}"));
-        let setup = scenario.setup();
+        let setup = scenario.run_config();
         assert_eq!(
             (scenario.is_for_both_protocols(), setup.common_consensus()),
             (is_for_both, common),
@@ -523,8 +525,8 @@ fn a_scenario_is_for_both_protocols_unless_it_names_one() {
         );
         assert!(scenario.has_expectations_for(vsr));
         assert_eq!(scenario.has_expectations_for(raft), !(is_for_both && key.is_empty()), "{key} {rest}");
-        let saved = read(&text_of_setup("saved", &setup));
-        assert_eq!((saved.is_for_both_protocols(), saved.setup()), (false, setup));
+        let saved = read(&text_of_run("saved", &setup));
+        assert_eq!((saved.is_for_both_protocols(), saved.run_config()), (false, setup));
     }
 }
 

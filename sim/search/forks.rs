@@ -19,7 +19,7 @@ use std::time::Instant;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::{Ahead, Setup, WorldConfig};
+use crate::config::{Ahead, RunConfig};
 use crate::run::{Cause, Future, Report, Simulation};
 use crate::workload::Workload;
 use crate::world::World;
@@ -29,7 +29,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// The report of the run, if it ends earlier.
-    pub fn run_to_setup(&self, config: impl Into<Setup>, step: u64) -> Result<World<A, W>, Box<Report>> {
+    pub(crate) fn execute_to(&self, config: RunConfig, step: u64) -> Result<World<A, W>, Box<Report>> {
         let began = Instant::now();
         let mut world = self.begin(config, Vec::new(), false)?;
         let is_before = |world: &World<A, W>| world.steps() < step || !world.is_between_moments();
@@ -42,28 +42,15 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// The report of the run, if it ends before the fork's step.
-    pub fn setup_of_future(
+    pub(crate) fn run_of_fork(
         &self,
-        setup: Setup,
+        setup: RunConfig,
         Future { step, branch }: Future,
         ahead: Ahead,
-    ) -> Result<Setup, Box<Report>> {
-        let mut world = self.run_to_setup(setup, step)?;
+    ) -> Result<RunConfig, Box<Report>> {
+        let mut world = self.execute_to(setup, step)?;
         world.fork(branch, ahead);
-        Ok(world.setup().clone())
-    }
-
-    /// Like [`Self::setup_of_future`], for a [`WorldConfig`] alone.
-    ///
-    /// # Errors
-    /// The report of the run, if it ends before the fork's step.
-    pub fn config_of_future(
-        &self,
-        config: WorldConfig,
-        future: Future,
-        ahead: Ahead,
-    ) -> Result<WorldConfig, Box<Report>> {
-        self.setup_of_future(config.into(), future, ahead).map(|setup| setup.world)
+        Ok(world.run_config().clone())
     }
 
     /// Runs one fork of `moment` to its end.
@@ -80,9 +67,9 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// The report of the run, if it ends before `step`.
-    pub fn futures_setup(
+    pub(crate) fn execute_forks(
         &self,
-        config: impl Into<Setup>,
+        config: &RunConfig,
         (step, count): (u64, u64),
         ahead: Ahead,
         jobs: usize,
@@ -91,11 +78,10 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     where
         Self: Sync,
     {
-        let config: Setup = config.into();
         let next = AtomicU64::new(1);
         // An application's state need not be `Send`, so each thread runs to the fork point itself.
         let work = || {
-            let moment = self.run_to_setup(config.clone(), step)?;
+            let moment = self.execute_to(config.clone(), step)?;
             let mut reports = Vec::new();
             loop {
                 let branch = next.fetch_add(1, Ordering::Relaxed);
@@ -135,26 +121,26 @@ mod tests {
     #[test]
     fn a_fork_is_reproduced_from_its_seed_step_and_branch() {
         let simulation = standard::simulation();
-        let config = simulation.setup_of_seed(5);
+        let config = simulation.draw_run(5);
         let all = simulation
-            .futures_setup(config.clone(), (3_000, 4), Ahead::Drawn, 2, &|_| false)
+            .execute_forks(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false)
             .expect("the run reaches the fork step");
         let branches: Vec<_> =
             all.iter().filter_map(|report| report.future).map(|future| future.branch).collect();
         assert_eq!(branches, [1, 2, 3, 4]);
         let future = all[2].future.expect("the run is a fork");
         let again =
-            simulation.setup_of_future(config, future, Ahead::Drawn).expect("the run reaches the fork step");
-        let again = simulation.run_setup(again, None);
+            simulation.run_of_fork(config, future, Ahead::Drawn).expect("the run reaches the fork step");
+        let again = simulation.execute(again, None);
         assert_eq!((again.hash, &again.cause), (all[2].hash, &None));
     }
 
     #[test]
     fn a_run_that_ends_before_the_fork_step_has_no_forks() {
         let (simulation, config) = failing();
-        let end = simulation.run(config.clone(), None);
+        let end = simulation.execute(config.clone(), None);
         let over = simulation
-            .futures(&config, (end.steps + 1, 2), Ahead::Drawn, 2, &|_| false)
+            .execute_forks(&config, (end.steps + 1, 2), Ahead::Drawn, 2, &|_| false)
             .expect_err("it fails");
         assert_eq!((over.cause, over.hash), (end.cause, end.hash));
     }

@@ -9,7 +9,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::env::sink::REFUSES;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
@@ -127,7 +127,7 @@ pub(super) struct Handling {
 }
 
 impl Handling {
-    pub(super) fn of(config: &Setup) -> Self {
+    pub(super) fn of(config: &RunConfig) -> Self {
         let mut draw = Randomness::new(config.seed, 0).draw(Purpose::Operator, 0, &[]);
         // With other settings, a flood would not drain before the convergence deadline.
         let drains = config.limits.side_effects_max >= 64 && config.sinks.delay_ns <= MILLISECOND;

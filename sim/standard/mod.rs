@@ -17,7 +17,7 @@ use chronon_core::types::{Blob, GroupInit, Op, Timestamp};
 use crate::config::{Setup, WorldConfig};
 use crate::random::Draw;
 use crate::run::Simulation;
-use crate::workload::{Asking, BuiltinWorkload, Workload};
+use crate::workload::{Asking, BuiltinWorkload, Starting, Workload};
 use fragile::{Fragile, Handling};
 
 /// Returns the simulation that runs seeds, scenarios and the regression corpus.
@@ -169,11 +169,15 @@ impl Workload<Standard> for StandardWorkload {
     }
 
     fn begin(&mut self, config: &WorldConfig) {
-        self.begin_setup(&config.into());
+        self.begin_run(Starting(&config.to_run()));
     }
 
-    fn begin_setup(&mut self, config: &Setup) {
-        self.builtin.begin_setup(config);
+    fn begin_setup(&mut self, setup: &Setup) {
+        self.begin_run(Starting(&setup.to_run()));
+    }
+
+    fn begin_run(&mut self, Starting(config): Starting<'_>) {
+        self.builtin.begin_run(Starting(config));
         self.fragile = Handling::of(config);
     }
 

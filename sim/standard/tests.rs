@@ -10,13 +10,14 @@ use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::EventsCommand;
 
 use super::{StandardWorkload, simulation};
-use crate::config::Setup;
-use crate::faults::staged::{Moment, Staged, Strike, Target};
+use crate::config::RunConfig;
+use crate::faults::plan::kind::{FaultKind, STAGED_WORDS};
+use crate::faults::staged::{Moment, Strike, Target};
 use crate::random::{Purpose, Randomness};
-use crate::scenario::{nodes_up_to, quiet_config};
+use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::SECOND;
 use crate::workload::scripted::Scripted;
-use crate::workload::{Asking, Workload, variant_name};
+use crate::workload::{Asking, Starting, Workload, variant_name};
 
 /// The values that each field has had, by its path.
 #[derive(Default)]
@@ -43,16 +44,16 @@ impl Values {
     }
 }
 
-fn setups(count: u64) -> impl Iterator<Item = Setup> {
+fn setups(count: u64) -> impl Iterator<Item = RunConfig> {
     let simulation = simulation();
-    (1..=count).map(move |seed| simulation.setup_of_seed(seed))
+    (1..=count).map(move |seed| simulation.draw_run(seed))
 }
 
 #[test]
 fn a_field_with_one_value_is_found_at_any_depth() {
     let mut values = Values::default();
     for ack_timeout_ns in [1, 2] {
-        let mut config = quiet_config(&nodes_up_to(1), &["events"]);
+        let mut config = quiet_run(&nodes_up_to(1), &["events"]);
         config.events.ack_timeout_ns = ack_timeout_ns;
         values.note("run", &config);
     }
@@ -65,23 +66,22 @@ fn a_field_with_one_value_is_found_at_any_depth() {
 fn seeds_vary_every_setting() {
     let mut values = Values::default();
     let special = crate::config::PLACED.take(10).chain(crate::config::KAFKA.take(10));
-    let placed = special.map(|seed| simulation().setup_of_seed(seed));
+    let placed = special.map(|seed| simulation().draw_run(seed));
     for mut setup in setups(80).chain(placed) {
-        (setup.plan, setup.changes, setup.staged) = Default::default();
+        (setup.plan, setup.changes) = Default::default();
         values.note("setup", &setup);
     }
     // Besides the faults, these bound or script a run. None of them configures a node.
     let exempt = [
         "setup.broker.placement.writers",
         "setup.broker.publishes",
-        "setup.staged",
-        "setup.world.changes",
-        "setup.world.clients.requests_max",
-        "setup.world.disks_lost_max",
-        "setup.world.forks",
-        "setup.world.operations_min",
-        "setup.world.plan",
-        "setup.world.steps_max",
+        "setup.changes",
+        "setup.clients.requests_max",
+        "setup.disks_lost_max",
+        "setup.forks",
+        "setup.operations_min",
+        "setup.plan",
+        "setup.steps_max",
     ];
     let mut constant = values.constant();
     constant.retain(|path| !exempt.contains(path));
@@ -90,12 +90,12 @@ fn seeds_vary_every_setting() {
 
 #[test]
 fn seeds_draw_every_staged_fault_moment_and_strike() {
-    let faults: Vec<Staged> = setups(200).flat_map(|setup| setup.staged).map(|fault| fault.what).collect();
-    for (word, _) in Staged::WORDS {
+    let faults: Vec<FaultKind> = setups(200).flat_map(|setup| setup.plan).map(|fault| fault.what).collect();
+    for (word, _) in STAGED_WORDS {
         assert!(faults.iter().any(|fault| fault.word() == *word), "{word}");
     }
     let aimed = faults.iter().filter_map(|fault| match *fault {
-        Staged::Aimed { moment, target, strike, .. } => Some((moment, target, strike)),
+        FaultKind::Aimed { moment, target, strike, .. } => Some((moment, target, strike)),
         _ => None,
     });
     let aimed: Vec<_> = aimed.collect();
@@ -114,11 +114,11 @@ fn seeds_draw_every_staged_fault_moment_and_strike() {
 fn event_commands() -> Vec<EventsCommand> {
     let mut commands = Vec::new();
     for drawn in setups(120).filter(|setup| setup.has_kind("events") && setup.habits.unusual_ppm > 0) {
-        let mut setup = Setup::from(quiet_config(&nodes_up_to(1), &["events"]));
+        let mut setup = quiet_run(&nodes_up_to(1), &["events"]);
         (setup.seed, setup.events, setup.topics, setup.habits) =
             (drawn.seed, drawn.events, drawn.topics, drawn.habits);
         let (mut workload, init) = (StandardWorkload::default(), &setup.groups[0]);
-        workload.begin_setup(&setup);
+        workload.begin_run(Starting(&setup));
         let mut partition = Scripted::new(init);
         for number in 0..400 {
             let asking = Asking { client: 1 + (number % 8) as u32, life: 1, number: 1 + number / 8 };

@@ -55,7 +55,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Op};
 
-use crate::config::{LONG_COMMAND_BYTES, Setup, WorldConfig};
+use crate::config::{LONG_COMMAND_BYTES, RunConfig, Setup, WorldConfig};
 use crate::env::sink::REFUSES;
 use crate::random::Draw;
 use fates::FateClients;
@@ -64,6 +64,10 @@ pub use crate::words::Body;
 
 /// A check of an application's state. The error is a sentence that says what is wrong.
 pub type StateCheck<State> = Arc<dyn Fn(&State) -> Result<(), String> + Send + Sync>;
+
+/// Unstable: the run that is about to begin, which only the built-in workloads can read.
+#[doc(hidden)]
+pub struct Starting<'a>(pub(crate) &'a RunConfig);
 
 /// The commands that simulated clients send to the application `A`, and the checks on its replies.
 pub trait Workload<A: ChrApplication>: Clone {
@@ -91,6 +95,12 @@ pub trait Workload<A: ChrApplication>: Clone {
     /// [`Self::begin`].
     fn begin_setup(&mut self, setup: &Setup) {
         self.begin(setup);
+    }
+
+    /// Unstable: receives the run in the simulator's own form. The default calls [`Self::begin_setup`].
+    #[doc(hidden)]
+    fn begin_run(&mut self, run: Starting<'_>) {
+        self.begin_setup(&Setup::of(run.0));
     }
 
     /// Returns the body of a session's next command to `group`.
@@ -212,10 +222,14 @@ impl Workload<Builtin> for BuiltinWorkload {
     }
 
     fn begin(&mut self, config: &WorldConfig) {
-        self.begin_setup(&config.into());
+        self.begin_run(Starting(&config.to_run()));
     }
 
-    fn begin_setup(&mut self, config: &Setup) {
+    fn begin_setup(&mut self, setup: &Setup) {
+        self.begin_run(Starting(&setup.to_run()));
+    }
+
+    fn begin_run(&mut self, Starting(config): Starting<'_>) {
         self.events.begin(config);
         self.unusual_ppm = config.habits.unusual_ppm;
         self.has_long_values = config.limits.command_bytes_max >= LONG_COMMAND_BYTES;

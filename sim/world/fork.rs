@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use chronon_core::kernel::ChrApplication;
 
-use super::faults::staged::StagedStep;
 use super::{Item, World};
 use crate::config::{Ahead, Fork};
 use crate::random::Randomness;
@@ -32,6 +31,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let config = Arc::make_mut(&mut self.config);
         config.fork(Fork { at: self.now, branch }, ahead);
         self.forked = config.forks.len() - 1;
+        self.released_config = Arc::default();
     }
 
     /// Takes each fork whose moment has passed.
@@ -42,7 +42,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.forked += 1;
             self.trace.note(self.now, Entity::World, "fork", [branch, 0], format_args!("branch {branch}"));
             self.draw_from(Randomness::new(self.config.seed, branch));
-            self.agenda.retain(0, |item| !matches!(item, Item::Fault(_) | Item::Staged(StagedStep::Arm(_))));
+            self.agenda.retain(0, |item| !matches!(item, Item::Fault(_)));
             self.expect_faults();
         }
     }
@@ -62,21 +62,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (before, from) = config.forks.split_at(self.forked);
         let (after, until) = (before.last().map(|fork| fork.at), from.first().map(|fork| fork.at));
         let is_ahead = |at| after.is_none_or(|after| at > after) && until.is_none_or(|until| at <= until);
-        let ahead = || config.plan.iter().enumerate().filter(|(_, fault)| is_ahead(fault.at));
-        self.echoes.expect(ahead().map(|(_, fault)| fault), self.randomness);
-        self.fault_order = self.agenda.reserve(FAULT_PLACES.max(config.fault_count() as u64));
+        self.echoes.prepare(config.plan.iter().filter(|fault| is_ahead(fault.at)), self.randomness);
+        self.fault_order = self.agenda.reserve(FAULT_PLACES.max(config.plan.len() as u64));
         self.put_faults(is_ahead);
     }
 
     /// Schedules the faults whose start time `is_ahead` accepts, at their reserved places.
     pub(super) fn put_faults(&mut self, is_ahead: impl Fn(WorldTime) -> bool) {
-        let config = Arc::clone(&self.config);
-        let timed = config.plan.iter().enumerate().map(|(index, fault)| (fault.at, Item::Fault(index)));
-        let staged = config.staged.iter().enumerate();
-        let staged = staged.map(|(index, fault)| (fault.at, Item::Staged(StagedStep::Arm(index))));
-        let faults = timed.chain(staged).filter(|(at, _)| is_ahead(*at));
-        for (sequence, (at, item)) in (self.fault_order..).zip(faults) {
-            self.agenda.put_as(sequence, at, item);
+        let faults = self.config.listed_faults().filter(|(_, fault)| is_ahead(fault.at));
+        for (sequence, (index, fault)) in (self.fault_order..).zip(faults) {
+            self.agenda.put_as(sequence, fault.at, Item::Fault(index));
         }
     }
 }
@@ -86,21 +81,21 @@ mod tests {
 
     use chronon_core::collections::sorted::Order as _;
 
-    use crate::config::{Ahead, Setup};
+    use crate::config::{Ahead, RunConfig};
     use crate::oracle;
     use crate::random::Randomness;
     use crate::standard::{Standard, StandardWorkload};
     use crate::time::{SECOND, WorldTime};
     use crate::world::World;
 
-    fn world(config: Setup) -> World<Standard, StandardWorkload> {
-        World::with_setup(config, Standard, StandardWorkload::default(), oracle::all(), false)
+    fn world(config: RunConfig) -> World<Standard, StandardWorkload> {
+        World::of_run(config, Standard, StandardWorkload::default(), oracle::all(), false)
             .expect("the cluster configuration is valid")
     }
 
     /// Returns the world of a seed after 20 seconds.
     fn moment(seed: u64) -> World<Standard, StandardWorkload> {
-        let mut world = world(Setup::of_seed(seed, &["bank", "register"]));
+        let mut world = world(RunConfig::of_seed(seed, &["bank", "register"]));
         world.run_until(WorldTime::from_nanos(20 * SECOND));
         world
     }
@@ -118,7 +113,7 @@ mod tests {
                     // Fork the fork too.
                     fork.run_until(WorldTime::from_nanos(30 * SECOND));
                     fork.fork(branch + 2, ahead);
-                    let mut whole = world(fork.setup().clone());
+                    let mut whole = world(fork.run_config().clone());
                     fork.run();
                     whole.run();
                     assert_eq!(

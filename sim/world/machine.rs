@@ -7,7 +7,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
 use chronon_core::types::{GroupId, Nanos, NodeId, Op};
 
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::env::clock::SimClock;
 use crate::env::disk::{DiskImage, SimDisk, WriteLimit};
 use crate::faults::plan::{Aim, Misread};
@@ -110,7 +110,7 @@ pub(super) struct Process<A: ChrApplication> {
 const HELD_MAX: usize = 10_000;
 
 impl<A: ChrApplication> Machine<A> {
-    pub(super) fn new(config: &Setup, node: NodeId, randomness: Randomness) -> Self {
+    pub(super) fn new(config: &RunConfig, node: NodeId, randomness: Randomness) -> Self {
         let mut draw = randomness.draw(Purpose::Clock, node.get(), &[]);
         let (drift_max, offset_max) = (u64::from(config.clocks.drift_ppm), config.clocks.offset_ns);
         let drift = draw.between(0, 2 * drift_max) as i64 - drift_max as i64;
@@ -305,7 +305,7 @@ pub(super) fn concerned(input: &Input) -> Option<GroupId> {
 }
 
 impl<A: ChrApplication> Process<A> {
-    pub(super) fn new(config: &Setup, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
+    pub(super) fn new(config: &RunConfig, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
         let node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
         let mut node = node.guarded(GUARD).with_flush_gap_min(Nanos::from_nanos(config.flush_gap_ns));
         // A run that starts on an old build stands for a cluster that this build did not found.

@@ -29,7 +29,7 @@ mod settle;
 mod sinks;
 mod workers;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use chronon_core::codec::frame::ProtocolVersion;
@@ -58,7 +58,7 @@ use settle::Stage;
 use sinks::{InboundResult, OutboundAttempt};
 use workers::{WorkerStep, Workers};
 
-use crate::config::{Asks, Setup, WorldConfig};
+use crate::config::{Asks, RunConfig};
 use crate::env::net::SimNet;
 use crate::env::sink::Sinks;
 use crate::faults::message_replay::Echoes;
@@ -67,10 +67,11 @@ use crate::random::{Purpose, Randomness};
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
 use crate::record::trace::{Entity, Trace};
+use crate::released;
 use crate::time::{MILLISECOND, WorldTime};
 use crate::words::Words;
-use crate::workload::Workload;
 use crate::workload::client::{Note, Session};
+use crate::workload::{Starting, Workload};
 
 /// A node or broker that takes more steps than this at one instant is considered to be in a loop.
 const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;
@@ -78,7 +79,9 @@ const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;
 /// The complete state of a simulated run.
 #[derive(Clone)]
 pub struct World<A: ChrApplication, W> {
-    config: Arc<Setup>,
+    config: Arc<RunConfig>,
+    /// `config` in its released form, which is made on demand. Reset whenever `config` changes.
+    pub(crate) released_config: Arc<OnceLock<released::config::Setup>>,
     nodes: Arc<[NodeId]>,
     /// The configuration's groups, then those that placement has founded, ascending.
     groups: Arc<Vec<GroupInit>>,
@@ -236,34 +239,19 @@ pub enum Progress {
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// Like [`Self::with_setup`], for a configuration without later settings.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn new(
-        config: WorldConfig,
-        application: A,
-        workload: W,
-        oracles: Vec<Box<dyn Oracle>>,
-        lines: bool,
-    ) -> Result<Self, FormatError> {
-        Self::with_setup(config, application, workload, oracles, lines)
-    }
-
     /// Creates a world with formatted disks and processes that are about to boot. `lines` enables
     /// trace lines.
     ///
     /// # Errors
     /// [`FormatError`] if the configuration describes an invalid cluster.
-    pub fn with_setup(
-        config: impl Into<Setup>,
+    pub(crate) fn of_run(
+        config: RunConfig,
         application: A,
         mut workload: W,
         oracles: Vec<Box<dyn Oracle>>,
         lines: bool,
     ) -> Result<Self, FormatError> {
-        let config: Setup = config.into();
-        workload.begin_setup(&config);
+        workload.begin_run(Starting(&config));
         let randomness = Randomness::new(config.seed, 0);
         let nodes = config.nodes.last().map_or(0, |node| node.get() as usize);
         let clients = config.asking.last().map_or(0, |asks| asks.client as usize);
@@ -283,6 +271,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             groups: Arc::new(config.groups.clone()),
             protocols: config.consensus.clone(),
             config: Arc::new(config),
+            released_config: Arc::default(),
             application,
             workload,
             randomness,
@@ -386,13 +375,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.stall.as_deref()
     }
 
-    /// Returns the run's configuration.
-    pub fn config(&self) -> &WorldConfig {
-        &self.config
-    }
-
     /// Returns the run's complete description.
-    pub fn setup(&self) -> &Setup {
+    pub(crate) fn run_config(&self) -> &RunConfig {
         &self.config
     }
 

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use chronon_core::kernel::ChrApplication;
 
-use super::faults::staged::StagedStep;
 use super::fork::FAULT_PLACES;
 use super::{Item, World};
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::time::WorldTime;
 use crate::workload::Workload;
 
@@ -20,21 +19,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns the world that a run of `setup` has at this moment. Returns `None` unless `setup`
     /// differs only in faults that have not begun.
-    pub(crate) fn replan(&self, setup: &Setup) -> Option<Self> {
+    pub(crate) fn replan(&self, setup: &RunConfig) -> Option<Self> {
         let now = self.now;
-        let past = |setup: &Setup| {
+        let past = |setup: &RunConfig| {
             let mut past = setup.clone();
             // A fault that has begun is known by its index, so it must keep that too.
-            let timed = past.plan.iter().rposition(|fault| fault.at <= now);
-            past.plan.truncate(timed.map_or(0, |last| last + 1));
-            let staged = past.staged.iter().rposition(|fault| fault.at <= now);
-            past.staged.truncate(staged.map_or(0, |last| last + 1));
+            let begun = past.plan.iter().rposition(|fault| fault.at <= now);
+            past.plan.truncate(begun.map_or(0, |last| last + 1));
             past
         };
-        if !self.can_replan()
-            || setup.fault_count() as u64 > FAULT_PLACES
-            || past(setup) != past(&self.config)
-        {
+        if !self.can_replan() || setup.plan.len() as u64 > FAULT_PLACES || past(setup) != past(&self.config) {
             return None;
         }
         let mut world = self.clone();
@@ -42,7 +36,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return None;
         }
         world.config = Arc::new(setup.clone());
-        world.agenda.retain(0, |item| !matches!(item, Item::Fault(_) | Item::Staged(StagedStep::Arm(_))));
+        world.released_config = Arc::default();
+        world.agenda.retain(0, |item| !matches!(item, Item::Fault(_)));
         world.put_faults(|at| at > now);
         Some(world)
     }

@@ -15,7 +15,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::{Effect, Input, Node};
 use chronon_core::types::{NodeId, Now};
 
-use crate::config::WorldConfig;
+use crate::config::RunConfig;
 use crate::oracle::{self, Counts, Observed, Oracle, Violation};
 use crate::panics::GUARD;
 use crate::random::{Purpose, Randomness};
@@ -46,7 +46,7 @@ impl CoreShare {
     ///
     /// # Errors
     /// If the replayed nodes behave differently than in the world.
-    pub(super) fn add(&mut self, config: &WorldConfig, rounds: u64) -> Result<(), String> {
+    pub(super) fn add(&mut self, config: &RunConfig, rounds: u64) -> Result<(), String> {
         let (mut whole, mut core) = (Duration::MAX, Duration::MAX);
         for _ in 0..rounds {
             let mut world = world(config, oracle::all())?;
@@ -63,7 +63,7 @@ impl CoreShare {
 }
 
 /// Runs `config` and returns the inputs of its nodes.
-fn record(config: &WorldConfig) -> Result<Vec<Recorded>, String> {
+fn record(config: &RunConfig) -> Result<Vec<Recorded>, String> {
     let recorder = Recorder { in_bytes: config.bytes_on_the_wire, ..Recorder::default() };
     let mut oracles = oracle::all();
     oracles.push(Box::new(recorder.clone()));
@@ -72,15 +72,15 @@ fn record(config: &WorldConfig) -> Result<Vec<Recorded>, String> {
 }
 
 fn world(
-    config: &WorldConfig,
+    config: &RunConfig,
     oracles: Vec<Box<dyn Oracle>>,
 ) -> Result<World<Standard, StandardWorkload>, String> {
-    let world = World::new(config.clone(), Standard, StandardWorkload::default(), oracles, false);
+    let world = World::of_run(config.clone(), Standard, StandardWorkload::default(), oracles, false);
     world.map_err(|error| error.to_string())
 }
 
 /// Feeds the recorded inputs to new nodes and returns the CPU time that they take.
-fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, String> {
+fn replay(config: &RunConfig, recorded: Vec<Recorded>) -> Result<Duration, String> {
     let randomness = Randomness::new(config.seed, 0);
     let mut nodes: SortedMap<NodeId, Node<Standard, MarkCounts>> = SortedMap::new();
     let mut effects = Vec::new();
@@ -218,7 +218,7 @@ mod tests {
 
     use super::{CoreShare, record, replay};
     use crate::config::Asks;
-    use crate::scenario::{nodes_up_to, quiet_config};
+    use crate::scenario::{nodes_up_to, quiet_run};
     use crate::standard::simulation;
     use crate::time::SECOND;
 
@@ -226,7 +226,7 @@ mod tests {
     fn replayed_nodes_match_the_simulation_and_take_part_of_its_time() {
         let mut share = CoreShare::default();
         for in_bytes in [false, true] {
-            let mut config = simulation().config_of_seed(1);
+            let mut config = simulation().draw_base(1);
             config.bytes_on_the_wire = in_bytes;
             config.faults_ns = config.faults_ns.min(5 * SECOND);
             share.add(&config, 2).expect("the replay matches the recording");
@@ -236,10 +236,10 @@ mod tests {
 
     #[test]
     fn a_replayed_node_survives_a_panic_of_its_application() {
-        let mut config = quiet_config(&nodes_up_to(1), &["fragile"]);
+        let mut config = quiet_run(&nodes_up_to(1), &["fragile"]);
         config.asking = Asks::everything(8, &config.groups);
         config.faults_ns = 10 * SECOND;
-        let report = simulation().run(config.clone(), None);
+        let report = simulation().execute(config.clone(), None);
         assert!(report.marks.of(Mark::RefusedHalted) > 0, "the application never panicked");
         replay(&config, record(&config).expect("a run")).expect("the replay matches the recording");
     }

@@ -4,7 +4,8 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
-use super::{Aim, Damage, Fault, FaultKind, Misread};
+use super::kind::{Fault, FaultKind};
+use super::{Aim, Damage, Misread};
 use crate::env::net::{DropRule, Endpoint, MessageKind};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -22,7 +23,7 @@ pub struct PlanShape {
 
 /// Draws the fault plan of a seed. Each kind of fault occurs in about half of all seeds, at a rate
 /// that the seed draws.
-pub fn draw_plan(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
+pub(crate) fn draw_plan(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     let mut plan = Vec::new();
     for (kind, draw_one) in KINDS.into_iter().enumerate() {
         let kind = kind as u64;
@@ -282,7 +283,7 @@ fn corrupt_unacknowledged(draw: &mut Draw, at: WorldTime, for_ns: u64, shape: Pl
 
 /// Draws one or two failures beyond the fault budget. Each corrupts one kind of data on most or all
 /// disks, then cuts the power so that no copy remains in memory.
-pub fn draw_excess(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
+pub(crate) fn draw_excess(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     let mut draw = randomness.draw(Purpose::Plan, EXCESS, &[]);
     let mut faults = Vec::new();
     for _ in 0..draw.between(1, 2) {
@@ -520,6 +521,7 @@ mod tests {
     use chronon_core::types::NodeId;
 
     use super::{Endpoint, FaultKind, PlanShape, draw_plan, draw_rotations};
+    use crate::faults::plan::kind::TIMED_WORDS;
     use crate::random::Randomness;
     use crate::time::SECOND;
 
@@ -537,7 +539,7 @@ mod tests {
                 *seeds.entry(word).or_default() += 1;
             }
         }
-        assert_eq!(seeds.len(), FaultKind::WORDS.len());
+        assert_eq!(seeds.len(), TIMED_WORDS.len());
         for (word, count) in seeds {
             // These also come with rotations (half of the seeds), stalemates or laggards (a third).
             let together = ["cut", "disk_stall", "drop", "echo", "power_loss", "rot", "rot_snapshot"];

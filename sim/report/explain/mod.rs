@@ -14,8 +14,9 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupId, Protocol};
 
 use super::fault_text::describe;
-use crate::config::{Setup, WorldConfig};
+use crate::config::RunConfig;
 use crate::oracle::promise_of;
+pub use crate::released::report::{explain, explain_setup, point_of_no_return, point_of_no_return_setup};
 use crate::run::{Cause, Report, Simulation};
 use crate::search::shrink::is_shrinkable;
 use crate::units::plural;
@@ -46,29 +47,13 @@ pub struct Explanation {
     pub parts: Vec<Part>,
 }
 
-/// Like [`explain_setup`], for a configuration without later settings.
-pub fn explain<A, W>(
-    simulation: &Simulation<A, W>,
-    config: &WorldConfig,
-    judge: &(dyn Fn(Report) -> Report + Sync),
-    jobs: usize,
-    tell: &(dyn Fn(&'static str) + Sync),
-) -> Explanation
-where
-    A: ChrApplication,
-    W: Workload<A>,
-    Simulation<A, W>: Sync,
-{
-    explain_setup(simulation, config, judge, jobs, tell)
-}
-
 /// Runs `config` and explains the result.
 ///
 /// `judge` may turn a report into a failure, for example because of a scenario's expectations.
 /// `tell` is called with the purpose of each finished run, for progress output.
-pub fn explain_setup<A, W>(
+pub(crate) fn explain_run<A, W>(
     simulation: &Simulation<A, W>,
-    config: impl Into<Setup>,
+    config: &RunConfig,
     judge: &(dyn Fn(Report) -> Report + Sync),
     jobs: usize,
     tell: &(dyn Fn(&'static str) + Sync),
@@ -78,11 +63,10 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
-    let config: &Setup = &config.into();
     let (listener, told) = mpsc::channel();
     let narrator = Box::new(story::Narrator::new(listener, Words::new(W::describe, &config.groups)));
     // Trace lines stay off: formatting them takes several times as long as the run.
-    let report = simulation.run_beside_setup(config.clone(), vec![narrator], None);
+    let report = simulation.execute_beside(config.clone(), vec![narrator], None);
     tell("the original run");
     // The analysis is valid only for a deterministic run, so check that for every kind of failure.
     let report = match &report.cause {
@@ -102,7 +86,7 @@ where
         Some(Cause::NotDeterministic { .. }) | None => Vec::new(),
         Some(cause) => needs::parts(simulation, config, (judge, cause), jobs, tell),
     };
-    let no_return = point_of_no_return_setup(simulation, config, &report, jobs);
+    let no_return = find_no_return(simulation, config, &report, jobs);
     tell("the point of no return");
     Explanation { setup: setup(config), story, report, promise, last_step, no_return, parts }
 }
@@ -110,7 +94,7 @@ where
 /// Returns the last trace line of a run that takes `steps` steps.
 fn last_step<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
-    config: &Setup,
+    config: &RunConfig,
     steps: u64,
 ) -> String {
     let Ok(mut world) = simulation.begin(config.clone(), Vec::new(), false) else { return String::new() };
@@ -127,26 +111,11 @@ fn last_step<A: ChrApplication, W: Workload<A>>(
 /// Number of final steps for which trace lines are recorded.
 const STEPS_NEAR: u64 = 1_000;
 
-/// Like [`point_of_no_return_setup`], for a configuration without later settings.
-pub fn point_of_no_return<A, W>(
-    simulation: &Simulation<A, W>,
-    config: &WorldConfig,
-    report: &Report,
-    jobs: usize,
-) -> Option<NoReturn>
-where
-    A: ChrApplication,
-    W: Workload<A>,
-    Simulation<A, W>: Sync,
-{
-    point_of_no_return_setup(simulation, config, report, jobs)
-}
-
 /// Finds the point after which the failure in `report` was unavoidable. Returns `None` if the run
 /// passed or its failure cannot be shrunk, such as an unmet expectation.
-pub fn point_of_no_return_setup<A, W>(
+pub(crate) fn find_no_return<A, W>(
     simulation: &Simulation<A, W>,
-    config: impl Into<Setup>,
+    config: &RunConfig,
     report: &Report,
     jobs: usize,
 ) -> Option<NoReturn>
@@ -156,7 +125,7 @@ where
     Simulation<A, W>: Sync,
 {
     let has_futures = report.cause.as_ref().is_some_and(is_shrinkable);
-    has_futures.then(|| no_return::find(simulation, &config.into(), report, jobs, NO_RETURN_TIME_MAX))
+    has_futures.then(|| no_return::find(simulation, config, report, jobs, NO_RETURN_TIME_MAX))
 }
 
 /// The time limit of the search for the point of no return. The result of a test must not depend on
@@ -164,7 +133,11 @@ where
 const NO_RETURN_TIME_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 30 });
 
 /// Merges the narrator's lines and the planned faults and changes into one timeline.
-pub(crate) fn story_of(config: &Setup, told: impl IntoIterator<Item = Told>, report: &Report) -> Vec<Told> {
+pub(crate) fn story_of(
+    config: &RunConfig,
+    told: impl IntoIterator<Item = Told>,
+    report: &Report,
+) -> Vec<Told> {
     let mut story = plan_story(config, report);
     story.extend(told);
     // The sort is stable, so a fault comes before its consequences.
@@ -193,7 +166,7 @@ fn group_of(cause: Option<&Cause>) -> Option<GroupId> {
 }
 
 /// Describes the groups, the clients and the number of faults.
-pub(crate) fn setup(config: &Setup) -> String {
+pub(crate) fn setup(config: &RunConfig) -> String {
     let groups: Vec<String> = config
         .groups
         .iter()
@@ -209,13 +182,13 @@ pub(crate) fn setup(config: &Setup) -> String {
         "{}; clients {}; {} planned",
         groups.join("; "),
         clients.join(", "),
-        plural(config.fault_count(), "fault")
+        plural(config.plan.len(), "fault")
     )
 }
 
 /// Returns timeline lines for the changes and faults that started before the end, and for the ends
 /// of faults. A line gives the reason if its item did not run as planned.
-fn plan_story(config: &Setup, report: &Report) -> Vec<Told> {
+fn plan_story(config: &RunConfig, report: &Report) -> Vec<Told> {
     let (end, mut story) = (report.simulated, Vec::new());
     let planned = |at, group, what| Told { at, group, what, is_planned: true };
     for change in config.changes.iter().filter(|change| change.at <= end) {
@@ -224,12 +197,13 @@ fn plan_story(config: &Setup, report: &Report) -> Vec<Told> {
         let what = format!("change: {} of group {}{why}", change.what, change.group);
         story.push(planned(change.at, Some(change.group), what));
     }
-    for fault in config.staged.iter().filter(|fault| fault.at <= end) {
+    for fault in config.plan.iter().filter(|fault| fault.what.is_staged() && fault.at <= end) {
         story.push(planned(fault.at, None, format!("fault: {}", fault.what)));
     }
     let deviations: SortedMap<usize, &Deviation> =
         report.deviations.iter().map(|deviation| (deviation.place, deviation)).collect();
-    for (place, fault) in config.plan.iter().enumerate().filter(|(_, fault)| fault.at <= end) {
+    let timed = config.timed_faults().map(|(_, fault)| fault);
+    for (place, fault) in timed.enumerate().filter(|(_, fault)| fault.at <= end) {
         if let Some(deviation) = deviations.get(&place) {
             story.push(planned(fault.at, None, format!("fault: {deviation}")));
             continue;

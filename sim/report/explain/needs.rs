@@ -7,7 +7,7 @@ use std::thread;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::report::fault_text::describe;
 use crate::run::{Cause, Report, Simulation, Unmet};
 use crate::workload::Workload;
@@ -50,7 +50,7 @@ impl Need {
 /// through `judge` and is compared with `cause`.
 pub(super) fn parts<A, W>(
     simulation: &Simulation<A, W>,
-    config: &Setup,
+    config: &RunConfig,
     (judge, cause): (&(dyn Fn(Report) -> Report + Sync), &Cause),
     jobs: usize,
     tell: &(dyn Fn(&'static str) + Sync),
@@ -67,7 +67,7 @@ where
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
             let Some((what, smaller)) = tries.get(index) else { return judged };
-            let report = judge(simulation.run_setup(smaller.clone(), None));
+            let report = judge(simulation.execute(smaller.clone(), None));
             tell("a run with one part removed");
             judged.push((index, Part { what: what.clone(), need: need(cause, report.cause.as_ref()) }));
         }
@@ -94,14 +94,10 @@ fn need(cause: &Cause, other: Option<&Cause>) -> Need {
     if other.is_like(cause) { Need::Not } else { Need::Otherwise(other.word()) }
 }
 
-fn without_each(config: &Setup) -> Vec<(String, Setup)> {
+fn without_each(config: &RunConfig) -> Vec<(String, RunConfig)> {
     let mut tries = Vec::new();
-    for (place, fault) in config.plan.iter().enumerate() {
+    for (place, fault) in config.listed_faults() {
         let what = format!("the fault at {}: {}", fault.at, describe(&fault.what, config));
-        tries.push((what, config.with_faults(|other| other != place)));
-    }
-    for (place, fault) in (config.plan.len()..).zip(&config.staged) {
-        let what = format!("the fault at {}: {}", fault.at, fault.what);
         tries.push((what, config.with_faults(|other| other != place)));
     }
     for client in config.client_ids() {
@@ -111,7 +107,7 @@ fn without_each(config: &Setup) -> Vec<(String, Setup)> {
         let what = format!("group {}", init.group);
         tries.extend(config.without_group(init.group).map(|smaller| (what, smaller)));
     }
-    let mut quiet = |what: &str, change: fn(&mut Setup)| {
+    let mut quiet = |what: &str, change: fn(&mut RunConfig)| {
         let mut smaller = config.clone();
         change(&mut smaller);
         if smaller != *config {

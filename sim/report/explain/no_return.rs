@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::{Ahead, Setup};
+use crate::config::{Ahead, RunConfig};
 use crate::run::{Report, Simulation};
 use crate::time::WorldTime;
 use crate::workload::Workload;
@@ -60,7 +60,7 @@ impl fmt::Display for NoReturn {
 /// Bisects the steps of the failed run in `report`, for at most `time`.
 pub(super) fn find<A, W>(
     simulation: &Simulation<A, W>,
-    config: &Setup,
+    config: &RunConfig,
     report: &Report,
     jobs: usize,
     time: Duration,
@@ -73,7 +73,7 @@ where
     let until = Instant::now() + time;
     let escapes = |step: u64| {
         let has_escaped = |report: &Report| report.cause.is_none();
-        let futures = simulation.futures_setup(config, (step, FUTURES), Ahead::Nothing, jobs, &has_escaped);
+        let futures = simulation.execute_forks(config, (step, FUTURES), Ahead::Nothing, jobs, &has_escaped);
         futures.is_ok_and(|reports| reports.iter().any(has_escaped))
     };
     if !escapes(0) {
@@ -95,7 +95,7 @@ where
 /// Returns the time of step `until`, and the trace from the end of step `after` up to it.
 fn between<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
-    config: &Setup,
+    config: &RunConfig,
     [after, until]: [u64; 2],
 ) -> (WorldTime, String) {
     let Ok(mut world) = simulation.begin(config.clone(), Vec::new(), false) else {

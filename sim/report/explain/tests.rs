@@ -1,4 +1,4 @@
-use super::{Explanation, Need, NoReturn, explain};
+use super::{Explanation, Need, NoReturn, explain_run};
 use crate::forgetful::failing;
 use crate::report::explain::Told;
 use crate::time::WorldTime;
@@ -6,7 +6,7 @@ use crate::time::WorldTime;
 fn explanation(without_faults: bool) -> Explanation {
     let (simulation, config) = failing();
     let config = config.with_faults(|place| !without_faults && place >= 7);
-    explain(&simulation, &config, &|report| report, 2, &|_| ())
+    explain_run(&simulation, &config, &|report| report, 2, &|_| ())
 }
 
 #[test]

@@ -9,9 +9,8 @@ use super::columns::{Column, Columns};
 use super::recorder::Record;
 use super::tape::Tape;
 use crate::broker::history::Journeys;
-use crate::config::Setup;
-use crate::env::net::Endpoint;
-use crate::faults::plan::{Fault, FaultKind};
+use crate::config::RunConfig;
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::oracle::promise_of;
 use crate::report::explain::{NoReturn, Told, setup};
 use crate::report::fault_text::describe;
@@ -22,7 +21,7 @@ use crate::world::Failure;
 pub(super) struct Facts<'a> {
     pub(super) name: &'a str,
     pub(super) replay: &'a str,
-    pub(super) config: &'a Setup,
+    pub(super) config: &'a RunConfig,
     pub(super) report: &'a Report,
     pub(super) no_return: Option<&'a NoReturn>,
     pub(super) record: &'a Record,
@@ -50,7 +49,8 @@ impl Facts<'_> {
         let end = report.simulated.as_nanos();
         let spared = report.deviations.iter().filter(|deviation| deviation.is_spared);
         let spared: SortedSet<usize> = spared.map(|deviation| deviation.place).collect();
-        let faults = config.plan.iter().enumerate().filter(|(_, fault)| fault.at <= report.simulated);
+        let faults = config.timed_faults().map(|(_, fault)| fault);
+        let faults = faults.enumerate().filter(|(_, fault)| fault.at <= report.simulated);
         // Skipped faults appear only in the timeline.
         let faults = faults.filter(|(place, _)| !spared.contains(place));
         json!({
@@ -118,7 +118,7 @@ impl Facts<'_> {
     /// by its end opens where the trouble began.
     fn opens_at(&self, cause: &Cause) -> Option<u64> {
         let decisive = || self.decisive_event(self.no_return?)?["at"].as_u64();
-        let first_fault = || self.config.plan.first().map(|fault| fault.at.as_nanos());
+        let first_fault = || self.config.timed_faults().next().map(|(_, fault)| fault.at.as_nanos());
         match cause {
             Cause::Unexpected { unmet }
                 if unmet.iter().any(|unmet| unmet.key.starts_with("view_changes")) =>
@@ -150,7 +150,7 @@ impl Facts<'_> {
             NoReturn::Always => Some(json!({ "at": null })),
             NoReturn::After { at, event, .. } => {
                 let closes = |fault: &&Fault| fault.at <= *at && event.contains(&fault.what.to_string());
-                let fault = self.config.plan.iter().rev().find(closes);
+                let fault = self.config.timed_faults().map(|(_, fault)| fault).rfind(closes);
                 let at = fault.map_or(*at, |fault| fault.at);
                 Some(
                     json!({ "at": at.as_nanos(), "fault": fault.map(|fault| describe(&fault.what, self.config)) }),
@@ -165,7 +165,7 @@ impl Facts<'_> {
         let span = fault.what.clone().span_mut().copied().unwrap_or_default();
         let heals = self.config.faults_ns.max(at);
         let until = (at.saturating_add(span)).min(heals).min(self.report.simulated.as_nanos());
-        let meaning = FaultKind::WORDS.into_iter().find(|(word, _)| *word == fault.what.word());
+        let meaning = crate::faults::words().find(|(word, _)| *word == fault.what.word());
         let concerned = self.config.nodes.iter().filter(|node| concerns(&fault.what, **node));
         json!({
             "at": at,
@@ -183,8 +183,8 @@ pub(crate) const STORY_MAX: usize = 5000;
 
 /// Returns true if the fault affects `node`.
 fn concerns(fault: &FaultKind, node: NodeId) -> bool {
-    let others = fault.clone().among(|end| end != Endpoint::Node(node));
-    others.as_ref() != Some(fault) || matches!(fault, FaultKind::PowerLoss { .. })
+    fault.clone().nodes_mut().into_iter().any(|named| *named == node)
+        || matches!(fault, FaultKind::PowerLoss { .. })
 }
 
 /// Builds the report's columns. Step indexes count from the first recorded step.

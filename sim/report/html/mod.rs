@@ -24,7 +24,8 @@ use std::time::Instant;
 use chronon_core::kernel::ChrApplication;
 
 use crate::broker::history::Journeys;
-use crate::config::{Setup, WorldConfig};
+use crate::config::RunConfig;
+pub use crate::released::report::{watch, watch_setup};
 use crate::report::explain::{Narrator, NoReturn, Told, story_of};
 use crate::run::{Report, Simulation};
 use crate::words::Words;
@@ -36,24 +37,15 @@ use tape::Tape;
 /// The recording of a run, from which [`Picture::page`] renders the HTML report.
 #[derive(Debug)]
 pub struct Picture {
-    config: Setup,
+    config: RunConfig,
     recorder: Recorder,
     told: mpsc::Receiver<Told>,
     left_out: u64,
     journeys: Journeys,
 }
 
-/// Like [`watch_setup`], for a configuration without later settings.
-pub fn watch<A, W>(simulation: &Simulation<A, W>, config: WorldConfig) -> (Report, Picture)
-where
-    A: ChrApplication,
-    W: Workload<A>,
-{
-    watch_setup(simulation, config)
-}
-
 /// Runs `config` to its end and records it for an HTML report.
-pub fn watch_setup<A, W>(simulation: &Simulation<A, W>, config: impl Into<Setup>) -> (Report, Picture)
+pub(crate) fn watch_run<A, W>(simulation: &Simulation<A, W>, config: RunConfig) -> (Report, Picture)
 where
     A: ChrApplication,
     W: Workload<A>,
@@ -61,17 +53,12 @@ where
     watch_last(simulation, config, STEPS_MAX)
 }
 
-/// Like [`watch`], but keeps only the last `steps_max` steps.
-fn watch_last<A, W>(
-    simulation: &Simulation<A, W>,
-    config: impl Into<Setup>,
-    steps_max: u64,
-) -> (Report, Picture)
+/// Like [`watch_run`], but keeps only the last `steps_max` steps.
+fn watch_last<A, W>(simulation: &Simulation<A, W>, config: RunConfig, steps_max: u64) -> (Report, Picture)
 where
     A: ChrApplication,
     W: Workload<A>,
 {
-    let config: Setup = config.into();
     let (steps, journeys) = match simulation.begin(config.clone(), Vec::new(), false) {
         Ok(mut world) => (world.run_while(Instant::now(), &mut None, |_| true).steps, world.journeys()),
         Err(report) => (report.steps, Journeys::default()),
@@ -81,7 +68,7 @@ where
     let words = Words::new(W::describe, &config.groups);
     let recorder = Recorder::new(&config, left_out, words.clone());
     let watchers = vec![Box::new(recorder.clone()) as _, Box::new(Narrator::new(listener, words)) as _];
-    let report = simulation.run_beside_setup(config.clone(), watchers, None);
+    let report = simulation.execute_beside(config.clone(), watchers, None);
     (report, Picture { config, recorder, told, left_out, journeys })
 }
 

@@ -14,7 +14,7 @@ use super::abridged::abridged;
 use super::bands::{BandKind, Bands};
 use super::columns::NONE;
 use super::tape::{About, Step, Tape};
-use crate::config::WorldConfig;
+use crate::config::RunConfig;
 use crate::env::net::{Label, MessageKind, Subject};
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
@@ -50,7 +50,7 @@ pub(super) struct Recorder(Arc<Mutex<Record>>);
 
 impl Recorder {
     /// Creates a recorder for `config` that skips the first `steps_to_skip` node steps.
-    pub(super) fn new(config: &WorldConfig, steps_to_skip: u64, words: Words) -> Self {
+    pub(super) fn new(config: &RunConfig, steps_to_skip: u64, words: Words) -> Self {
         let (nodes, clients) = (config.nodes.clone(), config.client_ids());
         let (tape, bands) = (Tape::default(), Bands::default());
         let known = SortedMap::new();

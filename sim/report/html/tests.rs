@@ -2,9 +2,9 @@ use std::{env, fs};
 
 use serde_json::Value;
 
-use super::{watch, watch_last};
+use super::{watch_last, watch_run};
 use crate::forgetful::failing;
-use crate::report::explain::point_of_no_return;
+use crate::report::explain::find_no_return;
 use crate::run::ALL_HELD;
 
 /// Returns the text between `before` and `after`.
@@ -27,11 +27,11 @@ fn count(facts: &Value, column: &str) -> u64 {
 #[test]
 fn recording_does_not_change_a_run_and_the_page_names_the_violation() {
     let (simulation, config) = failing();
-    let unwatched = simulation.run(config.clone(), None);
-    let (report, picture) = watch(&simulation, config.clone());
+    let unwatched = simulation.execute(config.clone(), None);
+    let (report, picture) = watch_run(&simulation, config.clone());
     assert_eq!((report.hash, &report.cause), (unwatched.hash, &unwatched.cause));
     assert_ne!(report.exit_code(), ALL_HELD);
-    let no_return = point_of_no_return(&simulation, &config, &report, 2);
+    let no_return = find_no_return(&simulation, &config, &report, 2);
     let page = picture.page("a </script> name", "replay it", &report, no_return.as_ref());
     let facts = facts_of(&page);
     let fault = facts["failure"]["no_return"]["fault"].as_str().expect("the decisive fault");
@@ -52,7 +52,7 @@ fn recording_does_not_change_a_run_and_the_page_names_the_violation() {
 fn the_text_of_a_failure_does_not_repeat_its_kind() {
     let (simulation, mut config) = failing();
     config.steps_max = 10;
-    let (mut report, picture) = watch(&simulation, config);
+    let (mut report, picture) = watch_run(&simulation, config);
     let unmet = crate::run::Unmet { key: "view_changes_max".to_owned(), what: "2 view changes".to_owned() };
     report.cause = Some(crate::run::Cause::Unexpected { unmet: vec![unmet] });
     let facts = facts_of(&picture.page("a run", "", &report, None));
@@ -65,7 +65,7 @@ fn a_run_with_too_many_view_changes_opens_at_the_first() {
                 crash = { at = \"2s\", node = \"primary\", down = \"3s\" }";
     let simulation = crate::standard::simulation();
     let scenario = crate::scenario::Scenario::parse(text, simulation.kinds()).expect("a valid scenario");
-    let (mut report, picture) = super::watch_setup(&simulation, scenario.setup());
+    let (mut report, picture) = super::watch_run(&simulation, scenario.run_config());
     let unmet = crate::run::Unmet { key: "view_changes_max".to_owned(), what: "1 view change".to_owned() };
     report.cause = Some(crate::run::Cause::Unexpected { unmet: vec![unmet] });
     let opens_at = facts_of(&picture.page("a run", "", &report, None))["failure"]["opens_at"].as_u64();

@@ -64,7 +64,7 @@ impl DiskOutcomes {
     pub(super) fn new<A: ChrApplication, W: Workload<A>>(who: Who, world: &World<A, W>) -> Self {
         let places = match who {
             Who::Node { place, .. } => vec![place],
-            Who::All => (0..world.config().nodes.len()).filter(|place| world.runs(*place)).collect(),
+            Who::All => (0..world.run_config().nodes.len()).filter(|place| world.runs(*place)).collect(),
         };
         let of = |place| {
             let left = world.leftovers(place);

@@ -25,9 +25,10 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, Nanos};
 
-use crate::config::{Asks, Setup, WorldConfig};
+use crate::config::{Asks, RunConfig, WorldConfig};
+pub use crate::released::search::{explore, explore_setup, little_to_do, run_with, run_with_setup};
 use crate::run::{Cause, Report, Simulation};
-use crate::scenario::{nodes_up_to, quiet_config};
+use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::Workload;
 use crate::world::{Before, World};
@@ -37,7 +38,7 @@ pub use crash::{Crash, Crashes, Left, Who};
 /// The bounds of a search.
 #[derive(Clone, Debug)]
 pub struct Scope<C = WorldConfig> {
-    /// The run into which crashes are injected: a [`WorldConfig`] or a [`Setup`].
+    /// The run into which crashes are injected: a [`WorldConfig`] or a [`crate::config::Setup`].
     pub config: C,
     /// The earliest time of a crash.
     pub from: WorldTime,
@@ -60,8 +61,8 @@ pub struct Explored {
 }
 
 /// Returns a short run with one client that still exercises every use of the disk.
-pub fn little_to_do(nodes: u32, requests: u64, kinds: &[&str]) -> WorldConfig {
-    let mut config = quiet_config(&nodes_up_to(nodes), &kinds[..1]);
+pub(crate) fn small_run(nodes: u32, requests: u64, kinds: &[&str]) -> RunConfig {
+    let mut config = quiet_run(&nodes_up_to(nodes), &kinds[..1]);
     config.asking = Asks::everything(1, &config.groups);
     config.clients.think_ns = MILLISECOND;
     config.clients.requests_max = requests;
@@ -83,20 +84,10 @@ pub fn little_to_do(nodes: u32, requests: u64, kinds: &[&str]) -> WorldConfig {
     config
 }
 
-/// Like [`explore_setup`], for a configuration without later settings.
-pub fn explore<A, W>(simulation: &Simulation<A, W>, scope: &Scope, jobs: usize, stop: &AtomicBool) -> Explored
-where
-    A: ChrApplication,
-    W: Workload<A>,
-    Simulation<A, W>: Sync,
-{
-    explore_setup(simulation, scope, jobs, stop)
-}
-
 /// Tries every crash within `scope`, on `jobs` threads.
-pub fn explore_setup<A, W>(
+pub(crate) fn explore_scope<A, W>(
     simulation: &Simulation<A, W>,
-    scope: &Scope<impl Into<Setup> + Clone>,
+    scope: &Scope<RunConfig>,
     jobs: usize,
     stop: &AtomicBool,
 ) -> Explored
@@ -105,8 +96,6 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
-    let Scope { config, from, crashes, rot } = scope.clone();
-    let scope: &Scope<Setup> = &Scope { config: config.into(), from, crashes, rot };
     let (is_over, seen) = (AtomicBool::new(false), Mutex::default());
     // Each thread runs the whole base run, and explores the states that it reaches first.
     let work = || {
@@ -131,20 +120,10 @@ where
     })
 }
 
-/// Like [`run_with_setup`], for a configuration without later settings.
-pub fn run_with<A: ChrApplication, W: Workload<A>>(
-    simulation: &Simulation<A, W>,
-    scope: &Scope,
-    crashes: &Crashes,
-    tell: Option<&mut dyn FnMut(&str)>,
-) -> Report {
-    run_with_setup(simulation, scope, crashes, tell)
-}
-
 /// Runs with exactly these crashes, and passes each trace line to `tell`, if given.
-pub fn run_with_setup<A: ChrApplication, W: Workload<A>>(
+pub(crate) fn run_with_crashes<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
-    scope: &Scope<impl Into<Setup> + Clone>,
+    scope: &Scope<RunConfig>,
     crashes: &Crashes,
     mut tell: Option<&mut dyn FnMut(&str)>,
 ) -> Report {
@@ -179,7 +158,7 @@ pub fn run_with_setup<A: ChrApplication, W: Workload<A>>(
 type Seen = Mutex<HashMap<u128, usize>>;
 
 struct Explorer<'a> {
-    scope: &'a Scope<Setup>,
+    scope: &'a Scope<RunConfig>,
     seen: &'a Seen,
     over: [&'a AtomicBool; 2],
     found: Explored,
@@ -240,7 +219,7 @@ impl Explorer<'_> {
             silent.unsay(place, before);
             crash(&silent, Who::Node { place, said: false });
         }
-        if world.config().nodes.len() > 1 {
+        if world.run_config().nodes.len() > 1 {
             crash(world, Who::All);
         }
     }

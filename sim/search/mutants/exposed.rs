@@ -10,7 +10,7 @@ use super::process::{Ended, Running};
 use super::programs::Program;
 use super::trial::{SearchResult, Trial, record_of};
 use super::verdict::{Exposed, Finding};
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::run::{ALL_HELD, NOTHING_COMPARED};
 use crate::scenario::{self, Scenario};
 use crate::standard;
@@ -32,9 +32,8 @@ impl Trial<'_> {
         let mut finding = finding.clone();
         let mut tried = 0;
         loop {
-            let config = standard::simulation()
-                .with_consensus(Some(program.seed_consensus()))
-                .setup_of_seed(finding.seed);
+            let config =
+                standard::simulation().with_consensus(Some(program.seed_consensus())).draw_run(finding.seed);
             // A run that ends without a result proves nothing.
             match self.passes_without(program, fault, &config, until) {
                 Ok(true) => return Ok(Exposed::Shown(finding.seed)),
@@ -68,7 +67,7 @@ impl Trial<'_> {
         }
         let scenario = Scenario::load(&self.tree.copied().join(file), standard::simulation().kinds())
             .map_err(Ended::Failed)?;
-        let mut setup = scenario.setup_under(program.consensus);
+        let mut setup = scenario.run_config_under(program.consensus);
         setup.seed = finding.seed;
         match self.passes_without(program, fault, &setup, until) {
             Ok(true) => Ok(Exposed::Shown(finding.seed)),
@@ -82,14 +81,14 @@ impl Trial<'_> {
         &self,
         program: &Program,
         fault: &str,
-        config: &Setup,
+        config: &RunConfig,
         until: Instant,
     ) -> Result<bool, Ended> {
         let Some(less) = without(config, fault) else { return Ok(false) };
         let (file, out) = (self.tree.work().join("without.toml"), self.tree.work().join("replay.log"));
         let failed = |error| Ended::Failed(format!("{}: {error}", self.tree.work().display()));
         let name = format!("seed {} without {fault}", config.seed);
-        fs::write(&file, scenario::text_of_setup(&name, &less)).map_err(failed)?;
+        fs::write(&file, scenario::text_of_run(&name, &less)).map_err(failed)?;
         let mut command = program.command();
         command.args(["--json", "replay"]).arg(&file).stdin(Stdio::null()).stderr(Stdio::null());
         command.stdout(File::create(&out).map_err(failed)?);
@@ -107,10 +106,9 @@ fn is_removable(fault: &str) -> bool {
 }
 
 /// Removes one kind of fault from a run. Returns `None` if the run has no such fault.
-fn without(config: &Setup, fault: &str) -> Option<Setup> {
+fn without(config: &RunConfig, fault: &str) -> Option<RunConfig> {
     let mut less = config.clone();
     less.plan.retain(|other| !is_named(&other.what, fault));
-    less.staged.retain(|other| other.what.word() != fault);
     match fault {
         // Constant background loss and duplication count as the same kind of fault.
         "lossy" => less.net.loss_ppm = 0,
@@ -136,13 +134,13 @@ mod tests {
     fn a_fault_is_removed_from_a_run_that_has_it() {
         let simulation = standard::simulation();
         let has = |seed: &u64| {
-            let plan = simulation.setup_of_seed(*seed).world.plan;
+            let plan = simulation.draw_run(*seed).plan;
             plan.iter().any(|fault| fault.what.word() == "crash")
         };
-        let with = simulation.setup_of_seed((1..100).find(has).expect("a seed with crashes"));
+        let with = simulation.draw_run((1..100).find(has).expect("a seed with crashes"));
         let less = without(&with, "crash").expect("a smaller run");
         assert!(!less.plan.is_empty() && less.plan.iter().all(|fault| fault.what.word() != "crash"));
-        let none = simulation.setup_of_seed((1..100).find(|seed| !has(seed)).expect("a seed without"));
+        let none = simulation.draw_run((1..100).find(|seed| !has(seed)).expect("a seed without"));
         assert!(without(&none, "crash").is_none());
     }
 }

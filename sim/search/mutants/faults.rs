@@ -3,7 +3,8 @@
 //!
 //! A file may use the scenario key or the name in results (`rot`). Loading converts to the latter.
 
-use crate::faults::plan::{Damage, FaultKind, Misread};
+use crate::faults::plan::kind::FaultKind;
+use crate::faults::plan::{Damage, Misread};
 use crate::scenario::aliases::{current_name, former_name};
 
 /// Converts a fault name to its spelling in results.

@@ -1,17 +1,14 @@
 //! Generators of smaller runs for the shrinker to try. Each returns its smallest candidate first.
 
-use chronon_core::collections::sorted::Order as _;
-
-use crate::config::{Asks, BrokerSetup, ClientModel, Setup};
-use crate::faults::staged::Staged;
-use crate::scenario::quiet_config;
+use crate::config::{Asks, BrokerSetup, ClientModel, RunConfig};
+use crate::faults::plan::kind::{FaultKind, sort_plan};
+use crate::scenario::quiet_run;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// Returns runs whose fault phase ends at the failure, or right after the last fault starts.
-pub(super) fn ends_at(config: &Setup, at: WorldTime) -> Vec<Setup> {
+pub(super) fn ends_at(config: &RunConfig, at: WorldTime) -> Vec<RunConfig> {
     let mut ended = config.clone();
     ended.plan.retain(|fault| fault.at <= at);
-    ended.staged.retain(|fault| fault.at <= at);
     let after = round_up(at.as_nanos() + 1);
     ended.changes.retain(|change| change.at <= at);
     end_by(&mut ended, after);
@@ -24,14 +21,13 @@ pub(super) fn ends_at(config: &Setup, at: WorldTime) -> Vec<Setup> {
 }
 
 /// Returns the start time of the last fault, in nanoseconds.
-fn last_start(config: &Setup) -> u64 {
-    let (timed, staged) = (config.plan.last(), config.staged.last());
-    timed.map(|fault| fault.at).max(staged.map(|fault| fault.at)).map_or(0, WorldTime::as_nanos)
+fn last_start(config: &RunConfig) -> u64 {
+    config.plan.last().map_or(0, |fault| fault.at.as_nanos())
 }
 
 /// Ends the fault phase by `ns`, and moves later changes before that end, as scenario files
 /// require.
-fn end_by(config: &mut Setup, ns: u64) {
+fn end_by(config: &mut RunConfig, ns: u64) {
     config.faults_ns = config.faults_ns.min(ns);
     let last = WorldTime::from_nanos(config.faults_ns.saturating_sub(1));
     config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
@@ -41,20 +37,20 @@ fn end_by(config: &mut Setup, ns: u64) {
         let steps = placement.steps.iter_mut().map(|(at, _)| at);
         steps.chain([&mut placement.at, &mut placement.users_at]).for_each(|at| *at = last.min(*at));
     }
-    config.staged.retain(|fault| match fault.what {
-        Staged::Rerun { after_ns, .. } => fault.at.as_nanos() + after_ns <= config.world.faults_ns,
+    config.plan.retain(|fault| match fault.what {
+        FaultKind::Rerun { after_ns, .. } => fault.at.as_nanos() + after_ns <= config.faults_ns,
         _ => true,
     });
 }
 
 /// Returns runs with a single group, and then runs with one group removed.
-pub(super) fn fewer_groups(config: &Setup) -> Vec<Setup> {
+pub(super) fn fewer_groups(config: &RunConfig) -> Vec<RunConfig> {
     let ids: Vec<_> = config.groups.iter().map(|init| init.group).collect();
     let alone = ids.iter().filter_map(|id| {
         let others = ids.iter().filter(|other| *other != id);
         others.into_iter().try_fold(config.clone(), |smaller, other| smaller.without_group(*other))
     });
-    let mut tries: Vec<Setup> = alone.collect();
+    let mut tries: Vec<RunConfig> = alone.collect();
     if ids.len() > 2 {
         tries.extend(ids.iter().filter_map(|id| config.without_group(*id)));
     }
@@ -63,7 +59,7 @@ pub(super) fn fewer_groups(config: &Setup) -> Vec<Setup> {
 }
 
 /// Returns runs with a single client, with one client removed, and with one session removed.
-pub(super) fn fewer_clients(config: &Setup) -> Vec<Setup> {
+pub(super) fn fewer_clients(config: &RunConfig) -> Vec<RunConfig> {
     let ids = config.client_ids();
     let mut tries = Vec::new();
     if ids.len() > 1 {
@@ -78,7 +74,7 @@ pub(super) fn fewer_clients(config: &Setup) -> Vec<Setup> {
 }
 
 /// Returns runs with one node removed.
-pub(super) fn fewer_nodes(config: &Setup) -> Vec<Setup> {
+pub(super) fn fewer_nodes(config: &RunConfig) -> Vec<RunConfig> {
     if config.nodes.len() < 2 {
         return Vec::new();
     }
@@ -86,7 +82,7 @@ pub(super) fn fewer_nodes(config: &Setup) -> Vec<Setup> {
 }
 
 /// Returns runs with a prefix of the membership changes, and then runs with one change removed.
-pub(super) fn fewer_changes(config: &Setup) -> Vec<Setup> {
+pub(super) fn fewer_changes(config: &RunConfig) -> Vec<RunConfig> {
     let with = |keeps: &dyn Fn(usize) -> bool| {
         let mut smaller = config.clone();
         let mut place = 0..;
@@ -99,10 +95,10 @@ pub(super) fn fewer_changes(config: &Setup) -> Vec<Setup> {
 }
 
 /// A function that resets one setting of a run to its default.
-type Reset = fn(&Setup) -> Setup;
+type Reset = fn(&RunConfig) -> RunConfig;
 
 /// Returns the simplifications that change `config`. Each resets a setting or rounds its numbers.
-pub(super) fn resets(config: &Setup) -> Vec<Reset> {
+pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
     let all: &[Reset] = &[
         |config| with(config, |own, _| own.broker = None),
         |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| _ = of.steps.pop())),
@@ -155,9 +151,7 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with(config, |own, usual| own.disk = usual.disk),
         |config| with(config, |own, _| own.disk_writes_max = None),
         |config| with(config, |own, _| own.flush_gap_ns = 0),
-        |config| {
-            with(config, |own, usual| (own.world.engine, own.world.limits) = (usual.engine, usual.limits))
-        },
+        |config| with(config, |own, usual| (own.engine, own.limits) = (usual.engine, usual.limits)),
         |config| with(config, |own, usual| own.timeouts = usual.timeouts),
         |config| with(config, reset_clients),
         |config| with(config, |own, usual| own.clients.repeat_ppm = usual.clients.repeat_ppm),
@@ -165,33 +159,21 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with(config, |own, usual| own.bytes_on_the_wire = usual.bytes_on_the_wire),
         |config| with(config, |own, usual| own.operations_min = usual.operations_min),
         |config| with(config, reset_groups),
-        |config| {
-            with(config, |own, _| round_all([&mut own.world.disk.write_ns, &mut own.world.disk.read_ns]))
-        },
-        |config| {
-            with(config, |own, _| {
-                round_all([&mut own.world.disk.barrier_ns, &mut own.world.disk.allocate_ns])
-            })
-        },
-        |config| {
-            with(config, |own, _| round_all([&mut own.world.net.delay_ns, &mut own.world.clocks.offset_ns]))
-        },
-        |config| {
-            with(config, |own, _| {
-                round_all([&mut own.world.clients.think_ns, &mut own.world.clients.resend_ns])
-            })
-        },
+        |config| with(config, |own, _| round_all([&mut own.disk.write_ns, &mut own.disk.read_ns])),
+        |config| with(config, |own, _| round_all([&mut own.disk.barrier_ns, &mut own.disk.allocate_ns])),
+        |config| with(config, |own, _| round_all([&mut own.net.delay_ns, &mut own.clocks.offset_ns])),
+        |config| with(config, |own, _| round_all([&mut own.clients.think_ns, &mut own.clients.resend_ns])),
     ];
     all.iter().copied().filter(|usual| usual(config) != *config).collect()
 }
 
-fn with(config: &Setup, change: impl Fn(&mut Setup, &Setup)) -> Setup {
+fn with(config: &RunConfig, change: impl Fn(&mut RunConfig, &RunConfig)) -> RunConfig {
     let mut changed = config.clone();
-    change(&mut changed, &quiet_config(&config.nodes, &[]).into());
+    change(&mut changed, &quiet_run(&config.nodes, &[]));
     changed
 }
 
-fn with_brokers(config: &Setup, change: fn(&mut BrokerSetup)) -> Setup {
+fn with_brokers(config: &RunConfig, change: fn(&mut BrokerSetup)) -> RunConfig {
     with(config, |own, _| own.broker.iter_mut().for_each(change))
 }
 
@@ -201,20 +183,20 @@ fn round_all<const N: usize>(spans: [&mut u64; N]) {
 }
 
 /// Keeps `requests_max`: [`fewer_requests`] lowers it, and a reset would undo that in every round.
-fn reset_clients(own: &mut Setup, usual: &Setup) {
+fn reset_clients(own: &mut RunConfig, usual: &RunConfig) {
     own.clients = ClientModel { requests_max: own.clients.requests_max, ..usual.clients };
 }
 
-fn reset_groups(own: &mut Setup, usual: &Setup) {
-    for init in &mut own.world.groups {
-        init.voters.clone_from(&own.world.nodes);
+fn reset_groups(own: &mut RunConfig, usual: &RunConfig) {
+    for init in &mut own.groups {
+        init.voters.clone_from(&own.nodes);
         init.sessions_max = usual.groups[0].sessions_max;
         init.cluster = usual.groups[0].cluster;
     }
 }
 
 /// Returns runs with a lower limit of requests per session.
-pub(super) fn fewer_requests(config: &Setup) -> Vec<Setup> {
+pub(super) fn fewer_requests(config: &RunConfig) -> Vec<RunConfig> {
     let bounds = [1, 2, 3, 5, 10, 20, 50, 100, 200, 500, 1000];
     let fewer = bounds.into_iter().filter(|bound| *bound < config.clients.requests_max);
     fewer
@@ -227,14 +209,14 @@ pub(super) fn fewer_requests(config: &Setup) -> Vec<Setup> {
         .collect()
 }
 
-/// Returns runs with a shorter gap before one fault. All later faults move with it.
-pub(super) fn earlier(config: &Setup) -> Vec<Setup> {
+/// Returns runs with a shorter gap before one timed fault. All later faults move with it.
+pub(super) fn earlier(config: &RunConfig) -> Vec<RunConfig> {
     let mut tries = Vec::new();
-    for (place, fault) in config.plan.iter().enumerate() {
-        let before = place.checked_sub(1).map_or(0, |before| config.plan[before].at.as_nanos());
-        let gap = fault.at.as_nanos() - before;
+    for (place, fault) in config.timed_faults() {
+        let before = previous_start(config, place);
+        let gap = fault.at.as_nanos() - before.unwrap_or(0);
         for keep in [gap / 10, gap / 2] {
-            let keep = round_up(keep.max(if place == 0 { SECOND } else { 0 }));
+            let keep = round_up(keep.max(if before.is_none() { SECOND } else { 0 }));
             if keep < gap && gap - keep >= 10 * MILLISECOND {
                 tries.push(sooner(config, place, gap - keep));
             }
@@ -243,16 +225,18 @@ pub(super) fn earlier(config: &Setup) -> Vec<Setup> {
     tries
 }
 
+/// Returns the start time of the last timed fault before index `place`, in nanoseconds.
+pub(super) fn previous_start(config: &RunConfig, place: usize) -> Option<u64> {
+    config.plan[..place].iter().rfind(|fault| !fault.what.is_staged()).map(|fault| fault.at.as_nanos())
+}
+
 /// Moves the faults from index `place` on, and the end of the fault phase, earlier by `by`.
-fn sooner(config: &Setup, place: usize, by: u64) -> Setup {
+fn sooner(config: &RunConfig, place: usize, by: u64) -> RunConfig {
     let mut changed = config.clone();
     for fault in &mut changed.plan[place..] {
         fault.at = WorldTime::from_nanos(fault.at.as_nanos() - by);
     }
-    for fault in changed.staged.iter_mut().filter(|fault| fault.at >= config.plan[place].at) {
-        fault.at = WorldTime::from_nanos(fault.at.as_nanos() - by);
-    }
-    changed.staged.order_by_key(|fault| fault.at);
+    sort_plan(&mut changed.plan);
     let last = last_start(&changed);
     end_by(&mut changed, config.faults_ns.saturating_sub(by).max(last + 1));
     changed

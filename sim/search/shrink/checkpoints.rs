@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::run::{Report, Simulation};
 use crate::time::WorldTime;
 use crate::workload::Workload;
@@ -27,16 +27,15 @@ impl<'a, A: ChrApplication, W: Workload<A>> Checkpoints<'a, A, W> {
     }
 
     /// Runs `setup` until it ends or `is_over` returns true.
-    pub(super) fn run(&mut self, setup: &Setup, is_over: &dyn Fn() -> bool) -> Report {
+    pub(super) fn run(&mut self, setup: &RunConfig, is_over: &dyn Fn() -> bool) -> Report {
         let mut world = match self.resume(setup) {
             Some(world) => world,
-            None => match self.simulation.begin(setup, Vec::new(), false) {
+            None => match self.simulation.begin(setup.clone(), Vec::new(), false) {
                 Ok(world) => world,
                 Err(report) => return *report,
             },
         };
-        let starts = setup.plan.iter().map(|fault| fault.at).chain(setup.staged.iter().map(|fault| fault.at));
-        let last_fault = starts.max().unwrap_or(WorldTime::ZERO);
+        let last_fault = setup.plan.iter().map(|fault| fault.at).max().unwrap_or(WorldTime::ZERO);
         let spacing = last_fault.as_nanos() / SAVED_MAX + 1;
         let mut due = world.now().after(spacing);
         world.run_while(Instant::now(), &mut None, |world| {
@@ -49,7 +48,7 @@ impl<'a, A: ChrApplication, W: Workload<A>> Checkpoints<'a, A, W> {
     }
 
     /// Returns the latest saved world from which `setup` can continue, and drops the later ones.
-    fn resume(&mut self, setup: &Setup) -> Option<World<A, W>> {
+    fn resume(&mut self, setup: &RunConfig) -> Option<World<A, W>> {
         loop {
             match self.saved.last()?.replan(setup) {
                 Some(world) => return Some(world),
@@ -72,20 +71,22 @@ mod tests {
     fn a_resumed_run_equals_a_run_from_the_start() {
         let simulation = standard::simulation();
         for seed in 1..=4 {
-            let mut whole = simulation.setup_of_seed(seed);
+            let mut whole = simulation.draw_run(seed);
             whole.faults_ns = 12 * SECOND;
             whole.operations_min = 0;
             whole.changes.clear();
             whole.plan.retain(|fault| fault.at.as_nanos() < 11 * SECOND);
-            whole.staged.retain(|fault| fault.at.as_nanos() < 11 * SECOND);
-            let late = whole.plan.iter().position(|fault| fault.at.as_nanos() > 5 * SECOND);
+            let late = whole
+                .plan
+                .iter()
+                .position(|fault| !fault.what.is_staged() && fault.at.as_nanos() > 5 * SECOND);
             let without = whole.with_faults(|place| Some(place) != late);
             let mut runner = Checkpoints::new(&simulation);
             runner.run(&whole, &|| false);
             // The first removes a fault, and the second brings it back.
             for setup in [without, whole] {
                 assert!(runner.resume(&setup).is_some(), "seed {seed}");
-                let (resumed, fresh) = (runner.run(&setup, &|| false), simulation.run_setup(&setup, None));
+                let (resumed, fresh) = (runner.run(&setup, &|| false), simulation.execute(setup, None));
                 assert_eq!((resumed.hash, resumed.counts), (fresh.hash, fresh.counts), "seed {seed}");
             }
         }

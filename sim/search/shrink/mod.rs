@@ -25,7 +25,8 @@ use std::time::{Duration, Instant};
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::{Setup, WorldConfig};
+use crate::config::{RunConfig, WorldConfig};
+pub use crate::released::search::{shrink, shrink_setup};
 use crate::run::{Cause, Report, Simulation};
 use crate::time::WorldTime;
 use crate::workload::Workload;
@@ -70,16 +71,10 @@ pub struct Size {
 }
 
 impl Size {
-    /// Like [`Self::of_setup`], for a configuration without later settings.
-    pub fn of(config: &WorldConfig) -> Self {
-        Self::of_setup(config)
-    }
-
     /// Returns the size of `config`.
-    pub fn of_setup(config: impl Into<Setup>) -> Self {
-        let config: Setup = config.into();
+    pub(crate) fn of_run(config: &RunConfig) -> Self {
         Self {
-            faults: config.fault_count(),
+            faults: config.plan.len(),
             nodes: config.nodes.len(),
             groups: config.groups.len(),
             clients: config.client_ids().len(),
@@ -102,32 +97,18 @@ pub fn is_shrinkable(cause: &Cause) -> bool {
     matches!(cause, Cause::World(_) | Cause::Panic { .. })
 }
 
-/// Like [`shrink_setup`], for a [`WorldConfig`] alone.
-pub fn shrink(
-    run: &(dyn Fn(WorldConfig) -> Report + Sync),
-    config: WorldConfig,
-    first: (Cause, WorldTime),
-    effort: Effort,
-    stop: &AtomicBool,
-    tell: &mut dyn FnMut(Standing),
-) -> Shrunk {
-    let Shrunk { config, cause, at, tried, finished } =
-        shrink_setup(&|setup| run(setup.world), config.into(), first, effort, stop, tell);
-    Shrunk { config: config.world, cause, at, tried, finished }
-}
-
 /// Shrinks `config`, whose failure and failure time are `first`.
 ///
 /// `run` runs a candidate. `tell` is called after each successful reduction. Setting `stop` ends
 /// the search.
-pub fn shrink_setup(
-    run: &(dyn Fn(Setup) -> Report + Sync),
-    config: Setup,
+pub(crate) fn shrink_with(
+    run: &(dyn Fn(RunConfig) -> Report + Sync),
+    config: RunConfig,
     first: (Cause, WorldTime),
     effort: Effort,
     stop: &AtomicBool,
     tell: &mut dyn FnMut(Standing),
-) -> Shrunk<Setup> {
+) -> Shrunk<RunConfig> {
     search(&|| Box::new(|setup, _| run(setup.clone())), config, first, effort, stop, tell)
 }
 
@@ -135,39 +116,39 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W>
 where
     Self: Sync,
 {
-    /// Like [`shrink_setup`], but faster: candidates resume from saved worlds, and stop as soon as
+    /// Like [`shrink_with`], but faster: candidates resume from saved worlds, and stop as soon as
     /// their result no longer matters.
-    pub fn shrink(
+    pub(crate) fn shrink_run(
         &self,
-        config: Setup,
+        config: RunConfig,
         first: (Cause, WorldTime),
         effort: Effort,
         stop: &AtomicBool,
         tell: &mut dyn FnMut(Standing),
-    ) -> Shrunk<Setup> {
+    ) -> Shrunk<RunConfig> {
         let new_runner = || -> Runner<'_> {
             let mut checkpoints = Checkpoints::new(self);
             Box::new(move |setup, is_over| checkpoints.run(setup, is_over))
         };
         let shrunk = search(&new_runner, config.clone(), first.clone(), effort, stop, tell);
         let is_stopped = || stop.load(Ordering::Relaxed);
-        let fresh = self.run_unless_setup(&shrunk.config, is_stopped);
+        let fresh = self.execute_unless(shrunk.config.clone(), is_stopped);
         if is_stopped() || fresh.cause.is_some_and(|cause| cause.is_like(&shrunk.cause)) {
             return shrunk;
         }
         // The workload reads the fault plan before the run, so saved worlds do not apply to it.
-        shrink_setup(&|setup| self.run_unless_setup(setup, is_stopped), config, first, effort, stop, tell)
+        shrink_with(&|setup| self.execute_unless(setup, is_stopped), config, first, effort, stop, tell)
     }
 }
 
 fn search<'a>(
     new_runner: &(dyn Fn() -> Runner<'a> + Sync),
-    config: Setup,
+    config: RunConfig,
     (cause, at): (Cause, WorldTime),
     effort: Effort,
     stop: &AtomicBool,
     tell: &mut dyn FnMut(Standing),
-) -> Shrunk<Setup> {
+) -> Shrunk<RunConfig> {
     let deadline = effort.time.map(|time| Instant::now() + time);
     let is_over =
         || stop.load(Ordering::Relaxed) || deadline.is_some_and(|deadline| Instant::now() >= deadline);
@@ -183,12 +164,12 @@ struct Search<'a> {
     trials: Trials,
     tell: &'a mut dyn FnMut(Standing),
     /// The smallest failing run so far. `cause` and `at` describe its failure.
-    config: Setup,
+    config: RunConfig,
     cause: Cause,
     at: WorldTime,
     tried: u64,
     /// The candidates that did not fail alike since `config` was adopted.
-    rejected: Vec<Setup>,
+    rejected: Vec<RunConfig>,
 }
 
 impl Search<'_> {
@@ -207,7 +188,7 @@ impl Search<'_> {
         self.sweep(|config| candidates::resets(config).into_iter().map(|reset| reset(config)).collect());
         // The other reductions multiply the candidates by the number of faults, so they wait until
         // no fault can be dropped.
-        if self.config.fault_count() < before.fault_count() {
+        if self.config.plan.len() < before.plan.len() {
             return true;
         }
         self.sweep(|config| latest_first(config).flat_map(|place| weaken::weaker(config, place)).collect());
@@ -223,9 +204,9 @@ impl Search<'_> {
     /// Removes ever smaller slices of the faults. This is ddmin with complements only, because a
     /// failure that needs several faults rarely survives in a single slice.
     fn drop_faults(&mut self) {
-        let mut part = self.config.fault_count();
+        let mut part = self.config.plan.len();
         while part > 1 {
-            part = part.min(self.config.fault_count()).div_ceil(2).max(1);
+            part = part.min(self.config.plan.len()).div_ceil(2).max(1);
             self.sweep(|config| {
                 let places: Vec<usize> = latest_first(config).collect();
                 places.chunks(part).map(|slice| config.with_faults(|place| !slice.contains(&place))).collect()
@@ -235,7 +216,7 @@ impl Search<'_> {
 
     /// Tries the candidates in order. After a success it lists them anew and continues at the same
     /// index, because those before it have just been rejected and probably would be again.
-    fn sweep(&mut self, candidates: impl Fn(&Setup) -> Vec<Setup>) {
+    fn sweep(&mut self, candidates: impl Fn(&RunConfig) -> Vec<RunConfig>) {
         let mut next = 0;
         while let Some(index) = self.adopt_first_failing(candidates(&self.config).into_iter().skip(next)) {
             next += index;
@@ -243,12 +224,12 @@ impl Search<'_> {
     }
 
     /// Adopts the first of `candidates` that fails in the same way, and returns its index.
-    fn adopt_first_failing(&mut self, candidates: impl IntoIterator<Item = Setup>) -> Option<usize> {
+    fn adopt_first_failing(&mut self, candidates: impl IntoIterator<Item = RunConfig>) -> Option<usize> {
         // Skip invalid membership changes: they never complete, which looks like any other stall.
-        let is_new = |(_, other): &(usize, Setup)| {
+        let is_new = |(_, other): &(usize, RunConfig)| {
             *other != self.config && !self.rejected.contains(other) && other.check_changes().is_ok()
         };
-        let (indexes, mut candidates): (Vec<usize>, Vec<Setup>) =
+        let (indexes, mut candidates): (Vec<usize>, Vec<RunConfig>) =
             candidates.into_iter().enumerate().filter(is_new).unzip();
         let (tried, found) = self.trials.first_that_fails(candidates.clone(), &self.cause);
         self.tried += tried;
@@ -258,17 +239,16 @@ impl Search<'_> {
         };
         (self.config, self.cause, self.at) = (candidates.swap_remove(index), cause, simulated);
         self.rejected.clear();
-        (self.tell)(Standing { size: Size::of_setup(&self.config), tried: self.tried });
+        (self.tell)(Standing { size: Size::of_run(&self.config), tried: self.tried });
         Some(indexes[index])
     }
 }
 
-/// Returns the numbers of the faults, from the one that starts last to the one that starts first.
-fn latest_first(config: &Setup) -> impl Iterator<Item = usize> + use<> {
-    let starts = config.plan.iter().map(|fault| fault.at).chain(config.staged.iter().map(|fault| fault.at));
-    let mut faults: Vec<(WorldTime, usize)> = starts.zip(0..).collect();
-    faults.order();
-    faults.into_iter().rev().map(|(_, place)| place)
+/// Returns the indexes of the faults, from the one that starts last to the one that starts first.
+fn latest_first(config: &RunConfig) -> impl Iterator<Item = usize> + use<> {
+    let mut indexes: Vec<usize> = config.listed_faults().map(|(index, _)| index).collect();
+    indexes.order_by_key(|index| config.plan[*index].at);
+    indexes.into_iter().rev()
 }
 
 #[cfg(test)]

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::run::{Cause, Report};
 
 /// Runs a candidate on one thread. It may stop early once the function returns true.
-pub(super) type Runner<'a> = Box<dyn FnMut(&Setup, &dyn Fn() -> bool) -> Report + 'a>;
+pub(super) type Runner<'a> = Box<dyn FnMut(&RunConfig, &dyn Fn() -> bool) -> Report + 'a>;
 
 /// The index and the report of a candidate that fails.
 type Found = Option<(usize, Report)>;
@@ -22,7 +22,7 @@ pub(super) struct Trials {
 type Worker = (mpsc::Sender<Arc<Batch>>, mpsc::Receiver<(u64, Found)>);
 
 struct Batch {
-    candidates: Vec<Setup>,
+    candidates: Vec<RunConfig>,
     cause: Cause,
     next: AtomicUsize,
     /// The lowest index that is known to fail.
@@ -53,7 +53,7 @@ pub(super) fn with_pool<'a, T>(
 impl Trials {
     /// Runs candidates until the first one that fails like `cause` is known. Returns the number of
     /// runs, and that candidate's index and report.
-    pub(super) fn first_that_fails(&self, candidates: Vec<Setup>, cause: &Cause) -> (u64, Found) {
+    pub(super) fn first_that_fails(&self, candidates: Vec<RunConfig>, cause: &Cause) -> (u64, Found) {
         let workers = &self.workers[..self.workers.len().min(candidates.len())];
         let (next, lowest) = (AtomicUsize::new(0), AtomicUsize::new(usize::MAX));
         let batch = Arc::new(Batch { candidates, cause: cause.clone(), next, lowest });

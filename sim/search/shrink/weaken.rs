@@ -1,17 +1,15 @@
 //! Weaker variants of one fault: fewer nodes, fewer links, a shorter duration or a rounder start
 //! time.
 
-use super::candidates::round_up;
-use crate::config::Setup;
-use crate::faults::plan::FaultKind;
+use super::candidates::{previous_start, round_up};
+use crate::config::RunConfig;
+use crate::faults::plan::kind::{FaultKind, sort_plan};
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
 use crate::units::show_span;
 
 /// Returns runs in which the fault at index `place` is weaker, the weakest first.
-pub(super) fn weaker(config: &Setup, place: usize) -> Vec<Setup> {
-    let Some(what) = config.plan.get(place).map(|fault| &fault.what) else {
-        return shorter_staged(config, place - config.plan.len());
-    };
+pub(super) fn weaker(config: &RunConfig, place: usize) -> Vec<RunConfig> {
+    let what = &config.plan[place].what;
     let mut kinds = simpler(config, what);
     kinds.extend(on_fewer_links(what));
     kinds.extend(shorter(what));
@@ -20,25 +18,16 @@ pub(super) fn weaker(config: &Setup, place: usize) -> Vec<Setup> {
         changed.plan[place].what = what;
         changed
     };
-    let mut tries: Vec<Setup> = kinds.into_iter().map(replaced).collect();
-    tries.extend(at_round_moments(config, place));
+    let mut tries: Vec<RunConfig> = kinds.into_iter().map(replaced).collect();
+    if !what.is_staged() {
+        tries.extend(at_round_moments(config, place));
+    }
     tries
-}
-
-/// Returns runs in which the staged fault at index `place` has a shorter round duration.
-fn shorter_staged(config: &Setup, place: usize) -> Vec<Setup> {
-    let mut what = config.staged[place].what;
-    let set = |ns| {
-        let mut changed = config.clone();
-        *changed.staged[place].what.span_mut() = ns;
-        changed
-    };
-    spans_below(*what.span_mut()).map(set).collect()
 }
 
 /// Returns simpler faults: one crash for a power loss, a plain or earlier crash for a crash at a
 /// disk operation, and a clock jump for a clock freeze.
-fn simpler(config: &Setup, what: &FaultKind) -> Vec<FaultKind> {
+fn simpler(config: &RunConfig, what: &FaultKind) -> Vec<FaultKind> {
     match what {
         FaultKind::PowerLoss { down_ns, .. } => {
             let down_ns = *down_ns;
@@ -100,8 +89,8 @@ fn on_fewer_links(what: &FaultKind) -> Vec<FaultKind> {
     tries
 }
 
-/// Returns the fault with each shorter round duration, shortest first, and then with its own
-/// duration rounded.
+/// Returns the fault with each shorter round duration, shortest first, and then a timed fault with
+/// its own duration rounded.
 fn shorter(what: &FaultKind) -> Vec<FaultKind> {
     let mut own = what.clone();
     if let FaultKind::ClockJump { node, by_ns } = what {
@@ -111,7 +100,8 @@ fn shorter(what: &FaultKind) -> Vec<FaultKind> {
     }
     let Some(span) = own.span_mut() else { return Vec::new() };
     let now = *span;
-    let rounded = Some(round_up(now)).filter(|rounded| show_span(*rounded).len() < show_span(now).len());
+    let rounded = Some(round_up(now))
+        .filter(|rounded| !what.is_staged() && show_span(*rounded).len() < show_span(now).len());
     let set = |ns| {
         let mut changed = what.clone();
         if let Some(span) = changed.span_mut() {
@@ -147,9 +137,9 @@ fn spans_below(ns: u64) -> impl Iterator<Item = u64> {
 
 /// Returns runs in which the fault starts slightly earlier, at a round time. It never moves later,
 /// because [`super::candidates::earlier`] would undo that.
-fn at_round_moments(config: &Setup, place: usize) -> Vec<Setup> {
+fn at_round_moments(config: &RunConfig, place: usize) -> Vec<RunConfig> {
     let at = config.plan[place].at.as_nanos();
-    let earliest = place.checked_sub(1).map_or(0, |before| config.plan[before].at.as_nanos());
+    let earliest = previous_start(config, place).unwrap_or(0);
     let units = [SECOND, 100 * MILLISECOND, 10 * MILLISECOND, MILLISECOND, 10 * MICROSECOND];
     let mut tries = Vec::new();
     for unit in units {
@@ -158,6 +148,7 @@ fn at_round_moments(config: &Setup, place: usize) -> Vec<Setup> {
         if round > 0 && simpler && round >= earliest {
             let mut changed = config.clone();
             changed.plan[place].at = WorldTime::from_nanos(round);
+            sort_plan(&mut changed.plan);
             tries.push(changed);
         }
     }

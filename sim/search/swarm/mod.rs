@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::Setup;
+use crate::config::RunConfig;
 use crate::run::{Report, Simulation};
 use crate::scenario::Scenario;
 use crate::workload::Workload;
@@ -83,7 +83,7 @@ pub fn swarm<A, W>(
     let forking = (plan.fork_share > 0).then(|| Forking::new(plan.fork_share));
     let run = |seed| match &forking {
         Some(forking) => forking.run(simulation, seed),
-        None => run(simulation, plan, simulation.setup_of_seed(seed)),
+        None => run(simulation, plan, simulation.draw_run(seed)),
     };
     run_seeds(plan, stop, &run, tell);
 }
@@ -101,7 +101,7 @@ pub(crate) fn swarm_of_scenario<A, W>(
     Simulation<A, W>: Sync,
 {
     let run = |seed| {
-        let mut setup = scenario.setup_under(simulation.consensus());
+        let mut setup = scenario.run_config_under(simulation.consensus());
         setup.seed = seed;
         scenario.judge(run(simulation, plan, setup))
     };
@@ -137,15 +137,15 @@ fn run_seeds(
     });
 }
 
-fn run<A, W>(simulation: &Simulation<A, W>, plan: &SwarmPlan, config: Setup) -> Report
+fn run<A, W>(simulation: &Simulation<A, W>, plan: &SwarmPlan, config: RunConfig) -> Report
 where
     A: ChrApplication,
     W: Workload<A>,
 {
     if plan.check_determinism {
-        simulation.check_determinism_setup(config)
+        simulation.execute_twice(config)
     } else {
-        simulation.run_and_confirm_setup(config)
+        simulation.execute_and_confirm(config)
     }
 }
 

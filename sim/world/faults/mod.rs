@@ -19,7 +19,7 @@ use super::faults::skipped::Injection;
 use super::machine::Process;
 use super::{Item, World};
 use crate::env::disk::DiskImage;
-use crate::faults::plan::FaultKind;
+use crate::faults::plan::kind::FaultKind;
 use crate::oracle::Observed;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, WorldTime};
@@ -29,7 +29,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn fault_begins(&mut self, index: usize) {
         let config = Arc::clone(&self.config);
         let fault = &config.plan[index];
-        self.trace.note(self.now, Entity::World, "fault", [index as u64, 0], &fault.what);
+        let identity = [config.fault_number(index) as u64, u64::from(fault.what.is_staged())];
+        self.trace.note(self.now, Entity::World, "fault", identity, &fault.what);
         let what = match self.resolve_fault(&fault.what) {
             Ok(what) => what,
             Err(why) => return self.note_fault(index, Injection::Skipped(why)),
@@ -138,6 +139,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let (now, until) = (self.now, self.now.after(*for_ns));
                 self.machine_mut(*node).clock.freeze(now, until);
             }
+            FaultKind::Kill { .. } | FaultKind::Aimed { .. } => {
+                self.staging.armed.push((index, what.clone()));
+                return Injection::Staged;
+            }
+            FaultKind::Rerun { node, for_ns, after_ns } => self.begin_rerun(*node, *for_ns, *after_ns),
+            FaultKind::DropRaft { kind, rule, .. } => self.net.add_raft_rule(index as u64, *kind, *rule),
         }
         Injection::Done
     }
@@ -156,7 +163,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.machine_mut(*node).clock.go_on(now);
             }
             FaultKind::DiskStall { node, .. } => self.release_disk(self.machine_of(*node)),
-            FaultKind::Drop { .. } => self.net.remove_rule(index as u64),
+            FaultKind::Drop { .. } | FaultKind::DropRaft { .. } => self.net.remove_rule(index as u64),
             FaultKind::PutBack { node, down_ns, .. } => {
                 let injection = self.put_back(index, *node, *down_ns);
                 self.note_fault(index, injection);
@@ -173,7 +180,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             | FaultKind::RotSnapshot { .. }
             | FaultKind::RotArchive { .. }
             | FaultKind::Wipe { .. }
-            | FaultKind::ClockJump { .. } => {}
+            | FaultKind::ClockJump { .. }
+            | FaultKind::Kill { .. }
+            | FaultKind::Rerun { .. }
+            | FaultKind::Aimed { .. } => {}
         }
     }
 
@@ -253,6 +263,7 @@ fn lasts_ns(what: &FaultKind) -> Option<u64> {
         | FaultKind::Lossy { for_ns, .. }
         | FaultKind::Echo { for_ns, .. }
         | FaultKind::Drop { for_ns, .. }
+        | FaultKind::DropRaft { for_ns, .. }
         | FaultKind::DiskStall { for_ns, .. }
         | FaultKind::DiskFull { for_ns, .. }
         | FaultKind::PutBack { for_ns, .. }
@@ -269,7 +280,10 @@ fn lasts_ns(what: &FaultKind) -> Option<u64> {
         | FaultKind::RotSnapshot { .. }
         | FaultKind::RotArchive { .. }
         | FaultKind::Wipe { .. }
-        | FaultKind::ClockJump { .. } => None,
+        | FaultKind::ClockJump { .. }
+        | FaultKind::Kill { .. }
+        | FaultKind::Rerun { .. }
+        | FaultKind::Aimed { .. } => None,
     }
 }
 

@@ -6,7 +6,7 @@ use chronon_core::node;
 use chronon_core::types::NodeId;
 
 use crate::env::net::Endpoint;
-use crate::faults::plan::FaultKind;
+use crate::faults::plan::kind::FaultKind;
 use crate::faults::roles::{Part, Role};
 use crate::workload::Workload;
 use crate::world::World;
@@ -38,7 +38,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Replaces each role among `nodes` with its holder. Fails if a role has none.
-    pub(super) fn resolve_roles(&mut self, nodes: Vec<&mut NodeId>) -> Result<(), String> {
+    fn resolve_roles(&mut self, nodes: Vec<&mut NodeId>) -> Result<(), String> {
         let mut told = Vec::new();
         for node in nodes {
             let Some(role) = Role::of(*node) else { continue };

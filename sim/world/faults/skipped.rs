@@ -10,7 +10,8 @@ use std::sync::Arc;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::ChrApplication;
 
-use crate::faults::plan::{Fault, FaultKind};
+use crate::faults::plan::kind::FaultKind;
+use crate::released;
 use crate::workload::Workload;
 use crate::world::World;
 
@@ -20,7 +21,7 @@ pub struct Deviation {
     /// The fault's index in the plan.
     pub place: usize,
     /// The planned fault.
-    pub fault: Fault,
+    pub fault: released::faults::Fault,
     /// True if the fault was skipped, false if it hit another target or was cut short.
     pub is_spared: bool,
     /// The reason, or a description of what happened instead.
@@ -42,6 +43,8 @@ pub(in crate::world) enum Injection {
     Redirected(String),
     /// The fault is armed and waits for its trigger, which may never come.
     Armed,
+    /// The fault waits for its moment, and is counted when it strikes or is disarmed.
+    Staged,
     /// The fault was skipped.
     Skipped(String),
 }
@@ -59,23 +62,28 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.awaited.insert(place);
                 return;
             }
+            Injection::Staged => return,
             Injection::Redirected(why) => (false, why),
             Injection::Skipped(why) => (true, why),
         };
         self.awaited.remove(&place);
-        let fault = self.config.plan[place].clone();
-        let word = fault.what.word();
+        let word = self.config.plan[place].what.word();
         if is_spared {
             self.tally.spare(word)
         } else {
             self.tally.fault(word)
         }
-        self.deviate(Deviation { place, fault, is_spared, why });
+        self.deviate(place, is_spared, why);
     }
 
-    fn deviate(&mut self, deviation: Deviation) {
-        self.trace.remark(self.now, &deviation);
-        self.deviations.push(deviation);
+    fn deviate(&mut self, index: usize, is_spared: bool, why: String) {
+        let fault = &self.config.plan[index];
+        let spared = if is_spared { "spared, " } else { "" };
+        self.trace.remark(self.now, format_args!("{}: {spared}{why}", fault.what));
+        // A report lists only timed faults. Its tally counts the staged ones that were skipped.
+        if let Some(fault) = released::faults::Fault::of(fault) {
+            self.deviations.push(Deviation { place: self.config.fault_number(index), fault, is_spared, why });
+        }
     }
 
     /// Records the faults that still wait for a disk operation as skipped.
@@ -86,16 +94,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         );
     }
 
-    /// Records the faults that the end of the fault phase cuts short.
+    /// Records the timed faults that the end of the fault phase cuts short.
     pub(in crate::world) fn note_faults_cut_short(&mut self) {
         let config = Arc::clone(&self.config);
         let told: SortedSet<usize> = self.deviations.iter().map(|deviation| deviation.place).collect();
-        for (place, fault) in config.plan.iter().enumerate() {
+        for (number, (index, fault)) in config.timed_faults().enumerate() {
             let until = fault.what.clone().span_mut().map(|span| fault.at.after(*span));
             let is_cut_short = until.is_some_and(|until| until > self.now);
-            if is_cut_short && !told.contains(&place) && !self.awaited.contains(&place) {
+            if is_cut_short && !told.contains(&number) && !self.awaited.contains(&index) {
                 let why = format!("the fault was cut short, all faults end at {}", self.now);
-                self.deviate(Deviation { place, fault: fault.clone(), is_spared: false, why });
+                self.deviate(index, false, why);
             }
         }
     }

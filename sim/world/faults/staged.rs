@@ -11,19 +11,19 @@ use chronon_core::node::{Answer, Effect, Message, Phase, Reply};
 use chronon_core::types::{Entry, EntryKind, GroupId, Membership, NodeId};
 
 use crate::env::net::Endpoint;
-use crate::faults::plan::FaultKind;
-use crate::faults::staged::{Moment, Staged, Strike, Target};
+use crate::faults::plan::kind::FaultKind;
+use crate::faults::staged::{Moment, Strike, Target};
 use crate::oracle::decode::messages::Act;
 use crate::record::trace::Entity;
 use crate::time::WorldTime;
 use crate::workload::Workload;
 use crate::world::{Item, World};
 
-/// The staged faults that are in progress. A fault is named by its index in the setup.
+/// The staged faults that are in progress. A fault is named by its index in the plan.
 #[derive(Clone, Debug, Default)]
 pub(in crate::world) struct Staging {
     /// The kills and aimed faults that wait for their moment, with nodes in place of roles.
-    armed: Vec<(usize, Staged)>,
+    pub(super) armed: Vec<(usize, FaultKind)>,
     /// The power losses that follow kills.
     outages: Vec<Outage>,
     /// The reruns that are recording.
@@ -50,46 +50,25 @@ struct Recording {
 /// A step of a staged fault on the agenda.
 #[derive(Clone, Debug)]
 pub(in crate::world) enum StagedStep {
-    Arm(usize),
     Strike { fault: usize, node: NodeId, group: GroupId },
     Resume(usize),
     Mend(Box<[(Endpoint, Endpoint)]>),
     ReleaseDisk(usize),
-    RemoveRule(u64),
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(in crate::world) fn staged_step(&mut self, step: StagedStep) {
         match step {
-            StagedStep::Arm(fault) => self.arm(fault),
             StagedStep::Strike { fault, node, group } => self.strike(fault, node, group),
             StagedStep::Resume(machine) => self.resume(machine),
             StagedStep::Mend(links) => links.iter().for_each(|(from, to)| self.net.mend(*from, *to)),
             StagedStep::ReleaseDisk(machine) => self.release_disk(machine),
-            StagedStep::RemoveRule(name) => self.net.remove_rule(name),
         }
     }
 
-    fn arm(&mut self, fault: usize) {
-        let mut what = self.config.staged[fault].what;
-        self.trace.note(self.now, Entity::World, "fault", [fault as u64, 1], what);
-        if let Err(why) = self.resolve_roles(what.nodes_mut()) {
-            self.tally.spare(what.word());
-            return self.trace.remark(self.now, format_args!("{what}: spared, {why}"));
-        }
-        match what {
-            Staged::Kill { .. } | Staged::Aimed { .. } => return self.staging.armed.push((fault, what)),
-            Staged::Rerun { node, for_ns, after_ns } => {
-                self.staging.reruns.push(Recording { node, until: self.now.after(for_ns), after_ns });
-            }
-            Staged::DropRaft { kind, rule, for_ns } => {
-                // The plan's rules are numbered upward from zero.
-                let name = u64::MAX - fault as u64;
-                self.net.add_raft_rule(name, kind, rule);
-                self.agenda.put(self.now.after(for_ns), Item::Staged(StagedStep::RemoveRule(name)));
-            }
-        }
-        self.tally.fault(what.word());
+    /// Starts to record the messages to `node`, or to every node, for a second delivery.
+    pub(super) fn begin_rerun(&mut self, node: Option<NodeId>, for_ns: u64, after_ns: u64) {
+        self.staging.reruns.push(Recording { node, until: self.now.after(for_ns), after_ns });
     }
 
     /// Ends all staged faults, and counts those whose moment never came as skipped.
@@ -138,8 +117,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         {
             return;
         }
-        let kill_of = |(place, &(_, what)): (usize, &(usize, Staged))| match what {
-            Staged::Kill { node, down_ns, nth } if node == self.nodes[machine] => {
+        let kill_of = |(place, (_, what)): (usize, &(usize, FaultKind))| match *what {
+            FaultKind::Kill { node, down_ns, nth } if node == self.nodes[machine] => {
                 Some((place, what.word(), Outage { machine, left: nth.max(1), down_ns }))
             }
             _ => None,
@@ -160,8 +139,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let actor = self.nodes[machine];
         for effect in effects {
             let Some((seen, group, peer)) = self.moment_of(actor, effect) else { continue };
-            self.staging.armed.retain(|&(fault, what)| match what {
-                Staged::Aimed { moment, target, .. } if moment == seen => {
+            self.staging.armed.retain(|&(fault, ref what)| match *what {
+                FaultKind::Aimed { moment, target, .. } if moment == seen => {
                     let node = if target == Target::Actor { actor } else { peer };
                     self.agenda.put(self.now, Item::Staged(StagedStep::Strike { fault, node, group }));
                     false
@@ -210,15 +189,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn strike(&mut self, fault: usize, node: NodeId, group: GroupId) {
-        let what = self.config.staged[fault].what;
-        let Staged::Aimed { strike, for_ns, .. } = what else { return };
+        let what = self.config.plan[fault].what.clone();
+        let FaultKind::Aimed { strike, for_ns, .. } = what else { return };
         let (machine, until) = (self.machine_of(node), self.now.after(for_ns));
         if !self.is_before_healing() || self.machines[machine].process.is_none() {
             return self.tally.spare(what.word());
         }
         self.tally.fault(what.word());
         let line = format_args!("node {node} in group {group}: {what}");
-        self.trace.note(self.now, Entity::World, "strike", [fault as u64, node.get()], line);
+        let number = self.config.fault_number(fault) as u64;
+        self.trace.note(self.now, Entity::World, "strike", [number, node.get()], line);
         let end = match strike {
             Strike::Crash => {
                 self.crash_process(machine, for_ns);

@@ -13,7 +13,7 @@ use crate::random::Draw;
 use crate::record::marks::MarkCounts;
 use crate::run::Cause;
 use crate::run::toy::{Toy, ToyWorkload, toy};
-use crate::scenario::{nodes_up_to, quiet_config};
+use crate::scenario::{nodes_up_to, quiet_run};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::{Asking, Workload};
 use crate::world::machine::Machine;
@@ -113,9 +113,9 @@ impl Workload<Sums> for Numbers {
 }
 
 fn found(bug: Bug) -> (Option<Cause>, u64) {
-    let mut config = quiet_config(&nodes_up_to(3), &["sums"]);
+    let mut config = quiet_run(&nodes_up_to(3), &["sums"]);
     config.faults_ns = 5 * SECOND;
-    let report = toy(Sums(bug), Numbers(None)).run(config, None);
+    let report = toy(Sums(bug), Numbers(None)).execute(config, None);
     let kept = report.counts.iter().find(|(name, _)| *name == "ErrorKeepsState");
     (report.cause, kept.map_or(0, |(_, count)| count))
 }
@@ -170,10 +170,10 @@ fn a_panic_is_found_with_its_op() {
 
 #[test]
 fn a_panic_halts_every_replica_of_its_group_and_no_other_group() {
-    let mut config = quiet_config(&nodes_up_to(3), &["sums", "sums"]);
+    let mut config = quiet_run(&nodes_up_to(3), &["sums", "sums"]);
     config.faults_ns = 60 * SECOND;
     let simulation = toy(Sums(Bug::Panics), Numbers(Some(1000 * SECOND)));
-    let mut world = simulation.world(config, false).expect("the cluster configuration is valid");
+    let mut world = simulation.new_world(config, false).expect("the cluster configuration is valid");
     let shown = |world: &World<Toy, ToyWorkload>, group: u32| -> Vec<GroupStatus> {
         let node = |machine: &Machine<Toy>| {
             machine.process.as_ref().and_then(|process| process.node.group_status(GroupId::new(group)))
@@ -197,7 +197,7 @@ fn a_group_goes_on_after_a_skip_whatever_else_goes_wrong() {
     let simulation = toy(Sums(Bug::Panics), Numbers(Some(300 * MILLISECOND)));
     let mut marks = MarkCounts::default();
     for seed in 1..=12 {
-        let report = simulation.run(simulation.config_of_seed(seed), None);
+        let report = simulation.execute(simulation.draw_base(seed), None);
         assert_eq!(report.cause, None, "seed {seed}");
         marks.merge(&report.marks);
     }

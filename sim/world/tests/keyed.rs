@@ -7,9 +7,9 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{Hash, NodeId};
 use proptest::prelude::*;
 
-use crate::config::WorldConfig;
+use crate::config::RunConfig;
 use crate::env::net::Endpoint;
-use crate::faults::plan::{Fault, FaultKind};
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::oracle;
 use crate::record::trace::Entity;
 use crate::standard::{Standard, StandardWorkload};
@@ -17,10 +17,11 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::world::World;
 
 /// Returns each party's trace hash at the end of the fault phase.
-fn parts(config: &WorldConfig) -> SortedMap<Entity, Hash> {
+fn parts(config: &RunConfig) -> SortedMap<Entity, Hash> {
     let end = WorldTime::from_nanos(config.faults_ns);
-    let mut world = World::new(config.clone(), Standard, StandardWorkload::default(), oracle::all(), false)
-        .expect("the cluster configuration is valid");
+    let mut world =
+        World::of_run(config.clone(), Standard, StandardWorkload::default(), oracle::all(), false)
+            .expect("the cluster configuration is valid");
     world.run_until(end);
     assert_eq!(world.failure(), None, "seed {}", config.seed);
     world.trace_parts().into_iter().collect()
@@ -35,9 +36,9 @@ fn is_odd(end: Endpoint) -> bool {
 }
 
 /// Returns a short run of `seed` on four to seven nodes, split into two halves.
-fn halves(seed: u64) -> WorldConfig {
+fn halves(seed: u64) -> RunConfig {
     let mut config = (0..)
-        .map(|more| WorldConfig::of_seed(seed.wrapping_add(more << 32), &["bank", "register"]))
+        .map(|more| RunConfig::base_of_seed(seed.wrapping_add(more << 32), &["bank", "register"]))
         .find(|config| config.nodes.len() >= 4 && config.groups.len() >= 2 && config.client_ids().len() >= 4)
         .expect("some seed has enough groups and clients");
     for init in &mut config.groups {
@@ -85,17 +86,20 @@ fn noticed(before: &SortedMap<Entity, Hash>, after: &SortedMap<Entity, Hash>) ->
 
 /// Returns the faults that affect only the odd half. A power loss affects all nodes, and so may a
 /// drop rule.
-fn of_the_odd_half(config: &WorldConfig) -> Vec<Fault> {
+fn of_the_odd_half(config: &RunConfig) -> Vec<Fault> {
     let spares_the_even = |fault: &&Fault| match &fault.what {
         FaultKind::PowerLoss { .. } | FaultKind::Drop { .. } => false,
-        what => what.clone().among(is_odd).as_ref() == Some(what),
+        what => {
+            let mut restricted = what.clone();
+            restricted.restrict(&is_odd) && restricted == *what
+        }
     };
     config.plan.iter().filter(spares_the_even).cloned().collect()
 }
 
 /// Checks that the difference between `config` and `without` affects the odd half and not the even
 /// half.
-fn concerns_one_half(config: &WorldConfig, without: &WorldConfig, what: &str) -> Result<(), TestCaseError> {
+fn concerns_one_half(config: &RunConfig, without: &RunConfig, what: &str) -> Result<(), TestCaseError> {
     let (before, after) = (parts(config), parts(without));
     prop_assert_eq!(disturbed(&before, &after), [], "without {}", what);
     // Occasionally all of a client's few requests are lost. Such a case proves nothing and must

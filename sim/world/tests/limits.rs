@@ -72,7 +72,7 @@ fn assert_reported(rest: &str, lie: Lie, (invariant, what): (&str, &str)) {
         let own = oracle::all().into_iter().filter(|oracle| is_its(oracle.as_ref()));
         let oracles = own.map(|oracle| Box::new(Misled(oracle, lie)) as Box<dyn Oracle>).collect();
         let world =
-            World::with_setup(scenario.setup(), Standard, StandardWorkload::default(), oracles, false);
+            World::of_run(scenario.run_config(), Standard, StandardWorkload::default(), oracles, false);
         let mut world = world.expect("the cluster configuration is valid");
         world.run();
         world.failure().cloned()

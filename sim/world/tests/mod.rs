@@ -11,25 +11,25 @@ mod timers;
 use chronon_core::types::NodeId;
 
 use super::{Failure, World};
-use crate::config::WorldConfig;
-use crate::faults::plan::{Fault, FaultKind};
+use crate::config::RunConfig;
+use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::oracle;
-use crate::scenario::{nodes_up_to, quiet_config};
+use crate::scenario::{nodes_up_to, quiet_run};
 use crate::standard::{Standard, StandardWorkload};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-fn world(config: WorldConfig) -> World<Standard, StandardWorkload> {
-    World::new(config, Standard, StandardWorkload::default(), oracle::all(), false)
+fn world(config: RunConfig) -> World<Standard, StandardWorkload> {
+    World::of_run(config, Standard, StandardWorkload::default(), oracle::all(), false)
         .expect("the cluster configuration is valid")
 }
 
 fn seed(seed: u64) -> World<Standard, StandardWorkload> {
-    world(WorldConfig::of_seed(seed, &["bank", "register"]))
+    world(RunConfig::base_of_seed(seed, &["bank", "register"]))
 }
 
 #[test]
 fn one_node_serves_and_converges() {
-    let mut config = quiet_config(&nodes_up_to(1), &["register", "bank"]);
+    let mut config = quiet_run(&nodes_up_to(1), &["register", "bank"]);
     config.faults_ns = 2 * SECOND;
     let mut world = world(config);
     world.run();
@@ -40,7 +40,7 @@ fn one_node_serves_and_converges() {
 
 #[test]
 fn three_nodes_serve_and_converge() {
-    let mut config = quiet_config(&nodes_up_to(3), &["register", "bank"]);
+    let mut config = quiet_run(&nodes_up_to(3), &["register", "bank"]);
     config.faults_ns = 2 * SECOND;
     let mut world = world(config);
     world.run();
@@ -74,7 +74,7 @@ fn a_cloned_world_continues_like_the_original() {
 #[test]
 fn a_stall_is_reported_with_what_is_missing() {
     // Two of three nodes crash at the end of the fault phase, and there is almost no time to heal.
-    let mut config = quiet_config(&nodes_up_to(3), &["register"]);
+    let mut config = quiet_run(&nodes_up_to(3), &["register"]);
     config.faults_ns = SECOND;
     config.heal_ns = 30 * MILLISECOND;
     config.clients.think_ns = MILLISECOND;

@@ -62,8 +62,8 @@ fn run(cluster: &str, rest: &str, end_ms: u64) -> (Timeline, u64) {
     let scenario = Scenario::parse(&text, standard::simulation().kinds())
         .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
     let recorder = Recorder::default();
-    let mut world = World::with_setup(
-        scenario.setup(),
+    let mut world = World::of_run(
+        scenario.run_config(),
         Standard,
         StandardWorkload::default(),
         vec![recorder.fork()],

@@ -8,7 +8,7 @@ use chronon_core::node::{Effect, GroupStatus, Input, Message, NodeStatus};
 use chronon_core::types::{GroupId, NodeId, Now};
 use serde_json::{Value, json};
 
-use crate::config::WorldConfig;
+use crate::config::RunConfig;
 use crate::oracle::{Observed, Oracle as _};
 use crate::report::html::abridged::abridged;
 use crate::report::html::bands::BandKind;
@@ -46,7 +46,7 @@ impl ClusterSketch {
     /// `nodes` must ascend and include every sender of a message. They get the first lanes.
     pub(crate) fn new(nodes: Vec<NodeId>) -> Self {
         // The recorder reads only the nodes and the clients of a configuration.
-        let config = WorldConfig { nodes, asking: Vec::new(), ..WorldConfig::of_seed(0, &["register"]) };
+        let config = RunConfig { nodes, ..RunConfig::default() };
         let (recorder, replicas, waiting) =
             (Recorder::new(&config, 0, Words::none()), SortedMap::new(), SortedMap::new());
         Self { is_skipping: false, recorder, replicas, has_node_steps: false, waiting }
