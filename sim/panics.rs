@@ -27,6 +27,11 @@ static HOOK: Once = Once::new();
 /// # Errors
 /// The message and location of the panic.
 pub fn catch(what: impl FnOnce()) -> Result<(), Caught> {
+    let mut what = Some(what);
+    catch_dyn(&mut || what.take().expect("the closure is called once")())
+}
+
+fn catch_dyn(what: &mut dyn FnMut()) -> Result<(), Caught> {
     HOOK.call_once(|| {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {

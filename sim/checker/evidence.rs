@@ -38,8 +38,8 @@ pub struct Evidence {
 /// Minimizes `few`, which a model claims to be a conflict. Returns `None` if a search does not
 /// confirm the claim.
 pub fn of_few<M: Model>(model: &M, operations: &[Timed<M::Op>], few: Vec<usize>) -> Option<Evidence> {
-    let effect = &|op: &M::Op| Effect::of(model, op);
-    let mut shrink = Shrink { model, operations, effect, end: u64::MAX, since: None, work: 0, found: None };
+    let mut shrink =
+        Shrink { tail: Tail::whole(model), operations, end: u64::MAX, since: None, work: 0, found: None };
     let mut kept = few;
     kept.order();
     kept.dedup();
@@ -53,7 +53,7 @@ pub fn of_search<M: Model>(
     model: &M,
     operations: &[Timed<M::Op>],
     failed: usize,
-    states: &[M::State],
+    states: &[Option<M::State>],
 ) -> Evidence {
     let end = operations[failed].returned.unwrap_or(u64::MAX);
     let uses = LastUses::new(model, operations);
@@ -65,9 +65,9 @@ pub fn of_search<M: Model>(
     if let Some(evidence) = of_tail(model, operations, &kept, end) {
         return evidence;
     }
-    let found = (failed, states.iter().map(|state| model.show(state)).collect());
-    let effect = &|op: &M::Op| Effect::of(model, op);
-    Shrink { model, operations, effect, end, since: None, work: 0, found: Some(found) }.finish(kept)
+    let found = (failed, states.iter().map(|state| Tail::whole(model).show(state)).collect());
+    Shrink { tail: Tail::whole(model), operations, end, since: None, work: 0, found: Some(found) }
+        .finish(kept)
 }
 
 /// Looks for a witness among only the last operations before `end`.
@@ -75,13 +75,12 @@ fn of_tail<M: Model>(model: &M, operations: &[Timed<M::Op>], kept: &[usize], end
     let mut ends: Vec<u64> = kept.iter().filter_map(|index| operations[*index].returned).collect();
     ends.retain(|at| *at <= end);
     ends.order();
-    let (tail, effect) = (Tail(model), &|op: &M::Op| Effect::of(model, op));
     for length in TAILS.into_iter().filter(|length| *length < ends.len()) {
         let begin = ends[ends.len() - 1 - length];
         let late = |index: &usize| operations[*index].returned.is_none_or(|at| at > begin);
         let kept: Vec<usize> = kept.iter().copied().filter(late).collect();
         let mut shrink =
-            Shrink { model: &tail, operations, effect, end, since: Some(begin), work: 0, found: None };
+            Shrink { tail: Tail::unknown(model), operations, end, since: Some(begin), work: 0, found: None };
         if shrink.still_fails(&kept) {
             return Some(shrink.finish(kept));
         }
@@ -89,23 +88,9 @@ fn of_tail<M: Model>(model: &M, operations: &[Timed<M::Op>], kept: &[usize], end
     None
 }
 
-/// The dependencies of an operation according to the original model. The [`Tail`] wrapper does not
-/// expose them.
-struct Effect {
-    wants: Wants,
-    leaves: Option<u32>,
-}
-
-impl Effect {
-    fn of<M: Model>(model: &M, op: &M::Op) -> Self {
-        Self { wants: model.wants(op), leaves: model.leaves(op) }
-    }
-}
-
 struct Shrink<'a, M: Model> {
-    model: &'a M,
+    tail: Tail<'a, M>,
     operations: &'a [Timed<M::Op>],
-    effect: &'a dyn Fn(&M::Op) -> Effect,
     end: u64,
     since: Option<u64>,
     /// Total number of operations searched so far.
@@ -120,11 +105,11 @@ impl<M: Model> Shrink<'_, M> {
         loop {
             let before = kept.len();
             let alone =
-                self.one_by_one(&kept, |op| self.model.is_needless(op) && self.model.family(op).is_none());
+                self.one_by_one(&kept, &|op| self.tail.is_needless(op) && self.tail.family(op).is_none());
             self.leave_out(&mut kept, alone);
             let families = self.families(&kept);
             self.leave_out(&mut kept, families);
-            let needless = self.one_by_one(&kept, |op| self.model.is_needless(op));
+            let needless = self.one_by_one(&kept, &|op| self.tail.is_needless(op));
             self.leave_out(&mut kept, needless);
             let unwanted = self.unwanted(&kept);
             self.leave_out(&mut kept, unwanted);
@@ -138,7 +123,7 @@ impl<M: Model> Shrink<'_, M> {
     }
 
     /// Returns one single-operation group for each operation of `kept` that `wanted` accepts.
-    fn one_by_one(&self, kept: &[usize], wanted: impl Fn(&M::Op) -> bool) -> Vec<Vec<usize>> {
+    fn one_by_one(&self, kept: &[usize], wanted: &dyn Fn(&M::Op) -> bool) -> Vec<Vec<usize>> {
         kept.iter()
             .copied()
             .filter(|index| wanted(&self.operations[*index].op))
@@ -150,25 +135,23 @@ impl<M: Model> Shrink<'_, M> {
     /// valid linearization can move such an operation to the end without changing the other
     /// results.
     fn unwanted(&self, kept: &[usize]) -> Vec<Vec<usize>> {
-        let effects = kept.iter().map(|index| (self.effect)(&self.operations[*index].op));
-        let effects: Vec<Effect> = effects.collect();
+        // The dependencies are those of the inner model, which a tail may hide.
+        let model = self.tail.model;
         let mut wanted = SortedSet::new();
-        for effect in &effects {
-            match effect.wants {
+        for index in kept {
+            match model.wants(&self.operations[*index].op) {
                 Wants::Nothing => {}
                 Wants::Value(value) => drop(wanted.insert(value)),
                 Wants::Anything => return Vec::new(),
             }
         }
-        let is_unwanted = |effect: &Effect| effect.leaves.is_some_and(|left| !wanted.contains(&left));
-        let unwanted = kept.iter().zip(&effects).filter(|(_, effect)| is_unwanted(effect));
-        unwanted.map(|(index, _)| vec![*index]).collect()
+        self.one_by_one(kept, &|op| model.leaves(op).is_some_and(|left| !wanted.contains(&left)))
     }
 
     /// Groups `kept` by family of values. Returns no groups if an operation has no family, because
     /// it may depend on any of them.
     fn families(&self, kept: &[usize]) -> Vec<Vec<usize>> {
-        let tied = |index: &usize| self.model.family(&self.operations[*index].op);
+        let tied = |index: &usize| self.tail.family(&self.operations[*index].op);
         if kept.iter().any(|index| tied(index).is_none()) {
             return Vec::new();
         }
@@ -211,19 +194,14 @@ impl<M: Model> Shrink<'_, M> {
 
     fn still_fails(&mut self, kept: &[usize]) -> bool {
         self.work += kept.len();
-        match self.run(kept) {
-            Some((failed, states)) => {
-                let states = states.iter().map(|state| self.model.show(state)).collect();
-                self.found = Some((failed, states));
-                true
-            }
-            None => false,
-        }
+        let Some(found) = self.run(kept) else { return false };
+        self.found = Some(found);
+        true
     }
 
     /// Searches `kept`, and returns the unexplained operation and the states just before it.
     /// Returns `None` if `kept` is linearizable or the search gives up.
-    fn run(&self, kept: &[usize]) -> Option<(usize, Vec<M::State>)> {
+    fn run(&self, kept: &[usize]) -> Option<(usize, Vec<Shown>)> {
         let cut = |index: &usize| {
             let timed = &self.operations[*index];
             Timed { returned: timed.returned.filter(|at| *at <= self.end), ..timed.clone() }
@@ -233,8 +211,10 @@ impl<M: Model> Shrink<'_, M> {
             // All kept operations end after `begin`, so the indexes stay valid.
             history = since(&history, begin);
         }
-        match search(self.model, &history, EFFORT) {
-            Outcome::Stuck { operation, states } => Some((kept[operation], states)),
+        match search(&self.tail, &history, EFFORT) {
+            Outcome::Stuck { operation, states } => {
+                Some((kept[operation], states.iter().map(|state| self.tail.show(state)).collect()))
+            }
             Outcome::Linearizable | Outcome::GaveUp(_) => None,
         }
     }

@@ -1,6 +1,8 @@
 //! Generates input for benchmarks of the linearizability checker: histories of a simulated object
 //! that is correct, or gives one wrong response.
 
+use chronon_core::collections::sorted::SortedMap;
+
 use super::history::{EventKind, History, HistoryError};
 use super::value::Value;
 use crate::random::{Draw, Purpose, Randomness};
@@ -36,7 +38,7 @@ pub fn history(recipe: &Recipe, seed: u64) -> Result<History, HistoryError> {
     let mut objects: Vec<Object> = (0..recipe.keys).map(|_| Object::default()).collect();
     let mut history = History::default();
     // The next step of each process, ordered by time.
-    let mut agenda = std::collections::BTreeMap::new();
+    let mut agenda = SortedMap::new();
     let processes = recipe.clients * recipe.keys;
     for process in 0..processes {
         agenda.insert((draw.below(100), process), Step::Ask);

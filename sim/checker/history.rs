@@ -5,7 +5,7 @@
 //! {"process":3,"type":"ok","f":"cas","key":"r","value":[1,4]}
 //! ```
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::value::Value;
 
@@ -111,12 +111,12 @@ pub enum HistoryError {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct History {
     operations: Vec<Operation>,
-    open: BTreeMap<u64, usize>,
+    open: SortedMap<u64, usize>,
     events: u64,
     /// The source position of each event. Empty unless the history was parsed from text.
     spots: Vec<Spot>,
     /// The names of the processes that the text does not number.
-    names: BTreeMap<u64, String>,
+    names: SortedMap<u64, String>,
 }
 
 /// The position of an event in the source text.
@@ -223,7 +223,7 @@ impl History {
     }
 
     /// Creates an empty history in which the processes with these numbers have names.
-    pub(super) fn with_names(names: BTreeMap<u64, String>) -> Self {
+    pub(super) fn with_names(names: SortedMap<u64, String>) -> Self {
         Self { names, ..Self::default() }
     }
 

@@ -11,6 +11,7 @@ use super::evidence::{Evidence, of_few, of_search};
 use super::model::{Limit, Limits, Model, Quick, Timed, Work};
 use super::search::beam::explains;
 use super::search::sweep::Effort;
+use super::search::tail::Tail;
 use super::search::timeline::Timeline;
 use super::search::{Outcome, search};
 
@@ -70,7 +71,7 @@ impl Work for Judge {
             }
             Quick::Order(_) | Quick::Unknown => {}
         }
-        match decide(model, operations, self.0) {
+        match decide(&Tail::whole(model), operations, self.0) {
             Outcome::Linearizable => Judged::Linearizable,
             Outcome::GaveUp(limit) => Judged::GaveUp(limit),
             Outcome::Stuck { operation, states } => {

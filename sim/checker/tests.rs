@@ -1,5 +1,6 @@
 //! Compares the checker with a brute-force search on small random histories of every model.
 
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::Prng;
 
 use super::generate::{self, Recipe};
@@ -59,7 +60,7 @@ fn random_history<M: Model>(
         let end = begin + 1 + prng.below(150);
         spans.push((prng.between(begin, end), begin, end));
     }
-    spans.sort_unstable();
+    spans.order();
     let mut state = model.initial();
     let mut earlier = vec![model.initial()];
     let mut operations = Vec::new();
@@ -106,7 +107,7 @@ fn agrees_and<M: Model>(
             continue;
         }
         both[usize::from(expected)] += 1;
-        efforts_agree(model, &operations, expected);
+        efforts_agree(&Tail::whole(model), &operations, expected);
         match judge(model, &operations, Limits::default()) {
             Judged::Linearizable if expected => {}
             Judged::Violation(evidence) if !expected => is_proof(&operations, &evidence),
@@ -150,7 +151,7 @@ fn is_proof<M: Model>(model: &M, operations: &[Timed<M::Op>], evidence: &Evidenc
     let holds = |kept: &[usize]| {
         let kept: Vec<_> = kept.iter().map(cut).collect();
         match evidence.since {
-            Some(begin) => is_linearizable(&Tail(model), &since(&kept, begin)),
+            Some(begin) => is_linearizable(&Tail::unknown(model), &since(&kept, begin)),
             None => is_linearizable(model, &kept),
         }
     };
@@ -363,7 +364,7 @@ fn long_register_history(
         free_at[client] = end;
         spans.push((prng.between(begin, end), begin, end, index as u64 + 1));
     }
-    spans.sort_unstable();
+    spans.order();
     let mut state = 0;
     let mut history = Vec::new();
     for (_, begin, end, number) in spans {

@@ -4,9 +4,9 @@
 //! reach each mark. A mark that many seeds never reach points to a missing fault, workload or
 //! configuration, or to dead code.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{Mark, Marks, RaftMark};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -169,7 +169,7 @@ impl fmt::Display for MarkTally {
 }
 
 fn entries(value: &Value) -> Result<Vec<(AnyMark, u64)>, String> {
-    let known: BTreeMap<&str, AnyMark> = AnyMark::all().map(|mark| (mark.text(), mark)).collect();
+    let known: SortedMap<&str, AnyMark> = AnyMark::all().map(|mark| (mark.text(), mark)).collect();
     let object: &Map<String, Value> =
         value.as_object().ok_or("the coverage marks are not an object of counts")?;
     let entry = |(text, count): (&String, &Value)| {

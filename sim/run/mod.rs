@@ -472,6 +472,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         tell: &mut Option<&mut dyn FnMut(&str)>,
         mut goes_on: impl FnMut(&Self) -> bool,
     ) -> Report {
+        self.run_while_dyn(began, tell, &mut goes_on)
+    }
+
+    fn run_while_dyn(
+        &mut self,
+        began: Instant,
+        tell: &mut Option<&mut dyn FnMut(&str)>,
+        goes_on: &mut dyn FnMut(&Self) -> bool,
+    ) -> Report {
         let panic = panics::catch(|| {
             while goes_on(self) && self.step() == Progress::GoesOn {
                 if let Some(tell) = tell {

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronon_core::kernel::{
-    ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema, SideEffect, SideEffectId,
+    ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema, SideEffect,
+    SideEffectId,
 };
 use chronon_core::types::{GroupInit, Timestamp};
 
@@ -16,7 +17,7 @@ use super::Simulation;
 use crate::random::Draw;
 use crate::workload::{Asking, Workload};
 
-/// An application of schema 1 that nobody queries.
+/// An application that nobody queries. It stays at schema 1 unless its workload activates schema 2.
 #[derive(Clone)]
 pub(crate) struct Toy(Arc<dyn AnyApplication>);
 
@@ -29,7 +30,7 @@ where
     A: ChrApplication<Error = (), State: Send + Sync> + Send + Sync + 'static,
     W: Workload<A> + Send + Sync + 'static,
 {
-    assert_eq!(A::SCHEMA, Toy::SCHEMA);
+    assert!(A::SCHEMA <= Toy::SCHEMA);
     Simulation::new(
         Toy(Arc::new(application.clone())),
         ToyWorkload(Box::new(Paired { application, workload })),
@@ -68,6 +69,7 @@ trait AnyApplication: Send + Sync {
     fn snapshot(&self, state: &ToyState, from: Cursor, out: &mut Chunk) -> Option<Cursor>;
     fn restore(&self, state: &mut ToyState, from: Schema, chunk: &[u8]) -> Result<(), ()>;
     fn next_wakeup(&self, state: &ToyState) -> Option<Timestamp>;
+    fn migrate(&self, state: &mut ToyState, from: Schema, to: Schema);
 }
 
 impl<A: ChrApplication<Error = (), State: Send + Sync> + Send + Sync + 'static> AnyApplication for A {
@@ -90,10 +92,14 @@ impl<A: ChrApplication<Error = (), State: Send + Sync> + Send + Sync + 'static> 
     fn next_wakeup(&self, state: &ToyState) -> Option<Timestamp> {
         ChrApplication::next_wakeup(self, state.get())
     }
+
+    fn migrate(&self, state: &mut ToyState, from: Schema, to: Schema) {
+        ChrApplication::migrate(self, state.get_mut(), from, to);
+    }
 }
 
 impl ChrApplication for Toy {
-    const SCHEMA: Schema = Schema(1);
+    const SCHEMA: Schema = Schema(2);
     type State = ToyState;
     type QueryRequest = ();
     type QueryResponse = ();
@@ -120,6 +126,10 @@ impl ChrApplication for Toy {
     fn next_wakeup(&self, state: &ToyState) -> Option<Timestamp> {
         self.0.next_wakeup(state)
     }
+
+    fn migrate(&self, state: &mut ToyState, from: Schema, to: Schema) {
+        self.0.migrate(state, from, to);
+    }
 }
 
 trait AnyWorkload: Send + Sync {
@@ -129,6 +139,8 @@ trait AnyWorkload: Send + Sync {
     fn took_effect(&mut self, group: &GroupInit, id: SideEffectId, effect: &SideEffect)
     -> Result<(), String>;
     fn skips_after(&self, group: &GroupInit) -> Option<u64>;
+    fn activates_at(&self, group: &GroupInit) -> Option<u64>;
+    fn answered(&mut self, group: &GroupInit, body: &[u8], outcome: &Outcome) -> Result<(), String>;
     fn converged(&self, group: &GroupInit, state: &ToyState) -> Result<(), String>;
 }
 
@@ -166,6 +178,14 @@ impl<A: ChrApplication + Send + Sync + 'static, W: Workload<A> + Send + Sync + '
         self.workload.skips_after(group)
     }
 
+    fn activates_at(&self, group: &GroupInit) -> Option<u64> {
+        self.workload.activates_at(group)
+    }
+
+    fn answered(&mut self, group: &GroupInit, body: &[u8], outcome: &Outcome) -> Result<(), String> {
+        self.workload.answered(group, body, outcome)
+    }
+
     fn converged(&self, group: &GroupInit, state: &ToyState) -> Result<(), String> {
         self.workload.converged(group, &self.application, state.get())
     }
@@ -197,6 +217,14 @@ impl Workload<Toy> for ToyWorkload {
 
     fn skips_after(&self, group: &GroupInit) -> Option<u64> {
         self.0.skips_after(group)
+    }
+
+    fn activates_at(&self, group: &GroupInit) -> Option<u64> {
+        self.0.activates_at(group)
+    }
+
+    fn answered(&mut self, group: &GroupInit, body: &[u8], outcome: &Outcome) -> Result<(), String> {
+        self.0.answered(group, body, outcome)
     }
 
     fn converged(&self, group: &GroupInit, _application: &Toy, state: &ToyState) -> Result<(), String> {

@@ -17,9 +17,11 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
+use chronon_core::collections::sorted::Order as _;
 use toml::Spanned;
 
 use super::error::Located;
+use super::reader::from_toml;
 
 /// The content of a folder's index. A folder without one has the empty default.
 #[derive(Debug, Default, serde::Deserialize)]
@@ -46,7 +48,7 @@ pub fn files_of(path: &Path) -> Result<Vec<PathBuf>, String> {
     for folder in Index::read(&path)?.folders {
         files.extend(toml_files(&path.join(folder.get_ref()))?);
     }
-    files.sort();
+    files.order();
     files.dedup();
     if files.is_empty() {
         return Err(format!("{}: no scenario (*.toml) in this directory", path.display()));
@@ -96,7 +98,7 @@ impl Index {
                 "a scenario index file may have at most {INDEX_BYTES_MAX} bytes"
             )));
         }
-        let index: Self = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
+        let index: Self = from_toml(text).map_err(|error| Located::of_toml(&error, text))?;
         for path in index.folders.iter().chain(index.moved.values()) {
             if !path.get_ref().components().all(|part| matches!(part, Component::Normal(_))) {
                 let what =

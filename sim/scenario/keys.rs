@@ -11,6 +11,7 @@ use super::changes::ChangeShape;
 use super::descriptions::description_of;
 use super::fault_shape::FaultShape;
 use super::placement::{PlacementShape, StepShape};
+use super::reader::from_toml;
 use super::shape::{
     ArchiveShape, AsksShape, ClientsShape, ClusterShape, EventsShape, ExpectShape, File, ForkShape,
     GroupShape, HabitsShape, OperatorShape, SinksShape, TopicsShape,
@@ -86,7 +87,7 @@ fn table(name: &str, keys: Vec<String>) -> Table {
 /// Returns the keys of the inline table `word` in `T`, or of `T` itself if `word` is empty.
 fn of<T: DeserializeOwned>(word: &str) -> Vec<String> {
     let text = if word.is_empty() { "\"?\" = 0".to_owned() } else { format!("{word} = {{ \"?\" = 0 }}") };
-    let Err(error) = toml::from_str::<T>(&text) else { return Vec::new() };
+    let Err(error) = from_toml::<T>(&text) else { return Vec::new() };
     // Example message: unknown field `?`, expected one of `at`, `node`
     let accepted = error.message().split('`').skip(1).step_by(2).skip(1);
     accepted.filter(|key| current_name(key) == *key).map(str::to_owned).collect()

@@ -41,6 +41,7 @@ mod fault_shape;
 pub(crate) mod files;
 mod keys;
 mod placement;
+pub(crate) mod reader;
 mod save;
 pub(crate) mod schema;
 mod shape;
@@ -65,6 +66,7 @@ use expect::Expect;
 use fault_scope::FaultScope;
 pub use files::files_of;
 pub use keys::{Key, Table, keys};
+use reader::from_toml;
 pub(crate) use save::text_of_run;
 use shape::{ClientsShape, File, ForkShape, GroupShape};
 use value::{Count, NodesShape};
@@ -99,7 +101,7 @@ impl Scenario {
     }
 
     pub(crate) fn parse(text: &str, kinds: &[&str]) -> Result<Self, Located> {
-        let mut file: File = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
+        let mut file: File = from_toml(text).map_err(|error| Located::of_toml(&error, text))?;
         let is_placed = file.placement.is_some();
         let nodes = nodes(&file.cluster.nodes, if is_placed { PLACED_NODES_MAX as u32 } else { NODES_MAX })?;
         let mut config = quiet_run(&nodes, &[]);

@@ -138,6 +138,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::schema;
+    use crate::scenario::reader::from_toml;
     use crate::scenario::shape::File;
 
     /// Returns the smallest value that `schema` allows.
@@ -165,7 +166,7 @@ mod tests {
         let Some(properties) = schema["properties"].as_object() else { return 0 };
         let error = |table: Value| {
             let text = toml::to_string(&file(table)).expect("a table");
-            toml::from_str::<File>(&text).err().map_or_else(String::new, |error| error.message().to_owned())
+            from_toml::<File>(&text).err().map_or_else(String::new, |error| error.message().to_owned())
         };
         let unknown = error(json!({ "?": 0 }));
         let accepted: BTreeSet<&str> = unknown.split('`').skip(3).step_by(2).collect();

@@ -1,5 +1,7 @@
 //! Tests of parsing, validating, saving and judging scenarios.
 
+use chronon_core::collections::sorted::Order as _;
+
 use super::{Scenario, text_of_run};
 use crate::config::{Ahead, Fork, RunConfig};
 use crate::env::net::{Endpoint, MessageKind};
@@ -265,7 +267,7 @@ fn a_fault_with_every_repeats_until_the_end() {
     let moments: Vec<u64> = scenario.config.plan.iter().map(|fault| fault.at.as_nanos() / SECOND).collect();
     let whole = scenario.config.faults_ns / SECOND;
     let mut expected: Vec<u64> = (1..whole).step_by(2).chain([4]).collect();
-    expected.sort_unstable();
+    expected.order();
     assert_eq!(moments, expected);
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::collections::sorted::Order as _;
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 
 use super::record::{DEPTH_MAX, EVENT_BYTES_MAX, Flaw, Member, NOT_AN_INTEGER, Record, Sink, excerpt};
 use crate::checker::value::Value;
@@ -108,7 +108,7 @@ impl<'a> Parser<'a> {
         if self.take() != Some('{') {
             return Err(Flaw::new(open, "expected `{`, the start of an event"));
         }
-        let mut members = BTreeMap::new();
+        let mut members = SortedMap::new();
         loop {
             match self.peek(1)? {
                 Some('}') => break,

@@ -1,8 +1,6 @@
 //! Converts records into events, and checks that their timestamps agree with their order.
 
-use std::collections::BTreeMap;
-
-use chronon_core::collections::sorted::Order as _;
+use chronon_core::collections::sorted::{Order as _, SortedMap};
 
 use super::record::{EVENTS_MAX, Flaw, Locator, Member, Record, excerpt};
 use crate::checker::history::{Event, EventKind, ReadError, Spot};
@@ -24,14 +22,14 @@ pub(super) struct Events<'a> {
     events: Vec<Placed>,
     locator: Locator<'a>,
     /// The numbers of named processes. They count down from `u64::MAX`, beyond any written number.
-    numbers: BTreeMap<String, u64>,
+    numbers: SortedMap<String, u64>,
     /// The extra members of each process's invocation in progress.
-    extras: BTreeMap<u64, Vec<String>>,
+    extras: SortedMap<u64, Vec<String>>,
     ignore_time: bool,
     time: Option<Stamp>,
     index: Option<Stamp>,
     /// The latest [`Placed::instant`] of each process.
-    instants: BTreeMap<u64, i128>,
+    instants: SortedMap<u64, i128>,
     /// The first place at which `time` decreases.
     pub(super) disorder: Option<Flaw>,
 }
@@ -55,13 +53,13 @@ impl<'a> Events<'a> {
             ignore_time,
             time: None,
             index: None,
-            instants: BTreeMap::new(),
+            instants: SortedMap::new(),
             disorder: None,
         }
     }
 
     /// Returns the events, and the names of the processes by number.
-    pub(super) fn finish(self) -> (Vec<Placed>, BTreeMap<u64, String>) {
+    pub(super) fn finish(self) -> (Vec<Placed>, SortedMap<u64, String>) {
         (self.events, self.numbers.into_iter().map(|(name, number)| (number, name)).collect())
     }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use chronon_core::collections::sorted::SortedMap;
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -134,14 +135,14 @@ fn normalized(event: &str) -> String {
 struct EventVisitor;
 
 impl<'de> Visitor<'de> for EventVisitor {
-    type Value = BTreeMap<String, &'de str>;
+    type Value = SortedMap<String, &'de str>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a JSON object")
     }
 
     fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Self::Value, M::Error> {
-        let mut members = BTreeMap::new();
+        let mut members = SortedMap::new();
         while let Some(key) = map.next_key::<String>()? {
             if members.contains_key(&key) {
                 return Err(duplicate(&key));

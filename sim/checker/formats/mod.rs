@@ -15,6 +15,8 @@ mod pairs;
 mod record;
 mod text_log;
 
+use chronon_core::collections::sorted::Order as _;
+
 use super::history::{History, ReadError};
 use super::value::Value;
 use crate::units::plural;
@@ -152,7 +154,7 @@ pub(crate) fn read(file: &[u8], options: ReadOptions<'_>) -> Result<Reading, Rea
     let (history, altered) = pairing::pair(events, names)?;
     let disorder = match copy {
         Some((error, mut events, names)) => {
-            events.sort_by_key(|placed| placed.instant);
+            events.order_by_key(|placed| placed.instant);
             Some(Disorder { error, by_time: pairing::pair(events, names)?.0 })
         }
         None => None,

@@ -1,6 +1,6 @@
 //! Pairs each response with its invocation, and checks that the two describe one operation.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::events::Placed;
 use super::record::excerpt;
@@ -10,7 +10,7 @@ use crate::checker::value::Value;
 /// Builds the history. Also returns the first `ok` that reports another argument than was invoked.
 pub(super) fn pair(
     events: Vec<Placed>,
-    names: BTreeMap<u64, String>,
+    names: SortedMap<u64, String>,
 ) -> Result<(History, Option<ReadError>), ReadError> {
     let mut history = History::with_names(names);
     let mut altered = None;

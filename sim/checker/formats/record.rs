@@ -1,7 +1,8 @@
 //! The output that all syntaxes share: records of named members, errors, and the limits of a file.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
+
+use chronon_core::collections::sorted::SortedMap;
 
 use crate::checker::history::ReadError;
 use crate::checker::value::Value;
@@ -10,7 +11,7 @@ use crate::checker::value::Value;
 #[derive(Debug)]
 pub(super) struct Record<'a> {
     pub(super) offset: usize,
-    pub(super) members: BTreeMap<String, Member<'a>>,
+    pub(super) members: SortedMap<String, Member<'a>>,
 }
 
 /// The value of one member of a record.

@@ -8,7 +8,7 @@
 //! A log also has the lines of other loggers, which are skipped. A damaged operation is an error,
 //! because the history without it could have another verdict.
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::edn;
 use super::record::{EVENT_BYTES_MAX, Flaw, Member, Record, Sink};
@@ -69,7 +69,7 @@ fn record<'a>(text: &'a str, [process, kind, f]: [(usize, &'a str); 3]) -> Resul
         text,
         value: Ok(text.parse().map_or_else(|_| Value::from(text), Value::Int)),
     };
-    let mut members = BTreeMap::from(
+    let mut members = SortedMap::from(
         [("process", process), ("type", kind), ("f", f)].map(|(name, at)| (name.to_owned(), word(at))),
     );
     // The nemesis prints anything as its value.

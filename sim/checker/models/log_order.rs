@@ -15,9 +15,12 @@
 //! [`SharedLog`], which allows unseen appends. Every subset of a linearizable log history is
 //! linearizable for that model.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use super::operations::LogOp;
+use super::sort::sort_by_time;
 use crate::checker::display::Shown;
 use crate::checker::model::{Model, Quick, Timed};
 
@@ -45,7 +48,7 @@ struct Offsets<'a> {
     /// Reads past the end at offsets after all of `filled`.
     behind: Vec<usize>,
     /// Unanswered appends by value, in invocation order.
-    lost: BTreeMap<u32, Vec<usize>>,
+    lost: SortedMap<u32, Vec<usize>>,
 }
 
 /// The operations of a conflict. Empty if the history is undecided.
@@ -54,7 +57,7 @@ type Few = Vec<usize>;
 impl<'a> Offsets<'a> {
     fn read(operations: &'a [Timed<LogOp>]) -> Result<Self, Few> {
         let mut by_offset: BTreeMap<u64, Offset> = BTreeMap::new();
-        let mut lost: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
+        let mut lost: SortedMap<u32, Vec<usize>> = SortedMap::new();
         for (index, timed) in operations.iter().enumerate() {
             match timed.op {
                 LogOp::Append(offset, _) => {
@@ -70,7 +73,7 @@ impl<'a> Offsets<'a> {
             }
         }
         for appends in lost.values_mut() {
-            appends.sort_by_key(|index| operations[*index].invoked);
+            sort_by_time(appends, |index| operations[*index].invoked);
         }
         let last =
             by_offset.iter().rev().find(|(_, known)| known.append.is_some() || !known.reads.is_empty());
@@ -155,7 +158,7 @@ impl<'a> Offsets<'a> {
             offset.append = Some(appends.remove(latest));
         }
         let mut rest: Vec<usize> = left.into_values().flatten().collect();
-        rest.sort_by_key(|index| self.begin(*index));
+        sort_by_time(&mut rest, |index| self.begin(*index));
         let mut rest = rest.into_iter();
         for offset in self.filled.iter_mut().filter(|offset| offset.append.is_none()) {
             offset.append = Some(rest.next().ok_or_else(Vec::new)?);
@@ -202,14 +205,14 @@ impl<'a> Offsets<'a> {
 #[derive(Clone, Debug)]
 pub struct SharedLog {
     /// Pairs of offset and value that no operation of the full history can have written.
-    nobodys: BTreeSet<(u64, u32)>,
+    nobodys: SortedSet<(u64, u32)>,
 }
 
 impl SharedLog {
     /// Creates the model for subsets of `operations`.
     pub fn of(operations: &[Timed<LogOp>]) -> Self {
-        let mut put = BTreeSet::new();
-        let mut lost: BTreeMap<u32, u64> = BTreeMap::new();
+        let mut put = SortedSet::new();
+        let mut lost: SortedMap<u32, u64> = SortedMap::new();
         for timed in operations {
             match timed.op {
                 LogOp::Append(offset, value) => drop(put.insert((offset, value))),

@@ -12,5 +12,6 @@ pub(super) mod queue_order;
 pub(super) mod register;
 pub(super) mod register_layout;
 pub(super) mod register_zones;
+mod sort;
 pub(super) mod text;
 pub(super) mod text_visibility;

@@ -21,6 +21,7 @@
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
 use super::operations::QueueOp;
+use super::sort::{sort_by_time, sort_by_times};
 use crate::checker::model::{Quick, Timed};
 
 /// Decides the history, if this algorithm can.
@@ -103,8 +104,8 @@ impl Passages {
                 continue;
             }
             // Unanswered enqueues sort last, and are used only if a dequeue needs them.
-            entered.sort_by_key(|effect| (effect.end, effect.begin));
-            left.sort_by_key(|effect| (effect.end, effect.begin));
+            sort_by_times(&mut entered, |effect| (effect.end, effect.begin));
+            sort_by_times(&mut left, |effect| (effect.end, effect.begin));
             for (at, enter) in entered.into_iter().enumerate() {
                 let leave = left.get(at).copied();
                 if leave.is_some() || enter.end != u64::MAX {
@@ -131,11 +132,12 @@ impl Passages {
     /// Assigns the values without a dequeue to the unanswered dequeues.
     fn take_away(&self, passages: &mut [Passage]) {
         let mut takers = self.takers.clone();
-        takers.sort_by_key(|taker| taker.begin);
-        let mut left: Vec<&mut Passage> =
-            passages.iter_mut().filter(|passage| passage.leave.is_none()).collect();
-        left.sort_by_key(|passage| passage.enter.end);
-        for (passage, taker) in left.into_iter().zip(takers) {
+        sort_by_time(&mut takers, |taker| taker.begin);
+        let mut left: Vec<usize> =
+            (0..passages.len()).filter(|index| passages[*index].leave.is_none()).collect();
+        sort_by_time(&mut left, |index| passages[*index].enter.end);
+        for (index, taker) in left.into_iter().zip(takers) {
+            let passage = &mut passages[index];
             passage.leave = Some(taker);
         }
     }
@@ -146,7 +148,7 @@ impl Passages {
         let mut inside: Vec<(u64, u64)> =
             passages.iter().map(|passage| (passage.enter.end, passage.leave_begin())).collect();
         inside.retain(|(from, to)| from < to);
-        inside.sort_unstable();
+        sort_by_times(&mut inside, |interval| *interval);
         let mut merged: Vec<(u64, u64)> = Vec::new();
         for (from, to) in inside {
             match merged.last_mut() {
@@ -191,7 +193,7 @@ impl Passages {
 fn cover(passages: &[Passage], empty: Effect) -> Vec<usize> {
     let mut sorted: Vec<&Passage> =
         passages.iter().filter(|passage| passage.enter.end < passage.leave_begin()).collect();
-    sorted.sort_by_key(|passage| passage.enter.end);
+    sort_by_time(&mut sorted, |passage| passage.enter.end);
     let mut few = vec![empty.index];
     let mut covered = empty.begin;
     let mut at = 0;
@@ -215,7 +217,7 @@ fn cover(passages: &[Passage], empty: Effect) -> Vec<usize> {
 fn in_order(passages: &[Passage]) -> Result<Vec<usize>, Vec<usize>> {
     let sorted = |key: &dyn Fn(&Passage) -> u64| {
         let mut places: Vec<usize> = (0..passages.len()).collect();
-        places.sort_by_key(|at| key(&passages[*at]));
+        sort_by_time(&mut places, |at| key(&passages[*at]));
         places
     };
     let enter_begins = sorted(&|passage| passage.enter.begin);

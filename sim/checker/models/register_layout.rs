@@ -4,6 +4,7 @@
 //! [`super::register_zones`] defines blocks and argues why this order is a linearization.
 
 use super::operations::{Held, RegisterOp, UNSET};
+use super::sort::sort_by_times;
 use crate::checker::model::Timed;
 
 /// The reason why no order was found.
@@ -76,7 +77,7 @@ impl Layout {
         let held = self.held.iter().map(|block| ((block.first_end, 1), block));
         let mut placed: Vec<((u64, u8), &Block)> = moments.chain(held).collect();
         // Blocks at the same instant may come in any order.
-        placed.sort_by_key(|(at, _)| *at);
+        sort_by_times(&mut placed, |((at, rank), _)| (*at, u64::from(*rank)));
         placed.into_iter().flat_map(|(_, block)| block.order.iter().copied()).collect()
     }
 

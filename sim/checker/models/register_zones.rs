@@ -29,6 +29,7 @@ use chronon_core::collections::sorted::SortedMap;
 
 use super::operations::{Held, RegisterOp, UNSET};
 use super::register_layout::{Block, Gaps, Layout, Stop};
+use super::sort::sort_by_time;
 use crate::checker::model::{Quick, Timed};
 
 /// Decides the history, if this algorithm can.
@@ -177,7 +178,7 @@ impl<'a> Zones<'a> {
             order.extend(cluster.writer);
             core.extend(cluster.writer);
             let mut reads = cluster.reads.clone();
-            reads.sort_by_key(|index| self.begin(*index));
+            sort_by_time(&mut reads, |index| self.begin(*index));
             order.extend(reads);
             phases.push((cluster, phase_begin));
             next = cluster.replaced.map(|swap| match self.operations[swap].op {
@@ -249,7 +250,7 @@ impl<'a> Zones<'a> {
         for (value, cluster) in &self.clusters {
             refused.extend(cluster.differs.iter().map(|index| (*index, *value)));
         }
-        refused.sort_by_key(|(index, _)| self.begin(*index));
+        sort_by_time(&mut refused, |(index, _)| self.begin(*index));
         let gaps = Gaps::new(self.operations, order);
         let mut put: Vec<Vec<usize>> = vec![Vec::new(); order.len() + 1];
         let mut unplaced = Vec::new();

@@ -1,12 +1,12 @@
 //! `chronon-sim replay --recording`: replays the files of `chronon serve --record`.
 
-use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use chronon_broker::recording::{EXTENSION, Ending};
+use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::kernel::ChrApplication;
 use chronon_text::ZoneTable;
 use serde_json::{Value, json};
@@ -90,7 +90,7 @@ fn command(paths: &[PathBuf]) -> String {
 }
 
 /// Lists the empty files, and the differences from the recording process that can change effects.
-fn warnings(recording: &Recording, report: &Report, version: &str) -> BTreeSet<String> {
+fn warnings(recording: &Recording, report: &Report, version: &str) -> SortedSet<String> {
     let own_build = version.lines().next().unwrap_or_default();
     let builds = recording.files.iter().map(|file| &file.origin.build).filter(|build| *build != own_build);
     let builds = builds.map(|build| {
@@ -130,7 +130,7 @@ fn print_step(out: &mut impl Write, event: &Event<'_>, json: bool) {
 }
 
 fn print_report(recording: &Recording, report: &Report) {
-    let nodes: BTreeSet<_> = recording.files.iter().map(|file| file.origin.node).collect();
+    let nodes: SortedSet<_> = recording.files.iter().map(|file| file.origin.node).collect();
     let end = WorldTime::from_nanos(report.end_ns);
     print::verdicts(&format!(
         "{} recording: {}, {} in {:.1} s: {}",
@@ -141,7 +141,7 @@ fn print_report(recording: &Recording, report: &Report) {
         report.verdict(),
     ));
     let mut files = Vec::from_iter(recording.files.iter().zip(&report.files));
-    files.sort_by_key(|(file, _)| file.origin.node);
+    files.order_by_key(|(file, _)| file.origin.node);
     for (file, FileReport { matched, digest, end, .. }) in files {
         let (path, steps, end) = (file.path.display(), plural(matched, "step"), describe(end).1);
         println!("  {path}: {steps} matched, digest {digest:016x}; {end}");
@@ -156,7 +156,7 @@ fn print_report(recording: &Recording, report: &Report) {
     }
 }
 
-fn to_json(recording: &Recording, report: &Report, warnings: &BTreeSet<String>) -> Value {
+fn to_json(recording: &Recording, report: &Report, warnings: &SortedSet<String>) -> Value {
     let files = recording.files.iter().zip(&report.files).map(|(RecordingFile { path, origin }, file)| {
         let groups = file.groups.iter().map(|(status, _)| {
             let digest = status.applied_digest.to_string();
@@ -194,7 +194,7 @@ fn to_json(recording: &Recording, report: &Report, warnings: &BTreeSet<String>) 
         "length_ns": report.end_ns,
         "files": files.collect::<Vec<_>>(),
         "failure": failure,
-        "warnings": warnings,
+        "warnings": warnings.iter().collect::<Vec<_>>(),
     })
 }
 

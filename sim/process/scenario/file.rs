@@ -1,8 +1,9 @@
 //! Reads and writes scenario files, which are TOML.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use chronon_core::collections::sorted::SortedSet;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -11,6 +12,7 @@ use super::{NODES_MAX, Profile, REQUEST_ID_MAX, Request, SPAN_MAX_NS, Scenario, 
 use crate::checker::Value;
 use crate::env::net::NetModel;
 use crate::process::io::Call;
+use crate::scenario::reader::from_toml;
 use crate::time::{MICROSECOND, MILLISECOND};
 use crate::units::{parse_seed, parse_span, show_span};
 
@@ -98,7 +100,7 @@ impl Scenario {
         if text.len() as u64 > FILE_BYTES_MAX {
             return Err(format!("a scenario may have at most {FILE_BYTES_MAX} bytes"));
         }
-        let file: File = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+        let file: File = from_toml(text).map_err(|error| error.to_string().trim_end().to_owned())?;
         let mut scenario = file.settings(profile)?;
         let at_line = |offset: usize, error: String| {
             format!("line {}: {error}", text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1)
@@ -108,7 +110,7 @@ impl Scenario {
             let fault = scenario.fault(keys.get_ref()).map_err(|error| at_line(keys.span().start, error))?;
             scenario.faults.push(fault);
         }
-        let mut ids = BTreeSet::new();
+        let mut ids = SortedSet::new();
         for keys in &file.requests {
             let located = |error| at_line(keys.span().start, error);
             let request = scenario.request(keys.get_ref()).map_err(located)?;
@@ -149,7 +151,7 @@ impl Scenario {
             take(word, "nodes", &mut keys.nodes)?
         };
         nodes.iter().try_for_each(|node| within("a node", *node, 1..=self.nodes).map(drop))?;
-        if nodes.is_empty() || nodes.iter().collect::<BTreeSet<_>>().len() < nodes.len() {
+        if nodes.is_empty() || nodes.iter().collect::<SortedSet<_>>().len() < nodes.len() {
             return Err(format!("`{word}` names the nodes {nodes:?}; name at least one, and none twice"));
         }
         let lasts = action.lasts().then(|| take(word, "for", &mut keys.lasts)).transpose()?;

@@ -7,12 +7,12 @@ use super::testbed;
 use crate::process::scenario::FAULT_WORDS;
 use crate::process::{Boot, Call, Draw, Effects, Input, Now, Process, Testbed, Value};
 
-/// A guest with every fault and with awkward calls, on clusters of `SIZE` nodes.
+/// A guest with every fault and with awkward calls, on clusters of 1, 2 or `SIZE` nodes.
 struct Awkward<const SIZE: u64>;
 
 impl<const SIZE: u64> Process for Awkward<SIZE> {
     type Message = ();
-    const NODES: &[u64] = &[SIZE];
+    const NODES: &[u64] = &[1, 2, SIZE];
     const FAULTS: &[&str] = &FAULT_WORDS;
 
     fn start(_: &Boot<'_>) -> Self {
@@ -30,13 +30,15 @@ impl<const SIZE: u64> Process for Awkward<SIZE> {
 #[test]
 fn a_saved_scenario_is_read_back_exactly() {
     let mut words = BTreeSet::new();
-    for testbed in [testbed::<Awkward<1>>(), testbed::<Awkward<2>>(), testbed::<Awkward<9>>()] {
-        for seed in (1..=8).chain([u64::MAX]) {
-            let scenario = testbed.draw(seed).expect("a scenario");
-            words.extend(scenario.faults.iter().map(|fault| fault.action.word()));
-            assert_eq!(testbed.parse(&scenario.to_toml()), Ok(scenario));
-        }
+    let mut sizes = BTreeSet::new();
+    let testbed = testbed::<Awkward<9>>();
+    for seed in (1..=40).chain([u64::MAX]) {
+        let scenario = testbed.draw(seed).expect("a scenario");
+        words.extend(scenario.faults.iter().map(|fault| fault.action.word()));
+        sizes.insert(scenario.nodes);
+        assert_eq!(testbed.parse(&scenario.to_toml()), Ok(scenario));
     }
+    assert_eq!(sizes, BTreeSet::from([1, 2, 9]));
     assert_eq!(words, BTreeSet::from(FAULT_WORDS));
 }
 
@@ -68,5 +70,5 @@ fn an_invalid_file_is_refused_with_its_cause() {
 #[test]
 fn an_invalid_declaration_is_refused() {
     let error = Testbed::new::<Awkward<10>>().expect_err("too many nodes");
-    assert_eq!(error.to_string(), "Process::NODES is [10]; list sizes from 1 to 9");
+    assert_eq!(error.to_string(), "Process::NODES is [1, 2, 10]; list sizes from 1 to 9");
 }

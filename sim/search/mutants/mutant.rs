@@ -30,6 +30,7 @@ use toml::Spanned;
 use super::faults::{faults, result_name, scenario_name};
 use crate::scenario::error::Located;
 use crate::scenario::files::toml_files;
+use crate::scenario::reader::from_toml;
 use crate::search::consensus_text;
 
 /// A deliberate bug, or an equivalent mutant: a harmless change that no oracle may flag.
@@ -130,7 +131,7 @@ impl Mutant {
     pub fn load(path: &Path) -> Result<Self, String> {
         let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
         let read = || {
-            let shape: Shape = toml::from_str(&text).map_err(|error| Located::of_toml(&error, &text))?;
+            let shape: Shape = from_toml(&text).map_err(|error| Located::of_toml(&error, &text))?;
             check(&shape, path)?;
             Ok(shape)
         };

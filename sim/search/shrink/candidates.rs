@@ -167,14 +167,16 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
     all.iter().copied().filter(|usual| usual(config) != *config).collect()
 }
 
-fn with(config: &RunConfig, change: impl Fn(&mut RunConfig, &RunConfig)) -> RunConfig {
+fn with(config: &RunConfig, change: fn(&mut RunConfig, &RunConfig)) -> RunConfig {
     let mut changed = config.clone();
     change(&mut changed, &quiet_run(&config.nodes, &[]));
     changed
 }
 
 fn with_brokers(config: &RunConfig, change: fn(&mut BrokerSetup)) -> RunConfig {
-    with(config, |own, _| own.broker.iter_mut().for_each(change))
+    let mut changed = config.clone();
+    changed.broker.iter_mut().for_each(change);
+    changed
 }
 
 /// Rounds spans to two significant digits, for readability.

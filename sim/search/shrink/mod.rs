@@ -178,22 +178,22 @@ impl Search<'_> {
         let before = self.config.clone();
         self.cut_the_end();
         self.adopt_first_failing(vec![self.config.with_faults(|_| false)]);
-        self.sweep(candidates::fewer_groups);
-        self.sweep(candidates::fewer_clients);
-        self.sweep(candidates::fewer_changes);
-        self.sweep(candidates::fewer_nodes);
+        self.sweep(&candidates::fewer_groups);
+        self.sweep(&candidates::fewer_clients);
+        self.sweep(&candidates::fewer_changes);
+        self.sweep(&candidates::fewer_nodes);
         self.cut_the_end();
         self.drop_faults();
         self.cut_the_end();
-        self.sweep(|config| candidates::resets(config).into_iter().map(|reset| reset(config)).collect());
+        self.sweep(&|config| candidates::resets(config).into_iter().map(|reset| reset(config)).collect());
         // The other reductions multiply the candidates by the number of faults, so they wait until
         // no fault can be dropped.
         if self.config.plan.len() < before.plan.len() {
             return true;
         }
-        self.sweep(|config| latest_first(config).flat_map(|place| weaken::weaker(config, place)).collect());
+        self.sweep(&|config| latest_first(config).flat_map(|place| weaken::weaker(config, place)).collect());
         self.adopt_first_failing(candidates::fewer_requests(&self.config));
-        self.sweep(candidates::earlier);
+        self.sweep(&candidates::earlier);
         self.config != before
     }
 
@@ -207,7 +207,7 @@ impl Search<'_> {
         let mut part = self.config.plan.len();
         while part > 1 {
             part = part.min(self.config.plan.len()).div_ceil(2).max(1);
-            self.sweep(|config| {
+            self.sweep(&|config| {
                 let places: Vec<usize> = latest_first(config).collect();
                 places.chunks(part).map(|slice| config.with_faults(|place| !slice.contains(&place))).collect()
             });
@@ -216,7 +216,7 @@ impl Search<'_> {
 
     /// Tries the candidates in order. After a success it lists them anew and continues at the same
     /// index, because those before it have just been rejected and probably would be again.
-    fn sweep(&mut self, candidates: impl Fn(&RunConfig) -> Vec<RunConfig>) {
+    fn sweep(&mut self, candidates: &dyn Fn(&RunConfig) -> Vec<RunConfig>) {
         let mut next = 0;
         while let Some(index) = self.adopt_first_failing(candidates(&self.config).into_iter().skip(next)) {
             next += index;

@@ -23,6 +23,7 @@ use toml::Spanned;
 use crate::record::marks::AnyMark;
 use crate::run::CauseKey;
 use crate::scenario::error::Located;
+use crate::scenario::reader::from_toml;
 
 /// The known failures and unreachable marks.
 #[derive(Clone, Default, Eq, PartialEq)]
@@ -74,7 +75,7 @@ impl Known {
 
     fn read(text: &str) -> Result<Self, Located> {
         let File { failure: failures, mark } =
-            toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
+            from_toml(text).map_err(|error| Located::of_toml(&error, text))?;
         let marks = mark.into_iter().map(|MarkShape { text, why }| {
             let known = AnyMark::named(text.get_ref());
             let what = || {

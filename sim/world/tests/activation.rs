@@ -12,7 +12,7 @@ use chronon_core::types::{GroupId, GroupInit, Mark};
 use crate::config::RunConfig;
 use crate::random::Draw;
 use crate::record::marks::MarkCounts;
-use crate::run::Simulation;
+use crate::run::toy::toy;
 use crate::time::SECOND;
 use crate::workload::{Asking, Workload};
 
@@ -117,7 +117,7 @@ impl Workload<Counter> for Counting {
 
 #[test]
 fn a_schema_waits_until_every_build_knows_it() {
-    let simulation = Simulation::new(Counter, Counting::default());
+    let simulation = toy(Counter, Counting::default());
     let upgraded = (1..).map(|seed| simulation.draw_base(seed));
     let mut activated = 0;
     // A node that joins later with an old build correctly halts, so leave those seeds out.
@@ -133,7 +133,7 @@ fn a_schema_waits_until_every_build_knows_it() {
 
 #[test]
 fn a_schema_activates_at_one_op_despite_faults() {
-    let simulation = Simulation::new(Counter, Counting::default());
+    let simulation = toy(Counter, Counting::default());
     let mut marks = MarkCounts::default();
     for seed in 1..=12 {
         let report = simulation.execute(simulation.draw_base(seed), None);

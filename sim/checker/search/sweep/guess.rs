@@ -1,7 +1,9 @@
 //! A shortcut in the linearizability search: tries the sets of operations that the model guesses
 //! ([`Model::ways`]) could have led to a response.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+
+use chronon_core::collections::sorted::SortedMap;
 
 use super::super::frontier::{Frontier, Marks};
 use super::super::movers::{Choice, Choices, Mover, choices};
@@ -22,7 +24,7 @@ impl<'a, M: Model> Sweep<'a, M> {
     ) -> Option<bool> {
         let Effort { width, spare: Some(spare), steps_max, .. } = self.effort else { return None };
         let mut seen = Frontier::empty(self.effort.rough);
-        let mut by_hint = BTreeMap::new();
+        let mut by_hint = SortedMap::new();
         if tasks.0.values().flatten().any(|task| !self.timeline.model.guesses(&task.state)) {
             return None;
         }
@@ -40,8 +42,9 @@ impl<'a, M: Model> Sweep<'a, M> {
                 if self.steps > steps_max || is_full {
                     return Some(lost_used);
                 }
-                let all = by_hint.entry((goal, self.hint(&state))).or_insert_with_key(|(goal, hint)| {
-                    choices(self.timeline, &self.position.slots, &self.position.live, *goal, *hint)
+                let hint = self.hint(&state);
+                let all = by_hint.entry((goal, hint)).or_insert_with(|| {
+                    choices(self.timeline, &self.position.slots, &self.position.live, goal, hint)
                 });
                 // The other reads are usually unreachable, and proving that is slow.
                 let lost_max = if goal == slot || spare > 0 { 2 } else { 1 };

@@ -3,7 +3,7 @@
 
 mod guess;
 
-use std::collections::BTreeMap;
+use chronon_core::collections::sorted::SortedMap;
 
 use super::bits::Bits;
 use super::frontier::{Frontier, Marks};
@@ -87,7 +87,7 @@ struct Task<S> {
 }
 
 /// The tasks for one response, ordered by lost operations used and then by operations owed.
-struct Tasks<S>(BTreeMap<(u32, u32), Vec<Task<S>>>);
+struct Tasks<S>(SortedMap<(u32, u32), Vec<Task<S>>>);
 
 impl<S> Tasks<S> {
     fn push(&mut self, task: Task<S>) {
@@ -98,11 +98,10 @@ impl<S> Tasks<S> {
     /// Removes the cheapest task. Also returns the number of lost operations that it has used or is
     /// about to use.
     fn pop(&mut self) -> Option<(u32, Task<S>)> {
-        let mut level = self.0.first_entry()?;
-        let (used, _) = *level.key();
-        let task = level.get_mut().pop();
-        if level.get().is_empty() {
-            level.remove();
+        let (&(used, _), level) = self.0.iter_mut().next()?;
+        let task = level.pop();
+        if level.is_empty() {
+            self.0.pop_first();
         }
         task.map(|task| (used, task))
     }
@@ -230,7 +229,7 @@ impl<'a, M: Model> Sweep<'a, M> {
             timed.returned.is_none_or(|at| self.timeline.uses.of(self.timeline.model, &timed.op) > at);
         let mut after = Frontier::empty(self.effort.rough);
         let mut seen = Frontier::empty(self.effort.rough);
-        let mut tasks = Tasks(BTreeMap::new());
+        let mut tasks = Tasks(SortedMap::new());
         for (state, marks) in before.iter() {
             let owed = marks.owed.has(slot);
             if !owed {
@@ -287,7 +286,7 @@ impl<'a, M: Model> Sweep<'a, M> {
         mut seen: Frontier<M::State>,
         after: &mut Frontier<M::State>,
     ) -> Option<bool> {
-        let mut by_hint = BTreeMap::new();
+        let mut by_hint = SortedMap::new();
         // The fewest lost operations that have explained the response so far.
         let mut fewest = after.iter().map(|(_, marks)| marks.used.total()).min();
         let mut lost_used = false;
