@@ -54,6 +54,7 @@ pub mod process;
 pub mod random;
 pub mod record;
 mod recording;
+mod released;
 pub mod report;
 pub mod run;
 pub mod scenario;
@@ -64,7 +65,6 @@ pub mod units;
 mod words;
 pub mod workload;
 pub mod world;
-mod world_config_api;
 
 #[cfg(feature = "unit-tests")]
 use chronon_core::UnitTest;

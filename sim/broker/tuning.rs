@@ -6,11 +6,11 @@ use std::time::Duration;
 use chronon_broker::config::{Buffers, Config, KeyHash, Limits, Timeouts, TopicPolicy};
 use chronon_core::types::NodeId;
 
-use crate::config::{BrokerSetup, WorldConfig};
+use crate::config::{BrokerSetup, RunConfig};
 use crate::random::{Draw, Purpose, Randomness};
 
 /// Returns the configuration of the broker on `node`.
-pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> Config {
+pub(crate) fn config(setup: &BrokerSetup, world: &RunConfig, node: NodeId) -> Config {
     let groups = world.groups.iter().filter(|init| setup.groups.contains(&init.group));
     let mut config = Config::new(node, groups.cloned().collect(), TopicPolicy::default());
     config.assumes_no_access_control = !setup.access && setup.kafka.is_empty();
