@@ -4,6 +4,7 @@
 //! * A declaration, pause or deletion withdraws no occurrence that is due.
 //! * A declaration never moves the end of a running schedule's plan forward.
 //! * A plan for which the partition lacks room is refused whole, so the schedule still asks for it.
+//!   So is a plan with an id that an open transaction holds, which may yet abort.
 
 use alloc::vec::Vec;
 
@@ -12,6 +13,7 @@ use crate::events::api::command::{EventsCommand, NewEvent};
 use crate::events::api::error::EventsError;
 use crate::events::api::planning::{PlanCursor, Room, UnplannedPage};
 use crate::events::group::Moment;
+use crate::events::name::NameHash;
 use crate::events::partition::{Partition, due_ms};
 use crate::events::schedule::at_ms;
 use crate::types::{Timestamp, u64_of, usize_of};
@@ -66,7 +68,8 @@ impl Partition {
     fn has_room_for_plan(&self, events: &[NewEvent], moment: Moment) -> bool {
         let room = self.room(moment.now);
         let pending = events.iter().filter(|event| at_ms(due_ms(event.due, moment)) > moment.now).count();
-        u64_of(pending) <= room.pending && u64_of(events.len()) <= room.ids
+        let is_staged = |event: &NewEvent| self.log.staged_as(NameHash::of(&event.name)).is_some();
+        u64_of(pending) <= room.pending && u64_of(events.len()) <= room.ids && !events.iter().any(is_staged)
     }
 }
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::{Fixture, event, options};
 use crate::events::{
-    AppendError, Due, EventsState, LogAnswer, LogCommand, LogId, LogRead, MarkedRecord, MemberId, Mode,
+    AppendError, Due, EventsCommand, EventsState, LogAnswer, LogCommand, LogId, LogRead, MarkedRecord, MemberId, Mode,
     ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart, TopicConfig, snapshot,
 };
 use crate::kernel::Cursor;
@@ -116,6 +116,25 @@ fn staged_work_outlasts_its_member_and_follows_the_decision() {
         assert_eq!(fixture.open("g", 2), if commits { vec![(1, 1), (2, 1)] } else { vec![(0, 2)] });
         assert_eq!(fixture.append(Some(7), batch(1, None)), Err(AppendError::TransactionOver));
     }
+}
+
+#[test]
+fn a_plan_waits_for_a_transaction_that_holds_the_id_of_an_occurrence() {
+    let mut fixture = fixture();
+    let parts = fixture.transform();
+    fixture.run(LogCommand::Stage { transaction: Some(7), parts });
+    let moment = fixture.moment();
+    let plan = EventsCommand::Occur {
+        topic: "t".into(),
+        schedule: "s".into(),
+        revision: moment.op,
+        after_ms: 0,
+        until_ms: 1,
+        events: vec![event("out", "", Due::In(0))],
+    };
+    assert!(fixture.state.protect_occurrences(&plan, moment).is_err());
+    fixture.run(LogCommand::Resolve { decisions: vec![(7, false)], floor: 7 });
+    assert_eq!(fixture.state.protect_occurrences(&plan, moment), Ok(()));
 }
 
 #[test]
