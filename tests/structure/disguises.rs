@@ -16,6 +16,12 @@ struct Disguise {
 
 const DISGUISES: &[Disguise] = &[
     Disguise {
+        model: "`GroupMessage::Raft`",
+        signs: &["RaftMessage::open"],
+        // This program uses the released API.
+        exempt: &["src/raft/examples/"],
+    },
+    Disguise {
         model: "the typed queries of `builtin`",
         signs: &["BuiltinQuery::Value", "BuiltinView::Value", "MapQuery::read"],
         // These use the register demo itself.

@@ -70,16 +70,15 @@ impl<'a> Item<'a> {
         Self { span: value.span(), source: Source::Value(value.get_ref()) }
     }
 
-    /// Returns the content for a visitor that asks for a struct with `fields`, or for anything else.
-    fn content(&self, fields: &[&'static str], expected: &dyn Expected) -> Result<Content<'a>, Error> {
+    /// Returns the content for a visitor that asks for a [`Spanned`] with these fields, or for anything else.
+    fn content(&self, spanned_fields: &[&'static str], expected: &dyn Expected) -> Result<Content<'a>, Error> {
         use Source::{Key, Offset, Value};
         let map = |sources: &[Source<'a>]| {
             let items: Vec<_> =
                 sources.iter().map(|&source| Self { span: self.span.clone(), source }).collect();
             Content::Map(Items { rest: items.into_iter(), locates: false })
         };
-        if let [start, end, value] = *fields
-            && start == SPANNED_START
+        if let [start, end, value] = *spanned_fields
         {
             let span = &self.span;
             return Ok(map(&[
@@ -161,12 +160,12 @@ impl<'a> Deserializer<'a> for &Item<'a> {
     #[inline(never)]
     fn deserialize_struct<V: Visitor<'a>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let is_spanned = fields.first() == Some(&SPANNED_START);
-        let result = match self.content(fields, &visitor)? {
+        let is_spanned = serde_spanned::de::is_spanned(name);
+        let result = match self.content(if is_spanned { fields } else { &[] }, &visitor)? {
             Content::Text(text) => visitor.visit_borrowed_str(text),
             Content::Signed(number) => visitor.visit_i64(number),
             Content::Unsigned(number) => visitor.visit_u64(number),
@@ -280,9 +279,7 @@ impl<'a> Visitor<'a> for Error {
     }
 }
 
-/// The first of the three fields by which a [`Spanned`] asks for its place and its value.
-const SPANNED_START: &str = "$__serde_spanned_private_start";
-/// The key of the map as which `toml` presents a date or a time.
+/// The key of the map as which `toml` presents a date or a time. Only errors show it.
 const DATETIME: &str = "$__toml_private_datetime";
 
 #[cfg(test)]
