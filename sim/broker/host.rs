@@ -9,6 +9,7 @@ use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_broker::{Broker, NoEventGroups};
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::node::Role;
 use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
@@ -131,7 +132,7 @@ impl Host {
             Input::Cancel { call } => drop(self.publishes.remove(call)),
             Input::Drain => self.is_draining = true,
             Input::Status(status) => {
-                let led = status.report.groups.iter().filter(|group| group.role == "primary");
+                let led = status.report.groups.iter().filter(|group| group.is(Role::Primary));
                 let led: Vec<u32> = led.map(|group| group.group).collect();
                 if led != self.led {
                     (self.led, self.changed_at, self.rests_until) = (led, at, None);

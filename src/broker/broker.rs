@@ -139,7 +139,9 @@ impl Broker {
             !matches!(request, Request::Publish(_) | Request::PublishBatch(_) | Request::Settle(_));
         let result = match (self.drain.state().rejection(request.class()), request) {
             (Some(why), _) => Err(Refused::Unavailable(why)),
-            (None, request) if let Err(error) = request.check_meta() => Err(Refused::Invalid(error.to_string())),
+            (None, request) if let Err(error) = request.check_meta() => {
+                Err(Refused::Invalid(error.to_string()))
+            }
             (None, Request::SetCredits(request)) => self.subscriptions.set_credits(shared, &request),
             (None, Request::Authorize(_)) => Ok(Response::Authorize(())),
             // The port's limit of connections bounds these.

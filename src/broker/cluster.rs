@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::node::{AdminOp, AdminRequest, Answer};
+use chronon_core::node::{AdminOp, AdminRequest, Answer, Role};
 use chronon_core::placement::Usage;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::GroupReport;
@@ -33,7 +33,7 @@ pub(crate) fn transfer(cx: &mut Context<'_>, group: GroupId, to: NodeId) -> Step
         let known = latest_report(&statuses, group)?;
         let primary = known.primary.map(NodeId::new);
         let mut of_target = statuses.get(&to).into_iter().flatten().flat_map(|report| &report.groups);
-        if primary == Some(to) && of_target.any(|own| own.group == group.get() && own.role == "primary") {
+        if primary == Some(to) && of_target.any(|own| own.group == group.get() && own.is(Role::Primary)) {
             return Ok(Next::Done);
         }
         if !chronon_status::members::votes(known, to) {
@@ -63,7 +63,7 @@ pub(crate) fn latest_report(statuses: &Statuses, group: GroupId) -> Result<&Grou
     let reports = statuses.values().flatten().flat_map(|report| &report.groups);
     let latest = reports
         .filter(|known| known.group == group.get())
-        .max_by_key(|known| (known.view, known.role == "primary"));
+        .max_by_key(|known| (known.view, known.is(Role::Primary)));
     latest.ok_or_else(|| {
         Refused::NotFound(format!(
             "no reachable node has a group {group}; `chronon status` lists the consensus groups"

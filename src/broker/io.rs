@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::engine::{LogLookup, LookupResult};
-use chronon_core::node::{self, AdminRequest, Answer, PinnedArchive, Query, QueryAnswer};
+use chronon_core::node::{self, AdminRequest, Answer, PinnedArchive, Query, QueryAnswer, Role};
 use chronon_core::types::{Assignment, Epoch, GroupId, NodeId, Protocols};
 use chronon_status::{AHEAD_TOLD, GroupReport, StatusReport};
 use jiff::tz::TimeZone;
@@ -187,14 +187,14 @@ impl LocalStatus {
 
     /// Returns true if the node is the primary of `group`.
     pub(crate) fn leads(&self, group: GroupId) -> bool {
-        self.group(group).is_some_and(|report| report.role == "primary")
+        self.group(group).is_some_and(|report| report.is(Role::Primary))
     }
 
     /// Returns true if the node runs but does not participate: it is not a cluster member, or its
     /// disk was rolled back.
     pub(crate) fn is_outside(&self) -> bool {
         let groups = &self.report.groups;
-        let is_outside = !groups.is_empty() && groups.iter().all(|group| group.role == "outside");
+        let is_outside = !groups.is_empty() && groups.iter().all(|group| group.is(Role::Outside));
         is_outside || self.report.amnesia.is_some()
     }
 

@@ -8,7 +8,7 @@ use chronon_core::codec;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::engine::LookupResult;
 use chronon_core::kernel::{DeadQuery, DeadView};
-use chronon_core::node::{About, AdminRequest, Answer, Freshness, Query, QueryAnswer, Reply};
+use chronon_core::node::{About, AdminRequest, Answer, Freshness, Query, QueryAnswer, Reply, Role};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::connector::Connector;
@@ -182,7 +182,7 @@ impl Connector {
             let at = peer.requests.as_ref().filter(|_| peer.linked).and_then(|at| at.parse().ok());
             match at.map(|at| self.status(at, timeout / 4)) {
                 Some(Ok(report))
-                    if report.groups.iter().any(|of| of.group == group.get() && of.role != "outside") =>
+                    if report.groups.iter().any(|of| of.group == group.get() && !of.is(Role::Outside)) =>
                 {
                     return Ok(at);
                 }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use chronon_broker::io::LocalStatus;
+use chronon_core::node::Role;
 
 use chronon_core::types::{Assignment, GroupId, NodeId};
 
@@ -55,7 +56,7 @@ impl StatusCell {
     /// Returns true if the node is the primary of `group`.
     pub fn leads(&self, group: GroupId) -> bool {
         let (report, _) = &*self.report.lock().unwrap_or_else(PoisonError::into_inner);
-        report.groups.iter().any(|report| report.group == group.get() && report.role == "primary")
+        report.groups.iter().any(|report| report.group == group.get() && report.is(Role::Primary))
     }
 
     /// Returns the node's state as its broker takes it.

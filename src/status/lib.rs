@@ -13,11 +13,11 @@ mod security;
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive, EncodeDerive};
-use chronon_core::node::Role;
+use chronon_core::node::{Phase, Role};
 use serde::Serialize;
 
 pub use consensus::ConsensusReport;
-use of_node::role;
+use of_node::{phase, role};
 pub use security::SecurityReport;
 
 /// The status of a node, its replicas and its peer links.
@@ -236,7 +236,19 @@ pub struct PeerReport {
     pub requests: Option<String>,
 }
 
+impl GroupReport {
+    /// Returns true if the replica has this role.
+    pub fn is(&self, wanted: Role) -> bool {
+        self.role == role(wanted)
+    }
+}
+
 impl StatusReport {
+    /// Returns true if the node has recovered and has not halted.
+    pub fn is_running(&self) -> bool {
+        self.phase == phase(Phase::Running)
+    }
+
     /// Returns true if `node` is this node or a connected peer.
     pub fn reaches(&self, node: u64) -> bool {
         node == self.node || self.peers.iter().any(|peer| peer.linked && peer.node == node)

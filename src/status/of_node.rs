@@ -131,7 +131,7 @@ fn has_primary(group: &GroupStatus) -> bool {
     }
 }
 
-fn phase(phase: Phase) -> &'static str {
+pub(super) fn phase(phase: Phase) -> &'static str {
     match phase {
         Phase::Recovering => "recovering",
         Phase::Running => "running",

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
+use chronon_core::node::Role;
 use chronon_core::placement::{Controller, Map, MapView, Members, Move, NodeState, Observation, Usage, plan};
 use chronon_core::types::{Epoch, GroupId, NodeId};
 use serde::Serialize;
@@ -156,14 +157,14 @@ impl PlacementReport {
 pub fn observe(view: &MapView, reports: &[&StatusReport]) -> Observation {
     let (mut seen, mut views) = (Observation::default(), BTreeMap::new());
     seen.conditions.partitions = view.partitions.clone();
-    for report in reports.iter().filter(|report| report.phase == "running" && report.amnesia.is_none()) {
+    for report in reports.iter().filter(|report| report.is_running() && report.amnesia.is_none()) {
         let node = NodeId::new(report.node);
         if view.map.nodes.get(&node).is_some_and(|entry| entry.has_lost_disk) {
             continue;
         }
         seen.conditions.alive.insert(node);
         seen.conditions.full.extend(report.full.then_some(node));
-        for group in report.groups.iter().filter(|group| group.role == "primary") {
+        for group in report.groups.iter().filter(|group| group.is(Role::Primary)) {
             let id = GroupId::new(group.group);
             let is_retired = view.map.is_enabled() && !view.map.groups.contains_key(&id);
             if !is_retired && views.get(&id) < Some(&group.view) {

@@ -16,8 +16,13 @@ struct Disguise {
 
 const DISGUISES: &[Disguise] = &[
     Disguise {
+        model: "`GroupReport::is` or `StatusReport::is_running`",
+        signs: &[".role == \"", ".role != \"", ".phase == \"", ".phase != \""],
+        exempt: &[],
+    },
+    Disguise {
         model: "`GroupMessage::Raft`",
-        signs: &["RaftMessage::open"],
+        signs: &["RaftMessage::open", "::envelope("],
         // This program uses the released API.
         exempt: &["src/raft/examples/"],
     },

@@ -6,8 +6,8 @@
 mod check;
 mod cycles;
 mod dependencies;
-mod front_ends;
 mod disguises;
+mod front_ends;
 mod layers;
 mod marks;
 mod module;

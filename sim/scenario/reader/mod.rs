@@ -71,15 +71,18 @@ impl<'a> Item<'a> {
     }
 
     /// Returns the content for a visitor that asks for a [`Spanned`] with these fields, or for anything else.
-    fn content(&self, spanned_fields: &[&'static str], expected: &dyn Expected) -> Result<Content<'a>, Error> {
+    fn content(
+        &self,
+        spanned_fields: &[&'static str],
+        expected: &dyn Expected,
+    ) -> Result<Content<'a>, Error> {
         use Source::{Key, Offset, Value};
         let map = |sources: &[Source<'a>]| {
             let items: Vec<_> =
                 sources.iter().map(|&source| Self { span: self.span.clone(), source }).collect();
             Content::Map(Items { rest: items.into_iter(), locates: false })
         };
-        if let [start, end, value] = *spanned_fields
-        {
+        if let [start, end, value] = *spanned_fields {
             let span = &self.span;
             return Ok(map(&[
                 Key(start),

@@ -3,6 +3,7 @@
 //! one. Under placement, the placement controller does this instead.
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::node::Role;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::{GroupReport, StatusReport};
 
@@ -41,15 +42,16 @@ fn led(reports: &SortedMap<NodeId, Option<StatusReport>>) -> Option<SortedMap<No
     let mut all = SortedMap::new();
     for (node, report) in reports {
         let report = report.as_ref()?;
-        let is_voter =
-            |group: &GroupReport| ["primary", "backup", "view-change"].contains(&group.role.as_str());
+        let is_voter = |group: &GroupReport| {
+            group.is(Role::Primary) || group.is(Role::Backup) || group.is(Role::ViewChange)
+        };
         if !report.groups.iter().any(is_voter) {
             continue;
         }
         if !report.ready {
             return None;
         }
-        let led = report.groups.iter().filter(|group| group.role == "primary").map(|group| {
+        let led = report.groups.iter().filter(|group| group.is(Role::Primary)).map(|group| {
             let voters = group.members.iter().filter(|member| member.votes);
             Led {
                 group: GroupId::new(group.group),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::node::{About, AdminOp, AdminRequest, Answer, Freshness, Query, QueryAnswer};
+use chronon_core::node::{About, AdminOp, AdminRequest, Answer, Freshness, Query, QueryAnswer, Role};
 use chronon_core::placement::{Action, Controller, MapQuery, Observation, PlacementCommand};
 use chronon_core::types::{Blob, GroupId, Monotonic, NodeId, Op};
 use chronon_status::placement::observe;
@@ -169,7 +169,7 @@ fn source(shared: &Shared, turn: usize, failures: usize) -> NodeId {
         let nodes: Vec<NodeId> = nodes.iter().copied().filter(|node| !is_down(node)).collect();
         index.checked_rem(nodes.len()).map(|index| nodes[index])
     };
-    let is_member = status.group(placement.catalog).is_some_and(|report| report.role != "outside");
+    let is_member = status.group(placement.catalog).is_some_and(|report| !report.is(Role::Outside));
     let chosen = match placed.map.groups.get(&placement.catalog) {
         _ if failures % 3 == 2 => nth(&status.nodes, turn / 3),
         _ if turn % ANY_NODE_EVERY == ANY_NODE_EVERY - 1 => nth(&status.nodes, turn / ANY_NODE_EVERY),

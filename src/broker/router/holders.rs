@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::node::Role;
 use chronon_core::placement::Map;
 use chronon_core::types::{GroupId, NodeId, Op};
 use chronon_status::GroupReport;
@@ -31,7 +32,7 @@ impl Router {
             let has_majority =
                 2 * voters().filter(|voter| report.reaches(voter.node)).count() > voters().count();
             let is_led = group.primary.is_some_and(|primary| report.reaches(primary));
-            is_led && has_majority && group.role != "learner"
+            is_led && has_majority && !group.is(Role::Learner)
         };
         holders.local =
             report.groups.iter().filter(is_current).map(|group| GroupId::new(group.group)).collect();

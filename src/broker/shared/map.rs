@@ -149,6 +149,6 @@ impl Shared {
     }
 
     fn is_running(&self) -> bool {
-        self.status.report.phase == "running"
+        self.status.report.is_running()
     }
 }

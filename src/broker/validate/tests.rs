@@ -3,7 +3,10 @@
 use chronon_core::events::{Due, EventName};
 
 use super::*;
-use crate::api::{Publish, PublishBatch, Request, Stage, Transact, ReplaceEvent, ScheduleOptions, SetSchedule, UpdateSchedule, WhenFull};
+use crate::api::{
+    Publish, PublishBatch, ReplaceEvent, Request, ScheduleOptions, SetSchedule, Stage, Transact,
+    UpdateSchedule, WhenFull,
+};
 
 const PLAIN: Draft<'static> = Draft { message_id: "a", ordering_key: "", payload: &[], meta: &[] };
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Context;
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::node::Freshness;
+use chronon_core::node::{Freshness, Role};
 use chronon_core::placement::{MapQuery, MapView};
 use chronon_core::types::GroupId;
 
@@ -29,7 +29,7 @@ impl Catalog {
 
     pub(crate) fn at(survey: &Survey, nodes: &NodesArgs, group: GroupId) -> Self {
         let holders = survey.own().filter(|(_, report)| {
-            report.groups.iter().any(|own| own.group == group.get() && own.role != "outside")
+            report.groups.iter().any(|own| own.group == group.get() && !own.is(Role::Outside))
         });
         let addresses = holders.map(|(address, _)| address).chain(nodes.nodes.iter().copied()).collect();
         Self {

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use chronon_client::{ClientError, Connector};
+use chronon_core::node::Role;
 use chronon_core::placement::Map;
 use chronon_core::types::Protocol;
 use chronon_wire::status::{ConsensusReport, GroupReport, PeerReport, StatusReport};
@@ -114,7 +115,7 @@ impl Survey {
         let mut newest: BTreeMap<u32, (Option<u64>, &GroupReport)> = BTreeMap::new();
         for report in self.reports() {
             for group in &report.groups {
-                let primary = (group.role == "primary").then_some(report.node);
+                let primary = (group.is(Role::Primary)).then_some(report.node);
                 let known = newest.entry(group.group).or_insert((primary, group));
                 if (group.view, primary.is_some()) >= (known.1.view, known.0.is_some()) {
                     *known = (primary, group);

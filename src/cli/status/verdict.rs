@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use chronon_core::node::Role;
 use chronon_wire::status::{AHEAD_TOLD, GroupReport, StatusReport};
 use serde_json::{Value, json};
 
@@ -159,7 +160,7 @@ fn outage(survey: &Survey, group: &GroupReport) -> Option<&'static str> {
             .filter_map(|report| Some((report, report.groups.iter().find(|own| own.group == group.group)?)))
     };
     let primary = replicas()
-        .filter(|(report, own)| own.role == "primary" && is_majority(&|node| report.reaches(node)))
+        .filter(|(report, own)| own.is(Role::Primary) && is_majority(&|node| report.reaches(node)))
         .max_by_key(|(_, own)| own.view);
     let follows_silent_primary = |(report, own): &(&StatusReport, &GroupReport)| {
         own.primary.is_some_and(|node| report.reaches(node) && survey.report_of(node).is_none())
@@ -184,7 +185,7 @@ fn outage(survey: &Survey, group: &GroupReport) -> Option<&'static str> {
 
 /// Returns true if the node takes part in consensus.
 fn is_working(report: &StatusReport) -> bool {
-    report.phase == "running" && report.amnesia.is_none()
+    report.is_running() && report.amnesia.is_none()
 }
 
 /// Returns the problems of a node, each as a predicate with the node as its subject.

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::codec;
 use chronon_core::events::Expires;
-use chronon_core::types::Nanos;
 use chronon_core::model::EndpointSecrets;
+use chronon_core::types::Nanos;
 
 use super::statuses::{read_ending, read_name, write_ending, write_name};
 use crate::shared::convert::{self, signed, span_ms};

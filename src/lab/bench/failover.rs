@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use chronon_core::codec;
 use chronon_core::demos::register::RegisterCommand;
+use chronon_core::node::Role;
 use chronon_core::types::Blob;
 use clap::Args;
 use hdrhistogram::Histogram;
@@ -75,7 +76,7 @@ pub(super) fn run(args: &FailoverArgs) -> anyhow::Result<Report> {
 }
 
 fn leads(report: &StatusReport) -> bool {
-    report.groups.iter().any(|group| group.group == REGISTERS.get() && group.role == "primary")
+    report.groups.iter().any(|group| group.group == REGISTERS.get() && group.is(Role::Primary))
 }
 
 /// Writes with pauses that let the groups go idle, and returns the number of writes. Fails if a

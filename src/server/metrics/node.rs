@@ -8,6 +8,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::ages::Ages;
 use super::{Labels, Seconds, signed};
+use chronon_core::node::Role;
 use chronon_wire::status::{ConsensusReport, GroupReport, MemberReport, StatusReport};
 
 #[derive(Clone, Debug, Default)]
@@ -166,7 +167,7 @@ impl NodeMetrics {
                 family.get_or_create(&vec![("group", group.group.to_string())]).set(value);
             };
             let GroupReport { view, head, applied, side_effects, dead, .. } = group;
-            set(&self.primary, (group.role == "primary").into());
+            set(&self.primary, (group.is(Role::Primary)).into());
             set(&self.leader, group.primary.map_or(0, signed));
             set(&self.view, signed(*view));
             set(&self.head, signed(*head));

@@ -23,7 +23,10 @@ impl Span {
                     Published::Accepted { .. } => "accepted",
                     Published::Duplicate { .. } => "duplicate",
                     Published::Refused(why) => {
-                        status = Some(otlp::Status { message: chronon_broker::api::error_text::of_refusal(why), code: otlp::STATUS_ERROR });
+                        status = Some(otlp::Status {
+                            message: chronon_broker::api::error_text::of_refusal(why),
+                            code: otlp::STATUS_ERROR,
+                        });
                         "refused"
                     }
                 };

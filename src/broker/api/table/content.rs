@@ -2,7 +2,10 @@
 
 use chronon_core::events::NewEvent;
 
-use crate::api::{Claimed, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent, Schedule, SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule};
+use crate::api::{
+    Claimed, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent, Schedule,
+    SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule,
+};
 use crate::validate::{InvalidEvent, check_meta_keys};
 
 /// Removes the secrets of an event.

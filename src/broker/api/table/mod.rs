@@ -8,8 +8,8 @@
 //! `docs/operations/access-control.md` lists the rights for users.
 
 mod budget;
-mod define;
 mod content;
+mod define;
 mod rights;
 
 use std::sync::Arc;

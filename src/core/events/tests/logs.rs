@@ -5,8 +5,9 @@ use alloc::vec::Vec;
 
 use super::{Fixture, event, options};
 use crate::events::{
-    AppendError, Due, EventsCommand, EventsState, LogAnswer, LogCommand, LogId, LogRead, MarkedRecord, MemberId, Mode,
-    ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart, TopicConfig, snapshot,
+    AppendError, Due, EventsCommand, EventsState, LogAnswer, LogCommand, LogId, LogRead, MarkedRecord,
+    MemberId, Mode, ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart, TopicConfig,
+    snapshot,
 };
 use crate::kernel::Cursor;
 use crate::types::{Blob, Nanos};

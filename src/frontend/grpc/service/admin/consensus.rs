@@ -16,7 +16,7 @@ impl ConsensusService for Api {
         request: Request<DescribeConsensusRequest>,
     ) -> Result<Response<DescribeConsensusResponse>, Status> {
         let (local, consensus) = self.0.status.get_with_consensus();
-        if local.groups.is_empty() && local.phase != "running" {
+        if local.groups.is_empty() && !local.is_running() {
             return Err(Status::unavailable("the node has not recovered yet; retry shortly"));
         }
         let wanted = match request.into_inner().partition_id {

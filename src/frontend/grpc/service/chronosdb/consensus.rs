@@ -1,5 +1,6 @@
 //! ChronosDB's `RaftService`. A VSR group reports its view as the Raft term.
 
+use chronon_core::node::Role;
 use chronon_core::types::GroupId;
 use tokio_stream::StreamExt as _;
 use tonic::{Code, Request, Response, Status};
@@ -56,7 +57,7 @@ impl RaftService for Api {
                 None => self.0.config.groups_of("events").first().copied(),
             };
             let unknown = || {
-                if self.0.status.get().phase == "running" {
+                if self.0.status.get().is_running() {
                     return Refused::NotFound(
                         "this node holds no replica of the partition; ask one that GetPartition lists"
                             .to_owned(),
@@ -108,7 +109,7 @@ fn raft_status(local: u64, report: &GroupReport) -> pb::RaftStatusResponse {
     let others = report.members.iter().filter(|member| member.node != local);
     pb::RaftStatusResponse {
         node_id: local.to_string(),
-        is_leader: report.role == "primary",
+        is_leader: report.is(Role::Primary),
         term: signed(report.view),
         peers: others.map(|member| member.node.to_string()).collect(),
         commit_index: signed(report.commit.unwrap_or_default()),
