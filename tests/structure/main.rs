@@ -6,9 +6,12 @@
 mod check;
 mod cycles;
 mod dependencies;
+mod disguises;
+mod front_ends;
 mod layers;
 mod marks;
 mod module;
 mod mutants;
+mod purity;
 mod sources;
 mod style;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::internal::MessageView;
 use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::engine::{DiskOp, DiskOpId};
 use chronon_core::node::{Answer, Effect, GroupStatus, Input, Message, NodeStatus, Route};
@@ -14,7 +15,7 @@ use super::abridged::abridged;
 use super::bands::{BandKind, Bands};
 use super::columns::NONE;
 use super::tape::{About, Step, Tape};
-use crate::config::WorldConfig;
+use crate::config::RunConfig;
 use crate::env::net::{Label, MessageKind, Subject};
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
@@ -50,7 +51,7 @@ pub(super) struct Recorder(Arc<Mutex<Record>>);
 
 impl Recorder {
     /// Creates a recorder for `config` that skips the first `steps_to_skip` node steps.
-    pub(super) fn new(config: &WorldConfig, steps_to_skip: u64, words: Words) -> Self {
+    pub(super) fn new(config: &RunConfig, steps_to_skip: u64, words: Words) -> Self {
         let (nodes, clients) = (config.nodes.clone(), config.client_ids());
         let (tape, bands) = (Tape::default(), Bands::default());
         let known = SortedMap::new();
@@ -267,7 +268,7 @@ impl Record {
             [first, last].map(|header| header.map_or((0, None), named))
         };
         let mut ends = match body {
-            _ if let Some(raft) = RaftMessage::open(body) => match &raft {
+            _ if let MessageView::Raft(raft, _) = MessageView::of(body) => match &raft {
                 RaftMessage::AppendEntries { entries, .. } => between(
                     entries.first().map(|entry| entry.header()),
                     entries.last().map(|entry| entry.header()),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::{Harness, follow, founding, init, kinds, log_of, prepare};
 use crate::codec;
 use crate::consensus::raft::RaftMessage;
-use crate::consensus::{Beat, Discard, Replica, VsrMessage};
+use crate::consensus::{Beat, Discard, GroupMessage, Replica, VsrMessage};
 use crate::engine::{Record, RecoveredEntry, RecoveredLog};
 use crate::types::{
     CommitIndex, Entry, EntryHeader, EntryKind, MembershipChange, NoMarks, NodeId, Op, Ordinal, Protocol,
@@ -229,6 +229,9 @@ fn an_envelope_survives_the_wire_and_the_notation() {
         let carried = VsrMessage::from(message.clone());
         assert_eq!(alloc::format!("{carried}"), alloc::format!("{message}"));
         assert_eq!(alloc::format!("{carried}").parse(), Ok(carried.clone()));
+        let typed = GroupMessage::from(carried.clone());
+        assert!(matches!(&typed, GroupMessage::Raft(opened) if *opened == message));
+        assert_eq!(VsrMessage::from(typed), carried);
         assert_eq!(RaftMessage::open(&codec::decode(&codec::encode(&carried)).unwrap()), Some(message));
     }
 }
@@ -255,4 +258,21 @@ fn a_follower_that_lost_an_acknowledged_entry_gets_it_again() {
             matches!(&sent[..], [RaftMessage::AppendEntries { prev_op: Op::GENESIS, entries, .. }] if !entries.is_empty())
         );
     }
+}
+
+#[test]
+fn a_transfer_in_the_last_term_of_an_epoch_starts_no_election() {
+    let mut follower = follower(&[]);
+    let term = View::new((1 << 40) - 1);
+    follower.tell(3, RaftMessage::TimeoutNow { term });
+    assert_eq!(follower.replica.view, term);
+    assert!(follower.replica.follows());
+}
+
+#[test]
+#[should_panic(expected = "only committed entries are applied")]
+fn a_broken_invariant_stops_the_replica_at_its_next_input() {
+    let mut follower = follower(&[follow(&genesis(), 1)]);
+    follower.replica.applied = Op::new(1);
+    follower.sync();
 }

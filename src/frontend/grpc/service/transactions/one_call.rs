@@ -3,13 +3,15 @@
 
 use std::time::Instant;
 
-use chronon_core::events::{Published, Refusal};
+use chronon_core::events::Published;
+use chronon_core::model::Rejection;
 use tonic::{Request, Response, Status};
 
-use super::parts::{self, decode_all};
-use crate::grpc::service::{Api, convert, status};
-use crate::grpc::timestamps::now_ms;
-use crate::grpc::trace_headers::TraceHeaders;
+use crate::grpc::service::{Api, status};
+use crate::shared::convert;
+use crate::shared::timestamps::now_ms;
+use crate::shared::trace_headers::TraceHeaders;
+use crate::shared::transactions::parts::{self, decode_all};
 use chronon_broker::api::{ListPrepared, Refused, Staged, Transact, error_text};
 use chronon_wire::proto::ext::transact_service_server::TransactService;
 use chronon_wire::proto::ext::{
@@ -62,7 +64,7 @@ fn check_committed(staged: &Staged) -> Result<(), Status> {
         let Published::Refused(refusal) = &receipt.published else { continue };
         let why = format!("events[{index}]: {}", error_text::of_refusal(refusal));
         // The abort has ended the deliveries, so only a request without any can succeed later.
-        let may_retry = staged.acks.is_empty() && *refusal == Refusal::ID_IS_STAGED;
+        let may_retry = staged.acks.is_empty() && Rejection::from(refusal) == Rejection::IdInTransaction;
         return Err(if may_retry { Status::aborted(why) } else { Status::invalid_argument(why) });
     }
     Ok(())

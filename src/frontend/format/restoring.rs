@@ -1,0 +1,76 @@
+//! Applies the broker's selection to the records of a file, which stay in their format.
+
+use chronon_broker::api::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
+
+/// The first pass over a file.
+#[derive(Debug, Default)]
+pub struct Latest(LatestRecords);
+
+/// The second pass over a file.
+#[derive(Debug)]
+pub struct Restoring(RecordSelection);
+
+impl Latest {
+    pub fn note(&mut self, record: &BackupRecord) {
+        self.0.note(outline(record));
+    }
+
+    /// Returns the number of distinct events.
+    pub fn count(&self) -> u64 {
+        self.0.event_count()
+    }
+}
+
+impl Restoring {
+    /// `latest` must have noted every record of the file.
+    pub fn new(latest: Latest, pauses_topics: bool) -> Self {
+        Self(latest.0.select(pauses_topics))
+    }
+
+    /// Returns the records to restore in place of the file's next one.
+    pub fn records(&mut self, record: BackupRecord) -> Vec<BackupRecord> {
+        match self.0.choose(outline(&record)) {
+            RecordChoice::Keep => vec![record],
+            RecordChoice::KeepAndPause(topic) => {
+                vec![record, What::PausedTopic(PauseTopicRequest { topic }).into()]
+            }
+            RecordChoice::SupersededBy(_) => Vec::new(),
+            RecordChoice::End { records } => vec![What::End(BackupEnd { records }).into()],
+        }
+    }
+}
+
+fn outline(record: &BackupRecord) -> RecordOutline<'_> {
+    match &record.what {
+        Some(What::Topic(topic)) => RecordOutline::Topic(&topic.topic),
+        Some(What::Event(BackedUpEvent { event: Some(event), .. })) => {
+            RecordOutline::Event { partition_id: event.partition_id, offset: event.offset.cast_unsigned() }
+        }
+        Some(What::End(end)) => RecordOutline::End { records: end.records },
+        _ => RecordOutline::Other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BackedUpEvent, BackupEnd, BackupRecord, Latest, Restoring, What};
+    use chronon_wire::proto::cronos_db::Event;
+
+    #[test]
+    fn the_last_record_of_an_event_counts() {
+        let event_at = |partition_id, offset| {
+            let event = Some(Event { partition_id, offset, ..Event::default() });
+            BackupRecord::from(What::Event(BackedUpEvent { event, ..BackedUpEvent::default() }))
+        };
+        let end = |records| BackupRecord::from(What::End(BackupEnd { records }));
+        let file = [event_at(1, 7), event_at(1, 8), event_at(2, 7), event_at(1, 7), end(4)];
+        let mut latest = Latest::default();
+        file.iter().for_each(|record| latest.note(record));
+        assert_eq!(latest.count(), 3);
+        let mut restoring = Restoring::new(latest, false);
+        let kept: Vec<_> = file.into_iter().flat_map(|record| restoring.records(record)).collect();
+        assert_eq!(kept, [event_at(1, 8), event_at(2, 7), event_at(1, 7), end(3)]);
+    }
+}
