@@ -7,9 +7,10 @@ use chronon_core::node::Freshness;
 use chronon_core::placement::{Change, MapQuery, MapView, PlacementCommand, PlacementError};
 use chronon_core::types::{Blob, NodeId};
 use chronon_status::StatusReport;
-use chronon_status::placement::{PlacementReport, extent};
+use chronon_status::placement::PlacementReport;
 
 use crate::api::Refused;
+use crate::membership::{PlanError, map_command};
 use crate::scheduler::Statuses;
 use crate::task::{Context, Step, refused};
 
@@ -27,10 +28,10 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Step<Arc<MapView>> {
 pub(crate) fn execute(cx: &mut Context<'_>, command: &PlacementCommand) -> Step<()> {
     let executed =
         cx.execute::<Result<(), PlacementError>>(cx.placement().catalog, || Blob::from(command.body()))?;
-    Ok(executed.map_err(|failure| refused(&failure))?.1.map_err(|error| match error {
-        PlacementError::UnknownNode(_) => Refused::NotFound(error.to_string()),
-        _ => Refused::Invalid(error.to_string()),
-    })?)
+    Ok(executed
+        .map_err(|failure| refused(&failure))?
+        .1
+        .map_err(|error| Refused::from(PlanError::Placement(error)))?)
 }
 
 pub(crate) fn describe(cx: &mut Context<'_>) -> Step<PlacementReport> {
@@ -44,12 +45,12 @@ pub(crate) fn describe(cx: &mut Context<'_>) -> Step<PlacementReport> {
 
 /// Records an operator's change. Turning placement on needs the catalog's schema 2.
 pub(crate) fn change(cx: &mut Context<'_>, change: &Change) -> Step<PlacementReport> {
-    let (nodes, groups) = match (read(cx)?.map.settings, change) {
-        (Some(_), _) => (Vec::new(), 0),
-        (None, Change::Configure { .. }) => extent(&answered(&cx.statuses()?)),
+    let command = match (read(cx)?.map.settings, change) {
+        (Some(_), _) => map_command(change, &[]),
+        (None, Change::Configure { .. }) => map_command(change, &answered(&cx.statuses()?)),
         (None, _) => return Err(Refused::Invalid(PlacementError::Off.to_string()).into()),
     };
-    execute(cx, &PlacementCommand::Change { change: change.clone(), nodes, groups })?;
+    execute(cx, &command)?;
     describe(cx)
 }
 

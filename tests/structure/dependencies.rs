@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::sources::{all_files, crate_folders, is_rust, read, root};
+use crate::sources::{all_files, crate_folders, is_rust, read, relative, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
 const CRATES: [(&str, &[&str]); 17] = [
@@ -25,7 +25,7 @@ const CRATES: [(&str, &[&str]); 17] = [
     ("kafka", &["core", "server", "broker", "frontend"]),
     ("raft", &["core", "wire", "server", "frontend"]),
     ("lab", &["core", "text", "wire", "client", "server"]),
-    ("cli", &["core", "text", "wire", "client", "server", "frontend", "kafka", "lab"]),
+    ("cli", &["core", "text", "wire", "client", "server", "broker", "frontend", "kafka", "lab"]),
     (
         "chronon",
         &["core", "app", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit", "raft"],
@@ -70,6 +70,17 @@ const CORE_MAY_BUILD_WITH: [&str; 5] = ["cc", "find-msvc-tools", "shlex", "rustc
 
 /// Packages with their own runtime, sockets, threads or clock. The simulator may use none of them.
 const RUNTIMES: [&str; 3] = ["tokio", "axum", "mio"];
+
+/// The files outside the pure crates that may name a command or a query, each with that name.
+const MAY_NAME: [(&str, &str); 4] = [
+    // These two only show a command.
+    ("src/cli/entry.rs", "CatalogCommand"),
+    ("src/server/broker/reports.rs", "PlacementCommand"),
+    // `auth recover` sends one fixed command, for an operator whom no broker admits.
+    ("src/cli/events/access/auth.rs", "AccessCommand"),
+    // `status` probes the kind of a group.
+    ("src/cli/status/kinds.rs", "EventsQuery"),
+];
 
 #[test]
 fn every_crate_depends_only_on_those_in_its_row() {
@@ -134,18 +145,28 @@ fn the_broker_links_no_runtime_and_no_protobuf() {
     assert_eq!(banned.filter(|name| linked.contains(*name)).collect::<Vec<_>>(), Vec::<&str>::new());
 }
 
-/// A front end or a driver that cannot name these can only act through the broker's API.
+/// A front end, a driver or a command that cannot name these can only act through the broker crate.
 #[test]
-fn only_the_pure_crates_make_commands_for_topics_and_events() {
-    let commands = ["EventsCommand", "ExtendedCommand", "CatalogCommand", "EventsQuery", "FateQuery"];
-    let is_impure = |path: &PathBuf| {
-        ["src/server", "src/frontend", "src/kafka"].iter().any(|of| path.starts_with(root().join(of)))
-    };
-    let files: Vec<PathBuf> =
-        all_files().into_iter().filter(|path| is_rust(path) && is_impure(path)).collect();
+fn only_the_pure_crates_make_commands() {
+    let mut names = command_types();
+    assert!(names.len() >= 8, "only found {names:?}");
+    names.extend(
+        ["PublishInPlace", "EventsQuery", "FateQuery", "MembershipChange::", "members::to_"]
+            .map(String::from),
+    );
+    let files = ["src/server", "src/frontend", "src/kafka", "src/cli"].map(rust_files).concat();
     assert!(files.len() > 50, "only {} files were searched", files.len());
-    let deciding = files.iter().filter(|path| commands.iter().any(|name| read(path).contains(name)));
-    assert_eq!(deciding.collect::<Vec<_>>(), Vec::<&PathBuf>::new(), "move this logic to src/broker");
+    let mut mentions = Vec::new();
+    for path in files {
+        let source = read(&path);
+        let file = relative(&path, root());
+        for name in &names {
+            if source.contains(name.as_str()) && !MAY_NAME.contains(&(file.as_str(), name.as_str())) {
+                mentions.push(format!("{file}: {name}"));
+            }
+        }
+    }
+    assert_eq!(mentions, Vec::<String>::new(), "move this logic to src/broker");
 }
 
 #[test]
@@ -154,6 +175,23 @@ fn a_planted_dependency_is_caught() {
         names("chronon-core v0.1.0 (/x)\nbytes v1.12.1\ntokio v1.54.1\nserde_derive v1.0.0 (proc-macro)\n");
     let allowed = BTreeSet::from(CORE_MAY_LINK);
     assert_eq!(beyond(&planted, &allowed), ["serde_derive", "tokio"]);
+}
+
+/// Returns the core's public enums with a name such as `LogCommand`, except those of the demos.
+fn command_types() -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for path in rust_files("src/core").iter().filter(|path| !path.starts_with(root().join("src/core/demos")))
+    {
+        let source = read(path);
+        let enums =
+            source.lines().filter_map(|line| line.strip_prefix("pub enum ")?.split([' ', '<']).next());
+        names.extend(enums.filter(|name| name.ends_with("Command") && *name != "Command").map(str::to_owned));
+    }
+    names
+}
+
+fn rust_files(folder: &str) -> Vec<PathBuf> {
+    all_files().into_iter().filter(|path| is_rust(path) && path.starts_with(root().join(folder))).collect()
 }
 
 fn package(name: &str) -> String {

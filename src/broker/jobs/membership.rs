@@ -1,16 +1,16 @@
-//! Adds a node to every consensus group or removes it from every group, one change at a time. Under
-//! placement it changes the map instead, and waits for the controller.
+//! Drives a plan of `membership`, one step at a time. Under placement it changes the map instead, and
+//! waits for the controller.
 
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::node::{AdminOp, AdminRequest, Answer};
-use chronon_core::placement::Change;
-use chronon_core::types::{GroupId, MembershipChange, NodeId};
-use chronon_status::{GroupReport, members};
+use chronon_core::node::Answer;
+use chronon_core::types::{GroupId, NodeId};
+use chronon_status::members;
 
-use crate::api::{CallId, ChangeNodes, Item, MembershipStep, NodeChange, Refused};
+use crate::api::{CallId, ChangeNodes, Item, MembershipStep, Refused};
 use crate::cluster::{PAUSE, latest_report};
+use crate::membership::{self, GroupChange, Progress, Setback};
 use crate::placement;
 use crate::task::{Context, Next, Step};
 
@@ -27,42 +27,20 @@ pub(crate) fn change_nodes(cx: &mut Context<'_>, call: CallId, request: &ChangeN
     }
     let reports =
         groups.into_iter().map(|group| latest_report(&statuses, group)).collect::<Result<Vec<_>, _>>()?;
-    if let NodeChange::Leave { node } | NodeChange::Replace { node, .. } = &request.change
-        && reports.iter().flat_map(|report| &report.members).all(|member| member.node != node.get())
-    {
-        let why = format!("node {node} is a member of no group; `chronon cluster status` lists the members");
-        return Err(Refused::NotFound(why).into());
-    }
-    let steps = reports.iter().flat_map(|report| {
-        changes(&request.change, report).into_iter().map(|change| (GroupId::new(report.group), change))
-    });
-    cx.each(&steps.collect::<Vec<_>>(), |cx, (group, change)| {
-        complete(cx, call, (*group, change), request.timeout)
-    })?;
+    let steps = membership::plan(&request.change, &reports).map_err(Refused::from)?;
+    cx.each(&steps, |cx, step| complete(cx, call, step, request.timeout))?;
     Ok(())
 }
 
 fn change_map(cx: &mut Context<'_>, request: &ChangeNodes) -> Step<()> {
-    let (joins, leaves) = match &request.change {
-        NodeChange::Join { votes: false, .. } => {
-            let why = "a cluster with placement has no lasting learners; add the node as a voter";
-            return Err(Refused::Invalid(why.to_owned()).into());
-        }
-        NodeChange::Join { node, address, .. } => (Some((*node, address)), None),
-        NodeChange::Replace { node, by, address } => (Some((*by, address)), Some(*node)),
-        NodeChange::Leave { node } => (None, Some(*node)),
-    };
     let before = placement::read(cx)?;
-    let zone = leaves.and_then(|node| Some(before.map.nodes.get(&node)?.zone.clone()));
-    let added = joins.map(|(node, address)| Change::Add { node, address: address.clone(), zone });
-    for change in added.into_iter().chain(leaves.map(Change::Decommission)) {
+    for change in membership::plan_map(&request.change, None, &before.map).map_err(Refused::from)? {
         placement::change(cx, &change)?;
     }
     cx.repeat((0, Duration::ZERO), |cx, (version, deadline)| {
-        let (view, now) = (placement::read(cx)?, cx.now()?);
-        let has_joined =
-            joins.is_none_or(|(node, _)| view.map.nodes.get(&node).is_some_and(|of| of.confirmed > 0));
-        if has_joined && leaves.is_none_or(|node| !view.map.nodes.contains_key(&node)) {
+        let view = placement::read(cx)?;
+        let now = cx.now()?;
+        if membership::has_taken_effect(&request.change, &view.map) {
             return Ok(Next::Done);
         }
         if view.map.version != *version {
@@ -76,31 +54,17 @@ fn change_map(cx: &mut Context<'_>, request: &ChangeNodes) -> Step<()> {
     Ok(())
 }
 
-fn changes(change: &NodeChange, group: &GroupReport) -> Vec<MembershipChange> {
-    match change {
-        NodeChange::Join { node, address, votes } => members::to_join(group, *node, address, *votes),
-        NodeChange::Replace { node, by, address } => members::to_replace(group, *node, *by, address),
-        NodeChange::Leave { node } => members::to_leave(group, *node),
-    }
-}
-
 /// Retries a change until it is done, and reports each new reason for waiting.
-fn complete(
-    cx: &mut Context<'_>,
-    call: CallId,
-    (group, change): (GroupId, &MembershipChange),
-    timeout: Duration,
-) -> Step<()> {
+fn complete(cx: &mut Context<'_>, call: CallId, step: &GroupChange, timeout: Duration) -> Step<()> {
     let deadline = cx.now()? + timeout;
     cx.repeat(None, |cx, reported| {
-        let waits_for = request(cx, group, change)?;
-        if let Some(why) = &waits_for
-            && cx.now()? >= deadline
-        {
-            return Err(Refused::Unavailable(format!("group {group}, {change}: {why}")).into());
-        }
+        let waits_for = request(cx, step, deadline)?;
         if waits_for.is_none() || waits_for != *reported {
-            let step = MembershipStep { group, change: change.clone(), waits_for: waits_for.clone() };
+            let step = MembershipStep {
+                group: step.group,
+                change: step.change.clone(),
+                waits_for: waits_for.clone(),
+            };
             cx.emit(call, |_| Ok((Item::MembershipStep(step.clone()), STEP_BYTES)))?;
         }
         if waits_for.is_some() {
@@ -113,28 +77,34 @@ fn complete(
 }
 
 /// Requests a change once. Returns `None` if it is done, or else the reason why it is pending.
-fn request(cx: &mut Context<'_>, group: GroupId, change: &MembershipChange) -> Step<Option<String>> {
-    let statuses = cx.statuses()?;
-    let known = latest_report(&statuses, group)?;
-    if members::is_done(known, change) {
+fn request(cx: &mut Context<'_>, step: &GroupChange, deadline: Duration) -> Step<Option<String>> {
+    let GroupChange { group, change } = step;
+    let mut statuses = cx.statuses()?;
+    let report = latest_report(&statuses, *group)?;
+    if members::is_done(report, change) {
         return Ok(None);
     }
-    let Some(node) = known.primary.map(NodeId::new) else {
-        return Ok(Some(format!("group {group} has no reachable primary")));
-    };
-    Ok(Some(match cx.admin(node, AdminRequest { group, deed: AdminOp::Change(change.clone()) })? {
-        Ok(Answer::Committed { .. }) => return Ok(None),
-        Ok(Answer::Declined { why }) => {
-            // An earlier request may have committed although its reply was lost.
-            if latest_report(&cx.statuses()?, group).is_ok_and(|known| members::is_done(known, change)) {
-                return Ok(None);
+    let mut setback = Setback::Pending;
+    let reason = match report.primary.map(NodeId::new) {
+        None => format!("group {group} has no reachable primary"),
+        Some(node) => match cx.admin(node, step.request())? {
+            Ok(Answer::Committed { .. }) => return Ok(None),
+            Ok(Answer::Declined { why }) => {
+                setback = Setback::Declined;
+                statuses = cx.statuses()?;
+                why
             }
-            return Err(Refused::Invalid(format!("group {group}, {change}: {why}")).into());
-        }
-        Ok(Answer::NotYet { why }) | Err(why) => why,
-        Ok(Answer::Busy) => format!("node {node} is busy, or another membership change is in progress"),
-        Ok(answer) => format!("node {node} answered {answer:?}"),
-    }))
+            Ok(Answer::NotYet { why }) | Err(why) => why,
+            Ok(Answer::Busy) => format!("node {node} is busy, or another membership change is in progress"),
+            Ok(answer) => format!("node {node} answered {answer:?}"),
+        },
+    };
+    match step.progress(setback, latest_report(&statuses, *group).ok(), cx.now()? >= deadline) {
+        Progress::Done => Ok(None),
+        Progress::Retry => Ok(Some(reason)),
+        Progress::Declined => Err(Refused::Invalid(format!("group {group}, {change}: {reason}")).into()),
+        Progress::TimedOut => Err(Refused::Unavailable(format!("group {group}, {change}: {reason}")).into()),
+    }
 }
 
 /// The assumed size of a progress report.

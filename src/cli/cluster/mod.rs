@@ -1,7 +1,7 @@
 //! `chronon cluster`: shows and changes the cluster's membership, and transfers leadership.
 //!
-//! A membership command derives its steps from the current membership of each group, so it can be
-//! repeated after an interruption. With placement, it changes the placement map instead.
+//! A membership command drives a plan of `chronon_broker::membership` through the requests port, so it
+//! needs no running broker. With placement, it changes the placement map instead.
 
 mod placement;
 mod plan;
@@ -11,9 +11,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::status::map::Catalog;
+use chronon_broker::api::NodeChange;
+use chronon_broker::membership::{self, GroupChange, PlanError, Progress, Setback};
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
-use chronon_core::placement::{Map, PlacementError};
-use chronon_core::types::{GroupId, MembershipChange, NodeId};
+use chronon_core::placement::{Change, Map, PlacementError};
+use chronon_core::types::{GroupId, NodeId};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -29,8 +31,7 @@ use crate::status::survey::Survey;
 use crate::status::{self, view};
 use chronon_client::ClientError;
 use chronon_server::net::peer_resolver::Place;
-use chronon_wire::status::members;
-use chronon_wire::status::{GroupReport, MemberReport};
+use chronon_wire::status::GroupReport;
 
 /// Add, drain and remove nodes; spread data over them; back up and restore topics.
 ///
@@ -207,23 +208,13 @@ fn placement_map(wait: &WaitArgs, has_zone: bool) -> anyhow::Result<Option<Map>>
 }
 
 fn add(args: &AddArgs) -> anyhow::Result<Answer> {
-    let (node, address) = (args.node, args.address.to_string());
-    if placement_map(&args.wait, args.zone.is_some())?.is_some() {
-        anyhow::ensure!(!args.learner, "a cluster with placement has no lasting learners; omit --learner");
-        return placement::add(node, address, args.zone.clone(), None, &args.wait);
+    let node = args.node;
+    let change = NodeChange::Join { node, address: args.address.to_string(), votes: !args.learner };
+    if let Some(map) = placement_map(&args.wait, args.zone.is_some())? {
+        let changes = membership::plan_map(&change, args.zone.clone(), &map)?;
+        return placement::add(&changes, node, None, &args.wait);
     }
-
-    let mut done = Vec::new();
-    for (_, group) in groups(&args.wait.nodes)? {
-        let by = GroupAdmin {
-            nodes: &args.wait.nodes,
-            catch_up: args.wait.catch_up,
-            group: GroupId::new(group.group),
-        };
-        for change in members::to_join(&group, node, &address, !args.learner) {
-            done.push(by.change(change)?);
-        }
-    }
+    let done = change_groups(&args.wait, &|groups| membership::plan(&change, groups))?;
     let how = if args.learner { "is a learner in" } else { "is a voter in" };
     Ok(answer(&format!("node {node} {how} every group"), &done))
 }
@@ -241,39 +232,27 @@ fn remove(args: &RemoveArgs) -> anyhow::Result<Answer> {
         return Ok(answer(&format!("node {node} is no longer a voter in any group"), &done));
     }
     hint_at_lost(&args.wait.nodes, node)?;
-    let mut done = Vec::new();
-    for (_, group) in groups(&args.wait.nodes)? {
-        let by = GroupAdmin {
-            nodes: &args.wait.nodes,
-            catch_up: args.wait.catch_up,
-            group: GroupId::new(group.group),
-        };
-        for change in members::to_leave(&group, node) {
-            done.push(by.change(change)?);
-        }
-    }
+    let done = change_groups(&args.wait, &|groups| membership::plan(&NodeChange::Leave { node }, groups))?;
     Ok(answer(&format!("node {node} is no longer a member of any group"), &done))
 }
 
 /// Returns the id and address of each given node that answers.
-fn answering(nodes: &NodesArgs) -> BTreeMap<u64, SocketAddr> {
+fn answering(nodes: &NodesArgs) -> BTreeMap<NodeId, SocketAddr> {
     let answers = |address: &SocketAddr| {
         let report = nodes.connector().status(*address, nodes.timeout()).ok()?;
-        Some((report.node, *address))
+        Some((NodeId::new(report.node), *address))
     };
     nodes.nodes.iter().filter_map(answers).collect()
 }
 
 /// Suggests `--lost` if the node is down and one of two voters: a normal removal needs both.
 fn hint_at_lost(nodes: &NodesArgs, node: NodeId) -> anyhow::Result<()> {
-    if answering(nodes).contains_key(&node.get()) {
+    if answering(nodes).contains_key(&node) {
         return Ok(());
     }
-    let is_of_two = |group: &GroupReport| {
-        let mut voters = group.members.iter().filter(|member| member.votes);
-        voters.clone().count() == 2 && voters.any(|member| member.node == node.get())
-    };
-    if let Some((_, group)) = groups(nodes)?.into_iter().find(|(_, group)| is_of_two(group)) {
+    if let Some((_, group)) =
+        groups(nodes)?.into_iter().find(|(_, group)| membership::needs_force(group, node))
+    {
         eprintln!(
             "node {node} does not answer, and is one of two voters of group {}: it cannot be removed until it is back. If it is \
              permanently lost, use --lost",
@@ -286,29 +265,24 @@ fn hint_at_lost(nodes: &NodesArgs, node: NodeId) -> anyhow::Result<()> {
 /// Forces a reconfiguration of each group, so that its only other voter continues without `lost`.
 fn force_removal(nodes: &NodesArgs, catch_up: CatchUpArgs, lost: NodeId) -> anyhow::Result<Vec<Changed>> {
     let answering = answering(nodes);
-    if let Some(address) = answering.get(&lost.get()) {
+    if let Some(address) = answering.get(&lost) {
         anyhow::bail!("node {lost} answers at {address}, so it is not lost; remove it without --lost");
     }
+    let candidates = Vec::from_iter(answering.keys().copied());
     let mut done = Vec::new();
     for (_, group) in groups(nodes)? {
-        let is_voter = |member: &&MemberReport| member.votes;
-        let (lost_ones, others): (Vec<_>, Vec<_>) =
-            group.members.iter().filter(is_voter).partition(|member| member.node == lost.get());
-        if lost_ones.is_empty() {
-            continue;
+        if let Some((survivor, step)) = membership::plan_forced(&group, lost, &candidates)? {
+            let nodes = NodesArgs { nodes: vec![answering[&survivor]], ..nodes.clone() };
+            done.push(complete(&nodes, catch_up, step)?);
         }
-        let Some(survivor) = others.iter().find_map(|member| answering.get(&member.node)) else {
-            anyhow::bail!("group {}: none of the other voters answers; check --nodes", group.group);
-        };
-        let nodes = NodesArgs { nodes: vec![*survivor], ..nodes.clone() };
-        let by = GroupAdmin { nodes: &nodes, catch_up, group: GroupId::new(group.group) };
-        done.push(by.change(MembershipChange::Outlive { node: lost })?);
     }
     Ok(done)
 }
 
 fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
-    let (node, new, address) = (args.node, args.by, args.address.to_string());
+    let ReplaceArgs { node, by, .. } = *args;
+    let address = args.address.to_string();
+    let change = NodeChange::Replace { node, by, address: address.clone() };
     let map = placement_map(&args.wait, false)?;
     let mut done = if args.lost {
         force_removal(&args.wait.nodes, args.wait.catch_up, node)?
@@ -317,34 +291,17 @@ fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
         Vec::new()
     };
     if let Some(map) = map {
-        let zone = map.nodes.get(&node).map(|entry| entry.zone.clone());
-        // An earlier run of this command may have removed the old node already.
-        anyhow::ensure!(zone.is_some() || map.nodes.contains_key(&new), PlacementError::UnknownNode(node));
-        anyhow::ensure!(node != new, "a node cannot replace itself; give the new node another id");
-        let old = zone.is_some().then_some(node);
-        return placement::add(new, address, zone, old, &args.wait);
+        let mut changes = membership::plan_map(&change, None, &map)?;
+        // A node that an earlier run has removed is no error here.
+        changes.retain(|change| *change != Change::Decommission(node) || map.nodes.contains_key(&node));
+        return placement::add(&changes, by, Some(node), &args.wait);
     }
-    for (_, group) in groups(&args.wait.nodes)? {
-        let by = GroupAdmin {
-            nodes: &args.wait.nodes,
-            catch_up: args.wait.catch_up,
-            group: GroupId::new(group.group),
-        };
-        let changes = if args.lost {
-            members::to_join(&group, new, &address, true)
-        } else {
-            members::to_replace(&group, node, new, &address)
-        };
-        anyhow::ensure!(
-            !changes.is_empty() || members::votes(&group, new),
-            "node {node} is not a voter in group {}, so node {new} cannot replace it; see `chronon cluster status`",
-            group.group
-        );
-        for change in changes {
-            done.push(by.change(change)?);
-        }
-    }
-    Ok(answer(&format!("node {new} has replaced node {node}"), &done))
+    done.extend(if args.lost {
+        change_groups(&args.wait, &|groups| Ok(membership::plan_after_loss(node, by, &address, groups)))?
+    } else {
+        change_groups(&args.wait, &|groups| membership::plan(&change, groups))?
+    });
+    Ok(answer(&format!("node {by} has replaced node {node}"), &done))
 }
 
 /// Repeats the request until the node is the primary. A lagging node has to catch up first.
@@ -392,70 +349,61 @@ fn answer(what: &str, done: &[Changed]) -> Answer {
         [] => format!("{what}; no change was needed"),
         done => format!("{what}; {} committed", counted(done.len(), "membership change")),
     };
-    let changed = |Changed { group, change, op }: &Changed| json!({ "group": group.get(), "change": change.to_string(), "op": op });
+    let changed = |Changed { step, op }: &Changed| json!({ "group": step.group.get(), "change": step.change.to_string(), "op": op });
     Answer { text, json: json!({ "changes": done.iter().map(changed).collect::<Vec<_>>() }) }
 }
 
 /// A committed membership change.
 #[derive(Debug)]
 struct Changed {
-    group: GroupId,
-    change: MembershipChange,
+    step: GroupChange,
     op: u64,
 }
 
-/// A client for the membership changes of one group.
-struct GroupAdmin<'a> {
-    nodes: &'a NodesArgs,
-    catch_up: CatchUpArgs,
-    group: GroupId,
+type Planner<'a> = &'a dyn Fn(&[&GroupReport]) -> Result<Vec<GroupChange>, PlanError>;
+
+/// Makes a plan from the current members, and completes its steps in order.
+fn change_groups(wait: &WaitArgs, planner: Planner<'_>) -> anyhow::Result<Vec<Changed>> {
+    let groups = groups(&wait.nodes)?;
+    match planner(&Vec::from_iter(groups.iter().map(|(_, group)| group))) {
+        Err(PlanError::AlreadyGone(_)) => Ok(Vec::new()),
+        steps => steps?.into_iter().map(|step| complete(&wait.nodes, wait.catch_up, step)).collect(),
+    }
 }
 
-impl GroupAdmin<'_> {
-    /// Repeats the request until the change commits. A learner has to catch up first.
-    fn change(&self, change: MembershipChange) -> anyhow::Result<Changed> {
-        let (start, timeout) = (Instant::now(), Duration::from_secs(self.catch_up.seconds));
-        loop {
-            let order = AdminRequest { group: self.group, deed: AdminOp::Change(change.clone()) };
-            let why = match self.nodes.connector().order(&self.nodes.client(), order) {
-                Ok(op) => return Ok(Changed { group: self.group, change, op: op.get() }),
-                Err(error @ (ClientError::Declined { .. } | ClientError::TimedOut { .. })) => error,
-                Err(error) => return Err(error.into()),
-            };
-            // The change may have committed although its reply was lost.
-            if self.is_done(&change) {
-                return Ok(Changed { group: self.group, change, op: 0 });
-            }
-            self.check_compatible(&change)?;
-            match why {
-                ClientError::TimedOut { last, .. } if start.elapsed() < timeout => {
-                    note(format_args!("group {}, {change}: {last}", self.group));
-                }
-                why => return Err(why.into()),
-            }
-        }
-    }
-
-    /// Fails if the change waits for a node that can never catch up, because its link is refused.
-    fn check_compatible(&self, change: &MembershipChange) -> anyhow::Result<()> {
-        let (MembershipChange::Promote { node } | MembershipChange::Replace { by: node, .. }) = change else {
-            return Ok(());
+/// Repeats the request until the change commits. A learner has to catch up first.
+fn complete(nodes: &NodesArgs, catch_up: CatchUpArgs, step: GroupChange) -> anyhow::Result<Changed> {
+    let deadline = Instant::now() + Duration::from_secs(catch_up.seconds);
+    loop {
+        let error = match nodes.connector().order(&nodes.client(), step.request()) {
+            Ok(op) => return Ok(Changed { step, op: op.get() }),
+            Err(error) => error,
         };
-        match Survey::of_connected(self.nodes).refusal_of(node.get()) {
-            Some((by, reason)) => anyhow::bail!(
-                "node {node} is incompatible with node {by}: {reason}. Then repeat this command, or undo it with \
+        let (setback, reason) = match &error {
+            ClientError::Declined { what } => (Setback::Declined, what),
+            ClientError::TimedOut { last, .. } => (Setback::Pending, last),
+            _ => return Err(error.into()),
+        };
+        let survey = Survey::of_connected(nodes);
+        let mut reports = survey.groups().into_iter().map(|(_, report)| report);
+        let report = reports.find(|report| report.group == step.group.get());
+        let progress = step.progress(setback, report, Instant::now() >= deadline);
+        if progress == Progress::Done {
+            return Ok(Changed { step, op: 0 });
+        }
+        // A learner whose link is refused can never catch up.
+        if let Some(node) = step.awaited_learner()
+            && let Some((peer, refusal)) = survey.refusal_of(node.get())
+        {
+            anyhow::bail!(
+                "node {node} is incompatible with node {peer}: {refusal}. Then repeat this command, or undo it with \
                  `chronon cluster remove {node}`"
-            ),
-            None => Ok(()),
+            );
         }
-    }
-
-    fn is_done(&self, change: &MembershipChange) -> bool {
-        let Ok(groups) = groups(self.nodes) else { return false };
-        let Some((_, group)) = groups.iter().find(|(_, group)| group.group == self.group.get()) else {
-            return false;
-        };
-        members::is_done(group, change)
+        if progress != Progress::Retry {
+            return Err(error.into());
+        }
+        note(format_args!("group {}, {}: {reason}", step.group, step.change));
     }
 }
 

@@ -5,14 +5,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use chronon_broker::membership;
 use chronon_client::ClientError;
 use chronon_core::codec;
 use chronon_core::kernel::Schema;
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
-use chronon_core::placement::{Change, PlacementCommand, PlacementError};
+use chronon_core::placement::{Change, PlacementError};
 use chronon_core::types::{Blob, Nanos, NodeId};
 use chronon_server::config::parse_size;
-use chronon_wire::status::placement::{PlacedNode, PlacementReport, extent};
+use chronon_wire::status::placement::{PlacedNode, PlacementReport};
 use clap::Args;
 use serde_json::json;
 
@@ -122,17 +123,14 @@ pub(super) fn remove(node: NodeId, wait: &WaitArgs) -> anyhow::Result<Answer> {
     }
 }
 
-/// Adds a node, in place of `old` if that is given.
+/// Records the changes that add a node, and waits until it has its share and `old` has left.
 pub(super) fn add(
+    changes: &[Change],
     node: NodeId,
-    address: String,
-    zone: Option<String>,
     old: Option<NodeId>,
     wait: &WaitArgs,
 ) -> anyhow::Result<Answer> {
-    let changes: Vec<_> =
-        [Change::Add { node, address, zone }].into_iter().chain(old.map(Change::Decommission)).collect();
-    wait.carry_out(&changes, |report| {
+    wait.carry_out(changes, |report| {
         has_share(report, node).filter(|_| old.is_none_or(|old| find(report, old).is_none()))
     })
 }
@@ -187,17 +185,12 @@ impl WaitArgs {
 
 fn record(survey: &Survey, catalog: &Catalog, change: &Change) -> anyhow::Result<()> {
     let Catalog { group, holders } = catalog;
-    let (nodes, groups) = extent(&Vec::from_iter(survey.reports()));
+    let reports = Vec::from_iter(survey.reports());
     if catalog.read(Freshness::Linearizable)?.map.settings.is_none() {
-        // Turning placement on cannot be undone, so no other flag does it in passing.
-        anyhow::ensure!(matches!(change, Change::Configure { replicas: Some(_), .. }), PlacementError::Off);
-        anyhow::ensure!(
-            groups == survey.groups().len() as u64,
-            "placement can be turned on only while every group's primary answers; see `chronon status`"
-        );
+        membership::check_activation(change, &reports)?;
         activate(catalog)?;
     }
-    let command = PlacementCommand::Change { change: change.clone(), nodes, groups };
+    let command = membership::map_command(change, &reports);
     let (_, reply) = holders.session().ask(*group, Blob::from(command.body()))?;
     Ok(codec::decode::<Result<(), PlacementError>>(reply.as_slice())??)
 }

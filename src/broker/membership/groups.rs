@@ -1,0 +1,134 @@
+//! Plans the changes of consensus groups from the newest report of each, and decides on retries.
+
+use chronon_core::node::{AdminOp, AdminRequest};
+use chronon_core::types::{GroupId, MembershipChange, NodeId};
+use chronon_status::{GroupReport, members};
+
+use super::PlanError;
+use crate::api::NodeChange;
+
+/// One step of a plan. It starts once the step before it is done.
+#[derive(Debug)]
+pub struct GroupChange {
+    pub group: GroupId,
+    pub change: MembershipChange,
+}
+
+/// The result of a request that was not reported as committed.
+#[derive(Clone, Copy)]
+pub enum Setback {
+    Declined,
+    /// The request has had no answer, or the group is not ready for it.
+    Pending,
+}
+
+/// The state of a step after a [`Setback`].
+#[derive(Debug, PartialEq)]
+pub enum Progress {
+    Done,
+    Retry,
+    Declined,
+    TimedOut,
+}
+
+/// Plans a change in a cluster without placement. If any group stands in the way, no group is changed.
+pub fn plan(change: &NodeChange, groups: &[&GroupReport]) -> Result<Vec<GroupChange>, PlanError> {
+    let is_gone = |node| !groups.iter().any(|group| is_member(group, node));
+    match *change {
+        NodeChange::Join { node, ref address, votes } => {
+            Ok(steps(groups, &|group| members::to_join(group, node, address, votes)))
+        }
+        NodeChange::Leave { node } if is_gone(node) => Err(PlanError::AlreadyGone(node)),
+        NodeChange::Leave { node } => Ok(steps(groups, &|group| members::to_leave(group, node))),
+        NodeChange::Replace { node, by, .. } if node == by => Err(PlanError::ReplacesItself),
+        NodeChange::Replace { node, by, ref address } => {
+            // An interrupted run has replaced the node in some groups.
+            let is_replaced = |group| !is_member(group, node) && members::votes(group, by);
+            match groups.iter().copied().find(|&group| !members::votes(group, node) && !is_replaced(group)) {
+                Some(_) if is_gone(node) => Err(PlanError::NotAMember(node)),
+                Some(group) => Err(PlanError::NotAVoter { node, by, group: group.group }),
+                None if is_gone(node) => Err(PlanError::AlreadyGone(node)),
+                None => Ok(steps(groups, &|group| members::to_replace(group, node, by, address))),
+            }
+        }
+    }
+}
+
+/// Returns true if the group cannot remove `node` without that node's vote.
+pub fn needs_force(group: &GroupReport, node: NodeId) -> bool {
+    voters(group).count() == 2 && members::votes(group, node)
+}
+
+/// Returns the step that forces a lost voter out of a group, with the survivor that must be asked.
+pub fn plan_forced(
+    group: &GroupReport,
+    lost: NodeId,
+    answering: &[NodeId],
+) -> Result<Option<(NodeId, GroupChange)>, PlanError> {
+    if !members::votes(group, lost) {
+        return Ok(None);
+    }
+    let survivor = voters(group).find(|voter| *voter != lost && answering.contains(voter));
+    let step =
+        GroupChange { group: GroupId::new(group.group), change: MembershipChange::Outlive { node: lost } };
+    Ok(Some((survivor.ok_or(PlanError::NoSurvivor(group.group))?, step)))
+}
+
+/// Plans the rest of a replacement, once `lost` has been forced out of the groups in which it voted.
+pub fn plan_after_loss(lost: NodeId, by: NodeId, address: &str, groups: &[&GroupReport]) -> Vec<GroupChange> {
+    steps(groups, &|group| {
+        let mut changes = members::to_join(group, by, address, true);
+        // No force was needed in a group in which it is a learner.
+        if lost != by && !members::votes(group, lost) {
+            changes.extend(members::to_leave(group, lost));
+        }
+        changes
+    })
+}
+
+impl GroupChange {
+    pub fn request(&self) -> AdminRequest {
+        AdminRequest { group: self.group, deed: AdminOp::Change(self.change.clone()) }
+    }
+
+    /// Returns the learner that must catch up before the step can commit.
+    pub fn awaited_learner(&self) -> Option<NodeId> {
+        match self.change {
+            MembershipChange::Promote { node } | MembershipChange::Replace { by: node, .. } => Some(node),
+            _ => None,
+        }
+    }
+
+    /// Decides how to go on. After a decline, `report` must be newer than that answer.
+    pub fn progress(&self, setback: Setback, report: Option<&GroupReport>, is_overdue: bool) -> Progress {
+        // An earlier request may have committed although its reply was lost.
+        if report.is_some_and(|report| members::is_done(report, &self.change)) {
+            return Progress::Done;
+        }
+        match setback {
+            Setback::Declined => Progress::Declined,
+            Setback::Pending if is_overdue => Progress::TimedOut,
+            Setback::Pending => Progress::Retry,
+        }
+    }
+}
+
+fn steps(
+    groups: &[&GroupReport],
+    changes: &dyn Fn(&GroupReport) -> Vec<MembershipChange>,
+) -> Vec<GroupChange> {
+    let mut steps = Vec::new();
+    for report in groups {
+        let group = GroupId::new(report.group);
+        steps.extend(changes(report).into_iter().map(|change| GroupChange { group, change }));
+    }
+    steps
+}
+
+fn is_member(group: &GroupReport, node: NodeId) -> bool {
+    group.members.iter().any(|member| member.node == node.get())
+}
+
+fn voters(group: &GroupReport) -> impl Iterator<Item = NodeId> {
+    group.members.iter().filter(|member| member.votes).map(|member| NodeId::new(member.node))
+}

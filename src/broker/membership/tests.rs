@@ -1,0 +1,105 @@
+//! The plans for small clusters.
+
+use chronon_core::placement::{Change, Map, PlacementError};
+use chronon_core::types::{MembershipChange, NodeId};
+use chronon_status::{GroupReport, MemberReport};
+
+use super::{
+    GroupChange, PlanError, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced, plan_map,
+};
+use crate::api::{NodeChange, Refused};
+
+const STAYING: NodeId = NodeId::new(1);
+const OLD: NodeId = NodeId::new(2);
+const NEW: NodeId = NodeId::new(3);
+const ADDRESS: &str = "localhost:9203";
+
+fn group(group: u32, voters: &[NodeId], learners: &[NodeId]) -> GroupReport {
+    let member = |node: &NodeId| MemberReport {
+        node: node.get(),
+        votes: voters.contains(node),
+        address: None,
+        acknowledged: None,
+    };
+    GroupReport {
+        group,
+        members: voters.iter().chain(learners).map(member).collect(),
+        ..GroupReport::default()
+    }
+}
+
+fn replacement() -> NodeChange {
+    NodeChange::Replace { node: OLD, by: NEW, address: ADDRESS.to_owned() }
+}
+
+fn listed(steps: Vec<GroupChange>) -> Vec<(u32, MembershipChange)> {
+    steps.into_iter().map(|step| (step.group.get(), step.change)).collect()
+}
+
+#[test]
+fn an_interrupted_replacement_goes_on_where_it_stopped() {
+    let groups = [&group(0, &[NEW], &[]), &group(1, &[OLD], &[NEW]), &group(2, &[OLD], &[])];
+    let swap = MembershipChange::Replace { node: OLD, by: NEW };
+    let addition = MembershipChange::AddLearner { node: NEW, address: ADDRESS.to_owned() };
+    assert_eq!(listed(plan(&replacement(), &groups).unwrap()), [(1, swap.clone()), (2, addition), (2, swap)]);
+}
+
+#[test]
+fn a_learner_of_one_group_is_replaced_in_none() {
+    for voter in [STAYING, NEW] {
+        let error = plan(&replacement(), &[&group(0, &[OLD], &[]), &group(1, &[voter], &[OLD])]).unwrap_err();
+        assert_eq!(error, PlanError::NotAVoter { node: OLD, by: NEW, group: 1 });
+        assert!(matches!(Refused::from(error), Refused::Invalid(_)));
+    }
+}
+
+#[test]
+fn an_absent_node_is_already_gone_only_if_nothing_is_left_to_do() {
+    for (change, voter, expected) in [
+        (NodeChange::Leave { node: OLD }, STAYING, PlanError::AlreadyGone(OLD)),
+        (replacement(), NEW, PlanError::AlreadyGone(OLD)),
+        (replacement(), STAYING, PlanError::NotAMember(OLD)),
+    ] {
+        assert_eq!(plan(&change, &[&group(0, &[voter], &[])]).unwrap_err(), expected);
+        assert!(matches!(Refused::from(expected), Refused::NotFound(_)));
+    }
+}
+
+#[test]
+fn a_lost_voter_is_forced_out_by_a_voter_that_answers() {
+    let pair = group(0, &[STAYING, OLD], &[NEW]);
+    assert!(needs_force(&pair, OLD) && !needs_force(&pair, NEW));
+    let (survivor, step) = plan_forced(&pair, OLD, &[NEW, STAYING]).unwrap().unwrap();
+    assert_eq!((survivor, step.change), (STAYING, MembershipChange::Outlive { node: OLD }));
+    assert_eq!(plan_forced(&pair, OLD, &[NEW]).unwrap_err(), PlanError::NoSurvivor(0));
+    assert!(plan_forced(&pair, NEW, &[STAYING]).unwrap().is_none());
+}
+
+#[test]
+fn a_lost_node_does_not_stay_as_a_learner_beside_its_replacement() {
+    let steps = plan_after_loss(OLD, NEW, ADDRESS, &[&group(0, &[STAYING], &[OLD, NEW])]);
+    assert_eq!(
+        listed(steps),
+        [(0, MembershipChange::Promote { node: NEW }), (0, MembershipChange::Remove { node: OLD })]
+    );
+}
+
+#[test]
+fn a_step_fails_only_if_it_has_not_taken_effect() {
+    let before = group(0, &[STAYING, OLD], &[]);
+    let step = plan(&NodeChange::Leave { node: OLD }, &[&before]).unwrap().remove(0);
+    assert_eq!(step.progress(Setback::Declined, Some(&group(0, &[STAYING], &[])), true), Progress::Done);
+    assert_eq!(step.progress(Setback::Declined, Some(&before), false), Progress::Declined);
+    assert_eq!(step.progress(Setback::Pending, None, false), Progress::Retry);
+    assert_eq!(step.progress(Setback::Pending, Some(&before), true), Progress::TimedOut);
+}
+
+#[test]
+fn the_map_takes_no_learner_and_no_replacement_for_an_unknown_node() {
+    let map = Map::default();
+    let join = |votes| NodeChange::Join { node: NEW, address: ADDRESS.to_owned(), votes };
+    let addition = Change::Add { node: NEW, address: ADDRESS.to_owned(), zone: Some("west".to_owned()) };
+    assert_eq!(plan_map(&join(true), Some("west".to_owned()), &map), Ok(vec![addition]));
+    assert_eq!(plan_map(&join(false), None, &map), Err(PlanError::LastingLearner));
+    assert_eq!(plan_map(&replacement(), None, &map), Err(PlacementError::UnknownNode(OLD).into()));
+}
