@@ -1,27 +1,24 @@
-//! Serves Produce.
-//!
-//! The broker's calls may overtake each other, so a connection has one lane for each partition, with one
-//! call in flight. The batches that queue meanwhile share the next call.
+//! Serves Produce: verifies the batches, and drives one [`Lane`] for each partition of a connection.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use chronon_broker::api::Produce;
-use chronon_broker::records::{BATCH_BYTES_MAX, EXPANDED_BYTES_MAX, ProducedBatch, Records};
+use chronon_broker::api::Refused;
+use chronon_broker::kafka::{Lane, Outcome, QueuedBatch};
+use chronon_broker::records::{ProducedBatch, Records};
 use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::RECORDS_MAX;
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TransactionalId};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use tokio::sync::oneshot;
 use tokio::task::{spawn_blocking, spawn_local};
 
-use crate::errors::{Close, Failure, Family, code, each, message};
+use crate::errors::{Close, Code, Failure, Family, code, message};
 use crate::ids;
 use crate::session::{Lease, Session};
 use crate::wire::Head;
@@ -29,26 +26,21 @@ use crate::wire::Head;
 /// The lanes of one connection. A partition has an entry for as long as its task runs.
 pub(crate) struct Lanes {
     session: Rc<Session>,
-    queues: RefCell<BTreeMap<TopicPartition, VecDeque<(ProducedBatch, Waiter)>>>,
+    lanes: RefCell<BTreeMap<TopicPartition, Lane<Waiter>>>,
     has_logged_refusal: Cell<bool>,
 }
 
 /// The request that a batch came in.
 struct Waiter {
-    transactional_id: Option<TransactionalId>,
     outcome: oneshot::Sender<Outcome>,
-    /// False with `acks=0`. Such a batch is sent even after its client has left.
-    is_acknowledged: bool,
     records: usize,
     since: Instant,
     _lease: Rc<Lease>,
 }
 
-type Outcome = Result<Option<u64>, Failure>;
-
 impl Lanes {
     pub(crate) fn new(session: Rc<Session>) -> Rc<Self> {
-        Rc::new(Self { session, queues: RefCell::default(), has_logged_refusal: Cell::new(false) })
+        Rc::new(Self { session, lanes: RefCell::default(), has_logged_refusal: Cell::new(false) })
     }
 
     /// Verifies and queues the batches of a request. Returns its future answer.
@@ -58,7 +50,12 @@ impl Lanes {
         request: ProduceRequest,
         lease: &Rc<Lease>,
     ) -> Result<impl Future<Output = Result<Vec<u8>, Close>> + use<>, Close> {
-        let (mut topics, since, is_acknowledged) = (Vec::new(), Instant::now(), request.acks != 0);
+        let mut topics = Vec::new();
+        let since = Instant::now();
+        let is_acknowledged = request.acks != 0;
+        // Each call copies the id. Cut to this length, an overlong one is still invalid.
+        let transactional_id =
+            request.transactional_id.map(|id| Arc::<str>::from(format!("{:.256}", id.as_str())));
         for topic in request.topic_data {
             let mut partitions = Vec::new();
             for data in topic.partition_data {
@@ -70,14 +67,18 @@ impl Lanes {
                 {
                     tracing::warn!(peer = %self.session.peer, why = why.as_str(), "refused a Kafka batch");
                 }
-                let pending = verified.map(|batch| {
-                    let ((outcome, pending), records) = (oneshot::channel(), batch.batch.records.len());
-                    let (transactional_id, _lease) = (request.transactional_id.clone(), Rc::clone(lease));
-                    let waiter =
-                        Waiter { transactional_id, outcome, is_acknowledged, records, since, _lease };
-                    self.push(ids::partition(&topic.name, data.index), batch, waiter);
-                    pending
-                });
+                let pending = match verified {
+                    Ok(produced) => {
+                        let (outcome, pending) = oneshot::channel();
+                        let records = produced.batch.records.len();
+                        let ticket = Waiter { outcome, records, since, _lease: Rc::clone(lease) };
+                        let transactional_id = transactional_id.clone();
+                        let batch = QueuedBatch { produced, transactional_id, is_acknowledged, ticket };
+                        self.push(ids::partition(&topic.name, data.index), batch);
+                        Ok(pending)
+                    }
+                    Err(failure) => Err(failure),
+                };
                 partitions.push((data.index, records, pending));
             }
             topics.push((topic.name, partitions));
@@ -110,65 +111,32 @@ impl Lanes {
         })
     }
 
-    fn push(self: &Rc<Self>, partition: TopicPartition, batch: ProducedBatch, waiter: Waiter) {
+    fn push(self: &Rc<Self>, partition: TopicPartition, batch: QueuedBatch<Waiter>) {
         let start = |partition: &TopicPartition| {
             spawn_local(Rc::clone(self).run(partition.clone()));
-            VecDeque::new()
+            Lane::default()
         };
-        self.queues.borrow_mut().entry(partition).or_insert_with_key(start).push_back((batch, waiter));
+        self.lanes.borrow_mut().entry(partition).or_insert_with_key(start).push(batch);
     }
 
     async fn run(self: Rc<Self>, partition: TopicPartition) {
-        // The client will send a batch with this failure again, so those behind it must not go first.
-        let mut obstacle = None;
-        while let Some((call, mut waiters)) = self.next_call(&partition) {
-            let reply = match obstacle.clone() {
-                Some(failure) => Err(failure),
-                None => {
-                    let is_acknowledged = waiters.iter().all(|waiter| waiter.is_acknowledged);
-                    tokio::select! {
-                        biased;
-                        // The client has left, and may be sending the same batches on a new connection.
-                        () = waiters[0].outcome.closed(), if is_acknowledged => Err(Failure::new(Code::RequestTimedOut, "the client has left")),
-                        reply = self.session.call(call) => reply.map_err(|refused| Family::Produce.failure(refused)),
-                    }
+        loop {
+            let next = self.lane(&partition).next_call(&partition);
+            let Some((call, mut flight)) = next else { break };
+            let reply = tokio::select! {
+                biased;
+                () = flight.tickets[0].outcome.closed(), if flight.ends_with_client => {
+                    Err(Refused::Unavailable("the client has left".to_owned()))
                 }
+                reply = self.session.call(call) => reply,
             };
-            for (mut outcome, waiter) in each(Family::Produce, waiters.len(), reply).into_iter().zip(waiters)
-            {
-                if let Err(failure) = &mut outcome {
-                    let is_gap =
-                        matches!(failure.code, Code::OutOfOrderSequenceNumber | Code::UnknownProducerId);
-                    if failure.code.is_retriable() || (is_gap && obstacle.is_some()) {
-                        *failure = obstacle.get_or_insert_with(|| failure.clone()).clone();
-                    }
-                }
-                self.finish(waiter, outcome);
-            }
+            self.lane(&partition).finish(flight, reply, &mut |waiter, outcome| self.finish(waiter, outcome));
         }
+        self.lanes.borrow_mut().remove(&partition);
     }
 
-    /// Takes as many batches as one call can hold. Removes the lane if it is empty.
-    fn next_call(&self, partition: &TopicPartition) -> Option<(Produce, Vec<Waiter>)> {
-        let mut queues = self.queues.borrow_mut();
-        let queue = queues.get_mut(partition)?;
-        let Some((first, Waiter { transactional_id: id, .. })) = queue.front() else {
-            queues.remove(partition);
-            return None;
-        };
-        let (mut bytes, mut expanded, mut records) = (0, 0, 0);
-        let fitting = queue.iter().take_while(|(batch, waiter)| {
-            bytes += batch.bytes();
-            expanded += batch.expanded_bytes();
-            records += waiter.records;
-            let is_alike = waiter.transactional_id == *id && batch.is_transactional == first.is_transactional;
-            is_alike && bytes <= BATCH_BYTES_MAX && expanded <= EXPANDED_BYTES_MAX && records <= RECORDS_MAX
-        });
-        // The id is copied for each partition. Cut to this length, an overlong one is still invalid.
-        let (count, transactional_id) =
-            (fitting.count().max(1), id.as_ref().map(|id| format!("{:.256}", id.as_str())));
-        let (batches, waiters) = queue.drain(..count).unzip();
-        Some((Produce { partition: partition.clone(), transactional_id, batches }, waiters))
+    fn lane(&self, partition: &TopicPartition) -> RefMut<'_, Lane<Waiter>> {
+        RefMut::map(self.lanes.borrow_mut(), |lanes| lanes.get_mut(partition).expect("its task is running"))
     }
 
     fn finish(&self, waiter: Waiter, outcome: Outcome) {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_broker::api::{DescribeLogs, LogDirectory, LogRoutes, Refused};
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -16,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::errors::{Close, Failure, Family, code, message};
+use crate::errors::{Close, Code, Failure, Family, code, message};
 use crate::ids;
 use crate::session::Session;
 use crate::wire::{APIS, Head, text};

@@ -9,14 +9,13 @@ use std::rc::{Rc, Weak};
 
 use chronon_broker::api::CommitOffsets;
 use chronon_core::coordinator::CommittedOffset;
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::membership::member;
-use crate::errors::{Close, Failure, Family, code, each};
+use crate::errors::{Close, Code, Failure, Family, each};
 use crate::ids;
 use crate::session::Session;
 use crate::wire::Head;
@@ -86,14 +85,6 @@ pub(super) fn committed(offset: i64, leader_epoch: i32, metadata: Option<&str>) 
     CommittedOffset { offset, leader_epoch, metadata: metadata.unwrap_or_default().to_owned() }
 }
 
-/// Like [`code`]. A commit has its own error for a group that is too large.
-pub(super) fn commit_code(result: &Result<(), Failure>) -> i16 {
-    match result {
-        Err(Failure { code: Code::GroupMaxSizeReached, .. }) => Code::InvalidCommitOffsetSize.code(),
-        other => code(other),
-    }
-}
-
 async fn commit(session: &Session, call: CommitOffsets) -> Vec<Outcome> {
     each(Family::Group, call.offsets.len(), Family::Group.flatten(session.call(call).await))
 }
@@ -123,7 +114,7 @@ fn response(request: OffsetCommitRequest, results: Vec<Outcome>) -> OffsetCommit
         let partitions = topic.partitions.iter().zip(&mut results).map(|(of, result)| {
             OffsetCommitResponsePartition::default()
                 .with_partition_index(of.partition_index)
-                .with_error_code(commit_code(&result))
+                .with_error_code(result.err().map_or(0, |failure| failure.commit_code().code()))
         });
         OffsetCommitResponseTopic::default().with_partitions(partitions.collect()).with_name(topic.name)
     });

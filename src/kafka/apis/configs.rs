@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use chronon_broker::api::{ConfigureLog, LogSetting, LogSettings, SettingType};
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
@@ -15,7 +14,7 @@ use kafka_protocol::messages::{
 };
 
 use super::cluster::routes;
-use crate::errors::{Failure, Family, code, message};
+use crate::errors::{Code, Failure, Family, code, message};
 use crate::ids;
 use crate::session::Session;
 use crate::wire::{FRAME_BYTES_MAX, text};

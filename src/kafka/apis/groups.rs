@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
 use chronon_core::coordinator::KafkaGroup;
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -13,7 +12,7 @@ use kafka_protocol::messages::{
     ListGroupsRequest, ListGroupsResponse,
 };
 
-use crate::errors::{Failure, Family, code};
+use crate::errors::{Code, Failure, Family, code};
 use crate::session::Session;
 use crate::wire::text;
 

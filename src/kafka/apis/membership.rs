@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use chronon_broker::api::{JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, SyncKafkaGroup};
 use chronon_core::coordinator::{CoordinatorError, Join, MemberRef};
 use chronon_core::types::{Blob, Nanos};
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{
@@ -14,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::errors::{Family, code, each};
+use crate::errors::{Code, Family, code, each};
 use crate::session::Session;
 use crate::wire::{Head, subscription, text};
 

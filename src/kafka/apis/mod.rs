@@ -59,10 +59,10 @@ pub(crate) async fn answer(session: &Session, head: &Head, request: Request) -> 
         AlterConfigs(request) => configs::replace(session, *request).await,
         IncrementalAlterConfigs(request) => configs::change(session, *request).await,
 
-        InitProducerId(request) => transactions::init(session, version, *request).await,
-        AddPartitionsToTxn(request) => transactions::add_partitions(session, version, *request).await,
-        AddOffsetsToTxn(request) => transactions::add_offsets(session, version, *request).await,
-        TxnOffsetCommit(request) => transactions::stage_offsets(session, *request).await?,
+        InitProducerId(request) => transactions::init(session, version, *request).await?,
+        AddPartitionsToTxn(request) => transactions::add_partitions(session, version, *request).await?,
+        AddOffsetsToTxn(request) => transactions::add_offsets(session, version, *request).await?,
+        TxnOffsetCommit(request) => transactions::stage_offsets(session, version, *request).await?,
         EndTxn(request) => transactions::end(session, version, *request).await?,
     }
 }

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponsePartition, OffsetFetchResponseTopic,
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::groups;
-use crate::errors::code;
+use crate::errors::{Code, code};
 use crate::ids;
 use crate::session::Session;
 use crate::wire::text;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use chronon_broker::api::{Fetch, FetchFrom, ListOffset, SoughtOffset, TruncateLog};
 use futures_util::{StreamExt as _, stream};
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -18,7 +17,7 @@ use kafka_protocol::messages::{
     ListOffsetsResponse,
 };
 
-use crate::errors::{Family, code, each};
+use crate::errors::{Code, Family, code, each};
 use crate::ids;
 use crate::session::Session;
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use chronon_broker::api::{CreateLog, DeleteTopic, GrowLog};
-use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -16,7 +15,7 @@ use uuid::Uuid;
 
 use super::cluster::{names_by_id, routes};
 use super::configs::{setting, source};
-use crate::errors::{Close, Failure, Family, code, message};
+use crate::errors::{Close, Code, Failure, Family, code, message};
 use crate::ids;
 use crate::session::Session;
 use crate::wire::text;

@@ -3,8 +3,8 @@
 use chronon_broker::api::{
     AddToTransaction, CommitOffsets, EndKafkaTransaction, InitProducer, Refused, StageOffsets, Verdict,
 };
-use chronon_core::coordinator::{CoordinatorError, ProducerEpoch, TopicPartition};
-use kafka_protocol::ResponseError as Code;
+use chronon_broker::kafka::TransactionApi;
+use chronon_core::coordinator::{ProducerEpoch, TopicPartition};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
@@ -17,9 +17,9 @@ use kafka_protocol::messages::{
     TxnOffsetCommitResponse,
 };
 
-use super::commits::{commit_code, committed};
+use super::commits::committed;
 use super::membership::{member, span};
-use crate::errors::{Close, Family, code};
+use crate::errors::{Close, Code};
 use crate::ids;
 use crate::session::Session;
 
@@ -29,36 +29,31 @@ pub(super) async fn init(
     session: &Session,
     version: i16,
     request: InitProducerIdRequest,
-) -> InitProducerIdResponse {
+) -> Result<InitProducerIdResponse, Close> {
     let call = InitProducer {
         transactional_id: request.transactional_id.as_ref().map(|id| id.to_string()),
         timeout: span(request.transaction_timeout_ms),
         current: (request.producer_id.0 >= 0).then_some((request.producer_id.0, request.producer_epoch)),
     };
     let response = InitProducerIdResponse::default().with_producer_epoch(-1);
-    match session.call(call).await {
+    let api = TransactionApi::InitProducer { is_transactional: request.transactional_id.is_some() };
+    Ok(match session.call(call).await {
         Ok(Ok((id, epoch))) => response.with_producer_id(id.into()).with_producer_epoch(epoch),
-        Err(Refused::Denied(_)) if request.transactional_id.is_none() => {
-            response.with_error_code(Code::ClusterAuthorizationFailed.code())
-        }
-        failure => response.with_error_code(code_of(failure, version >= 4)),
-    }
+        failure => response.with_error_code(code_of(api, version, failure)?),
+    })
 }
 
 pub(super) async fn add_partitions(
     session: &Session,
     version: i16,
     request: AddPartitionsToTxnRequest,
-) -> AddPartitionsToTxnResponse {
+) -> Result<AddPartitionsToTxnResponse, Close> {
     let topics = request.v3_and_below_topics;
     let partitions =
         topics.iter().flat_map(|of| of.partitions.iter().map(|index| ids::partition(&of.name, *index)));
     let producer = (request.v3_and_below_producer_id.0, request.v3_and_below_producer_epoch);
-    let code =
-        match add(session, &request.v3_and_below_transactional_id, producer, partitions.collect()).await {
-            Err(Refused::Denied(_)) => Code::TopicAuthorizationFailed.code(),
-            reply => code_of(reply, version >= 2),
-        };
+    let reply = add(session, &request.v3_and_below_transactional_id, producer, partitions.collect()).await;
+    let code = code_of(TransactionApi::AddPartitions, version, reply)?;
     let result = |index| {
         AddPartitionsToTxnPartitionResult::default()
             .with_partition_index(index)
@@ -69,21 +64,26 @@ pub(super) async fn add_partitions(
             .with_name(topic.name)
             .with_results_by_partition(topic.partitions.into_iter().map(result).collect())
     });
-    AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
+    Ok(AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect()))
 }
 
 pub(super) async fn add_offsets(
     session: &Session,
     version: i16,
     request: AddOffsetsToTxnRequest,
-) -> AddOffsetsToTxnResponse {
+) -> Result<AddOffsetsToTxnResponse, Close> {
     let producer = (request.producer_id.0, request.producer_epoch);
     let reply = add(session, &request.transactional_id, producer, Vec::new()).await;
-    AddOffsetsToTxnResponse::default().with_error_code(code_of(reply, version >= 2))
+    Ok(AddOffsetsToTxnResponse::default().with_error_code(code_of(
+        TransactionApi::AddOffsets,
+        version,
+        reply,
+    )?))
 }
 
 pub(super) async fn stage_offsets(
     session: &Session,
+    version: i16,
     request: TxnOffsetCommitRequest,
 ) -> Result<TxnOffsetCommitResponse, Close> {
     let offsets = request.topics.iter().flat_map(|topic| {
@@ -96,14 +96,14 @@ pub(super) async fn stage_offsets(
     let call = StageOffsets {
         transactional_id: request.transactional_id.to_string(),
         producer: (request.producer_id.0, request.producer_epoch),
-        link: session.link(&request.transactional_id),
+        link: session.state.borrow().link(&request.transactional_id),
         commit: CommitOffsets {
             group: request.group_id.to_string(),
             member: member(&request.member_id, request.group_instance_id.as_deref(), request.generation_id),
             offsets: offsets.collect(),
         },
     };
-    let code = commit_code(&Family::Group.flatten(unless_stale(session.call(call).await)?));
+    let code = code_of(TransactionApi::StageOffsets, version, session.call(call).await)?;
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|of| {
             TxnOffsetCommitResponsePartition::default()
@@ -123,11 +123,14 @@ pub(super) async fn end(
     let call = EndKafkaTransaction {
         transactional_id: request.transactional_id.to_string(),
         producer: (request.producer_id.0, request.producer_epoch),
-        link: session.link(&request.transactional_id),
+        link: session.state.borrow().link(&request.transactional_id),
         commits: request.committed,
     };
-    Ok(EndTxnResponse::default()
-        .with_error_code(code_of(unless_stale(session.call(call).await)?, version >= 2)))
+    Ok(EndTxnResponse::default().with_error_code(code_of(
+        TransactionApi::End,
+        version,
+        session.call(call).await,
+    )?))
 }
 
 async fn add(
@@ -138,18 +141,14 @@ async fn add(
 ) -> Reply<()> {
     let added =
         session.call(AddToTransaction { transactional_id: id.to_owned(), producer, partitions }).await?;
-    Ok(added.map(|transaction| session.note_added(id, transaction)))
+    Ok(added.map(|transaction| session.state.borrow_mut().note_added(id, transaction)))
 }
 
-/// A request that may be a delayed one gets no answer. A live client repeats it on a new connection.
-fn unless_stale(reply: Reply<()>) -> Result<Reply<()>, Close> {
-    if reply == Ok(Err(CoordinatorError::StaleLink)) { Err(Close::StaleLink) } else { Ok(reply) }
-}
-
-/// Only the later versions of each API know PRODUCER_FENCED.
-fn code_of<T>(reply: Reply<T>, knows_fenced: bool) -> i16 {
-    match reply {
-        Ok(Err(CoordinatorError::Fenced)) if knows_fenced => Code::ProducerFenced.code(),
-        other => code(&Family::Transaction.flatten(other)),
-    }
+fn code_of<T>(api: TransactionApi, version: i16, reply: Reply<T>) -> Result<i16, Close> {
+    let error = match reply {
+        Ok(Ok(_)) => return Ok(0),
+        Ok(Err(error)) => error.into(),
+        Err(refused) => refused.into(),
+    };
+    api.code(version, error).map(Code::code).ok_or(Close::StaleLink)
 }

@@ -3,14 +3,13 @@
 mod memory;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_broker::api::{Authorize, Call, Credential, Handshake, Refused};
-use chronon_core::coordinator::Link;
+use chronon_broker::kafka::{ConnectionState, Reaction};
 use chronon_core::types::ClusterId;
 use chronon_frontend::host::CertificateNames;
 use chronon_frontend::host::Host;
@@ -36,15 +35,13 @@ pub(crate) struct Session {
     pub caller: Caller,
     /// The broker notifies it to take back the memory of unread answers.
     pub hangup: Arc<Notify>,
-    /// Once it is set, no further call starts. Requests that have started are still answered.
+    pub state: RefCell<ConnectionState>,
+    /// Stops the reader once `state` has closed. Requests that have started are still answered.
     pub closing: SetOnce<Close>,
     connection: Connection,
     certificate: CertificateNames,
     credential: RefCell<Credential>,
     is_admitted: Cell<bool>,
-    link: Cell<Link>,
-    /// [`Link::added`] by transactional id.
-    added: RefCell<BTreeMap<String, u64>>,
     /// The longest wait for a quota since the last answer.
     throttled: Cell<Duration>,
 }
@@ -67,54 +64,43 @@ impl Session {
             credential: RefCell::new(certificate.credential()),
             certificate,
             is_admitted: Cell::new(false),
-            link: Cell::new(Link { connection: u128::from_be_bytes(id), handshake: None, added: 0 }),
-            added: RefCell::default(),
+            state: RefCell::new(ConnectionState::new(u128::from_be_bytes(id))),
             throttled: Cell::default(),
             node,
         })
     }
 
     /// Calls the broker, and waits while the caller is over a quota.
-    ///
-    /// After an unknown outcome the connection closes, because the call could overtake its later ones.
     pub(crate) async fn call<C: Call + Clone>(&self, call: C) -> Result<C::Reply, Refused> {
         let mut waited = Duration::ZERO;
         loop {
-            if let Some(close) = self.closing.get() {
-                return Err(Refused::Unavailable(close.describe().1.to_owned()));
-            }
+            self.state.borrow().require_open()?;
             let credential = self.credential.borrow().clone();
-            match self
-                .node
-                .host
-                .broker()
-                .begin(credential, Some(self.caller.clone()), call.clone())
-                .reply()
-                .await
-            {
-                Err(Refused::OverQuota { retry_after, .. }) if waited < THROTTLE_MAX => {
-                    let pause = retry_after.max(Duration::from_millis(1)).min(THROTTLE_MAX - waited);
+            let pending = self.node.host.broker().begin(credential, Some(self.caller.clone()), call.clone());
+            let refused = match pending.reply().await {
+                Ok(reply) => return Ok(reply),
+                Err(refused) => refused,
+            };
+            let reaction = self.state.borrow_mut().react(&refused, waited);
+            match reaction {
+                Reaction::RetryAfter(pause) => {
                     sleep(pause).await;
                     waited += pause;
                     self.throttled.update(|longest| longest.max(waited));
                     self.node.metrics.kafka.throttled(pause);
                 }
-                Err(refused @ (Refused::Unavailable(_) | Refused::Unauthenticated(_))) => {
-                    self.close(refused.clone().into());
+                Reaction::Answer => return Err(refused),
+                Reaction::AnswerAndClose => {
+                    // An error means that there is an earlier reason, which stays.
+                    let _ = self.closing.set(refused.clone().into());
                     return Err(refused);
                 }
-                reply => return reply,
             }
         }
     }
 
     pub(crate) fn take_throttle_ms(&self) -> i32 {
         i32::try_from(self.throttled.take().as_millis()).unwrap_or(i32::MAX)
-    }
-
-    pub(crate) fn close(&self, reason: Close) {
-        // An error means that there is an earlier reason, which stays.
-        let _ = self.closing.set(reason);
     }
 
     /// Has the broker check the credential and count the connection, once.
@@ -149,29 +135,12 @@ impl Session {
     pub(crate) async fn shake_hands(&self) {
         let pending = self.node.host.broker().begin(Credential::None, None, Handshake);
         match timeout(HANDSHAKE_TIMEOUT, pending.reply()).await {
-            Ok(Ok(link)) => self.link.set(link),
+            Ok(Ok(link)) => self.state.borrow_mut().note_handshake(link),
             failure => tracing::debug!(peer = %self.peer, ?failure, "a Kafka connection has no handshake"),
-        }
-    }
-
-    pub(crate) fn link(&self, transactional_id: &str) -> Link {
-        Link { added: self.added.borrow().get(transactional_id).copied().unwrap_or(0), ..self.link.get() }
-    }
-
-    pub(crate) fn note_added(&self, transactional_id: &str, transaction: u64) {
-        let mut added = self.added.borrow_mut();
-        added.insert(transactional_id.to_owned(), transaction);
-        if added.len() > TRANSACTIONAL_IDS_MAX {
-            // Forgetting is safe: at worst, that producer has to connect again.
-            let oldest = added.values().min().copied();
-            added.retain(|_, number| Some(*number) != oldest);
         }
     }
 }
 
-/// The wait for a quota, after which the client is told to retry. Clients time out after 30 seconds.
-const THROTTLE_MAX: Duration = Duration::from_secs(10);
 /// Clients wait 10 seconds for their first answer.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-const TRANSACTIONAL_IDS_MAX: usize = 128;
 const NEEDS_SASL: &str = "access control is on, so the client needs SASL with a token as its password";
