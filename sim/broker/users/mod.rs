@@ -378,7 +378,7 @@ impl Scene<'_> {
             Caller::Auditor => self.auditor.ended(request, result, turn),
             Caller::Officer => self.officer.ended(&result, turn),
             Caller::Customer => self.customer.ended(request, &result, turn),
-            Caller::Kafka => self.kafka.ended(call, result, turn),
+            Caller::Kafka => self.kafka.ended(call, &request, result, turn),
             Caller::Tenant | Caller::Nobody => {}
         }
     }

@@ -5,6 +5,7 @@
 //! when its call began.
 
 mod compaction;
+mod connections;
 mod coordinator;
 mod logs;
 mod reads;
@@ -21,6 +22,7 @@ use super::super::names::{INPUT, MEMBERS, TABLE, TRANSFORMERS, WORKERS};
 use super::findings::Findings;
 use super::log_times::LogTimes;
 use crate::config::{BrokerSetup, KafkaUser};
+pub(crate) use connections::{ID_IS_STAGED, LaneHistory, ProduceReply, check_transaction_code, is_passing};
 use coordinator::Coordinator;
 use logs::Logs;
 use reads::Reading;

@@ -1,8 +1,11 @@
 //! Shows that the oracles report anomalies in small histories.
 
+use chronon_broker::api::Refused;
+
 use super::super::super::names::{OUTPUT, TABLE};
 use super::super::findings::Findings;
 use super::compaction::check_removal;
+use super::connections::LaneHistory;
 use super::records::{Outcome, Records, Sent};
 
 /// Two transactions write to two partitions: the first has records 0 and 1, and the second 2 and 3.
@@ -48,5 +51,30 @@ fn only_superseded_records_and_old_tombstones_may_be_removed() {
         let mut findings = Findings::default();
         check_removal(number, &records, (now_ms, 100), &mut findings);
         assert_eq!(findings.violations.is_empty(), may_go, "record {number} at {now_ms} ms");
+    }
+}
+
+#[test]
+fn a_refused_batch_needs_the_right_code_and_is_not_overtaken() {
+    for (refused, code, is_overtaken, expected) in [
+        (Refused::Overloaded(String::new()), 19, false, None),
+        (Refused::Overloaded(String::new()), 19, true, Some("ConnectionOrder")),
+        (Refused::Unavailable(String::new()), 7, false, None),
+        (Refused::Unavailable(String::new()), 19, false, Some("ErrorCodeTrue")),
+    ] {
+        let mut findings = Findings::default();
+        let mut lane = LaneHistory::new(true);
+        lane.arrived(None);
+        lane.called(&[None], &mut findings);
+        lane.arrived(None);
+        lane.replied(&Err(refused));
+        lane.answered(0, Err(code), &mut findings);
+        if is_overtaken {
+            lane.called(&[None], &mut findings);
+        } else {
+            lane.answered(1, Err(code), &mut findings);
+        }
+        let invariant = findings.violations.first().map(|violation| violation.invariant.to_string());
+        assert_eq!(invariant.as_deref(), expected);
     }
 }

@@ -7,13 +7,14 @@
 mod admin;
 mod batches;
 mod member;
+mod pipeline;
 mod producer;
 mod reader;
 mod session;
 mod transactor;
 mod worker;
 
-use chronon_broker::api::{CallId, Refused, Response};
+use chronon_broker::api::{CallId, Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
 
 use super::super::names::{INPUT, MEMBERS, TABLE, TRANSFORMERS, WINDOW};
@@ -85,10 +86,19 @@ impl KafkaUsers {
         }
     }
 
-    pub(super) fn ended(&mut self, call: CallId, result: Result<Response, Refused>, turn: &mut Turn<'_>) {
-        if let Some(index) = self.clients.iter().position(|client| client.session.awaits(call)) {
-            let answer = self.clients[index].session.ended(result, turn);
-            self.proceed(index, answer, turn);
+    pub(super) fn ended(
+        &mut self,
+        call: CallId,
+        request: &Request,
+        result: Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) {
+        // Calls take the versions 0 to 4 of their API in turn.
+        session::classify(request, (call.0 % 5) as i16, &result, turn);
+        if let Some(index) = self.clients.iter().position(|client| client.session.awaits(call))
+            && let Some(answer) = self.clients[index].session.ended(call, result, turn)
+        {
+            self.proceed(index, Some(answer), turn);
         }
     }
 

@@ -1,12 +1,15 @@
 //! A client's connections and retries. It has one request at a time, and repeats it on a new connection
-//! while the old attempt may still be running, or may not even have arrived.
+//! while the old attempt may still be running, or may not even have arrived. The batches of a Produce go
+//! through a [`Pipeline`], as requests of their own.
 
 use chronon_broker::api::{CallId, Handshake, LogError, Refused, Request, Response};
+use chronon_broker::kafka::{Code, ConnectionState, TransactionApi};
 use chronon_core::coordinator::CoordinatorError::{Concurrent, StaleLink};
 use chronon_core::coordinator::Link;
-use chronon_core::events::{AppendError, Refusal};
 
+use super::super::super::history::kafka::check_transaction_code;
 use super::super::calls::{Caller, TIMEOUT_NS, Turn};
+use super::pipeline::{Conclusion, Pipeline};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// A role's next step.
@@ -35,11 +38,22 @@ pub(super) struct Session {
     attempt: Option<(CallId, usize)>,
     /// The end of the client's patience with the attempt, or else of its rest.
     until: WorldTime,
-    /// The connections to the coordinators of the transaction and of the group, with their machines.
-    links: [Option<(usize, Link)>; 2],
+    /// The connections to the coordinators of the transaction and of the group.
+    links: [Option<Connection>; 2],
+    /// The connections with unanswered batches. The client waits for one at most.
+    pipelines: Vec<Pipeline>,
     /// The requests that the network holds back, with their latest arrivals and their machines.
     held: Vec<(WorldTime, usize, Request)>,
     late_ppm: u32,
+}
+
+/// A connection to a coordinator.
+#[derive(Clone)]
+struct Connection {
+    machine: usize,
+    state: ConnectionState,
+    /// The link that follows from the replies on this connection.
+    expected: Link,
 }
 
 pub(super) fn call(request: impl Into<Request>) -> Action {
@@ -60,6 +74,16 @@ impl Answer {
     }
 }
 
+impl Connection {
+    fn link(&self, transactional_id: &str, turn: &mut Turn<'_>) -> Link {
+        let link = self.state.link(transactional_id);
+        turn.history.findings.check("ConnectionOrder", link == self.expected, || {
+            format!("expected a request to show {:?}, but it shows {link:?}", self.expected)
+        });
+        link
+    }
+}
+
 impl Session {
     pub(super) fn new(late_ppm: u32) -> Self {
         Self { late_ppm, ..Self::default() }
@@ -75,6 +99,7 @@ impl Session {
 
     pub(super) fn awaits(&self, call: CallId) -> bool {
         self.attempt.is_some_and(|(own, _)| own == call)
+            || self.pipelines.iter().any(|pipeline| pipeline.awaits(call))
     }
 
     pub(super) fn rest_until(&mut self, until: WorldTime) {
@@ -95,7 +120,16 @@ impl Session {
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Answer> {
         self.release(turn);
+        for pipeline in &mut self.pipelines {
+            pipeline.advance(turn);
+        }
+        if let Some(answer) = self.conclude_produce(turn) {
+            return Some(answer);
+        }
         if self.until <= turn.now && self.attempt.take().is_some() {
+            for pipeline in &mut self.pipelines {
+                pipeline.abandon(turn);
+            }
             self.close();
             return self.back_off(turn);
         }
@@ -103,12 +137,23 @@ impl Session {
         None
     }
 
-    pub(super) fn ended(&mut self, result: Result<Response, Refused>, turn: &mut Turn<'_>) -> Option<Answer> {
+    pub(super) fn ended(
+        &mut self,
+        call: CallId,
+        result: Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) -> Option<Answer> {
+        if let Some(pipeline) = self.pipelines.iter_mut().find(|pipeline| pipeline.awaits(call)) {
+            pipeline.ended(result, turn);
+            return self.conclude_produce(turn);
+        }
         let (_, machine) = self.attempt.take()?;
         self.until = turn.now;
         match &result {
             Ok(Response::Handshake(link)) => {
-                *self.link()? = Some((machine, *link));
+                let mut state = ConnectionState::new(0);
+                state.note_handshake(*link);
+                *self.link()? = Some(Connection { machine, state, expected: *link });
                 self.try_again(turn);
                 return None;
             }
@@ -117,14 +162,13 @@ impl Session {
                 self.close()
             }
             Err(Refused::Overloaded(_)) | Ok(Response::AddToTransaction(Err(Concurrent))) => {}
-            Ok(Response::Produce(results)) if results.contains(&Err(ID_IS_STAGED)) => {
-                self.is_in_doubt |= results.iter().any(Result::is_ok);
-            }
             _ => {
-                if let (Ok(Response::AddToTransaction(Ok(number))), Some(Some((_, link)))) =
-                    (&result, self.link())
+                if let Ok(Response::AddToTransaction(Ok(number))) = &result
+                    && let Some(Request::AddToTransaction(request)) = &self.request
+                    && let Some(connection) = &mut self.links[0]
                 {
-                    link.added = *number;
+                    connection.state.note_added(&request.transactional_id, *number);
+                    connection.expected.added = *number;
                 }
                 return self.finish(Some(result));
             }
@@ -132,28 +176,62 @@ impl Session {
         self.back_off(turn)
     }
 
+    /// Drops the pipelines that are over, and ends the attempt if the awaited one is among them.
+    fn conclude_produce(&mut self, turn: &mut Turn<'_>) -> Option<Answer> {
+        let conclusion = self.pipelines.iter().find_map(Pipeline::conclusion);
+        self.pipelines.retain(|pipeline| !pipeline.is_over());
+        let conclusion = conclusion?;
+        self.attempt = None;
+        self.until = turn.now;
+        match conclusion {
+            Conclusion::Retry { may_be_written } => {
+                self.is_in_doubt |= may_be_written;
+                self.back_off(turn)
+            }
+            Conclusion::Final(result) => self.finish(Some(result)),
+        }
+    }
+
     fn try_again(&mut self, turn: &mut Turn<'_>) {
         let is_due = self.attempt.is_none() && self.until <= turn.now;
         let Some(mut request) = self.request.as_ref().filter(|_| is_due).cloned() else { return };
         let mut machine = turn.some_machine();
-        match (self.link().copied(), &mut request) {
-            (None, _) => {}
-            (Some(None), _) => request = Handshake.into(),
-            (Some(Some(open)), Request::EndKafkaTransaction(call)) => (machine, call.link) = open,
-            (Some(Some(open)), Request::StageOffsets(call)) => (machine, call.link) = open,
-            (Some(Some(open)), _) => machine = open.0,
+        match self.link() {
+            None => {}
+            Some(None) => request = Handshake.into(),
+            Some(Some(connection)) => {
+                machine = connection.machine;
+                match &mut request {
+                    Request::EndKafkaTransaction(call) => {
+                        call.link = connection.link(&call.transactional_id, turn)
+                    }
+                    Request::StageOffsets(call) => call.link = connection.link(&call.transactional_id, turn),
+                    _ => {}
+                }
+            }
         }
         let is_late = !turn.is_healed && turn.draw.chance(self.late_share(&request));
         let waits =
             turn.is_healed || matches!(request, Request::JoinKafkaGroup(_) | Request::SyncKafkaGroup(_));
         let patience_ns = if waits { TIMEOUT_NS } else { turn.draw.between(SECOND / 2, 3 * SECOND) };
         self.until = if is_late { turn.now } else { turn.now.after(patience_ns) };
-        if is_late && turn.draw.below(4) > 0 {
+        let call = if is_late && turn.draw.below(4) > 0 {
             self.held.push((turn.in_about(3 * SECOND / 2), machine, request));
+            NO_CALL
         } else {
-            turn.call_at(machine, Caller::Kafka, request, TIMEOUT_NS);
+            self.deliver(machine, request, !is_late, turn)
+        };
+        self.attempt = Some((call, machine));
+    }
+
+    /// Lets a request reach its node. Returns the call whose reply is the client's answer.
+    fn deliver(&mut self, machine: usize, request: Request, is_awaited: bool, turn: &mut Turn<'_>) -> CallId {
+        if let Request::Produce(request) = request {
+            self.pipelines.push(Pipeline::open(machine, request, is_awaited, turn));
+            return NO_CALL;
         }
-        self.attempt = Some((if is_late { NO_CALL } else { turn.calls.last() }, machine));
+        turn.call_at(machine, Caller::Kafka, request, TIMEOUT_NS);
+        if is_awaited { turn.calls.last() } else { NO_CALL }
     }
 
     fn late_share(&self, request: &Request) -> u32 {
@@ -171,13 +249,13 @@ impl Session {
 
     fn release(&mut self, turn: &mut Turn<'_>) {
         let now = turn.now;
-        for (_, machine, request) in self.held.extract_if(.., |(at, ..)| *at <= now) {
-            turn.call_at(machine, Caller::Kafka, request, TIMEOUT_NS);
+        for (_, machine, request) in Vec::from_iter(self.held.extract_if(.., |(at, ..)| *at <= now)) {
+            self.deliver(machine, request, false, turn);
         }
     }
 
     /// Returns the request's connection, if the broker tells its connections apart.
-    fn link(&mut self) -> Option<&mut Option<(usize, Link)>> {
+    fn link(&mut self) -> Option<&mut Option<Connection>> {
         match self.request.as_ref()? {
             Request::AddToTransaction(_) | Request::EndKafkaTransaction(_) => Some(&mut self.links[0]),
             Request::StageOffsets(_) => Some(&mut self.links[1]),
@@ -203,6 +281,35 @@ impl Session {
     }
 }
 
-const ID_IS_STAGED: LogError = LogError::Append(AppendError::Refused(Refusal::ID_IS_STAGED));
-/// Stands for a call whose reply never reaches the client. Calls count from 1.
+/// Maps the failure of a transactional request to its code, and shows both to the oracle.
+pub(super) fn classify(
+    request: &Request,
+    version: i16,
+    result: &Result<Response, Refused>,
+    turn: &mut Turn<'_>,
+) {
+    let api = match request {
+        Request::InitProducer(call) => {
+            TransactionApi::InitProducer { is_transactional: call.transactional_id.is_some() }
+        }
+        Request::AddToTransaction(_) => TransactionApi::AddPartitions,
+        Request::StageOffsets(_) => TransactionApi::StageOffsets,
+        Request::EndKafkaTransaction(_) => TransactionApi::End,
+        _ => return,
+    };
+    let error: LogError = match result {
+        Err(refused) => refused.clone().into(),
+        Ok(
+            Response::InitProducer(Err(error))
+            | Response::AddToTransaction(Err(error))
+            | Response::StageOffsets(Err(error))
+            | Response::EndKafkaTransaction(Err(error)),
+        ) => error.clone().into(),
+        Ok(_) => return,
+    };
+    let code = api.code(version, error.clone()).map(Code::code);
+    check_transaction_code(request, version, &error, code, &mut turn.history.findings);
+}
+
+/// Stands for a call whose reply does not go straight to the client. Calls count from 1.
 const NO_CALL: CallId = CallId(0);
