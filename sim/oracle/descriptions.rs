@@ -380,6 +380,14 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("OffsetsKept", "a Kafka group's offset is that of its last commit"),
     ("OneOwner", "a generation gives each partition to one member"),
     ("OnlyCommittedRead", "nobody sees a record or an offset of an open, aborted or refused write"),
+    (
+        "ConnectionOrder",
+        "a Kafka connection passes on a partition's batches in order, one call at a time, and claims only the transactions that it has seen",
+    ),
+    (
+        "ErrorCodeTrue",
+        "a Kafka producer's answer follows from the broker's replies: written, unknown, to be repeated or refused",
+    ),
     ("ProducerOrder", "a partition has a producer's unscheduled records in the order of their sending"),
     ("ReadsInOrder", "a fetch never goes back, and skips only what key compaction has removed"),
     ("RecordIntact", "a record has the key, value, headers and timestamp that were sent"),

@@ -439,7 +439,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 79] = [
+pub(crate) const OF_THE_WORLD: [&str; 81] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "AcknowledgedRead",
@@ -453,6 +453,7 @@ pub(crate) const OF_THE_WORLD: [&str; 79] = [
     "Codec",
     "CompactionEnds",
     "CompactionKeeps",
+    "ConnectionOrder",
     "ConsumersProgress",
     "CronOnce",
     "DeadOnRequest",
@@ -460,6 +461,7 @@ pub(crate) const OF_THE_WORLD: [&str; 79] = [
     "DropOnlyWhenReplaced",
     "DroppedNeverVotes",
     "EndpointLimits",
+    "ErrorCodeTrue",
     "ErrorKeepsState",
     "FailureIsFinal",
     "FateTrue",
