@@ -15,6 +15,7 @@
 //! | Layer | Modules |
 //! |---|---|
 //! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`], [`recording`] |
+//! | Rules that other crates drive | `kafka`, `membership` |
 //! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer`, `logs`, `coordination` |
 //! | Background work | `controllers` |
 //! | Procedures | `topics`, `cluster`, `placement`, `recurrence` |
@@ -35,7 +36,11 @@ mod coordination;
 pub mod drain;
 pub mod io;
 mod jobs;
+#[doc(hidden)]
+pub mod kafka;
 mod logs;
+#[doc(hidden)]
+pub mod membership;
 mod operations;
 mod placement;
 mod private_meta;

@@ -1,9 +1,9 @@
 //! `ClusterService`: cluster status, leadership transfer, membership changes, backup and restore.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronon_core::types::{GroupId, NodeId};
+use chronon_server::net::peer_resolver::Place;
 use futures_util::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -56,10 +56,10 @@ impl ClusterService for Api {
     ) -> Result<Response<Self::AddNodeStream>, Status> {
         let AddNodeRequest { node, address, learner, replaces, patience_ms } = request.into_inner();
         let node = node_id("node", node)?;
-        let parsed: Result<SocketAddr, _> = address.parse();
+        let parsed: Result<Place, _> = address.parse();
         parsed.map_err(|_| {
             Status::invalid_argument(format!(
-                "address is {address:?}: it must be IP:PORT, as in 10.0.0.4:9200"
+                "address is {address:?}: it must be IP:PORT or HOST:PORT, as in 10.0.0.4:9200"
             ))
         })?;
         let request = match replaces {

@@ -1,9 +1,9 @@
 //! Shows the cluster, moves its primaries and changes its nodes.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronon_core::types::{GroupId, NodeId};
+use chronon_server::net::peer_resolver::Place;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -84,7 +84,7 @@ struct TransferInput {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct AddNodeInput {
-    /// Its peer address, as `IP:PORT`.
+    /// Its peer address, as `HOST:PORT`.
     address: String,
     /// True to add it without a vote.
     learner: Option<bool>,
@@ -194,9 +194,13 @@ async fn change_nodes(
 }
 
 pub(super) fn check_address(address: &str) -> Result<(), Problem> {
-    let invalid =
-        |_| Problem::invalid("address", format_args!("{address:?} is not IP:PORT, as in 10.0.0.4:9200"));
-    address.parse::<SocketAddr>().map(drop).map_err(invalid)
+    let invalid = |_| {
+        Problem::invalid(
+            "address",
+            format_args!("{address:?} is not IP:PORT or HOST:PORT, as in 10.0.0.4:9200"),
+        )
+    };
+    address.parse::<Place>().map(drop).map_err(invalid)
 }
 
 pub(super) fn node_id(field: &str, number: Option<u64>) -> Result<NodeId, Problem> {

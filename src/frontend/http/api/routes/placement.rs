@@ -137,7 +137,7 @@ struct PlacementInput {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct PlaceNodeInput {
-    /// Its peer address, as `IP:PORT`.
+    /// Its peer address, as `HOST:PORT`.
     address: String,
     zone: Option<String>,
 }
