@@ -23,7 +23,7 @@ use chronon_core::events::NewEvent;
 
 use super::{
     access::*, backup::*, clock::*, cluster::*, consumers::*, endpoints::*, events::*, kafka_groups::*,
-    log_settings::*, logs::*, placement::*, schedules::*, search::*, topics::*, transactions::*, webhooks::*,
+    logs::*, placement::*, schedules::*, search::*, topics::*, transactions::*, webhooks::*,
 };
 use crate::drain::CallClass;
 use crate::validate::InvalidEvent;
