@@ -74,8 +74,9 @@ impl Endpoints {
     pub(super) fn on_forwarded(&mut self, shared: &mut Shared, id: PostId, arrival: Arrival) {
         if let Some(forward) = self.attempts.remove(&id) {
             let number = forward.attempt.waiting.delivery.attempt;
+            let has_answered = arrival.is_ok();
             let disposition = forwarder::disposition(&forward.endpoint, number, arrival);
-            let health = if matches!(disposition, Disposition::Nack { .. }) {
+            let health = if !has_answered && matches!(disposition, Disposition::Nack { .. }) {
                 Health::Failing
             } else {
                 Health::Working

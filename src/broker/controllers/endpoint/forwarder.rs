@@ -218,7 +218,8 @@ pub(super) fn disposition(endpoint: &Endpoint, attempt: u32, arrival: Arrival) -
         Ok(Some(PublishOutcome::KeyMoved)) => unreachable!("routing follows a moved key to its partition"),
         // The transaction may still abort, and a later attempt then arrives.
         Ok(Some(PublishOutcome::Refused(Rejection::IdInTransaction))) => {
-            Disposition::Nack { rest: None, why: "an open transaction has its message id".to_owned() }
+            let why = "an open transaction has its message id".to_owned();
+            if is_last { Disposition::Term { why } } else { Disposition::Nack { rest: None, why } }
         }
         Ok(Some(PublishOutcome::Refused(rejection))) => {
             Disposition::Term { why: Refusal::from(rejection).to_string() }
