@@ -8,7 +8,7 @@ use std::time::Duration;
 use chronon_broker::api::{
     Backup, CancelEvents, Claim, Claimed, DeleteTopic, GroupRequest, Item, ListScheduled, PauseTopic,
     Publish, Refused, Replay, Request, RescheduleEvents, Response, Restore, RestoreProgress, Settle,
-    WhenFull,
+    WhenFull, select_records,
 };
 use chronon_core::events::{Disposition, Due, Expires, KeptFrom, Settlement};
 
@@ -122,7 +122,7 @@ impl Keeper {
                 });
                 let restore = Restore {
                     progress: RestoreProgress::default(),
-                    records: records.collect(),
+                    records: select_records(records.collect()),
                     is_last: true,
                 };
                 duties.extend([delete(), restore.into()]);

@@ -12,7 +12,7 @@ use chronon_core::events::{
 use super::{kafka_backup, restored_schedules};
 use crate::api::{
     BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
-    error_text, event_bytes, superseded_records,
+    error_text, event_bytes,
 };
 use crate::config::KeyHash;
 use crate::operations::{self, endpoints, groups};
@@ -36,7 +36,6 @@ pub(crate) fn restore(
     cx: &mut Context<'_>,
     Restore { progress, records, is_last }: &Restore,
 ) -> Step<RestoreProgress> {
-    let superseded = cx.once(|_| Arc::new(superseded_records(records)))?;
     let (mut progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, done)| {
         let rest = &records[*done..];
         let Some(record) = rest.first() else { return Ok(Next::Done) };
@@ -61,10 +60,7 @@ pub(crate) fn restore(
             BackupRecord::Kafka(record) => kafka_backup::restore(cx, progress, record)?,
             BackupRecord::Event(first) => {
                 let events = batch(first, rest);
-                let superseded = &superseded[*done - 1..];
                 *done += events.len() - 1;
-                let kept = events.into_iter().zip(superseded).filter(|(_, is_superseded)| !**is_superseded);
-                let events: Vec<_> = kept.map(|(event, _)| event).collect();
                 restore_events(cx, progress, &first.topic, &events)?;
             }
         }

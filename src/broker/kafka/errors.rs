@@ -129,7 +129,9 @@ impl Family {
         match Rejection::from(refusal) {
             Rejection::IdInTransaction => self.retry(),
             Rejection::PayloadTooLong(_) | Rejection::MetaTooLong(_) => Code::MessageTooLarge,
-            Rejection::TooManyPending(_) | Rejection::TooManyIds(_) | Rejection::TooManyStaged => Code::PolicyViolation,
+            Rejection::TooManyPending(_) | Rejection::TooManyIds(_) | Rejection::TooManyStaged => {
+                Code::PolicyViolation
+            }
             _ => Code::InvalidRecord,
         }
     }

@@ -175,7 +175,7 @@ pub(crate) fn check_transaction_code(
 /// Returns true for a failure that a correct client may get, and overcomes by a retry.
 pub(crate) fn is_passing(error: &LogError) -> bool {
     matches!(error, LogError::Refused(Refused::Unavailable(_) | Refused::Overloaded(_)))
-        || *error == ID_IS_STAGED
+        || *error == id_in_transaction()
 }
 
 pub(crate) fn id_in_transaction() -> LogError {

@@ -22,7 +22,9 @@ use super::super::names::{INPUT, MEMBERS, TABLE, TRANSFORMERS, WORKERS};
 use super::findings::Findings;
 use super::log_times::LogTimes;
 use crate::config::{BrokerSetup, KafkaUser};
-pub(crate) use connections::{ID_IS_STAGED, LaneHistory, ProduceReply, check_transaction_code, is_passing};
+pub(crate) use connections::{
+    LaneHistory, ProduceReply, check_transaction_code, id_in_transaction, is_passing,
+};
 use coordinator::Coordinator;
 use logs::Logs;
 use reads::Reading;

@@ -12,7 +12,7 @@ use chronon_broker::kafka::{Code, ConnectionState, Flight, Lane, QueuedBatch, Re
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::AppendError;
 
-use super::super::super::history::kafka::{ID_IS_STAGED, LaneHistory, ProduceReply, is_passing};
+use super::super::super::history::kafka::{LaneHistory, ProduceReply, id_in_transaction, is_passing};
 use super::super::calls::{Caller, TIMEOUT_NS, Turn};
 use crate::time::WorldTime;
 
@@ -216,7 +216,7 @@ fn draw_refusal(batch_count: usize, turn: &mut Turn<'_>) -> Option<ProduceReply>
         2 => Err(Refused::OverQuota { why: reason(), retry_after: Duration::from_millis(20) }),
         3..=5 if batch_count > 1 => {
             let mut results = vec![Err(AppendError::OutOfOrder.into()); batch_count];
-            results[0] = Err(ID_IS_STAGED);
+            results[0] = Err(id_in_transaction());
             Ok(results)
         }
         _ => return None,

@@ -17,7 +17,8 @@ use super::topics::{AlterTopic, PauseTopic};
 use crate::config::KeyHash;
 #[doc(hidden)]
 pub use batch::{DamagedBackup, RestoreBatch};
-pub(crate) use selection::superseded_records;
+#[doc(hidden)]
+pub use selection::select_records;
 #[doc(hidden)]
 pub use selection::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
 

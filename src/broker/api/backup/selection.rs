@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{BackedUpEvent, BackupRecord};
+use super::BackupRecord;
 use crate::units::u64_of;
 
 /// The facts about a record that the selection needs, in any backup format.
@@ -103,33 +103,19 @@ impl RecordSelection {
     }
 }
 
-/// Returns true for each record of one call that a later record of the call supersedes.
-pub(crate) fn superseded_records(records: &[BackupRecord]) -> Vec<bool> {
+/// Makes both passes over a backup in memory, and returns the records to restore.
+pub fn select_records(mut records: Vec<BackupRecord>) -> Vec<BackupRecord> {
     let outline = |record: &BackupRecord| match record {
-        // A program that writes its own records may set no position, and repeat an id on purpose.
-        BackupRecord::Event(BackedUpEvent { partition_id: 0, offset: 0, .. }) => RecordOutline::Other,
         BackupRecord::Event(event) => {
             RecordOutline::Event { partition_id: event.partition_id, offset: event.offset }
         }
         _ => RecordOutline::Other,
     };
     let mut latest = LatestRecords::default();
-    for record in records {
+    for record in &records {
         latest.note(outline(record));
     }
     let mut selection = latest.select(false);
-    let mut superseded = Vec::with_capacity(records.len());
-    for record in records {
-        let choice = selection.choose(outline(record));
-        superseded.push(
-            matches!(choice, RecordChoice::SupersededBy(last) if is_same_event(record, &records[last])),
-        );
-    }
-    superseded
-}
-
-/// Compares names, because a program that writes its own records may give only the partitions.
-fn is_same_event(earlier: &BackupRecord, later: &BackupRecord) -> bool {
-    let (BackupRecord::Event(earlier), BackupRecord::Event(later)) = (earlier, later) else { return false };
-    earlier.topic == later.topic && earlier.event.name == later.event.name
+    records.retain(|record| selection.choose(outline(record)) == RecordChoice::Keep);
+    records
 }

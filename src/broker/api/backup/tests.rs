@@ -27,10 +27,9 @@ fn event(id: &str, partition_id: i32, offset: u64) -> BackupRecord {
 }
 
 #[test]
-fn a_record_is_superseded_only_by_one_with_its_position_and_name() {
-    let records = [event("a", 1, 7), event("a", 1, 8), event("a", 2, 7), event("b", 1, 7), event("a", 1, 7)];
-    assert_eq!(superseded_records(&records), [true, false, false, false, false]);
-    assert_eq!(superseded_records(&[event("a", 0, 0), event("a", 0, 0)]), [false, false]);
+fn only_the_last_record_of_a_position_is_restored() {
+    let records = [event("a", 1, 7), event("b", 1, 8), event("c", 2, 7), event("d", 1, 7)];
+    assert_eq!(format!("{:?}", select_records(records.to_vec())), format!("{:?}", &records[1..]));
 }
 
 #[test]
