@@ -35,7 +35,7 @@ pub(super) struct Pipeline {
 /// A client's conclusion from the answers to all of its batches.
 pub(super) enum Conclusion {
     Retry { may_be_written: bool },
-    Final(Result<Response, Refused>),
+    Final(Box<Result<Response, Refused>>),
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -151,8 +151,8 @@ impl Pipeline {
                     .iter()
                     .any(|code| matches!(code, None | Some(Code::RequestTimedOut))),
             },
-            Some(LogError::Refused(refused)) => Conclusion::Final(Err(refused.clone())),
-            _ => Conclusion::Final(Ok(Response::Produce(results))),
+            Some(LogError::Refused(refused)) => Conclusion::Final(Box::new(Err(refused.clone()))),
+            _ => Conclusion::Final(Box::new(Ok(Response::Produce(results)))),
         })
     }
 

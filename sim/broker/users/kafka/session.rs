@@ -188,7 +188,7 @@ impl Session {
                 self.is_in_doubt |= may_be_written;
                 self.back_off(turn)
             }
-            Conclusion::Final(result) => self.finish(Some(result)),
+            Conclusion::Final(result) => self.finish(Some(*result)),
         }
     }
 
