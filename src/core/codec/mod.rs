@@ -10,6 +10,8 @@
 //! Integers are fixed-width and little-endian. Hashes are always computed over the bytes received,
 //! never over a re-encoding.
 
+#[doc(hidden)]
+pub mod fields;
 pub mod frame;
 #[cfg(test)]
 mod tests;
