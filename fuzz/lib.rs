@@ -13,6 +13,7 @@ use std::str::FromStr;
 use bytes::BytesMut;
 use chronon_core::codec::frame::{ProtocolVersion, read_frame};
 use chronon_core::codec::{decode, encode, wire};
+use chronon_core::node::internal::{PeerProtocol, decode_frame, for_frame};
 use chronon_core::node::versions::{Worded, read_messages};
 use chronon_core::node::{Message, Reply, Request};
 use chronon_core::types::{Entry, EntryHeader};
@@ -43,6 +44,19 @@ pub fn messages(data: &[u8]) {
     is_canonical::<Reply>(data);
     is_canonical::<EntryHeader>(data);
     is_canonical::<Entry>(data);
+    loses_only_skipped_fields(data);
+}
+
+/// Checks that tagged peer messages encode back to the same bytes, or to fewer with the same meaning.
+fn loses_only_skipped_fields(data: &[u8]) {
+    let protocol = PeerProtocol::NEWEST;
+    let Ok(messages) = decode_frame(protocol, data) else { return };
+    let meaning = format!("{messages:?}");
+    let items: Vec<_> = messages.into_iter().filter_map(|message| for_frame(protocol, message)).collect();
+    let bytes = encode(&items);
+    assert!(bytes == data || bytes.len() < data.len(), "{meaning}");
+    let decoded = decode_frame(protocol, &bytes).expect("the decoder reads what the encoder writes");
+    assert_eq!(format!("{decoded:?}"), meaning);
 }
 
 /// Checks that peer messages of this protocol version encode back to the same bytes.

@@ -2,10 +2,9 @@
 //! both ends support.
 
 use bytes::Bytes;
-use chronon_core::codec;
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::versions::{Worded, read_message};
+use chronon_core::node::internal::{PeerProtocol, decode_packet, encode_packet};
 use chronon_core::node::{Input, Message};
 use chronon_core::types::NodeId;
 
@@ -28,15 +27,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return;
         };
         let ends = (Endpoint::Node(self.nodes[from]), Endpoint::Node(to));
-        let protocol = self.machines[from].speaks.min(self.machines[to_index].speaks);
-        if !message.is_known_to(protocol) {
+        let version = self.machines[from].speaks.min(self.machines[to_index].speaks);
+        if !message.is_known_to(version) {
             return;
         }
         self.tally.messages += 1;
-        let in_bytes = self.config.bytes_on_the_wire || protocol < ProtocolVersion::LATEST;
+        let in_bytes = self.config.bytes_on_the_wire || version < ProtocolVersion::LATEST;
+        // The two directions of a link use different layouts, so a run covers both without a random draw.
+        let is_newest =
+            version == ProtocolVersion::LATEST && (from < to_index) == self.config.seed.is_multiple_of(2);
+        let protocol = if is_newest { PeerProtocol::NEWEST } else { version.into() };
         self.carry(ends, Label::of(&message), || {
             let packet = if in_bytes {
-                Packet::Bytes(protocol, Bytes::from(codec::encode(&Worded(protocol, &message))))
+                Packet::Bytes(protocol, Bytes::from(encode_packet(protocol, message)))
             } else {
                 Packet::Value(Box::new(message))
             };
@@ -80,16 +83,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if self.net.is_cut(Endpoint::Node(from), Endpoint::Node(receiver)) {
             return;
         }
-        let protocol = match &packet {
+        let version = match &packet {
             Packet::Value(_) => ProtocolVersion::LATEST,
-            Packet::Bytes(protocol, _) => *protocol,
+            Packet::Bytes(protocol, _) => protocol.frame_version(),
         };
-        if protocol > self.machines[to].speaks {
+        if version > self.machines[to].speaks {
             return;
         }
         let message = match packet {
             Packet::Value(message) => *message,
-            Packet::Bytes(protocol, bytes) => match read_message(protocol, &bytes) {
+            Packet::Bytes(protocol, bytes) => match decode_packet(protocol, &bytes) {
                 Ok(message) => message,
                 Err(error) => {
                     let what = format!(

@@ -32,10 +32,10 @@ mod workers;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::engine::{DiskOpId, FormatError, Identity, format_with};
 use chronon_core::kernel::ChrApplication;
+use chronon_core::node::internal::PeerProtocol;
 use chronon_core::node::{Effects, GroupStatus, Message, Reply, Request, Route};
 use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, Protocols, View};
 
@@ -202,7 +202,7 @@ enum Item {
 enum Packet {
     /// An unencoded message of the latest protocol version.
     Value(Box<Message>),
-    Bytes(ProtocolVersion, Bytes),
+    Bytes(PeerProtocol, Bytes),
 }
 
 /// The reason why a run failed.

@@ -8,7 +8,7 @@ mod pacing;
 mod staged;
 mod timers;
 
-use chronon_core::types::NodeId;
+use chronon_core::types::{NodeId, Protocol};
 
 use super::{Failure, World};
 use crate::config::RunConfig;
@@ -88,4 +88,20 @@ fn a_stall_is_reported_with_what_is_missing() {
     let what = &violation.what;
     assert!(what.contains("group 1: quorum: node 1 is down"), "{what}");
     assert!(what.contains("waits for request"), "{what}");
+}
+
+#[test]
+fn encoding_the_messages_in_both_layouts_changes_no_trace() {
+    for protocol in [Protocol::Vsr, Protocol::Raft] {
+        let hash = |bytes_on_the_wire| {
+            let mut config = quiet_run(&nodes_up_to(3), &["register", "bank"]).under(protocol);
+            config.faults_ns = 2 * SECOND;
+            config.bytes_on_the_wire = bytes_on_the_wire;
+            let mut world = world(config);
+            world.run();
+            assert_eq!(world.failure(), None);
+            world.trace_hash()
+        };
+        assert_eq!(hash(true), hash(false), "{protocol}");
+    }
 }

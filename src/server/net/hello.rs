@@ -3,23 +3,16 @@
 use std::io;
 
 use chronon_core::codec;
-use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::node::internal::PeerProtocol;
 use chronon_core::types::NodeId;
-use chronon_wire::handshake::{Incompatible, offers_profile};
+use chronon_wire::handshake::Incompatible;
+use chronon_wire::handshake::internal::offered_version;
 use chronon_wire::protocol::{HELLO, Hello, REFUSAL, read_refusal};
 use chronon_wire::tls::is_plain_text;
 
 use super::connection::{Connection, ConnectionError};
 use super::peer_resolver::NoPlace;
 use super::tls::TlsFailure;
-
-/// The protocol that a peer's hello offers.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Offer {
-    /// The latest version that both sides support.
-    pub version: ProtocolVersion,
-    pub has_profile: bool,
-}
 
 /// The reason for rejecting a hello.
 #[derive(Debug, thiserror::Error)]
@@ -72,16 +65,16 @@ impl HelloError {
     }
 }
 
-/// Returns the hello of a new connection, once it has arrived.
+/// Returns the hello of a new connection, once it has arrived, and the newest protocol of both sides.
 pub(super) fn read_hello(
     connection: &mut Connection,
     scratch: &mut [u8],
-) -> Result<Option<(Offer, Hello)>, ConnectionError> {
+) -> Result<Option<(PeerProtocol, Hello)>, ConnectionError> {
     // A TLS handshake has output before the hello arrives.
     let received = connection.receive(scratch).and_then(|()| connection.flush());
-    let has_profile = offers_profile(connection.input());
-    let Some((version, hello)) = take_frame(connection, HELLO)? else { return received.map(|()| None) };
-    Ok(Some((Offer { version, has_profile }, hello)))
+    let protocol = offered_version(connection.input()).and_then(PeerProtocol::shared);
+    let Some(hello) = take_frame(connection, HELLO)? else { return received.map(|()| None) };
+    Ok(Some((protocol.expect("a valid frame has a version of at least 1"), hello)))
 }
 
 pub(super) fn is_hangup(error: &ConnectionError) -> bool {
@@ -95,7 +88,7 @@ pub(super) fn is_hangup(error: &ConnectionError) -> bool {
 pub(super) fn take_frame<T: codec::wire::Decode<()>>(
     connection: &mut Connection,
     kind: u16,
-) -> Result<Option<(ProtocolVersion, T)>, ConnectionError> {
+) -> Result<Option<T>, ConnectionError> {
     let Some(frame) = connection.timeless_frame()? else { return Ok(None) };
     if frame.kind == REFUSAL {
         return Err(ConnectionError::Refused(read_refusal(&frame.body)));
@@ -103,5 +96,5 @@ pub(super) fn take_frame<T: codec::wire::Decode<()>>(
     if frame.kind != kind {
         return Err(ConnectionError::Kind { kind: frame.kind });
     }
-    Ok(Some((frame.version, codec::decode(&frame.body)?)))
+    Ok(Some(codec::decode(&frame.body)?))
 }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use chronon_core::codec;
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::node::internal::{PeerMessage, decode_frame, for_frame};
+use chronon_core::node::internal::{LinkFeature, PeerMessage, PeerProtocol, decode_frame, for_frame};
 use chronon_core::types::{ClusterId, NodeId};
 use mio::event::Event;
 use mio::net::TcpStream;
@@ -27,13 +27,14 @@ use mio::{Registry, Token};
 
 use super::address_book::AddressBook;
 use super::connection::{Connection, ConnectionError, set_user_timeout};
-use super::hello::{HelloError, Offer, is_hangup, read_hello, take_frame};
+use super::hello::{HelloError, is_hangup, read_hello, take_frame};
 use super::log_limit::LogLimit;
 use super::peer_resolver::{PeerResolver, Place};
 use super::raft_carrier::{RaftCarrier, RaftPort};
 use super::tls::{Layer, NodeTls, Port, TlsFailure, TlsMode};
-use chronon_wire::handshake::{PROFILE, Profile, write_hello};
-use chronon_wire::protocol::{HELLO, Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
+use chronon_wire::handshake::internal::{TAGGED_MESSAGES, write_offer};
+use chronon_wire::handshake::{PROFILE, Profile};
+use chronon_wire::protocol::{Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
 use chronon_wire::status::PeerReport;
 use chronon_wire::tls::Identity;
 
@@ -87,14 +88,14 @@ enum LinkState {
     Down { redial: Option<Instant> },
     /// Waiting for the other side's next frame of the handshake.
     Handshake { connection: Connection, deadline: Instant, awaits: Awaited },
-    /// Connected, with this protocol version.
-    Up { version: ProtocolVersion, connection: Connection },
+    /// Connected, with the protocol of this connection. The next one may find another build.
+    Up { protocol: PeerProtocol, connection: Connection },
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Awaited {
     Hello,
-    Profile,
+    Profile(PeerProtocol),
 }
 
 #[derive(Debug)]
@@ -347,7 +348,7 @@ impl Peers {
             let mut connection = self.unidentified.remove(index).connection;
             let address = connection.address();
             match hello.map_err(HelloError::from).and_then(|hello| self.check_hello(hello, &mut connection)) {
-                Ok((peer, offer)) => self.adopt(peer, offer, connection, now),
+                Ok((peer, protocol)) => self.adopt(peer, protocol, connection, now),
                 Err(error @ HelloError::Unknown { found }) if !self.unknown_logged.insert(found) => {
                     tracing::debug!(%address, "peer connection closed: {error}");
                 }
@@ -359,13 +360,13 @@ impl Peers {
         }
     }
 
-    /// Validates and answers a hello. Returns the peer's id and its offer.
+    /// Validates and answers a hello. Returns the peer's id and the link's protocol.
     fn check_hello(
         &self,
-        hello: Option<(Offer, Hello)>,
+        hello: Option<(PeerProtocol, Hello)>,
         connection: &mut Connection,
-    ) -> Result<(NodeId, Offer), HelloError> {
-        let Some((offer, Hello { cluster, from, to })) = hello else {
+    ) -> Result<(NodeId, PeerProtocol), HelloError> {
+        let Some((protocol, Hello { cluster, from, to })) = hello else {
             return Err(ConnectionError::Closed.into());
         };
         if let Some(holder) = connection.layer().identity().filter(|holder| **holder != Identity::Node(from))
@@ -383,10 +384,10 @@ impl Peers {
         }
         let answer = Hello { cluster: own.cluster, from: own.node, to: from };
         // An older node that will be refused gets no response either, for the same reason.
-        if offer.has_profile {
-            write_hello(&answer, &mut connection.outgoing);
-        } else if own.profile.check_older(from, offer.version).is_ok() {
-            write_one(offer.version, HELLO, &answer, &mut connection.outgoing);
+        if protocol.has(LinkFeature::Profiles)
+            || own.profile.check_older(from, protocol.frame_version()).is_ok()
+        {
+            write_offer(protocol.number(), &answer, &mut connection.outgoing);
         }
         connection.flush()?;
         if cluster != own.cluster {
@@ -395,14 +396,14 @@ impl Peers {
         if to != own.node {
             return Err(HelloError::Address { wanted: to, own: own.node });
         }
-        Ok((from, offer))
+        Ok((from, protocol))
     }
 
     /// Replaces the peer's old connection, if any. A peer dials only after it has abandoned the old
     /// one.
-    fn adopt(&mut self, peer: NodeId, offer: Offer, connection: Connection, now: Instant) {
+    fn adopt(&mut self, peer: NodeId, protocol: PeerProtocol, connection: Connection, now: Instant) {
         if let Some(link) = self.links.get_mut(&peer)
-            && let Err(error) = link.greeted(&self.own, peer, offer, connection, now)
+            && let Err(error) = link.greeted(&self.own, peer, protocol, connection, now)
         {
             link.fail(peer, &self.own, &error, now);
         }
@@ -446,35 +447,38 @@ impl Link {
         &mut self,
         own: &LocalNode,
         peer: NodeId,
-        offer: Offer,
+        protocol: PeerProtocol,
         mut connection: Connection,
         now: Instant,
     ) -> Result<(), HelloError> {
-        if offer.has_profile {
+        if protocol.has(LinkFeature::Profiles) {
             // Sent at once, so that a refused peer learns the reason too.
-            write_one(offer.version, PROFILE, &own.profile, &mut connection.outgoing);
+            write_one(protocol.frame_version(), PROFILE, &own.profile, &mut connection.outgoing);
             connection.flush()?;
-            self.state =
-                LinkState::Handshake { connection, deadline: now + HELLO_WAIT, awaits: Awaited::Profile };
+            let awaits = Awaited::Profile(protocol);
+            self.state = LinkState::Handshake { connection, deadline: now + HELLO_WAIT, awaits };
         } else {
-            own.profile.check_older(peer, offer.version)?;
-            self.up(own, peer, offer.version, connection);
+            own.profile.check_older(peer, protocol.frame_version())?;
+            self.up(own, peer, protocol, connection);
         }
         Ok(())
     }
 
-    fn up(&mut self, own: &LocalNode, peer: NodeId, version: ProtocolVersion, mut connection: Connection) {
-        let (address, protocol, tls) = (connection.address(), version.number(), connection.layer().is_tls());
-        tracing::info!(%peer, %address, protocol, tls, "peer link is up");
-        self.packer = Packer::new(version, MESSAGES);
+    fn up(&mut self, own: &LocalNode, peer: NodeId, protocol: PeerProtocol, mut connection: Connection) {
+        let address = connection.address();
+        let tls = connection.layer().is_tls();
+        tracing::info!(%peer, %address, protocol = protocol.message_version(), tls, "peer link is up");
+        let version = protocol.frame_version();
+        let kind = if protocol.has(LinkFeature::TaggedMessages) { TAGGED_MESSAGES } else { MESSAGES };
+        self.packer = Packer::new(version, kind);
         self.messages.clear();
         self.pause = PAUSE_MIN;
         self.outage_logged = false;
         self.refusal = None;
-        if version >= ProtocolVersion::V3 {
+        if protocol.has(LinkFeature::RequestAddresses) {
             write_one(version, LISTENING, &Listening::at(own.requests), &mut connection.outgoing);
         }
-        self.state = LinkState::Up { version, connection };
+        self.state = LinkState::Up { protocol, connection };
     }
 
     fn dial(&mut self, own: &LocalNode, peer: NodeId, token: Token, registry: &Registry, now: Instant) {
@@ -486,10 +490,8 @@ impl Link {
         };
         match address.and_then(|address| Connection::dial(address, layer?, token, registry)) {
             Ok(mut connection) => {
-                write_hello(
-                    &Hello { cluster: own.cluster, from: own.node, to: peer },
-                    &mut connection.outgoing,
-                );
+                let hello = Hello { cluster: own.cluster, from: own.node, to: peer };
+                write_offer(PeerProtocol::NEWEST.number(), &hello, &mut connection.outgoing);
                 self.state =
                     LinkState::Handshake { connection, deadline: now + HELLO_WAIT, awaits: Awaited::Hello };
             }
@@ -540,7 +542,7 @@ impl Link {
                 _ if connection.layer().is_dialling() && is_hangup(&error) => HelloError::NoHandshake,
                 _ => error.into(),
             });
-            let Some((offer, hello)) = read? else { return Ok(()) };
+            let Some((protocol, hello)) = read? else { return Ok(()) };
             if hello.cluster != own.cluster {
                 return Err(HelloError::Cluster { found: hello.cluster.get(), own: own.cluster.get() });
             }
@@ -552,18 +554,20 @@ impl Link {
             }
             let down = LinkState::Down { redial: None };
             if let LinkState::Handshake { connection, .. } = std::mem::replace(&mut self.state, down) {
-                self.greeted(own, peer, offer, connection, now)?;
+                self.greeted(own, peer, protocol, connection, now)?;
             }
         }
-        if let LinkState::Handshake { connection, awaits: Awaited::Profile, .. } = &mut self.state {
+        if let LinkState::Handshake { ref mut connection, awaits: Awaited::Profile(protocol), .. } =
+            self.state
+        {
             let received = connection.receive(scratch);
-            let Some((version, profile)) = take_frame(connection, PROFILE)? else { return Ok(received?) };
+            let Some(profile) = take_frame::<Profile>(connection, PROFILE)? else { return Ok(received?) };
             own.profile.check(peer, &profile)?;
             let announced = profile.raft_address.map(|address| address.parse()).transpose()?;
             own.set_raft_address(peer, announced.map(|address| self.place.complete(address)));
             let down = LinkState::Down { redial: None };
             if let LinkState::Handshake { connection, .. } = std::mem::replace(&mut self.state, down) {
-                self.up(own, peer, version, connection);
+                self.up(own, peer, protocol, connection);
             }
         }
         Ok(())
@@ -578,20 +582,21 @@ impl Link {
         now: Instant,
     ) -> Result<(), HelloError> {
         self.shake_hands(own, peer, scratch, now)?;
-        let LinkState::Up { connection, .. } = &mut self.state else { return Ok(()) };
+        let LinkState::Up { protocol, connection } = &mut self.state else { return Ok(()) };
         let received = connection.receive(scratch);
         while let Some(frame) = connection.next_frame()? {
-            match frame.kind {
-                MESSAGES => {
-                    let said = decode_frame(frame.version, &frame.body).map_err(ConnectionError::from)?;
-                    messages.extend(said.map(|message| (peer, message)));
-                }
+            let layout = match frame.kind {
+                MESSAGES => frame.version.into(),
+                TAGGED_MESSAGES if protocol.has(LinkFeature::TaggedMessages) => *protocol,
                 LISTENING => {
                     let said: Listening = codec::decode(&frame.body).map_err(ConnectionError::from)?;
                     own.book.note(peer, said.address(), connection.address().ip());
+                    continue;
                 }
                 kind => return Err(ConnectionError::Kind { kind }.into()),
-            }
+            };
+            let batch = decode_frame(layout, &frame.body).map_err(ConnectionError::from)?;
+            messages.extend(batch.into_iter().map(|message| (peer, message)));
         }
         let received =
             if connection.has_ended() { received.and(Err(ConnectionError::Closed)) } else { received };
@@ -603,10 +608,10 @@ impl Link {
         match &mut self.state {
             LinkState::Down { .. } => Ok(()),
             LinkState::Handshake { connection, .. } => connection.flush(),
-            LinkState::Up { version, connection } => {
+            LinkState::Up { protocol, connection } => {
                 while connection.backlog() + packer.bytes() < OUTGOING_BYTES_MAX {
                     let Some(message) = messages.pop_front() else { break };
-                    let Some(item) = for_frame(*version, message) else { continue };
+                    let Some(item) = for_frame(*protocol, message) else { continue };
                     if !packer.push(&item, &mut connection.outgoing) {
                         tracing::error!(
                             "a message to a peer exceeds the maximum frame size and was dropped, so the \

@@ -1,4 +1,4 @@
-//! Protocol version negotiation with a peer that runs an older build.
+//! Protocol version negotiation with a peer that runs another build.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -9,11 +9,14 @@ use bytes::BytesMut;
 use chronon::cli::local_cluster::LocalCluster;
 use chronon::server::protocol::{HELLO, Hello, MESSAGES, write_one};
 use chronon_core::codec::decode;
-use chronon_core::codec::frame::{Frame, ProtocolVersion, read_timeless_frame};
+use chronon_core::codec::frame::{Frame, ProtocolVersion, read_timeless_frame, write_frame};
 use chronon_core::node::Message;
 use chronon_core::node::versions::read_messages;
+use chronon_wire::handshake::internal::TAGGED_MESSAGES;
 
 use crate::common::folder::{CHRONON, Folder, log_of};
+use crate::support::assert_logged;
+use crate::support::peer_link::{RESTARTS, link_as};
 
 fn next_frame(stream: &mut TcpStream, incoming: &mut BytesMut) -> Frame {
     let mut scratch = [0; 4096];
@@ -51,4 +54,49 @@ fn a_node_uses_the_protocol_version_of_an_older_peer() {
     assert!(matches!(messages[..], [Message::Heartbeat(_), ..]), "{messages:?}");
     let log = log_of(&cluster, 1);
     assert!(log.contains("peer link is up") && log.contains("protocol=1"), "{log}");
+}
+
+fn bounded(stream: TcpStream) -> TcpStream {
+    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    stream
+}
+
+#[test]
+fn each_connection_agrees_on_its_own_version_whichever_side_dials() {
+    let folder = Folder::new("versions-restarts");
+    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 3).unwrap();
+    let listener = TcpListener::bind(cluster.peer_address(0)).unwrap();
+    cluster.start(1).unwrap();
+    for version in RESTARTS {
+        link_as(&mut bounded(listener.accept().unwrap().0), 1, 2, version);
+    }
+    // These stay open, as after a power failure, so each connection replaces a link that is up.
+    let mut abandoned = Vec::new();
+    for version in RESTARTS {
+        let mut stream = bounded(TcpStream::connect(cluster.peer_address(1)).unwrap());
+        link_as(&mut stream, 3, 2, version);
+        abandoned.push(stream);
+    }
+    assert_logged(&cluster, 1, "protocol=6");
+    assert!(!log_of(&cluster, 1).contains("protocol=5"));
+}
+
+#[test]
+fn a_node_skips_an_optional_field_and_closes_a_link_that_it_cannot_understand() {
+    let folder = Folder::new("versions-fields");
+    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 2).unwrap();
+    cluster.start(0).unwrap();
+    assert_logged(&cluster, 0, "serving");
+    let mut frames = Vec::new();
+    for tag in [1, 2] {
+        // One `ChunkGone` for a group that the node lacks, with one empty field.
+        let body = [&1_u64.to_le_bytes()[..], &[6], &[9; 12], &[5, 0, 0, 0], &[tag, 0, 0, 0, 0]].concat();
+        write_frame(ProtocolVersion::V4, TAGGED_MESSAGES, &body, &mut frames);
+    }
+    for (version, reason) in [(6, "field 2 is unknown to this version"), (5, "unexpected frame of kind 20")] {
+        let mut stream = bounded(TcpStream::connect(cluster.peer_address(0)).unwrap());
+        link_as(&mut stream, 2, 1, version);
+        stream.write_all(&frames).unwrap();
+        assert_logged(&cluster, 0, reason);
+    }
 }

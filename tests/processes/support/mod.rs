@@ -3,6 +3,7 @@
 pub(super) mod history;
 pub(super) mod load;
 pub(super) mod nemesis;
+pub(super) mod peer_link;
 
 use std::fs::{self, File};
 use std::net::SocketAddr;

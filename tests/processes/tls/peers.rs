@@ -17,6 +17,7 @@ use crate::common::folder::Folder;
 use crate::common::launch::nodes;
 use crate::common::wait::wait_until;
 use crate::support::assert_logged;
+use crate::support::peer_link::{RESTARTS, link_as};
 
 /// Greets node 1 as node 2. Returns the reason if the answer is not a hello.
 fn greet(mut stream: impl Read + Write) -> Result<(), String> {
@@ -69,6 +70,9 @@ fn only_the_certificate_of_the_claimed_node_gets_a_link() {
     let mut rightful = dial(client_config(&folder, Some("tls/node-2")), address);
     greet(&mut rightful).unwrap();
     assert_eq!(security(&admin, cluster.addresses()[0]).unwrap().tls_peers, [2]);
+    for version in RESTARTS {
+        link_as(&mut dial(client_config(&folder, Some("tls/node-2")), address), 2, 1, version);
+    }
 }
 
 #[test]

@@ -1,11 +1,17 @@
 //! The bytes of a [`PeerMessage`]. Transports use only these functions, so a new peer protocol
 //! chooses its layout here.
 
+mod protocol;
+mod tagged;
+#[cfg(test)]
+mod tests;
 pub mod versions;
 
 use alloc::vec::Vec;
 
-use versions::{Worded, read_messages};
+pub use protocol::{LinkFeature, PeerProtocol};
+use tagged::Tagged;
+use versions::{Worded, read_message, read_messages};
 
 use super::io::PeerMessage;
 use super::released::Message;
@@ -13,25 +19,55 @@ use crate::codec::frame::ProtocolVersion;
 use crate::codec::wire::{Encode, Encoder, error};
 use crate::codec::{self, CodecError};
 
-/// Returns `message` as an item of a frame of `version`, or `None` if that version cannot carry it.
+/// Returns `message` as an item of a frame of `protocol`, or `None` if that protocol cannot carry it.
 #[inline]
-pub fn for_frame(version: ProtocolVersion, message: PeerMessage) -> Option<impl Encode> {
+pub fn for_frame(protocol: PeerProtocol, message: PeerMessage) -> Option<impl Encode> {
+    if protocol.has(LinkFeature::TaggedMessages) {
+        return Some(FrameItem::Tagged(Tagged(message)));
+    }
+    let version = protocol.frame_version();
     let message = Message::from(message);
-    message.is_known_to(version).then_some(FrameItem { version, message })
+    message.is_known_to(version).then_some(FrameItem::Released(version, message))
 }
 
-/// Decodes the body of a frame of `version`.
+/// Decodes the body of a frame of `protocol`.
 ///
 /// # Errors
 /// [`CodecError`] if `bytes` is not exactly one valid list of messages.
-pub fn decode_frame(
-    version: ProtocolVersion,
-    bytes: &[u8],
-) -> Result<impl Iterator<Item = PeerMessage> + use<>, CodecError> {
-    Ok(read_messages(version, bytes)?.into_iter().map(PeerMessage::from))
+pub fn decode_frame(protocol: PeerProtocol, bytes: &[u8]) -> Result<Vec<PeerMessage>, CodecError> {
+    Ok(if protocol.has(LinkFeature::TaggedMessages) {
+        codec::decode::<Vec<Tagged>>(bytes)?.into_iter().map(|Tagged(message)| message).collect()
+    } else {
+        read_messages(protocol.frame_version(), bytes)?.into_iter().map(PeerMessage::from).collect()
+    })
 }
 
-/// Encodes a message for `RaftService`'s `Step` call, which negotiates no version.
+/// Encodes one item of a frame for the simulator, which has no frames and works on released messages.
+///
+/// # Panics
+/// If `protocol` has no layout for the message.
+#[inline]
+pub fn encode_packet(protocol: PeerProtocol, message: Message) -> Vec<u8> {
+    codec::encode(&if protocol.has(LinkFeature::TaggedMessages) {
+        FrameItem::Tagged(Tagged(message.into()))
+    } else {
+        FrameItem::Released(protocol.frame_version(), message)
+    })
+}
+
+/// Decodes the result of [`encode_packet`].
+///
+/// # Errors
+/// [`CodecError`] if `bytes` is not exactly one valid message.
+pub fn decode_packet(protocol: PeerProtocol, bytes: &[u8]) -> Result<Message, CodecError> {
+    if protocol.has(LinkFeature::TaggedMessages) {
+        codec::decode(bytes).map(|Tagged(message)| message.into())
+    } else {
+        read_message(protocol.frame_version(), bytes)
+    }
+}
+
+/// Encodes a message for `RaftService`'s `Step` call, which negotiates no version and so keeps version 4.
 #[inline]
 pub fn encode_single(message: PeerMessage) -> Vec<u8> {
     codec::encode(&Message::from(message))
@@ -45,13 +81,16 @@ pub fn decode_single(bytes: &[u8]) -> Result<PeerMessage, CodecError> {
     codec::decode::<Message>(bytes).map(PeerMessage::from)
 }
 
-struct FrameItem {
-    version: ProtocolVersion,
-    message: Message,
+enum FrameItem {
+    Released(ProtocolVersion, Message),
+    Tagged(Tagged),
 }
 
 impl Encode for FrameItem {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), error::EncodeError> {
-        Worded(self.version, &self.message).encode(encoder)
+        match self {
+            Self::Released(version, message) => Worded(*version, message).encode(encoder),
+            Self::Tagged(message) => message.encode(encoder),
+        }
     }
 }

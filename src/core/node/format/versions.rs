@@ -1,4 +1,4 @@
-//! Encodes and decodes messages between nodes for each protocol version.
+//! Encodes and decodes messages between nodes for the protocol versions up to 4.
 //!
 //! Two nodes use the older of their versions, so that a cluster can be upgraded one node at a time.
 //! A released version's encoding never changes. When a message changes, its old layout stays in

@@ -510,12 +510,13 @@ proptest! {
         prop_assert_eq!(&single, &encode(&message));
         prop_assert_eq!(decode_single(&single).map(Message::from), Ok(message.clone()));
         for version in [ProtocolVersion::V1, ProtocolVersion::V2, ProtocolVersion::V3, ProtocolVersion::V4] {
-            let item = for_frame(version, message.clone().into());
+            let item = for_frame(version.into(), message.clone().into());
             prop_assert_eq!(item.is_some(), message.is_known_to(version));
             let Some(item) = item else { continue };
             let frame = encode(&vec![item]);
             prop_assert_eq!(&frame, &encode(&vec![Worded(version, &message)]));
-            let decoded: Vec<_> = decode_frame(version, &frame).unwrap().map(Message::from).collect();
+            let typed = decode_frame(version.into(), &frame).unwrap();
+            let decoded: Vec<_> = typed.into_iter().map(Message::from).collect();
             prop_assert_eq!(Ok(decoded), read_messages(version, &frame));
         }
     }

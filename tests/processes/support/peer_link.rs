@@ -1,0 +1,55 @@
+//! Plays a peer of any protocol version, and checks the frames that a real node sends to it.
+
+use std::io::{Read, Write};
+
+use chronon::cli::local_cluster::CLUSTER;
+use chronon::server::config::parse_cluster;
+use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion};
+use chronon_core::node::internal::{PeerProtocol, decode_frame};
+use chronon_core::node::versions::read_messages;
+use chronon_core::types::NodeId;
+use chronon_wire::handshake::internal::{TAGGED_MESSAGES, write_offer};
+use chronon_wire::handshake::{PROFILE, Profile};
+use chronon_wire::protocol::{HELLO, Hello, LISTENING, MESSAGES, write_one};
+
+/// The versions with which a peer restarts: each change between 0.1.0, 0.2.0 and this build, then a later build.
+pub const RESTARTS: [u16; 8] = [4, 5, 6, 4, 6, 5, 4, 7];
+
+/// Links to node `to` as node `from`, whose newest version is `version`. The higher id has dialled.
+pub fn link_as(stream: &mut (impl Read + Write), from: u64, to: u64, version: u16) {
+    let hello =
+        Hello { cluster: parse_cluster(CLUSTER).unwrap(), from: NodeId::new(from), to: NodeId::new(to) };
+    let mut bytes = Vec::new();
+    write_offer(version, &hello, &mut bytes);
+    if from > to {
+        stream.write_all(&bytes).unwrap();
+        expect_frame(stream, version.min(6), HELLO);
+    } else {
+        expect_frame(stream, 6, HELLO);
+        stream.write_all(&bytes).unwrap();
+    }
+    if version >= 5 {
+        bytes.clear();
+        write_one(ProtocolVersion::V4, PROFILE, &Profile::default(), &mut bytes);
+        stream.write_all(&bytes).unwrap();
+        expect_frame(stream, 4, PROFILE);
+    }
+    expect_frame(stream, 4, LISTENING);
+    let count = if version >= 6 {
+        decode_frame(PeerProtocol::NEWEST, &expect_frame(stream, 4, TAGGED_MESSAGES)).unwrap().len()
+    } else {
+        read_messages(ProtocolVersion::V4, &expect_frame(stream, 4, MESSAGES)).unwrap().len()
+    };
+    assert!(count > 0, "an empty frame in version {version}");
+}
+
+/// Returns the body of the next frame, whose header must have this version and kind.
+#[track_caller]
+fn expect_frame(stream: &mut impl Read, version: u16, kind: u16) -> Vec<u8> {
+    let mut header = [0; FRAME_HEADER_BYTES];
+    stream.read_exact(&mut header).unwrap();
+    assert_eq!(header[4..8], [version.to_le_bytes(), kind.to_le_bytes()].concat());
+    let mut body = vec![0; u32::from_le_bytes(header[8..12].try_into().unwrap()) as usize];
+    stream.read_exact(&mut body).unwrap();
+    body
+}
