@@ -1,14 +1,14 @@
-//! Version 5 of the peer handshake, in which two nodes compare their consensus protocols.
+//! The peer handshake since version 5, in which two nodes compare their consensus protocols.
 //!
 //! ```text
-//! dialler  -- HELLO, version 5 ------------->  acceptor
-//! dialler  <---- HELLO, version 5; PROFILE --  acceptor
-//! dialler  -- PROFILE ---------------------->  acceptor
+//! dialler  -- HELLO, its newest version --------->  acceptor
+//! dialler  <---- HELLO, shared version; PROFILE --  acceptor
+//! dialler  -- PROFILE --------------------------->  acceptor
 //! ```
 //!
-//! Only the header of a hello carries the number 5. Messages are encoded as in version 4, so
-//! `ProtocolVersion` has no variant for it. An older node reads such a hello as one of its own
-//! version and answers in that version, and no profiles follow.
+//! Only the header of a hello carries a number above 4, so `ProtocolVersion` has no variant for it.
+//! An older node reads such a hello as one of its own version and answers in that version. Below
+//! version 5, no profiles follow.
 
 use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion};
 use chronon_core::codec::wire::{DecodeDerive, EncodeDerive};
@@ -69,17 +69,35 @@ impl Profile {
 
 /// Appends a hello that offers to exchange profiles.
 pub fn write_hello(hello: &Hello, out: &mut Vec<u8>) {
-    let start = out.len();
-    write_one(ProtocolVersion::LATEST, HELLO, hello, out);
-    let (fields, checksum) = out[start..][..FRAME_HEADER_BYTES].split_at_mut(CHECKSUM_AT);
-    fields[VERSION_AT..][..2].copy_from_slice(&PROFILE_VERSION.to_le_bytes());
-    checksum.copy_from_slice(&crc32c::crc32c(fields).to_le_bytes());
+    internal::write_offer(PROFILE_VERSION, hello, out);
 }
 
 /// Returns true if the hello at the start of `stream` offers to exchange profiles.
 pub fn offers_profile(stream: &[u8]) -> bool {
-    let version = stream.get(VERSION_AT..).and_then(<[u8]>::first_chunk);
-    version.is_some_and(|version| u16::from_le_bytes(*version) >= PROFILE_VERSION)
+    internal::offered_version(stream).is_some_and(|version| version >= PROFILE_VERSION)
+}
+
+/// Unstable: the handshake of any version, for Chronon's own crates.
+#[doc(hidden)]
+pub mod internal {
+    use super::{CHECKSUM_AT, FRAME_HEADER_BYTES, HELLO, Hello, ProtocolVersion, VERSION_AT, write_one};
+
+    /// Frame kind of a batch of peer messages since version 6.
+    pub const TAGGED_MESSAGES: u16 = 20;
+
+    /// Appends a hello that offers the versions up to `version`.
+    pub fn write_offer(version: u16, hello: &Hello, out: &mut Vec<u8>) {
+        let start = out.len();
+        write_one(ProtocolVersion::LATEST, HELLO, hello, out);
+        let (fields, checksum) = out[start..][..FRAME_HEADER_BYTES].split_at_mut(CHECKSUM_AT);
+        fields[VERSION_AT..][..2].copy_from_slice(&version.to_le_bytes());
+        checksum.copy_from_slice(&crc32c::crc32c(fields).to_le_bytes());
+    }
+
+    /// Returns the version of the hello at the start of `stream`, without verifying the frame.
+    pub fn offered_version(stream: &[u8]) -> Option<u16> {
+        stream.get(VERSION_AT..)?.first_chunk().copied().map(u16::from_le_bytes)
+    }
 }
 
 /// Offsets in a frame's header.

@@ -7,7 +7,7 @@
 //!   dialler  <-------------- HELLO ---  acceptor      (also on rejection, so both can log why)
 //!            <== PROFILE ==============>                (kind 16; see `handshake`)
 //!            <== LISTENING ============>                (since version 3; once, at the start)
-//!            <== MESSAGES, many / frame ==>
+//!            <== MESSAGES, many / frame ==>             (kind 20 since version 6; see `handshake`)
 //!
 //! native requests (port 9100)
 //!   client   -- CREDENTIAL ---------->                (only inside TLS; the client then waits)
