@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 
 use chronon_core::codec;
 use chronon_core::codec::frame::Frame;
-use chronon_core::kernel::{Command, Outcome};
+use chronon_core::kernel::Outcome;
 use chronon_core::node::{Answer, Reply, Request};
-use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op, RequestNumber, SessionId};
+use chronon_core::session::{Session, Step};
+use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op};
 
 use super::connector::Connector;
 use super::link::{Link, LinkError, Refusals};
@@ -36,7 +37,7 @@ pub struct SessionPool {
     connector: Connector,
     refusals: Refusals,
     group: GroupId,
-    sessions: Vec<Session>,
+    slots: Vec<Slot>,
     link: Option<Link>,
     /// The index of the current address.
     address: usize,
@@ -57,12 +58,10 @@ pub struct SessionPool {
     last: String,
 }
 
+/// A session and its command.
 #[derive(Debug)]
-struct Session {
-    client: ClientId,
-    /// `None` until the cluster has registered the client.
-    id: Option<SessionId>,
-    number: RequestNumber,
+struct Slot {
+    session: Session,
     work: Option<Work>,
 }
 
@@ -91,13 +90,13 @@ impl SessionPool {
             return Err(ClientError::NoAddress);
         }
         let base = random_client()?;
-        let sessions = (0..sessions).map(|index| Session::new(base.get() | index as u128)).collect();
+        let clients = (0..sessions).map(|index| ClientId::new(base.get() | index as u128));
         Ok(Self {
             config,
             connector: Connector::default(),
             refusals: Refusals::default(),
             group,
-            sessions,
+            slots: clients.map(|client| Slot { session: Session::new(client), work: None }).collect(),
             link: None,
             address: 0,
             nodes: BTreeMap::new(),
@@ -123,7 +122,7 @@ impl SessionPool {
     /// [`ClientError::TooLong`].
     pub fn submit(&mut self, session: usize, body: Blob) -> Result<(), ClientError> {
         check_length(&body)?;
-        match self.sessions.get_mut(session) {
+        match self.slots.get_mut(session) {
             Some(idle) if idle.work.is_none() => {
                 let now = Instant::now();
                 idle.work = Some(Work { body, asked_at: now, state: WorkState::Due(now) });
@@ -140,7 +139,7 @@ impl SessionPool {
         let start = Instant::now();
         loop {
             self.expire(completions);
-            let busy = self.sessions.iter().any(|session| session.work.is_some());
+            let busy = self.slots.iter().any(|slot| slot.work.is_some());
             if completions.len() > before || !busy {
                 return;
             }
@@ -151,15 +150,13 @@ impl SessionPool {
         }
     }
 
-    /// Fails the requests that have timed out. Their sessions are reset, because the next request
-    /// number depends on whether the command was executed.
+    /// Fails the requests that have timed out.
     fn expire(&mut self, completions: &mut Vec<Completion>) {
         let after = self.config.request_timeout;
-        for (index, session) in self.sessions.iter_mut().enumerate() {
-            if session.work.as_ref().is_some_and(|work| work.asked_at.elapsed() >= after) {
+        for (index, slot) in self.slots.iter_mut().enumerate() {
+            if slot.work.as_ref().is_some_and(|work| work.asked_at.elapsed() >= after) {
                 let result = Err(ClientError::TimedOut { after, last: self.last.clone() });
-                completions.extend(session.end(index, result));
-                session.reset();
+                completions.extend(slot.end(index, result));
             }
         }
     }
@@ -172,10 +169,15 @@ impl SessionPool {
         let Some(link) = &mut self.link else { return };
         let now = Instant::now();
         let mut silent = false;
-        for session in &mut self.sessions {
-            silent |= session.is_silent(now, self.config.attempt_timeout);
-            if let Some(command) = session.take_due(now) {
-                link.queue(&Request { group: self.group, command });
+        for Slot { session, work } in &mut self.slots {
+            let Some(work) = work else { continue };
+            match work.state {
+                WorkState::Sent(at) => silent |= now - at > self.config.attempt_timeout,
+                WorkState::Due(at) if at <= now => {
+                    work.state = WorkState::Sent(now);
+                    link.queue(&Request { group: self.group, command: session.attempt(&work.body) });
+                }
+                WorkState::Due(_) => {}
             }
         }
         if silent {
@@ -225,17 +227,15 @@ impl SessionPool {
         }
     }
 
-    /// Fails all requests once every node has refused the client. Their sessions are reset, as after
-    /// a timeout.
+    /// Fails all requests once every node has refused the client.
     fn give_up_if_refused(&mut self, error: &LinkError, completions: &mut Vec<Completion>) {
         let address = self.config.addresses[self.address];
         if !self.refusals.is_final(address, error, &self.config.addresses) {
             return;
         }
         self.refusals = Refusals::default();
-        for (index, session) in self.sessions.iter_mut().enumerate().filter(|(_, it)| it.work.is_some()) {
-            completions.extend(session.end(index, Err(error.at(address))));
-            session.reset();
+        for (index, slot) in self.slots.iter_mut().enumerate() {
+            completions.extend(slot.end(index, Err(error.at(address))));
         }
     }
 
@@ -279,7 +279,7 @@ impl SessionPool {
         self.failovers += 1;
         let pauses = self.failovers > self.config.addresses.len() && !(is_first_redirect && named.is_some());
         self.hold_until = if pauses { now + PAUSE } else { now };
-        for work in self.sessions.iter_mut().filter_map(|session| session.work.as_mut()) {
+        for work in self.slots.iter_mut().filter_map(|slot| slot.work.as_mut()) {
             work.state = WorkState::Due(now);
         }
     }
@@ -327,127 +327,67 @@ impl SessionPool {
     fn answer(&mut self, reply: Reply, completions: &mut Vec<Completion>) -> Option<NodeId> {
         // Client ids count up from a base whose low bits are zero.
         let index = (reply.client.get() & u128::from(u32::MAX)) as usize;
-        let session = self.sessions.get_mut(index)?;
-        if session.client != reply.client || session.awaited() != Some(reply.number) {
+        let slot = self.slots.get_mut(index)?;
+        let work = slot.work.as_mut()?;
+        if slot.session.client() != reply.client || slot.session.number() != reply.number {
             return None;
         }
-        let failed = match reply.answer {
-            Answer::Committed { op, outcome } => {
-                self.failovers = 0;
-                self.redirected_since = None;
-                self.busy_since = None;
-                completions.extend(session.committed(index, op, outcome));
-                return None;
-            }
-            Answer::NotPrimary { primary, .. } => return Some(primary),
-            Answer::Busy => {
-                "the node was busy".clone_into(&mut self.last);
-                self.busy_since.get_or_insert_with(Instant::now);
-                session.send_again_at(Instant::now() + PAUSE);
-                return None;
-            }
-            Answer::Full => {
-                "no space is left on the nodes' disks".clone_into(&mut self.last);
-                session.send_again_at(Instant::now() + PAUSE);
-                return None;
-            }
-            Answer::NoTime => {
-                CLOCKS_DISAGREE.clone_into(&mut self.last);
-                session.send_again_at(Instant::now() + PAUSE);
-                return None;
-            }
-            // An operator may resume the group, so keep retrying. A timeout reports the halt.
-            Answer::Halted(halt) => {
-                self.last = format!("group {} {}", self.group, describe_halt(&halt));
-                session.send_again_at(Instant::now() + PAUSE);
-                return None;
-            }
-            Answer::Declined { .. } | Answer::NotYet { .. } => {
-                ClientError::Protocol { what: "a command got the reply of an admin request".to_owned() }
-            }
-            Answer::UnknownGroup => ClientError::UnknownGroup { group: self.group.get() },
-            Answer::TooLong { max } => ClientError::TooLong { bytes: session.body_bytes(), max },
+        if matches!(reply.answer, Answer::Committed { .. }) {
+            self.failovers = 0;
+            self.redirected_since = None;
+            self.busy_since = None;
+        }
+        let mut retry = |reason: &str| {
+            reason.clone_into(&mut self.last);
+            work.state = WorkState::Due(Instant::now() + PAUSE);
+            None
         };
-        completions.extend(session.end(index, Err(failed)));
+        let invalid = |what: &str| Err(ClientError::Protocol { what: what.to_owned() });
+        let result = match slot.session.on_answer(reply.answer) {
+            Step::Registered => {
+                work.state = WorkState::Due(Instant::now());
+                return None;
+            }
+            Step::Executed(op, result) => result.map(|body| (op, body)).map_err(ClientError::Refused),
+            Step::Skipped(op) => Err(ClientError::Skipped { op: op.get() }),
+            Step::Evicted => Err(ClientError::Evicted),
+            Step::Invalid(Outcome::OutOfOrder { expected }) => {
+                invalid(&format!("request {} is out of order: {expected} is next", reply.number))
+            }
+            Step::Invalid(_) => invalid("a request got the outcome of another kind of request"),
+            Step::Redirected(primary) => return Some(primary),
+            Step::Unserved(Answer::Busy) => {
+                self.busy_since.get_or_insert_with(Instant::now);
+                return retry("the node was busy");
+            }
+            Step::Unserved(Answer::Full) => return retry("no space is left on the nodes' disks"),
+            Step::Unserved(Answer::NoTime) => return retry(CLOCKS_DISAGREE),
+            // An operator may resume the group, so keep retrying. A timeout reports the halt.
+            Step::Unserved(Answer::Halted(halt)) => {
+                return retry(&format!("group {} {}", self.group, describe_halt(&halt)));
+            }
+            Step::Unserved(Answer::UnknownGroup) => {
+                Err(ClientError::UnknownGroup { group: self.group.get() })
+            }
+            Step::Unserved(Answer::TooLong { max }) => {
+                Err(ClientError::TooLong { bytes: work.body.as_slice().len(), max })
+            }
+            Step::Unserved(_) => invalid("a command got the reply of an admin request"),
+        };
+        completions.extend(slot.end(index, result));
         None
     }
 }
 
-impl Session {
-    fn new(client: u128) -> Self {
-        Self { client: ClientId::new(client), id: None, number: RequestNumber::new(1), work: None }
-    }
-
-    /// Restarts the session under a new client id.
-    fn reset(&mut self) {
-        let generation = 1_u128 << 32;
-        *self = Self::new(self.client.get() + generation);
-    }
-
-    /// Returns the request number of the awaited reply.
-    fn awaited(&self) -> Option<RequestNumber> {
-        self.work.as_ref()?;
-        Some(if self.id.is_some() { self.number } else { RequestNumber::new(0) })
-    }
-
-    fn is_silent(&self, now: Instant, patience: Duration) -> bool {
-        let state = self.work.as_ref().map(|work| work.state);
-        matches!(state, Some(WorkState::Sent(at)) if now.saturating_duration_since(at) > patience)
-    }
-
-    /// Returns the command if it is due, and marks it as sent.
-    fn take_due(&mut self, now: Instant) -> Option<Command> {
-        let work = self.work.as_mut()?;
-        if !matches!(work.state, WorkState::Due(at) if at <= now) {
-            return None;
-        }
-        work.state = WorkState::Sent(now);
-        Some(match self.id {
-            None => Command::register(self.client),
-            Some(session) => {
-                Command { client: self.client, session, number: self.number, body: work.body.clone() }
-            }
-        })
-    }
-
-    fn send_again_at(&mut self, at: Instant) {
-        if let Some(work) = &mut self.work {
-            work.state = WorkState::Due(at);
-        }
-    }
-
-    fn body_bytes(&self) -> usize {
-        self.work.as_ref().map_or(0, |work| work.body.as_slice().len())
-    }
-
-    fn committed(&mut self, index: usize, op: Op, outcome: Outcome) -> Option<Completion> {
-        let result = match outcome {
-            Outcome::Registered { session } => {
-                self.id = Some(session);
-                self.send_again_at(Instant::now());
-                return None;
-            }
-            Outcome::Done(body) => Ok((op, body)),
-            Outcome::Refused(body) => Err(ClientError::Refused(body)),
-            Outcome::Evicted => Err(ClientError::Evicted),
-            Outcome::Skipped => Err(ClientError::Skipped { op: op.get() }),
-            Outcome::OutOfOrder { expected } => Err(ClientError::Protocol {
-                what: format!("request {} is out of order: {expected} is next", self.number),
-            }),
-        };
-        let lost = matches!(result, Err(ClientError::Evicted | ClientError::Protocol { .. }));
-        let completion = self.end(index, result);
-        if lost {
-            self.reset();
-        } else {
-            self.number = self.number.next();
-        }
-        completion
-    }
-
-    fn end(&mut self, session: usize, result: Result<(Op, Blob), ClientError>) -> Option<Completion> {
+impl Slot {
+    /// Ends the command, if any. Replaces the session unless the command has used up its number.
+    fn end(&mut self, index: usize, result: Result<(Op, Blob), ClientError>) -> Option<Completion> {
         let work = self.work.take()?;
-        Some(Completion { session, asked_at: work.asked_at, result })
+        if !matches!(result, Ok(_) | Err(ClientError::Refused(_) | ClientError::Skipped { .. })) {
+            let generation = 1_u128 << 32;
+            self.session = Session::new(ClientId::new(self.session.client().get() + generation));
+        }
+        Some(Completion { session: index, asked_at: work.asked_at, result })
     }
 }
 

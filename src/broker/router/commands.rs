@@ -1,8 +1,5 @@
 //! Executes commands exactly once, through a pool of client sessions for each group.
 //!
-//! A session has one command in flight, and every retry repeats its request number, so the group
-//! executes the command at most once. A session whose command has an unknown outcome is dropped.
-//!
 //! If the brokers want more sessions than a group keeps, each registration evicts a session that
 //! has yet to send its command, and no command succeeds. A pool therefore halves its size after
 //! such an eviction, and grows again while its sessions survive.
@@ -10,9 +7,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_core::kernel::{Command, Outcome as Executed};
 use chronon_core::node::{Answer, Request};
-use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op, RequestNumber, SessionId};
+use chronon_core::session::{Session, Step};
+use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op};
+use chronon_status::CLOCKS_DISAGREE;
 
 use super::{Job, Router, Silence, describe, stall_reason};
 use crate::io::{NodeReply, NodeRequest};
@@ -41,15 +39,6 @@ struct Queued {
     began: Option<Duration>,
 }
 
-#[derive(Clone, Debug)]
-struct Session {
-    client: ClientId,
-    /// `None` until the session is registered.
-    id: Option<SessionId>,
-    /// The number of its last executed command.
-    number: RequestNumber,
-}
-
 /// A command that has a session.
 #[derive(Clone, Debug)]
 pub(super) struct CommandJob {
@@ -60,9 +49,6 @@ pub(super) struct CommandJob {
     began: Duration,
     /// The reason why the last attempt failed.
     why: String,
-    /// True once an attempt of the command itself has gone unanswered. It may have been
-    /// executed all the same.
-    is_in_doubt: bool,
 }
 
 impl SessionPool {
@@ -76,16 +62,6 @@ impl SessionPool {
 
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.queue.front().map(|queued| queued.until)
-    }
-}
-
-impl Session {
-    fn new(scheduler: &mut Scheduler) -> Self {
-        Self { client: ClientId::new(scheduler.random_id()), id: None, number: RequestNumber::default() }
-    }
-
-    fn is_unused(&self) -> bool {
-        self.number == RequestNumber::default()
     }
 }
 
@@ -128,10 +104,10 @@ impl Router {
         }
         let Some(Queued { waiter, body, began, .. }) = pool.queue.pop_front() else { return };
         pool.busy += 1;
-        let session = pool.idle.pop().unwrap_or_else(|| Session::new(scheduler));
+        let session = pool.idle.pop().unwrap_or_else(|| new_session(scheduler));
         let why = began.map(|_| format!("group {group} keeps too few client sessions")).unwrap_or_default();
         let began = began.unwrap_or(scheduler.now);
-        let job = CommandJob { waiter, group, body, session, began, why, is_in_doubt: false };
+        let job = CommandJob { waiter, group, body, session, began, why };
         self.stalls.note_request(scheduler.now, group);
         self.attempt_command(scheduler, job);
     }
@@ -141,12 +117,8 @@ impl Router {
             let why = std::mem::take(&mut job.why);
             return self.end_command(scheduler, job, Err(Failure::Unavailable(why)));
         }
-        let Session { client, id, number } = job.session;
-        let command = match id {
-            None => Command::register(client),
-            Some(session) => Command { client, session, number: number.next(), body: job.body.clone() },
-        };
-        let (primary, request) = (self.likely_primary(job.group), Request { group: job.group, command });
+        let request = Request { group: job.group, command: job.session.attempt(&job.body) };
+        let primary = self.likely_primary(job.group);
         self.send(scheduler, primary, NodeRequest::Command(request), Duration::ZERO, Job::Command(job));
     }
 
@@ -158,103 +130,83 @@ impl Router {
         reply: Result<NodeReply, Silence>,
     ) {
         let group = job.group;
-        job.is_in_doubt |= job.session.id.is_some() && reply.is_err();
-        let answer = match reply {
-            Ok(NodeReply::Answer(answer)) => answer,
-            other => {
-                let has_waited = matches!(other, Err(Silence::TimedOut));
-                job.why = describe(node, other);
-                self.try_next_node(group, node);
-                return if has_waited {
-                    self.attempt_command(scheduler, job)
-                } else {
-                    self.pause(scheduler, Job::Command(job))
-                };
-            }
+        let Ok(NodeReply::Answer(answer)) = reply else {
+            let has_waited = matches!(reply, Err(Silence::TimedOut));
+            job.why = describe(node, reply);
+            self.try_next_node(group, node);
+            return self.retry_command(scheduler, job, has_waited);
         };
         // These conditions tend to last, so fail before the client's own timeout hides the cause.
         let has_lasted = scheduler.now > job.began + PERSISTENT_ERROR_WAIT;
-        job.why = match answer {
-            Answer::Committed { op, outcome } => return self.on_committed(scheduler, job, op, outcome),
-            Answer::TooLong { max } => {
-                let why = format!("the command exceeds the limit of {max} bytes; send less in one request");
-                return self.end_command(scheduler, job, Err(Failure::TooLong(why)));
+        let failure = match job.session.on_answer(answer) {
+            Step::Registered => return self.attempt_command(scheduler, job),
+            Step::Executed(op, Ok(reply)) => return self.end_command(scheduler, job, Ok((op, reply))),
+            Step::Executed(_, Err(error)) => Failure::Refused(error),
+            Step::Skipped(_) => Failure::Unavailable(format!("group {group} answered Skipped")),
+            Step::Invalid(outcome) => Failure::Unavailable(format!("group {group} answered {outcome:?}")),
+            // An earlier attempt may have been executed before the session was evicted.
+            Step::Evicted if job.session.may_have_run() => Failure::Unavailable(format!(
+                "group {group} has evicted the client session, so the outcome of the command is unknown"
+            )),
+            Step::Evicted => return self.on_evicted(scheduler, job),
+            Step::Redirected(primary) => return self.on_redirect(scheduler, job, node, primary),
+            Step::Unserved(Answer::TooLong { max }) => Failure::TooLong(format!(
+                "the command exceeds the limit of {max} bytes; send less in one request"
+            )),
+            Step::Unserved(Answer::Full) if has_lasted => {
+                let kind =
+                    if job.session.may_have_run() { Failure::Unavailable } else { Failure::Overloaded };
+                kind(NO_SPACE.to_owned())
             }
-            Answer::Full if has_lasted => {
-                let failure = if job.is_in_doubt { Failure::Unavailable } else { Failure::Overloaded };
-                return self.end_command(scheduler, job, Err(failure(NO_SPACE.to_owned())));
+            Step::Unserved(Answer::NoTime) if has_lasted => Failure::Unavailable(CLOCKS_DISAGREE.to_owned()),
+            Step::Unserved(Answer::UnknownGroup) if let Some(reason) = self.retirement(group) => {
+                Failure::Unavailable(reason)
             }
-            Answer::NoTime if has_lasted => {
-                let why = chronon_status::CLOCKS_DISAGREE.to_owned();
-                return self.end_command(scheduler, job, Err(Failure::Unavailable(why)));
+            Step::Unserved(answer) => {
+                // A node that stays busy may be outside the group, or unable to recover.
+                if has_lasted || answer == Answer::UnknownGroup {
+                    self.try_next_node(group, node);
+                }
+                job.why = match answer {
+                    Answer::UnknownGroup => format!("node {node} does not hold group {group}"),
+                    Answer::Busy => format!("node {node} is busy, or has just started"),
+                    other => format!("node {node} answered {other:?}"),
+                };
+                return self.pause(scheduler, Job::Command(job));
             }
+        };
+        self.end_command(scheduler, job, Err(failure));
+    }
+
+    fn on_redirect(&mut self, scheduler: &mut Scheduler, mut job: CommandJob, node: NodeId, primary: NodeId) {
+        let group = job.group;
+        job.why = if primary == node {
+            format!("group {group} has no primary; electing one needs a majority of its voters to be running")
+        } else if self.is_ruled_out(group, primary) {
             // A replica outside its group may name a former primary for ever. Continuing from that
             // node could lead back to the same replica.
-            Answer::NotPrimary { primary, .. } if primary != node && self.is_ruled_out(group, primary) => {
-                self.try_next_node(group, node);
-                format!(
-                    "node {node} names node {primary} as the primary of group {group}, but that is not a reachable holder"
-                )
-            }
-            Answer::NotPrimary { primary, .. } if primary != node && self.nodes.contains(&primary) => {
-                // Two nodes may name each other during a view change, so only the first redirect is
-                // followed without a pause.
-                let is_first = job.why.is_empty();
-                job.why = format!("node {primary} leads group {group}");
-                self.pool(group).primary = primary;
-                return if is_first {
-                    self.attempt_command(scheduler, job)
-                } else {
-                    self.pause(scheduler, Job::Command(job))
-                };
-            }
-            Answer::NotPrimary { primary, .. } => {
-                self.try_next_node(group, node);
-                if primary == node {
-                    format!(
-                        "group {group} has no primary; electing one needs a majority of its voters to be running"
-                    )
-                } else {
-                    format!(
-                        "node {primary} leads group {group}, but node {} does not know its request address yet",
-                        self.config.node
-                    )
-                }
-            }
-            Answer::UnknownGroup => {
-                if let Some(why) = self.retirement(group) {
-                    return self.end_command(scheduler, job, Err(Failure::Unavailable(why)));
-                }
-                self.try_next_node(group, node);
-                format!("node {node} does not hold group {group}")
-            }
-            Answer::Busy => format!("node {node} is busy, or has just started"),
-            other => format!("node {node} answered {other:?}"),
+            format!(
+                "node {node} names node {primary} as the primary of group {group}, but that is not a reachable holder"
+            )
+        } else if !self.nodes.contains(&primary) {
+            format!(
+                "node {primary} leads group {group}, but node {} does not know its request address yet",
+                self.config.node
+            )
+        } else {
+            // Two nodes may name each other during a view change, so only the first redirect is
+            // followed without a pause.
+            let is_first = job.why.is_empty();
+            job.why = format!("node {primary} leads group {group}");
+            self.pool(group).primary = primary;
+            return self.retry_command(scheduler, job, is_first);
         };
-        // A node that stays busy may be outside the group, or unable to recover.
-        if has_lasted {
-            self.try_next_node(group, node);
-        }
+        self.try_next_node(group, node);
         self.pause(scheduler, Job::Command(job));
     }
 
-    fn on_committed(&mut self, scheduler: &mut Scheduler, mut job: CommandJob, op: Op, executed: Executed) {
-        let result = match (job.session.id, executed) {
-            (None, Executed::Registered { session }) => {
-                job.session.id = Some(session);
-                return self.attempt_command(scheduler, job);
-            }
-            (Some(_), Executed::Done(answer)) => Ok((op, answer)),
-            (Some(_), Executed::Refused(error)) => Err(Failure::Refused(error)),
-            // An earlier attempt may have been executed before the session was evicted.
-            (Some(_), Executed::Evicted) if job.is_in_doubt => Err(Failure::Unavailable(format!(
-                "group {} has evicted the client session, so the outcome of the command is unknown",
-                job.group
-            ))),
-            (Some(_), Executed::Evicted) => return self.on_evicted(scheduler, job),
-            (_, other) => Err(Failure::Unavailable(format!("group {} answered {other:?}", job.group))),
-        };
-        self.end_command(scheduler, job, result);
+    fn retry_command(&mut self, scheduler: &mut Scheduler, job: CommandJob, at_once: bool) {
+        if at_once { self.attempt_command(scheduler, job) } else { self.pause(scheduler, Job::Command(job)) }
     }
 
     /// Repeats a command that was certainly not executed: with a new session, or later if the pool
@@ -263,11 +215,12 @@ impl Router {
         let (sessions_max, deadline) =
             (self.config.limits.sessions, job.began + self.config.timeouts.request);
         let pool = self.pool(job.group);
-        if job.session.is_unused() {
+        let is_first_command = job.session.number().get() == 1;
+        if is_first_command {
             pool.given_up = pool.given_up.max(sessions_max - pool.busy.div_ceil(2));
         }
         if pool.busy + pool.given_up <= sessions_max {
-            job.session = Session::new(scheduler);
+            job.session = new_session(scheduler);
             return self.attempt_command(scheduler, job);
         }
         pool.busy -= 1;
@@ -292,9 +245,10 @@ impl Router {
         pool.busy -= 1;
         assert!(pool.is_idle() == (pool.bytes == 0), "a pool counts the bytes of its commands");
         let is_executed = matches!(result, Ok(_) | Err(Failure::Refused(_)));
-        let grows = is_executed && !session.is_unused() && pool.given_up > 0;
+        // A session that has executed two commands has survived between them.
+        let grows = is_executed && session.number().get() > 2 && pool.given_up > 0;
         if is_executed {
-            pool.idle.push(Session { number: session.number.next(), ..session });
+            pool.idle.push(session);
         }
         scheduler.wake(waiter, Outcome::Answered(result));
         self.start_command(scheduler, group);
@@ -323,6 +277,10 @@ impl Router {
     pub(super) fn pool(&mut self, group: GroupId) -> &mut SessionPool {
         self.pools.entry(group).or_insert_with(|| SessionPool::new(self.config.node))
     }
+}
+
+fn new_session(scheduler: &mut Scheduler) -> Session {
+    Session::new(ClientId::new(scheduler.random_id()))
 }
 
 fn memory_of(body: &Blob) -> usize {
