@@ -163,8 +163,8 @@ impl SessionPool {
 
     /// Sends the requests that are due, and handles the replies that have arrived.
     fn exchange(&mut self, completions: &mut Vec<Completion>) {
-        if !self.connect(completions) {
-            return;
+        if self.link.is_none() {
+            self.connect(completions);
         }
         let Some(link) = &mut self.link else { return };
         let now = Instant::now();
@@ -204,25 +204,15 @@ impl SessionPool {
         }
     }
 
-    /// Connects if necessary. Returns false if that fails.
-    fn connect(&mut self, completions: &mut Vec<Completion>) -> bool {
-        if self.link.is_some() {
-            return true;
-        }
-        let hold = self.hold_until.saturating_duration_since(Instant::now());
-        if !hold.is_zero() {
-            std::thread::sleep(hold);
-        }
+    /// Connects to the current node, or fails over to the next one.
+    fn connect(&mut self, completions: &mut Vec<Completion>) {
+        std::thread::sleep(self.hold_until.saturating_duration_since(Instant::now()));
         let address = self.config.addresses[self.address % self.config.addresses.len()];
         match Link::connect(&self.connector, address, self.config.attempt_timeout) {
-            Ok(link) => {
-                self.link = Some(link);
-                true
-            }
+            Ok(link) => self.link = Some(link),
             Err(error) => {
                 self.give_up_if_refused(&error, completions);
                 self.fail_over(None, &format!("{address}: {error}"));
-                false
             }
         }
     }
