@@ -10,6 +10,7 @@
 //!
 //! ```text
 //! 8  released     functions of earlier versions that a node no longer calls
+//!    session      the client's side of a session, for the broker and the Rust client
 //! 7  node         one node: composes storage, consensus and kernel for any application
 //!    builtin      the applications that the binaries ship
 //! 6  catalog      the registry of topics
@@ -50,6 +51,8 @@ pub mod model;
 pub mod node;
 pub mod placement;
 mod released;
+#[doc(hidden)]
+pub mod session;
 
 pub use former_paths::*;
 

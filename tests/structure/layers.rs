@@ -12,7 +12,7 @@ use crate::module::{Kind, Mention, SourceFile, attributes};
 use crate::sources::{product_files, read, root};
 
 /// The top-level modules of the core and their layers.
-const LAYERS: [(&str, u8); 17] = [
+const LAYERS: [(&str, u8); 18] = [
     ("codec", 0),
     ("collections", 0),
     ("model", 0),
@@ -30,6 +30,7 @@ const LAYERS: [(&str, u8); 17] = [
     ("node", 7),
     ("former_paths", 8),
     ("released", 8),
+    ("session", 8),
 ];
 
 /// Imports that the layers would allow but the design does not: the node must run any application.
