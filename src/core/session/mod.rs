@@ -81,7 +81,8 @@ impl Session {
 
     /// Handles the answer to the last attempt.
     pub fn on_answer(&mut self, answer: Answer) -> Step {
-        if self.attempts == Attempts::LastInFlight {
+        // A group that halts also answers the commands in its log, and executes them once it resumes.
+        if self.attempts == Attempts::LastInFlight && !matches!(answer, Answer::Halted(_)) {
             self.attempts = Attempts::NoneAccepted;
         }
         let step = match answer {

@@ -3,7 +3,7 @@
 use alloc::vec;
 
 use super::{Session, Step};
-use crate::kernel::{Command, Outcome};
+use crate::kernel::{Command, EventPlace, Halt, Outcome};
 use crate::node::Answer;
 use crate::types::{Blob, ClientId, NodeId, Op, RequestNumber, SessionId, View};
 
@@ -97,5 +97,16 @@ fn an_outcome_that_does_not_fit_the_request_is_invalid() {
         let request = session.attempt(&body());
         assert_eq!(session.on_answer(committed(outcome.clone())), Step::Invalid(outcome));
         assert_eq!(session.attempt(&body()), request);
+    }
+}
+
+#[test]
+fn a_command_that_met_a_halt_may_have_run() {
+    let halt = Halt { place: EventPlace { op: OP, index: 0 }, skippable: true, what: "a panic".into() };
+    let mut session = registered();
+    for answer in [Answer::Halted(halt), committed(Outcome::Evicted)] {
+        assert_eq!(session.attempt(&body()), command(1));
+        session.on_answer(answer);
+        assert!(session.may_have_run());
     }
 }
