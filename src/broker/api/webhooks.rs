@@ -3,6 +3,7 @@
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::{Due, Expires, NAME_BYTES_MAX};
 use chronon_core::types::Blob;
+use http::Uri;
 
 use super::{Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
 
@@ -129,22 +130,18 @@ impl WebhookUrl {
         if !url.bytes().all(|byte| byte.is_ascii_graphic() && !b"#\\<>`".contains(&byte)) {
             return Err(invalid("percent-encode blanks, text outside ASCII, and the signs # \\ < > `"));
         }
-        let (scheme, rest) = url.split_once("://").unwrap_or_default();
-        let (scheme, default_port) = match scheme.to_ascii_lowercase().as_str() {
-            "http" => ("http", 80),
-            "https" => ("https", 443),
-            _ => return Err(invalid("it must begin with http:// or https://")),
+        let uri: Uri = url.parse().map_err(|_| {
+            invalid("it must be http:// or https://, then HOST[:PORT][/PATH], with %22 for a \" in its query")
+        })?;
+        let (Some(scheme @ ("http" | "https")), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
+            return Err(invalid("it must begin with http:// or https://"));
         };
-        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        if authority.contains('@') {
+        if authority.as_str().contains('@') {
             return Err(invalid("it must not have a user or password; send an Authorization header"));
         }
-        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
-            Some((host, port)) => (host, port.parse::<u16>().ok().filter(|port| *port > 0)),
-            None => (authority, Some(default_port)),
-        };
-        let (host, port) =
-            (host.to_ascii_lowercase(), port.ok_or_else(|| invalid("its port must be 1 to 65535"))?);
+        let port = Self::port_of(&uri).filter(|port| *port > 0);
+        let port = port.ok_or_else(|| invalid("its port must be 1 to 65535"))?;
+        let host = authority.host().to_ascii_lowercase();
         let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
             None => {
@@ -157,10 +154,24 @@ impl WebhookUrl {
             return Err(invalid("its host must be an IP address, or a name of at most 235 bytes"));
         }
         let origin = format!("{scheme}://{host}:{port}");
-        let base = if port == default_port { format!("{scheme}://{host}") } else { origin.clone() };
-        let slash = if path.starts_with('/') { "" } else { "/" };
-        Ok(Self { text: format!("{base}{slash}{path}"), origin, topic })
+        let base = if port == default_port(&uri) { format!("{scheme}://{host}") } else { origin.clone() };
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        Ok(Self { text: format!("{base}{}{query}", uri.path()), origin, topic })
     }
+
+    /// Returns the port that a request to `uri` goes to, or `None` if anything but a port follows
+    /// the host. [`Uri`] itself takes a malformed port for an absent one. Unstable.
+    #[doc(hidden)]
+    pub fn port_of(uri: &Uri) -> Option<u16> {
+        match uri.authority()?.as_str().strip_prefix(uri.host()?)? {
+            "" => Some(default_port(uri)),
+            suffix => suffix.strip_prefix(':')?.parse().ok(),
+        }
+    }
+}
+
+fn default_port(uri: &Uri) -> u16 {
+    if uri.scheme_str() == Some("https") { 443 } else { 80 }
 }
 
 /// The start of the name of each topic that a [`ScheduleWebhook`] creates.
@@ -173,7 +184,7 @@ const URL_BYTES_MAX: usize = 2048;
 
 #[cfg(test)]
 mod tests {
-    use super::WebhookUrl;
+    use super::{Uri, WebhookUrl};
 
     #[test]
     fn the_spellings_of_an_origin_share_a_topic() {
@@ -188,9 +199,38 @@ mod tests {
     }
 
     #[test]
+    fn the_path_and_the_query_stay_as_written() {
+        for url in ["http://a/?", "http://a//B/../%zz?c=?@", "http://a_b.:443/{\"c\"}|^[]"] {
+            assert_eq!(WebhookUrl::parse(url).unwrap().text, url);
+        }
+        assert_eq!(WebhookUrl::parse("http://a:+080").unwrap().text, "http://a/");
+    }
+
+    #[test]
+    fn an_accepted_url_is_posted_to_its_origin() {
+        let pieces = ["", "A", "[::1]", "[", "]", ":", "81", "@", "/", "?", "\"", "%"];
+        let mut urls = vec!["http://".to_owned()];
+        for _ in 0..4 {
+            urls = urls.iter().flat_map(|url| pieces.map(|piece| format!("{url}{piece}"))).collect();
+        }
+        let accepted: Vec<_> = urls.iter().filter_map(|url| WebhookUrl::parse(url).ok()).collect();
+        assert!(accepted.len() > 100, "{}", accepted.len());
+        for url in accepted {
+            let uri: Uri = url.text.parse().unwrap();
+            assert_eq!(
+                format!("http://{}:{}", uri.host().unwrap(), uri.port_u16().unwrap_or(80)),
+                url.origin
+            );
+            assert_eq!(WebhookUrl::parse(&url.text).unwrap(), url);
+        }
+    }
+
+    #[test]
     fn a_url_that_parsers_read_differently_is_refused() {
-        let hosts =
-            ["", "a@b", "a\\@b", "a#b", "a b", "a:0", "a:65536", "a:*", "a:1:2", "[a]", "%61", "ä", "a/\r\n"];
+        let hosts = [
+            "", "a@b", "a\\@b", "a#b", "a b", "a:0", "a:65536", "a:*", "a:1:2", "[a]", "[::1]a:1", "a:",
+            "%61", "ä", "a/\r\n",
+        ];
         for url in
             hosts.map(|host| format!("http://{host}/")).iter().map(String::as_str).chain(["a", "ftp://a/"])
         {

@@ -4,6 +4,7 @@
 mod networks;
 mod proxy;
 
+use chronon_broker::api::WebhookUrl;
 use chronon_core::catalog::{ORIGIN_SCHEME, TOPIC_SCHEME};
 use http::Uri;
 use percent_encoding::percent_decode;
@@ -155,14 +156,8 @@ impl Receiver {
             None => (false, url.to_owned()),
         };
         let uri: Uri = url.parse().ok()?;
-        let authority = uri.authority()?;
-        let named = authority.as_str().strip_prefix(authority.host())?;
-        let port = match named.strip_prefix(':') {
-            _ if any_port => None,
-            Some(port) => Some(port.parse().ok()?),
-            None => Some(if scheme == "https" { 443 } else { 80 }),
-        };
-        let host = authority.host().to_ascii_lowercase();
+        let port = if any_port { None } else { Some(WebhookUrl::port_of(&uri)?) };
+        let host = uri.host()?.to_ascii_lowercase();
         Some(Self { scheme: scheme.to_owned(), host, port, path: uri.path().to_owned() })
     }
 }
@@ -216,6 +211,13 @@ mod tests {
         {
             assert!(allows(harmless), "{harmless}");
         }
+    }
+
+    #[test]
+    fn text_after_an_ipv6_address_does_not_hide_the_port() {
+        let allowed = Allowed::parse("http://[::1]/").unwrap();
+        assert!(allowed.allows("http://[::1]:80/"));
+        assert!(!allowed.allows("http://[::1]a:81/"));
     }
 
     #[test]
