@@ -13,7 +13,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, RootCertStore};
 use webpki::EndEntityCert;
 
-use super::{der, provider};
+use super::{names, provider};
 
 /// The holder of a certificate.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -56,7 +56,9 @@ pub fn identity(certificate: &[u8]) -> Option<Identity> {
         (Some(path), None) => Identity::parse(path),
         (Some(_), Some(_)) => None,
         (None, _) => {
-            let name = der::common_name(parsed.subject()).or_else(|| parsed.valid_dns_names().next())?;
+            // A malformed subject must not let the holder go by another name.
+            let common_name = names::common_name(parsed.subject()).ok()?;
+            let name = common_name.or_else(|| parsed.valid_dns_names().next())?;
             let is_plain =
                 (1..=FOREIGN_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
             is_plain.then(|| Identity::Client(name.to_owned()))
@@ -67,9 +69,9 @@ pub fn identity(certificate: &[u8]) -> Option<Identity> {
 /// Returns the descriptive fields of a DER certificate, or `None` if it is malformed.
 pub fn describe(certificate: &CertificateDer<'_>) -> Option<Description> {
     let parsed = EndEntityCert::try_from(certificate).ok()?;
-    let addresses = der::ip_addresses(certificate).into_iter().map(|address| address.to_string());
+    let addresses = names::ip_addresses(certificate).into_iter().map(|address| address.to_string());
     Some(Description {
-        common_name: der::common_name(parsed.subject()).map(str::to_owned),
+        common_name: names::common_name(parsed.subject()).ok()?.map(str::to_owned),
         hosts: parsed.valid_dns_names().map(str::to_owned).chain(addresses).collect(),
         public_key: parsed.subject_public_key_info().to_vec(),
         subject: parsed.subject().to_vec(),

@@ -2,8 +2,8 @@
 //! configuration of clients, and explanations of failures.
 
 mod certificate;
-mod der;
 mod failure;
+mod names;
 mod records;
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::{Identity, der, describe, identity};
+use super::{Identity, describe, identity, names};
 
 fn certificate(common_name: Option<&str>, hosts: &[&str], uris: &[&str]) -> CertificateDer<'static> {
     let mut params = CertificateParams::new(Vec::from_iter(hosts.iter().map(ToString::to_string))).unwrap();
@@ -55,7 +55,22 @@ fn hosts_are_read_from_a_whole_certificate_and_none_from_a_cut_one() {
     let whole = certificate(Some("x"), &["10.0.0.1", "a.example", "fd00::1"], &["chronon://node/1"]);
     assert_eq!(describe(&whole).unwrap().hosts, ["a.example", "10.0.0.1", "fd00::1"]);
     for length in 0..whole.len() {
-        assert_eq!((identity(&whole[..length]), der::ip_addresses(&whole[..length])), (None, Vec::new()));
+        assert_eq!((identity(&whole[..length]), names::ip_addresses(&whole[..length])), (None, Vec::new()));
+    }
+}
+
+#[test]
+fn a_common_name_may_have_any_string_type_but_no_wrong_length() {
+    let original = certificate(Some("billing"), &["a.example"], &[]).to_vec();
+    // The issuer has the same name, and comes first.
+    let start = original.windows(7).rposition(|bytes| bytes == b"billing").unwrap();
+    let with_header =
+        |header: [u8; 2]| identity(&[&original[..start - 2], &header[..], &original[start..]].concat());
+    for tag in [0x0c, 0x13, 0x14, 0x16, 0x1c] {
+        assert_eq!(with_header([tag, 7]), Some(Identity::Client("billing".to_owned())), "{tag}");
+    }
+    for length in 8..=u8::MAX {
+        assert_eq!(with_header([0x0c, length]), None, "{length}");
     }
 }
 
