@@ -4,15 +4,15 @@ use std::fmt;
 
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::GroupId;
-use toml::Spanned;
 
 use super::error::Located;
-use super::value::{Ns, Number, Share, Word};
+use super::value::{Ns, Number, Share, Spanned, Word};
 use crate::config::{BrokerSetup, Cron, KafkaUser, RunConfig, SimZone, TimedPublish};
 use crate::time::WorldTime;
 use crate::units::show_span;
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct BrokerShape {
     groups: Spanned<Vec<u32>>,
@@ -56,6 +56,7 @@ pub(super) struct BrokerShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct PublishShape {
     at: Spanned<Ns>,
@@ -63,6 +64,7 @@ pub(super) struct PublishShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ScheduleShape {
     cron: Spanned<String>,

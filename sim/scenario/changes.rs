@@ -1,17 +1,17 @@
 //! The `[[change]]` tables of a scenario: membership changes and leadership transfers.
 
 use chronon_core::types::{GroupId, GroupInit, MembershipChange};
-use toml::Spanned;
 
 use super::error::Located;
 use super::fault_scope::FaultScope;
-use super::value::Ns;
+use super::value::{Ns, Spanned};
 use super::within;
 use crate::config::GROUPS_MAX;
 use crate::faults::changes::{Change, Wanted};
 
 /// A change that the simulated operator requests for a group.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
 pub(super) enum ChangeShape {
     /// Adds the node as a learner.
@@ -30,6 +30,7 @@ pub(super) enum ChangeShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct MemberShape {
     pub(super) at: Spanned<Ns>,

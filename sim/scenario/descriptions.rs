@@ -1,4 +1,4 @@
-//! One-line descriptions of the keys of a scenario file. [`super::keys`] finds the keys themselves.
+//! The keys of a scenario file with one-line descriptions, in the order of `chronon-sim list --keys`.
 
 /// A key's name, value type, default and description.
 ///
@@ -6,19 +6,7 @@
 /// required key.
 pub(super) type Description = (&'static str, &'static str, &'static str, &'static str);
 
-/// Looks up the description of a key. Faults and changes share most of theirs.
-pub(super) fn description_of(table: &str, key: &str) -> Option<Description> {
-    let of =
-        |name: &str| TABLES.iter().find(|(table, _)| *table == name).map_or(&[][..], |(_, words)| *words);
-    let shared = if table.ends_with("= { }") { of(SHARED) } else { &[] };
-    let is_change = CHANGE.iter().any(|(change, ..)| table.strip_suffix(" = { }") == Some(change));
-    let member = if is_change { MEMBER } else { &[] };
-    of(table).iter().chain(member).chain(shared).find(|(name, ..)| *name == key).copied()
-}
-
-/// Pseudo-table with the descriptions that apply unless a fault or change has its own.
-const SHARED: &str = "a fault or a change";
-
+/// The tables other than faults and changes.
 pub(super) const TABLES: &[(&str, &[Description])] = &[
     ("the file", FILE),
     ("[cluster]", CLUSTER),
@@ -38,17 +26,18 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
     ("[habits]", HABITS),
     ("[expect]", EXPECT),
     ("[[fork]]", FORK),
-    ("[[fault]]", RENAMED_FAULTS),
-    ("[[change]]", CHANGE),
-    (SHARED, SHARED_KEYS),
+];
+
+/// The keys of faults that differ from [`SHARED_KEYS`].
+pub(super) const SPECIAL_KEYS: &[(&str, &[Description])] = &[
     (
-        "kill = { }",
+        "kill",
         &[("nth", "count", "", "the power fails at this disk operation of the restart, not counting reads")],
     ),
-    ("message_rerun = { }", RERUN),
-    ("aimed = { }", AIMED),
+    ("message_rerun", RERUN),
+    ("aimed", AIMED),
     (
-        "snapshot_corruption = { }",
+        "snapshot_corruption",
         &[(
             "nth",
             "count",
@@ -57,7 +46,7 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
         )],
     ),
     (
-        "archive_corruption = { }",
+        "archive_corruption",
         &[(
             "nth",
             "count",
@@ -66,7 +55,7 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
         )],
     ),
     (
-        "corruption = { }",
+        "corruption",
         &[(
             "nth",
             "count",
@@ -76,15 +65,12 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
         )],
     ),
     (
-        "drop = { }",
+        "drop",
         &[("from", "1 or \"c2\"", "(any)", "the sender"), ("to", "1 or \"c2\"", "(any)", "the receiver")],
     ),
+    ("clock_jump", &[("by", "span", "", "size of the wall-clock jump; a leading minus sign means backward")]),
     (
-        "clock_jump = { }",
-        &[("by", "span", "", "size of the wall-clock jump; a leading minus sign means backward")],
-    ),
-    (
-        "disk_rollback = { }",
+        "disk_rollback",
         &[("for", "span", "", "time from `at`, when the disk is copied, until that copy is restored")],
     ),
 ];
@@ -130,12 +116,6 @@ const FILE: &[Description] = &[
 ];
 
 const CLUSTER: &[Description] = &[
-    (
-        "snapshot_threshold",
-        "count",
-        "(none)",
-        "a Raft group takes a snapshot after this many applied entries",
-    ),
     ("nodes", "3 or [1, 2, 4]", "", "node count, or a list of node ids"),
     ("id", "number or \"0x..\"", "1", "the cluster id"),
     ("bytes_on_the_wire", "bool", "false", "encodes and decodes every message with the wire codec"),
@@ -205,6 +185,12 @@ const CLUSTER: &[Description] = &[
         "above this many full journal segments, the oldest is freed even if a lagging voter needs it",
     ),
     ("snapshot_chunk_bytes", "bytes", "1048576", "size of the chunks into which a snapshot is split"),
+    (
+        "snapshot_threshold",
+        "count",
+        "(none)",
+        "a Raft group takes a snapshot after this many applied entries",
+    ),
     (
         "idle_mark",
         "span",
@@ -454,13 +440,13 @@ const EXPECT: &[Description] = &[
         "{}",
         "minimum number of side-effect attempts that the run must have, by outcome",
     ),
-    ("checks_min", "{ OneOwner = 1 }", "{}", "minimum checks of each end-to-end invariant"),
     (
         "fates_min",
         "{ duplicate = 1 }",
         "{}",
         "minimum number of events and deliveries that the run must have, by outcome",
     ),
+    ("checks_min", "{ OneOwner = 1 }", "{}", "minimum checks of each end-to-end invariant"),
 ];
 
 const FORK: &[Description] = &[
@@ -490,7 +476,7 @@ const AIMED: &[Description] = &[
     ("strike", "word", "", "crash, power_loss, pause, isolate, clog or disk_stall"),
 ];
 
-const RENAMED_FAULTS: &[Description] = &[
+pub(super) const RENAMED_FAULTS: &[Description] = &[
     (
         "message_replay",
         "{ at, ... }",
@@ -519,7 +505,7 @@ const RENAMED_FAULTS: &[Description] = &[
     ),
 ];
 
-const CHANGE: &[Description] = &[
+pub(super) const CHANGE: &[Description] = &[
     ("add", "{ at, node }", "(one of these)", "adds a learner"),
     ("promote", "{ at, node }", "(one of these)", "promotes a learner to voter"),
     ("remove", "{ at, node }", "(one of these)", "removes a member"),
@@ -534,9 +520,9 @@ const CHANGE: &[Description] = &[
 ];
 
 /// A change names its node by id, and not by role.
-const MEMBER: &[Description] = &[("node", "number", "", "the affected node")];
+pub(super) const MEMBER: &[Description] = &[("node", "number", "", "the affected node")];
 
-const SHARED_KEYS: &[Description] = &[
+pub(super) const SHARED_KEYS: &[Description] = &[
     ("at", "span", "", "time of the fault or change, from the beginning of the run"),
     (
         "node",
@@ -592,6 +578,7 @@ const BROKER: &[Description] = &[
     ("groups", "[2, 3]", "", "the brokers' `catalog` group and `events` groups, which clients do not use"),
     ("tuning", "number", "0", "seed of the brokers' limits, buffers and timeouts; 0 is the shipped defaults"),
     ("partitions", "count", "0", "partitions of the main topics; 0 gives each one, or one in each group"),
+    ("splits", "count", "0", "calls that split partitions of the main topics"),
     ("publish_every", "span", "\"0s\"", "mean time between random publishes; zero disables them"),
     ("publish", "[{ at, delay }]", "[]", "events that are published at fixed times"),
     ("schedules", "[{ cron, zone }]", "[]", "recurring schedules, whose topic has one subscriber"),
@@ -617,7 +604,6 @@ const BROKER: &[Description] = &[
         "false",
         "cancels, moves, replaces and describes events; pauses and backfills schedules",
     ),
-    ("splits", "count", "0", "calls that split partitions of the main topics"),
     ("drain_every", "span", "\"0s\"", "mean time between graceful restarts of a broker; zero disables them"),
     (
         "outage_every",

@@ -4,10 +4,10 @@
 use std::fmt;
 
 use chronon_core::types::Protocol;
-use toml::Spanned;
 
 use super::error::Located;
 use super::shape::ExpectShape;
+use super::value::Spanned;
 use crate::env::sink::Verdict;
 use crate::oracle::{EventFate, OF_THE_WORLD};
 use crate::record::marks::AnyMark;

@@ -5,11 +5,10 @@ use std::ops::Range;
 
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{GroupId, NodeId};
-use toml::Spanned;
 
 use super::error::Located;
 use super::fault_shape::{CrashAtDiskOpShape, FaultShape, LinksShape};
-use super::value::{Dropped, EndpointShape, NodeShape, Ns};
+use super::value::{Dropped, EndpointShape, NodeShape, Ns, Spanned};
 use super::within;
 use crate::config::RunConfig;
 use crate::env::net::{DropRule, Endpoint};

@@ -1,17 +1,16 @@
 //! Serde types for the `[[fault]]` tables of a scenario file.
 
-use toml::Spanned;
-
 use super::error::Located;
 use super::staged::{AimedShape, KillShape, RerunShape};
 use super::value::{
-    Dropped, EndpointShape, Lasting, LinkShape, NodeShape, Ns, Protocol, Share, SpanText, Word,
+    Dropped, EndpointShape, Lasting, LinkShape, NodeShape, Ns, Protocol, Share, SpanText, Spanned, Word,
 };
 use crate::faults::plan::{Aim, Damage, Misread};
 use crate::units::parse_span;
 
 /// One fault. A variant's name in snake case is its key in the file.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(super) enum FaultShape {
     Crash(CrashShape),
@@ -76,6 +75,7 @@ impl FaultShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct CrashShape {
     pub(super) at: Spanned<Ns>,
@@ -86,6 +86,7 @@ pub(super) struct CrashShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct InstallShape {
     pub(super) at: Spanned<Ns>,
@@ -96,6 +97,7 @@ pub(super) struct InstallShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct CrashAtDiskOpShape {
     pub(super) at: Spanned<Ns>,
@@ -107,6 +109,7 @@ pub(super) struct CrashAtDiskOpShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskRollbackShape {
     pub(super) at: Spanned<Ns>,
@@ -117,6 +120,7 @@ pub(super) struct DiskRollbackShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct CorruptionShape {
     pub(super) at: Spanned<Ns>,
@@ -126,6 +130,7 @@ pub(super) struct CorruptionShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskFullShape {
     pub(super) at: Spanned<Ns>,
@@ -137,6 +142,7 @@ pub(super) struct DiskFullShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct MisreadShape {
     pub(super) at: Spanned<Ns>,
@@ -148,6 +154,7 @@ pub(super) struct MisreadShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ManifestCorruptionShape {
     pub(super) at: Spanned<Ns>,
@@ -157,6 +164,7 @@ pub(super) struct ManifestCorruptionShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct PowerLossShape {
     pub(super) at: Spanned<Ns>,
@@ -167,6 +175,7 @@ pub(super) struct PowerLossShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SpanOfNode {
     pub(super) at: Spanned<Ns>,
@@ -178,6 +187,7 @@ pub(super) struct SpanOfNode {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct CutShape {
     pub(super) at: Spanned<Ns>,
@@ -193,6 +203,7 @@ pub(super) struct CutShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct LossyShape {
     pub(super) at: Spanned<Ns>,
@@ -209,6 +220,7 @@ pub(super) struct LossyShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DropShape {
     pub(super) at: Spanned<Ns>,
@@ -223,6 +235,7 @@ pub(super) struct DropShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClockJumpShape {
     pub(super) at: Spanned<Ns>,

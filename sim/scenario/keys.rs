@@ -1,21 +1,9 @@
 //! Lists every key of a scenario file, for `chronon-sim list --keys`.
 //!
-//! The keys come from the serde types, so the list cannot go stale: each type is given an unknown
-//! key, and its error message names the keys that it accepts. Aliases are left out.
-
-use serde::de::DeserializeOwned;
+//! A test in `schema.rs` compares the list with the serde types. Aliases are left out.
 
 use super::aliases::current_name;
-use super::brokers::{BrokerShape, PublishShape, ScheduleShape};
-use super::changes::ChangeShape;
-use super::descriptions::description_of;
-use super::fault_shape::FaultShape;
-use super::placement::{PlacementShape, StepShape};
-use super::reader::from_toml;
-use super::shape::{
-    ArchiveShape, AsksShape, ClientsShape, ClusterShape, EventsShape, ExpectShape, File, ForkShape,
-    GroupShape, HabitsShape, OperatorShape, SinksShape, TopicsShape,
-};
+use super::descriptions::{CHANGE, Description, MEMBER, RENAMED_FAULTS, SHARED_KEYS, SPECIAL_KEYS, TABLES};
 use crate::faults::words;
 
 /// A table of a scenario file.
@@ -42,63 +30,65 @@ pub struct Key {
 
 /// Returns every table of a scenario file with its keys.
 pub fn keys() -> Vec<Table> {
-    let mut tables = vec![
-        table("the file", of::<File>("")),
-        table("[cluster]", of::<ClusterShape>("")),
-        table("[[group]]", of::<GroupShape>("")),
-        table("archive = { }", of::<ArchiveShape>("")),
-        table("[clients]", of::<ClientsShape>("")),
-        table("asking = [{ }]", of::<AsksShape>("")),
-        table("[sinks]", of::<SinksShape>("")),
-        table("[operator]", of::<OperatorShape>("")),
-        table("[events]", of::<EventsShape>("")),
-        table("[broker]", of::<BrokerShape>("")),
-        table("publish = [{ }]", of::<PublishShape>("")),
-        table("schedules = [{ }]", of::<ScheduleShape>("")),
-        table("[placement]", of::<PlacementShape>("")),
-        table("steps = [{ }]", of::<StepShape>("")),
-        table("[topics]", of::<TopicsShape>("")),
-        table("[habits]", of::<HabitsShape>("")),
-        table("[expect]", of::<ExpectShape>("")),
-        table("[[fork]]", of::<ForkShape>("")),
-    ];
-    tables.push(table("[[fault]]", of::<FaultShape>("")));
-    tables.extend(of::<FaultShape>("").into_iter().map(|word| inner::<FaultShape>(&word)));
-    tables.push(table("[[change]]", of::<ChangeShape>("")));
-    tables.extend(of::<ChangeShape>("").into_iter().map(|word| inner::<ChangeShape>(&word)));
+    let mut tables: Vec<Table> = TABLES.iter().map(|(heading, keys)| table(heading, keys)).collect();
+    let describe = |(word, meaning)| {
+        find(RENAMED_FAULTS, current_name(word)).unwrap_or((word, "{ at, ... }", "(one of these)", meaning))
+    };
+    let faults: Vec<Description> = words().map(describe).collect();
+    tables.push(table("[[fault]]", &faults));
+    for (word, ..) in faults {
+        let special = SPECIAL_KEYS.iter().find(|(fault, _)| *fault == word).map(|(_, keys)| *keys);
+        tables.push(inline_table(word, keys_of_fault(word), special.unwrap_or_default()));
+    }
+    tables.push(table("[[change]]", CHANGE));
+    tables.extend(CHANGE.iter().map(|(word, ..)| inline_table(word, &["at", "node", "by", "group"], MEMBER)));
     tables
 }
 
-fn inner<T: DeserializeOwned>(word: &str) -> Table {
-    table(&format!("{word} = {{ }}"), of::<T>(word))
+fn keys_of_fault(word: &str) -> &'static [&'static str] {
+    match word {
+        "crash" | "wipe" => &["at", "node", "down", "every"],
+        "crash_at_disk_op" | "disk_error" => &["at", "node", "nth", "file", "down"],
+        "install" => &["at", "node", "protocol", "down"],
+        "power_loss" => &["at", "down", "apart", "every"],
+        "pause" | "disk_stall" | "clock_freeze" => &["at", "node", "for", "every"],
+        "cut" | "clog" | "message_replay" => &["at", "for", "from", "to", "links", "one_way", "every"],
+        "lossy" => &["at", "for", "share", "from", "to", "links", "one_way", "every"],
+        "drop" => &["at", "for", "kind", "from", "to", "attempts", "bytes_min", "count"],
+        "corruption" | "snapshot_corruption" | "archive_corruption" => &["at", "node", "how", "nth"],
+        "disk_full" => &["at", "node", "room", "for"],
+        "misread" => &["at", "node", "nth", "file", "gives"],
+        "manifest_corruption" => &["at", "node", "copy", "how"],
+        "disk_rollback" => &["at", "node", "for", "down"],
+        "clock_jump" => &["at", "node", "by", "every"],
+        "kill" => &["at", "node", "nth", "down", "every"],
+        "message_rerun" => &["at", "for", "after", "node", "every"],
+        "aimed" => &["at", "moment", "target", "strike", "for", "every"],
+        _ => unreachable!("the fault `{word}` needs a list of keys"),
+    }
 }
 
-/// Builds a table by attaching a description to each key.
-fn table(name: &str, keys: Vec<String>) -> Table {
-    let describe = |key: String| {
-        let fault = words().find(|(word, _)| name == "[[fault]]" && *word == key);
-        let fault = fault.map(|(word, meaning)| (word, "{ at, ... }", "(one of these)", meaning));
-        let (_, value, usual, meaning) = description_of(name, &key).or(fault).unwrap_or_default();
-        Key { key, value, usual, meaning }
-    };
-    Table { table: name.to_owned(), keys: keys.into_iter().map(describe).collect() }
+/// Builds the table of a fault or a change. A key has its shared description, unless `special` has one.
+fn inline_table(word: &str, keys: &[&str], special: &[Description]) -> Table {
+    let describe = |key: &&str| find(special, key).or(find(SHARED_KEYS, key)).expect("each key is described");
+    table(&format!("{word} = {{ }}"), &keys.iter().map(describe).collect::<Vec<_>>())
 }
 
-/// Returns the keys of the inline table `word` in `T`, or of `T` itself if `word` is empty.
-fn of<T: DeserializeOwned>(word: &str) -> Vec<String> {
-    let text = if word.is_empty() { "\"?\" = 0".to_owned() } else { format!("{word} = {{ \"?\" = 0 }}") };
-    let Err(error) = from_toml::<T>(&text) else { return Vec::new() };
-    // Example message: unknown field `?`, expected one of `at`, `node`
-    let accepted = error.message().split('`').skip(1).step_by(2).skip(1);
-    accepted.filter(|key| current_name(key) == *key).map(str::to_owned).collect()
+fn table(heading: &str, keys: &[Description]) -> Table {
+    let keys =
+        keys.iter().map(|&(key, value, usual, meaning)| Key { key: key.to_owned(), value, usual, meaning });
+    Table { table: heading.to_owned(), keys: keys.collect() }
+}
+
+fn find(descriptions: &[Description], key: &str) -> Option<Description> {
+    descriptions.iter().find(|(name, ..)| *name == key).copied()
 }
 
 #[cfg(test)]
 mod tests {
     use chronon_core::builtin::KINDS;
 
-    use super::super::descriptions::TABLES;
-    use super::{Table, current_name, keys};
+    use super::{RENAMED_FAULTS, SHARED_KEYS, SPECIAL_KEYS, Table, current_name, keys};
     use crate::faults::words;
     use crate::scenario::Scenario;
 
@@ -129,7 +119,9 @@ mod tests {
             }
         }
         let said: Vec<&str> = keys.iter().flat_map(|table| &table.keys).map(|key| key.meaning).collect();
-        for (table, words) in TABLES {
+        for (table, words) in
+            SPECIAL_KEYS.iter().chain(&[("shared", SHARED_KEYS), ("renamed", RENAMED_FAULTS)])
+        {
             for (key, .., meaning) in *words {
                 assert!(said.contains(meaning), "{table}: no such key as `{key}`");
             }

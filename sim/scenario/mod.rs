@@ -53,7 +53,6 @@ use std::ops::Range;
 use std::path::Path;
 
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, PLACED_NODES_MAX, Protocol};
-use toml::Spanned;
 
 use crate::config::{Asks, CLIENTS_MAX, Fork, GROUPS_MAX, NODES_MAX, RunConfig, WorldConfig};
 use crate::faults::plan::kind::sort_plan;
@@ -69,7 +68,7 @@ pub use keys::{Key, Table, keys};
 use reader::from_toml;
 pub(crate) use save::text_of_run;
 use shape::{ClientsShape, File, ForkShape, GroupShape};
-use value::{Count, NodesShape};
+use value::{Count, NodesShape, Spanned};
 
 /// A parsed and validated scenario.
 #[derive(Clone, Debug)]

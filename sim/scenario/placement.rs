@@ -5,16 +5,16 @@ use std::fmt;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::placement::Settings;
 use chronon_core::types::{NODE_REPLICAS_MAX, VOTERS_MAX};
-use toml::Spanned;
 
 use super::error::Located;
 use super::fault_scope::FaultScope;
-use super::value::{Ns, Number};
+use super::value::{Ns, Number, Spanned};
 use crate::config::{PlacementSetup, PlacementStep, RunConfig};
 use crate::time::{SECOND, WorldTime};
 use crate::units::show_span;
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct PlacementShape {
     at: Option<Ns>,
@@ -32,6 +32,7 @@ pub(super) struct PlacementShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct StepShape {
     at: Spanned<Ns>,

@@ -1,7 +1,8 @@
 //! Builds the JSON Schema of scenario files, for `chronon-sim list --schema`.
 //!
-//! The schema comes from [`keys`], and so from the parser's own types. It checks names, types and
-//! required keys; the parser checks ranges and the relations between values.
+//! The schema comes from [`keys`]. It checks names, types and required keys; the parser checks ranges
+//! and the relations between values. A test compares it with the schema that schemars derives from
+//! the parser's types, so the simulator itself builds without that crate.
 
 use serde_json::{Map, Value, json};
 
@@ -132,14 +133,63 @@ const ROLE: &str = "(primary|leader|backup|follower)(:[0-9]+)?";
 
 #[cfg(test)]
 mod tests {
+    use std::borrow::Cow;
     use std::collections::BTreeSet;
 
     use chronon_core::builtin::KINDS;
-    use serde_json::{Value, json};
+    use schemars::generate::SchemaSettings;
+    use schemars::{JsonSchema, Schema, SchemaGenerator};
+    use serde_json::{Map, Value, json};
 
     use super::schema;
+    use crate::scenario::aliases::current_name;
     use crate::scenario::reader::from_toml;
     use crate::scenario::shape::File;
+    use crate::scenario::value::{
+        Dropped, EndpointShape, LinkShape, NodeShape, NodesShape, Number, Protocol, Share, Span, SpanText,
+        Spanned, Word,
+    };
+
+    /// Gives each type with a parser of its own the schema of the type that it is written as.
+    macro_rules! written_as {
+        ($([$($generics:tt)*] $parsed:ty => $written:ty,)*) => {$(
+            impl<$($generics)*> JsonSchema for $parsed {
+                fn schema_name() -> Cow<'static, str> {
+                    std::any::type_name::<Self>().into()
+                }
+
+                fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+                    <$written>::json_schema(generator)
+                }
+            }
+        )*};
+    }
+
+    written_as! {
+        [T: JsonSchema] Spanned<T> => T,
+        [T] Word<T> => String,
+        [const LEAST: u64] Span<LEAST> => String,
+        [const LEAST: u32, const MOST: u32] Number<LEAST, MOST> => u32,
+        [] SpanText => String,
+        [] Dropped => String,
+        [] LinkShape => String,
+        [] Share => f64,
+        [] Protocol => u16,
+        [] NodesShape => Value,
+        [] NodeShape => Value,
+        [] EndpointShape => Value,
+    }
+
+    /// Returns the keys of a derived struct, or the variants of a derived enum.
+    fn derived_keys(derived: &Value) -> Map<String, Value> {
+        let tables = derived["oneOf"].as_array().into_iter().flatten().chain([derived]);
+        tables.filter_map(|table| table["properties"].as_object().cloned()).flatten().collect()
+    }
+
+    /// Returns the strings in a list, or the string itself.
+    fn names(value: &Value) -> BTreeSet<&str> {
+        value.as_array().into_iter().flatten().chain([value]).filter_map(Value::as_str).collect()
+    }
 
     /// Returns the smallest value that `schema` allows.
     fn least(schema: &Value) -> Value {
@@ -157,25 +207,25 @@ mod tests {
         }
     }
 
-    /// Compares the table `schema`, and all tables in it, with the parser. `file` puts a value of
-    /// the table into a whole file. Returns the number of tables.
-    fn compare(schema: &Value, file: &dyn Fn(Value) -> Value) -> usize {
+    /// Compares `schema`, and all tables in it, with the `derived` schema and with the parser. `file`
+    /// puts a value of the schema into a whole file. Returns the number of tables.
+    fn compare(schema: &Value, derived: &Value, file: &dyn Fn(Value) -> Value) -> usize {
+        if let Some(types) = derived.get("type") {
+            assert!(names(&schema["type"]).is_subset(&names(types)), "{schema} is not of type {types}");
+        }
         if schema["type"] == "array" {
-            return compare(&schema["items"], &|item| file(json!([item])));
+            return compare(&schema["items"], &derived["items"], &|item| file(json!([item])));
         }
         let Some(properties) = schema["properties"].as_object() else { return 0 };
         let error = |table: Value| {
             let text = toml::to_string(&file(table)).expect("a table");
             from_toml::<File>(&text).err().map_or_else(String::new, |error| error.message().to_owned())
         };
-        let unknown = error(json!({ "?": 0 }));
-        let accepted: BTreeSet<&str> = unknown.split('`').skip(3).step_by(2).collect();
-        assert_eq!(properties.keys().map(String::as_str).collect::<BTreeSet<_>>(), accepted);
-        for key in schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            let mut without = least(schema);
-            without.as_object_mut().expect("a table").remove(key);
-            assert_eq!(error(without), format!("missing field `{key}`"));
-        }
+        let accepted = derived_keys(derived);
+        let listed: BTreeSet<&str> = properties.keys().map(|key| current_name(key)).collect();
+        assert_eq!(listed, accepted.keys().map(String::as_str).collect::<BTreeSet<_>>());
+        assert_eq!(names(&schema["required"]), names(&derived["required"]), "{listed:?}");
+        assert!(error(json!({ "?": 0 })).starts_with("unknown "), "{listed:?}");
         let inner = properties.iter().map(|(key, property)| {
             let with = |value| {
                 let mut table = least(schema);
@@ -185,14 +235,16 @@ mod tests {
             // The schema leaves ranges to the parser.
             let refusal = error(with(least(property)));
             assert!(refusal.is_empty() || refusal.ends_with("are allowed"), "{key}: {refusal}");
-            compare(property, &|value| file(with(value)))
+            compare(property, &accepted[current_name(key)], &|value| file(with(value)))
         });
         1 + inner.sum::<usize>()
     }
 
     #[test]
     fn the_schema_has_the_keys_types_and_required_keys_of_the_parser() {
-        let tables = compare(&schema(&KINDS), &|file| file);
+        let settings = SchemaSettings::draft07().with(|settings| settings.inline_subschemas = true);
+        let derived = settings.into_generator().into_root_schema_for::<File>();
+        let tables = compare(&schema(&KINDS), derived.as_value(), &|file| file);
         assert!(tables >= crate::scenario::keys().len(), "{tables}");
     }
 }

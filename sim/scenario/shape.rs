@@ -1,9 +1,8 @@
-//! Serde types for the tables of a scenario file. `descriptions.rs` documents each key.
+//! Serde types for the tables of a scenario file. `descriptions.rs` lists and documents each key.
 
 use std::collections::BTreeMap;
 
 use chronon_core::kernel::COMMAND_OVERHEAD_BYTES;
-use toml::Spanned;
 
 use super::brokers::BrokerShape;
 use super::changes::ChangeShape;
@@ -11,8 +10,8 @@ use super::error::Located;
 use super::fault_shape::FaultShape;
 use super::placement::PlacementShape;
 use super::value::{
-    CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, PayloadBytes, Protocol, Share, Timer,
-    Word, seed,
+    CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, PayloadBytes, Protocol, Share,
+    Spanned, Timer, Word, seed,
 };
 use super::within;
 use crate::config::{ClientModel, EventsModel, Habits, OperatorModel, RunConfig, TopicModel};
@@ -21,6 +20,7 @@ use crate::oracle::EventFate;
 
 /// The top level of a file.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
     pub(super) name: String,
@@ -59,6 +59,7 @@ pub(super) struct File {
 
 /// A fork: draws after `at` come from another branch of the seed.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ForkShape {
     pub(super) at: Spanned<Ns>,
@@ -66,6 +67,7 @@ pub(super) struct ForkShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClusterShape {
     pub(super) nodes: Spanned<NodesShape>,
@@ -127,6 +129,7 @@ pub(super) struct ClusterShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupShape {
     pub(super) id: Option<Spanned<i64>>,
@@ -138,6 +141,7 @@ pub(super) struct GroupShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ArchiveShape {
     pub(super) chunk_bytes: u32,
@@ -145,6 +149,7 @@ pub(super) struct ArchiveShape {
 }
 
 #[derive(Debug, Default, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClientsShape {
     pub(super) count: Option<Spanned<i64>>,
@@ -158,6 +163,7 @@ pub(super) struct ClientsShape {
 
 /// Behaviour of side-effect sinks during the fault phase.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SinksShape {
     delay: Option<Ns>,
@@ -170,6 +176,7 @@ pub(super) struct SinksShape {
 
 /// The simulated operator's handling of dead-lettered side effects.
 #[derive(Debug, Default, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct OperatorShape {
     every: Option<Timer>,
@@ -179,6 +186,7 @@ pub(super) struct OperatorShape {
 
 /// Behaviour of the clients of event partitions.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct EventsShape {
     publish: Option<Share>,
@@ -200,6 +208,7 @@ pub(super) struct EventsShape {
 
 /// Configuration of the topics and consumer groups of event partitions.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TopicsShape {
     payload_bytes: Option<PayloadBytes>,
@@ -220,6 +229,7 @@ pub(super) struct TopicsShape {
 
 /// Inconvenient behaviour of clients, workers and sinks.
 #[derive(Debug, Default, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct HabitsShape {
     restart: Option<Share>,
@@ -232,6 +242,7 @@ pub(super) struct HabitsShape {
 
 /// A client and the groups that it uses. Defaults to all groups.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct AsksShape {
     pub(super) client: Spanned<i64>,
@@ -239,6 +250,7 @@ pub(super) struct AsksShape {
 }
 
 #[derive(Debug, Default, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ExpectShape {
     pub(super) committed_min: Option<u64>,

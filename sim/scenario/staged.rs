@@ -1,12 +1,11 @@
 //! Reads the `[[fault]]` tables of staged faults.
 
-use toml::Spanned;
-
 use super::error::Located;
-use super::value::{Count, Lasting, NodeShape, Ns, Word, span};
+use super::value::{Count, Lasting, NodeShape, Ns, Spanned, Word, span};
 use crate::faults::staged::{Moment, Strike, Target};
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct KillShape {
     pub(super) at: Spanned<Ns>,
@@ -17,6 +16,7 @@ pub(super) struct KillShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RerunShape {
     pub(super) at: Spanned<Ns>,
@@ -28,6 +28,7 @@ pub(super) struct RerunShape {
 }
 
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct AimedShape {
     pub(super) at: Spanned<Ns>,

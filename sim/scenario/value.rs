@@ -1,6 +1,7 @@
 //! Value types of a scenario file, such as durations and fractions, validated while parsing.
 
 use std::fmt;
+use std::ops::{Deref, Range};
 
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::Nanos;
@@ -15,6 +16,29 @@ use crate::faults::staged::{Moment, Strike, Target};
 use crate::oracle::EventFate;
 use crate::time::{MILLISECOND, SECOND};
 use crate::units::{parse_span, show_span};
+
+/// A value with its place in the file. Unlike the type of `toml`, it can be given a JSON Schema.
+#[derive(Debug, serde::Deserialize)]
+#[serde(transparent)]
+pub(super) struct Spanned<T>(toml::Spanned<T>);
+
+impl<T> Spanned<T> {
+    pub(super) fn new(span: Range<usize>, value: T) -> Self {
+        Self(toml::Spanned::new(span, value))
+    }
+
+    pub(super) fn into_inner(self) -> T {
+        self.0.into_inner()
+    }
+}
+
+impl<T> Deref for Spanned<T> {
+    type Target = toml::Spanned<T>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
 
 /// A duration such as `"10s"`, of at least `LEAST_NS` nanoseconds.
 #[derive(Clone, Copy, Debug)]
