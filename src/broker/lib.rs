@@ -19,7 +19,7 @@
 //! | Calls | `access`, `calls`, `operations`, `jobs`, `publisher`, `consumer`, `logs`, `coordination` |
 //! | Background work | `controllers` |
 //! | Procedures | `topics`, `cluster`, `placement`, `recurrence` |
-//! | Foundation | `task`, `shared`, [`records`], `private_meta`, `router`, `scheduler` |
+//! | Foundation | `task`, `shared`, [`records`], `format`, `redaction`, `router`, `scheduler` |
 //!
 //! This crate is internal and has no stable API. `docs/internals/broker.md` explains the design.
 
@@ -34,6 +34,8 @@ mod consumer;
 mod controllers;
 mod coordination;
 pub mod drain;
+#[doc(hidden)]
+pub mod format;
 pub mod io;
 mod jobs;
 #[doc(hidden)]
@@ -43,11 +45,11 @@ mod logs;
 pub mod membership;
 mod operations;
 mod placement;
-mod private_meta;
 mod publisher;
 pub mod recording;
 pub mod records;
 mod recurrence;
+mod redaction;
 pub mod report;
 mod router;
 mod scheduler;
@@ -60,4 +62,4 @@ mod units;
 pub mod validate;
 
 pub use broker::{Broker, NoEventGroups};
-pub use private_meta::hide_headers_in;
+pub use format::hide_headers_in;

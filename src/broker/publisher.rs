@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::NewEvent;
+use chronon_core::events::internal::EventData;
 use chronon_core::types::GroupId;
 
 use crate::api::{
@@ -43,7 +43,7 @@ pub(crate) struct Publisher {
 #[derive(Clone)]
 struct Single {
     call: CallId,
-    event: NewEvent,
+    event: EventData,
     bytes: usize,
     arrived: Duration,
 }
@@ -62,7 +62,7 @@ struct Lane {
 #[derive(Clone)]
 struct Batch {
     /// The events, until their topics are known.
-    events: Vec<(String, NewEvent)>,
+    events: Vec<(String, EventData)>,
     results: Vec<Result<Receipt, String>>,
     /// The indexes of the events of each partition that has not answered.
     parts: SortedMap<i32, Vec<usize>>,
@@ -297,7 +297,7 @@ impl Publisher {
         found: Result<SortedMap<String, Found>, Refused>,
     ) {
         let Some(batch) = self.batches.get_mut(&call) else { return };
-        let mut parts: SortedMap<i32, (Partition, Vec<usize>, Vec<NewEvent>)> = SortedMap::new();
+        let mut parts: SortedMap<i32, (Partition, Vec<usize>, Vec<EventData>)> = SortedMap::new();
         match found {
             Ok(found) => {
                 batch.results = vec![Err(String::new()); batch.events.len()];
@@ -409,7 +409,7 @@ mod tests {
     use chronon_core::events::{Due, EventName, TopicConfig};
     use chronon_core::types::{Blob, ClusterId, GroupInit, NodeId};
 
-    use super::{CallId, GroupId, NewEvent, Owner, Publisher, Shared, Single, Waiter};
+    use super::{CallId, EventData, GroupId, Owner, Publisher, Shared, Single, Waiter};
     use crate::config::{Config, TopicPolicy};
 
     fn shared() -> Shared {
@@ -432,7 +432,7 @@ mod tests {
         let config = TopicConfig::default();
         let topic = Topic { number: 1, partitions: 1, config, endpoints: Vec::new(), is_going: false };
         let topic = shared.placement.known("t".to_owned(), topic, Layout::default());
-        let event = NewEvent {
+        let event = EventData {
             name: EventName { partition_key: String::new(), message_id: call.to_string() },
             ordering_key: String::new(),
             due: Due::In(0),
@@ -440,6 +440,7 @@ mod tests {
             payload: Blob::default(),
             meta: Vec::new(),
             allow_duplicate: false,
+            fields: None,
         };
         let single = Single { call: CallId(call), event, bytes: 1000, arrived: shared.now() };
         shared.admit_publish(single.bytes).unwrap();

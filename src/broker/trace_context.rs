@@ -2,7 +2,7 @@
 //! Events of a sampled trace are logged with its ids, and webhooks receive the context as headers.
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
-use chronon_core::events::NewEvent;
+use chronon_core::events::internal::EventData;
 
 /// An event of a sampled trace.
 #[derive(Clone, Debug, Eq, PartialEq, Encode)]
@@ -18,7 +18,7 @@ pub struct Traced {
 
 impl Traced {
     /// Returns `None` if the event has no trace context or the trace is not sampled.
-    pub(crate) fn of(event: &NewEvent) -> Option<Self> {
+    pub(crate) fn of(event: &EventData) -> Option<Self> {
         let parent = event.meta.iter().find(|(key, _)| key == TRACEPARENT)?;
         let (trace_id, parent_id) = sampled(&parent.1)?;
         let message_id = event.name.message_id.clone();
@@ -29,7 +29,7 @@ impl Traced {
 }
 
 /// Returns the headers that propagate an event's trace context, sampled or not.
-pub(crate) fn headers(event: &NewEvent) -> impl Iterator<Item = (&'static str, &str)> {
+pub(crate) fn headers(event: &EventData) -> impl Iterator<Item = (&'static str, &str)> {
     let handed_on = |name| event.meta.iter().find(move |(key, _)| key == name);
     [TRACEPARENT, TRACESTATE].into_iter().filter_map(move |name| Some((name, handed_on(name)?.1.as_str())))
 }

@@ -63,6 +63,26 @@ const DISGUISES: &[Disguise] = &[
         exempt: &[],
     },
     Disguise {
+        model: "`OptionalFields::webhook_headers`",
+        signs: &["\\0chronon-headers", "HEADERS_KEY"],
+        exempt: &[],
+    },
+    Disguise {
+        model: "`OptionalFields::schedule_terms`",
+        signs: &["\\0chronon-schedule", "TERMS_KEY"],
+        exempt: &[],
+    },
+    Disguise {
+        model: "`OptionalFields::kafka_record`",
+        signs: &["\\0chronon-record", "RECORD_META_"],
+        exempt: &[],
+    },
+    Disguise {
+        model: "`BackedUpEvent::kafka_offset`",
+        signs: &["\\0chronon-offset", "OFFSET_KEY"],
+        exempt: &[],
+    },
+    Disguise {
         model: "`Schema::has`",
         signs: &["FATES_SCHEMA", "ACCESS_SCHEMA", "Schema(2)", "tracks_fates", "has_access"],
         exempt: &[],

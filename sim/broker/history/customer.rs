@@ -14,6 +14,7 @@ use super::super::names::{FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC
 use super::findings::Findings;
 use super::log_times::LogTimes;
 use crate::config::BrokerSetup;
+use crate::oracle::decode;
 use crate::time::MILLISECOND;
 
 /// All times are in milliseconds since the Unix epoch.
@@ -72,7 +73,8 @@ impl Customer {
         }
         self.entries.insert((group, (entry.header().timestamp().as_nanos() / MILLISECOND) as i64));
         for command in commands(entry.payload()).map_while(Result::ok) {
-            if let Ok(EventsCommand::Carry { topic, ended, .. }) = codec::decode(command.body.as_slice())
+            let (body, _) = decode::events::open(command.body.as_slice());
+            if let Ok(EventsCommand::Carry { topic, ended, .. }) = codec::decode(body)
                 && topic == LIVE_TOPIC
             {
                 self.evicted.extend(ended);
@@ -281,7 +283,7 @@ impl Customer {
             });
         };
         check(
-            at_ms % schedule.every_ms == 0 && event.meta.is_empty(),
+            at_ms % schedule.every_ms == 0 && event.meta.is_empty() && event.fields.is_none(),
             "to be an instant of its rule, without meta",
         );
         check(

@@ -5,7 +5,8 @@ use std::fmt::Debug;
 
 use chronon_broker::api::{Backfill, Claimed, Item, Receipt, Refused, Request, Response, StoredEvent};
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
-use chronon_core::events::{Disposition, Due, EventStatus, NewEvent, Published, Rule, Settled};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Disposition, Due, EventStatus, Published, Rule, Settled};
 
 use super::super::names::{HOUR_MS, NEVER_MS};
 use super::findings::Findings;
@@ -92,7 +93,7 @@ impl Call<'_> {
     }
 
     /// Returns the id of an event, which its payload must repeat.
-    fn id(&mut self, event: &NewEvent) -> String {
+    fn id(&mut self, event: &EventData) -> String {
         let id = event.name.message_id.clone();
         self.expect("a payload", id.as_str(), &String::from_utf8_lossy(event.payload.as_slice()));
         id
@@ -224,7 +225,7 @@ impl Topic {
         }
     }
 
-    fn publish(&mut self, event: &NewEvent, receipt: Option<&Receipt>, call: &mut Call<'_>) {
+    fn publish(&mut self, event: &EventData, receipt: Option<&Receipt>, call: &mut Call<'_>) {
         call.expect_accepted(receipt);
         let status =
             if event.due == Due::At(NEVER_MS) { EventStatus::Scheduled } else { EventStatus::Buffered };

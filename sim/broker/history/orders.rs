@@ -3,7 +3,8 @@
 use chronon_broker::api::{CallId, Delivered, Fate, Receipt, Refused, Request, Response};
 use chronon_broker::io::Post;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Due, EventName, EventStatus, NewEvent, Published, Refusal};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, EventStatus, Published, Refusal};
 use chronon_core::types::GroupId;
 
 use super::super::names::{
@@ -31,7 +32,7 @@ pub(super) struct Orders {
 
 #[derive(Clone)]
 struct Sent {
-    event: NewEvent,
+    event: EventData,
     outlook: Outlook,
     /// True while its publisher repeats the call.
     is_pending: bool,
@@ -261,7 +262,7 @@ impl Orders {
         findings: &mut Findings,
     ) -> Option<String> {
         let (topic, group) = (&partition.topic.name, &membership.group);
-        let is_same = |sent: &NewEvent| {
+        let is_same = |sent: &EventData| {
             sent.ordering_key == event.ordering_key && sent.meta.iter().all(|pair| event.meta.contains(pair))
         };
         let content = (event.name.message_id.as_str(), event.payload.as_slice());
@@ -346,7 +347,7 @@ impl Orders {
             }
         };
         sent.place(label, ORDERS, (partition, offset), findings);
-        let NewEvent { ordering_key, name, .. } = &sent.event;
+        let EventData { ordering_key, name, .. } = &sent.event;
         if let Some(key) = [ordering_key, &name.partition_key].into_iter().find(|key| !key.is_empty()) {
             let first = *self.partitions.entry(key.clone()).or_insert(partition);
             findings.check("KeyPlacement", first == partition, || {
@@ -380,7 +381,7 @@ impl Orders {
     fn arrival(
         &mut self,
         (named, payload): (&str, &[u8]),
-        is_same: impl Fn(&NewEvent) -> bool,
+        is_same: impl Fn(&EventData) -> bool,
         source: Option<GroupId>,
         (logs, pause): Moment<'_>,
         findings: &mut Findings,
@@ -410,7 +411,7 @@ impl Orders {
 }
 
 impl Sent {
-    fn new(event: &NewEvent, pause: Option<u64>) -> Self {
+    fn new(event: &EventData, pause: Option<u64>) -> Self {
         let due_ms = at_ms(event.due);
         let outlook = match event.expires {
             Some(_) => Outlook::Undecided,
@@ -476,7 +477,7 @@ fn check_batch_order(receipts: &[Result<Receipt, String>], findings: &mut Findin
     }
 }
 
-fn events_of(request: &Request) -> Vec<&NewEvent> {
+fn events_of(request: &Request) -> Vec<&EventData> {
     match request {
         Request::Publish(call) => vec![&call.event],
         Request::PublishBatch(call) => call.events.iter().map(|(_, event)| event).collect(),
@@ -495,6 +496,6 @@ fn at_ms(due: Due) -> i64 {
     ms
 }
 
-fn is_red(event: &NewEvent) -> bool {
+fn is_red(event: &EventData) -> bool {
     event.meta.iter().any(|(key, value)| (key.as_str(), value.as_str()) == RED)
 }

@@ -5,7 +5,8 @@
 
 use chronon_broker::api::{BackedUpEvent, BackupRecord, Item, Refused, Request, Response, StoredEvent};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Due, Expires, NewEvent};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, Expires};
 
 use super::super::names::NEVER_MS;
 use super::findings::Findings;
@@ -35,7 +36,7 @@ pub(super) struct Vault {
 /// One event. The writer changes it at most once.
 #[derive(Clone)]
 struct Kept {
-    event: NewEvent,
+    event: EventData,
     is_accepted: bool,
     change: Option<Change>,
     is_changed: bool,
@@ -217,7 +218,7 @@ impl Vault {
     fn check_events(
         &self,
         (invariant, read): (&'static str, &str),
-        shown: &[(&NewEvent, i64)],
+        shown: &[(&EventData, i64)],
         is_required: impl Fn(&Kept) -> bool,
         findings: &mut Findings,
     ) {
@@ -301,12 +302,12 @@ fn has(record: &BackupRecord, setting: &BackupRecord) -> bool {
     }
 }
 
-fn is_same(one: &NewEvent, other: &NewEvent) -> bool {
-    (&one.name, &one.ordering_key, &one.payload, &one.meta)
-        == (&other.name, &other.ordering_key, &other.payload, &other.meta)
+fn is_same(one: &EventData, other: &EventData) -> bool {
+    (&one.name, &one.ordering_key, &one.payload, &one.meta, &one.fields)
+        == (&other.name, &other.ordering_key, &other.payload, &other.meta, &other.fields)
 }
 
 /// Returns false for an occurrence of a schedule.
-fn is_published(event: &NewEvent) -> bool {
+fn is_published(event: &EventData) -> bool {
     !event.name.message_id.contains('@')
 }

@@ -8,7 +8,8 @@ use chronon_broker::api::{
     Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint, SetSchedule, Settle,
     SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
 };
-use chronon_core::events::{Disposition, Due, EventName, NewEvent, Settlement};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Disposition, Due, EventName, Settlement};
 use chronon_core::types::Nanos;
 
 use super::super::names::{
@@ -159,7 +160,7 @@ fn impatient(topic: &str, name: &str, target: String) -> SetEndpoint {
 /// Returns an event whose meta names a URL that its topic's endpoint must not post to.
 fn forged(topic: &str) -> Request {
     let meta = vec![(WEBHOOK_URL_KEY.to_owned(), format!("{DEAD_ORIGIN}/forged"))];
-    let event = NewEvent { meta, ..event("forged".to_owned(), 1, "forged") };
+    let event = EventData { meta, ..event("forged".to_owned(), 1, "forged") };
     Publish { topic: topic.to_owned(), event, when_full: WhenFull::Wait }.into()
 }
 

@@ -6,7 +6,8 @@ use chronon_broker::api::{
     Backfill, CancelEvents, DescribeEvents, PauseSchedule, Publish, Refused, ReplaceEvent, Request,
     RescheduleEvents, Response, UpdateSchedule, WatchEvent, WhenFull,
 };
-use chronon_core::events::{Due, EventName, NewEvent, Published};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, Published};
 
 use super::super::names::{self, NEVER_MS, ORDERS, START_MS, TICKS};
 use super::calls::{Caller, Turn};
@@ -128,7 +129,7 @@ impl Editor {
 }
 
 /// Draws the change of an event. One that is never due always gets one.
-fn edit(event: &NewEvent, turn: &mut Turn<'_>) -> Option<Request> {
+fn edit(event: &EventData, turn: &mut Turn<'_>) -> Option<Request> {
     let (topic, name) = (ORDERS.to_owned(), event.name.clone());
     let is_parked = event.due == Due::At(NEVER_MS);
     let due = Due::At(turn.wall_ms + turn.draw.between(500, 3000) as i64);
@@ -141,7 +142,7 @@ fn edit(event: &NewEvent, turn: &mut Turn<'_>) -> Option<Request> {
         0 => CancelEvents { topic, event: name }.into(),
         1 if event.expires.is_none() => RescheduleEvents { topic, event: name, due }.into(),
         _ if is_parked => {
-            let replacement = NewEvent { due, allow_duplicate: true, ..event.clone() };
+            let replacement = EventData { due, allow_duplicate: true, ..event.clone() };
             ReplaceEvent {
                 topic,
                 event: with_content(replacement, &format!("{}+", name.message_id), turn),

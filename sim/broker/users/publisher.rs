@@ -4,7 +4,8 @@
 use std::collections::VecDeque;
 
 use chronon_broker::api::{Publish, PublishBatch, Request, WhenFull};
-use chronon_core::events::{Due, EventName, Expires, NewEvent};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, Expires};
 use chronon_core::types::Blob;
 
 use super::super::names::{NEVER_MS, ORDERS, RED};
@@ -27,7 +28,7 @@ pub(super) struct Publisher {
     failed: VecDeque<Request>,
     retry_at: WorldTime,
     /// The last events that it has published around splits.
-    raced: VecDeque<NewEvent>,
+    raced: VecDeque<EventData>,
 }
 
 impl Publisher {
@@ -84,7 +85,7 @@ impl Publisher {
     pub(super) fn race(&mut self, turn: &mut Turn<'_>) {
         for keys in [["", ""], ["", "a"]] {
             let event = self.next_short_event(turn.wall_ms);
-            self.raced.push_back(NewEvent { ordering_key: (*turn.draw.pick(&keys)).to_owned(), ..event });
+            self.raced.push_back(EventData { ordering_key: (*turn.draw.pick(&keys)).to_owned(), ..event });
         }
         self.raced.drain(..self.raced.len().saturating_sub(RACED_MAX));
         let events = self.raced.iter().map(|event| (ORDERS.to_owned(), event.clone())).collect();
@@ -136,12 +137,12 @@ impl Publisher {
         }
     }
 
-    fn next_short_event(&mut self, due_ms: i64) -> NewEvent {
+    fn next_short_event(&mut self, due_ms: i64) -> EventData {
         self.count += 1;
         event(format!("e{}", self.count), due_ms, &format!("e{};", self.count))
     }
 
-    fn next_event(&mut self, due_ms: i64, turn: &mut Turn<'_>) -> NewEvent {
+    fn next_event(&mut self, due_ms: i64, turn: &mut Turn<'_>) -> EventData {
         let mut event = self.next_short_event(due_ms);
         event.name.partition_key = (*turn.draw.pick(&["", "", "", "k"])).to_owned();
         let label = event.name.message_id.clone();
@@ -150,10 +151,10 @@ impl Publisher {
 }
 
 /// Gives an event a random ordering key and meta, and a payload that repeats `label`.
-pub(super) fn with_content(event: NewEvent, label: &str, turn: &mut Turn<'_>) -> NewEvent {
+pub(super) fn with_content(event: EventData, label: &str, turn: &mut Turn<'_>) -> EventData {
     let payload = format!("{label};").repeat(*turn.draw.pick(&[1, 1, 10, 50, 150]));
     let (key, value) = *turn.draw.pick(&[RED, RED, (RED.0, "blue"), ("shade", RED.1)]);
-    NewEvent {
+    EventData {
         ordering_key: (*turn.draw.pick(&["", "", "a", "b"])).to_owned(),
         meta: vec![(key.to_owned(), value.to_owned())],
         payload: Blob::from(payload.into_bytes()),
@@ -162,8 +163,8 @@ pub(super) fn with_content(event: NewEvent, label: &str, turn: &mut Turn<'_>) ->
 }
 
 /// Returns an event without keys or meta.
-pub(super) fn event(message_id: String, due_ms: i64, payload: &str) -> NewEvent {
-    NewEvent {
+pub(super) fn event(message_id: String, due_ms: i64, payload: &str) -> EventData {
+    EventData {
         name: EventName { partition_key: String::new(), message_id },
         ordering_key: String::new(),
         due: Due::At(due_ms),
@@ -171,6 +172,7 @@ pub(super) fn event(message_id: String, due_ms: i64, payload: &str) -> NewEvent 
         payload: Blob::from(payload.as_bytes().to_vec()),
         meta: Vec::new(),
         allow_duplicate: false,
+        fields: None,
     }
 }
 

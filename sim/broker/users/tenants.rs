@@ -8,7 +8,8 @@ use chronon_broker::api::{
     ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle, Subscribe,
     WhenFull,
 };
-use chronon_core::events::{Disposition, NewEvent, Settlement};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Disposition, Settlement};
 
 use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};
 use super::calls::{Caller, Turn};
@@ -96,7 +97,7 @@ impl Tenants {
         }
     }
 
-    fn next_event(&mut self, turn: &Turn<'_>) -> NewEvent {
+    fn next_event(&mut self, turn: &Turn<'_>) -> EventData {
         self.events += 1;
         event(format!("tenant-event-{}", self.events), turn.wall_ms, "private")
     }

@@ -316,8 +316,9 @@ impl Ledger {
                     continue;
                 }
                 known.push((done.op, done.outcome.clone()));
-                self.steps.command(command.body.as_slice(), &done.outcome);
-                self.model.command(index, command.body.as_slice(), &done.outcome, compared)?;
+                let (body, field_sizes) = super::decode::events::open(command.body.as_slice());
+                self.steps.command(body, &field_sizes, &done.outcome);
+                self.model.command(index, body, &done.outcome, compared)?;
             }
         }
         if let BuiltinState::Events(state) = self.executor.state() {

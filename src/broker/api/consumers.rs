@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, NewEvent, Settled, Settlement, Start,
+    DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, Settled, Settlement, Start,
 };
 use chronon_core::types::{Nanos, Timestamp};
 
@@ -192,7 +193,7 @@ pub struct Delivered {
     /// The time at which the event was accepted. With the offset, it identifies the event across
     /// clusters.
     pub accepted: Timestamp,
-    pub event: NewEvent,
+    pub event: EventData,
 }
 
 /// Settles deliveries of one member, batched with its concurrent calls. Any node takes it.

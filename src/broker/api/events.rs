@@ -1,9 +1,8 @@
 //! Calls that publish, change and read events.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::{
-    DeliveryState, Due, EventName, EventStatus, FateReport, KeptFrom, NewEvent, Published,
-};
+use chronon_core::events::internal::{EventData, OptionalFields};
+use chronon_core::events::{DeliveryState, Due, EventName, EventStatus, FateReport, KeptFrom, Published};
 use chronon_core::types::Timestamp;
 
 use super::topics::Partition;
@@ -13,7 +12,7 @@ use super::topics::Partition;
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Publish {
     pub topic: String,
-    pub event: NewEvent,
+    pub event: EventData,
     pub when_full: WhenFull,
 }
 
@@ -33,7 +32,7 @@ pub enum WhenFull {
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct PublishBatch {
-    pub events: Vec<(String, NewEvent)>,
+    pub events: Vec<(String, EventData)>,
 }
 
 /// The result of publishing an event.
@@ -52,7 +51,7 @@ pub struct Receipt {
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct ReplaceEvent {
     pub topic: String,
-    pub event: NewEvent,
+    pub event: EventData,
     /// True to publish the event even if the last one of its id has become due, as a debounce needs.
     /// The answer is otherwise a duplicate, so that a retry never causes a second delivery.
     pub rearms: bool,
@@ -108,7 +107,7 @@ pub struct StoredEvent {
     pub offset: u64,
     /// The current due time, or 0 for a dead letter.
     pub due_ms: i64,
-    pub event: NewEvent,
+    pub event: EventData,
 }
 
 /// One page of a listing.
@@ -234,21 +233,29 @@ pub struct SyncPartition {
 }
 
 /// Returns the key that determines an event's partition.
-pub fn routing_key(event: &NewEvent) -> &str {
-    let NewEvent { ordering_key, name, .. } = event;
+pub fn routing_key(event: &EventData) -> &str {
+    let EventData { ordering_key, name, .. } = event;
     [ordering_key, &name.partition_key].into_iter().find(|key| !key.is_empty()).unwrap_or(&name.message_id)
 }
 
-/// Returns the encoded size of an event in a command. Budgets charge an event this much.
-pub fn event_bytes(event: &NewEvent) -> usize {
+/// Returns the encoded size of an event in a command, or more if it has optional fields.
+/// Budgets charge an event this much.
+pub fn event_bytes(event: &EventData) -> usize {
     let meta: usize = event.meta.iter().map(|(key, value)| key.len() + value.len() + 16).sum();
     let names = event.name.message_id.len() + event.name.partition_key.len() + event.ordering_key.len();
     let fixed = if event.expires.is_some() { 66 } else { 54 };
-    event.payload.as_slice().len() + names + meta + fixed
+    event.payload.as_slice().len() + names + meta + fixed + event.fields.as_deref().map_or(0, field_bytes)
+}
+
+/// Returns an upper bound on the size of optional fields in any stored form. Older forms are text.
+fn field_bytes(fields: &OptionalFields) -> usize {
+    /// Keys, lengths and decimal numbers.
+    const FIXED_BYTES: usize = 320;
+    fields.to_bytes().len() * 4 / 3 + FIXED_BYTES
 }
 
 /// Returns an upper bound on the size of an event in a response, without its group's name.
-pub fn delivery_bytes(topic: &str, event: &NewEvent) -> usize {
+pub fn delivery_bytes(topic: &str, event: &EventData) -> usize {
     /// Tags, lengths, times, counters, and the numbers in a delivery id.
     const FIXED_BYTES: usize = 176;
     event_bytes(event) + topic.len() + FIXED_BYTES

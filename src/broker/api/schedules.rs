@@ -1,7 +1,9 @@
 //! Calls about recurring schedules.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::{NewEvent, Rule};
+use chronon_core::events::Rule;
+use chronon_core::events::internal::EventData;
+pub use chronon_core::events::internal::{CatchUp, ScheduleOptions};
 use chronon_core::types::Blob;
 
 /// Creates or changes a schedule. An unchanged declaration changes nothing, and a pause stays.
@@ -17,7 +19,7 @@ pub struct SetSchedule {
     /// A fixed interval, or 0.
     pub every_ms: u64,
     /// The template of the occurrences. Each gets its own message id and due time.
-    pub event: NewEvent,
+    pub event: EventData,
     pub options: ScheduleOptions,
 }
 
@@ -58,55 +60,6 @@ pub struct OptionChanges {
 pub struct GetSchedule {
     pub topic: String,
     pub name: String,
-}
-
-/// Limits on the instants of a rule, and on their timing. The default has none.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "chronon_core::codec::wire")]
-pub struct ScheduleOptions {
-    /// The earliest instant, in milliseconds since the Unix epoch.
-    pub start_ms: Option<i64>,
-    /// The latest instant.
-    pub end_ms: Option<i64>,
-    /// The number of instants from the start or the declaration, whichever is later. Those that a
-    /// pause or the catch-up policy leaves out count too.
-    pub count: Option<u32>,
-    /// Each occurrence is due up to this much after its instant, by a hash of its topic and id.
-    pub jitter_ms: u64,
-    pub catch_up: CatchUp,
-    /// An occurrence is missed if the cluster cannot publish it within this time. The default is a
-    /// minute. [`CatchUp::All`] takes none.
-    pub grace_ms: Option<u64>,
-}
-
-/// The occurrences that fire after the cluster has missed some.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "chronon_core::codec::wire")]
-pub enum CatchUp {
-    #[default]
-    All,
-    /// Only the last one, and only if no later one is due.
-    Latest,
-    /// None.
-    Skip,
-}
-
-impl CatchUp {
-    pub const ALL: [Self; 3] = [Self::All, Self::Latest, Self::Skip];
-
-    /// Returns the word that users see and type.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::All => "all",
-            Self::Latest => "latest",
-            Self::Skip => "skip",
-        }
-    }
-
-    /// Reverses [`Self::word`].
-    pub fn of_word(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|policy| policy.word() == word)
-    }
 }
 
 /// A recurring schedule.

@@ -5,7 +5,8 @@
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::coordinator::{Link, ProducerEpoch, TopicPartition};
-use chronon_core::events::{GrantId, NewEvent, Published, Settled};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{GrantId, Published, Settled};
 use chronon_core::types::Nanos;
 
 use super::consumers::Membership;
@@ -19,7 +20,7 @@ pub struct Transact {
     /// At most 4,096.
     pub acks: Vec<Acknowledgement>,
     /// At most 4,096 with their topics, and [`TRANSACT_BYTES_MAX`] in all.
-    pub events: Vec<(String, NewEvent)>,
+    pub events: Vec<(String, EventData)>,
 }
 
 /// An open delivery. Once its ack timeout has passed, no transaction can acknowledge it.

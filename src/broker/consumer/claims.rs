@@ -387,7 +387,7 @@ fn take(
             return released();
         }
     };
-    if !options.want(&event) {
+    if !event.matches(&options.filter) {
         answer.skipped += 1;
         return Ok(Taken::Settled(settlement(delivery, Disposition::Ack), true));
     }

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Delivery, EventsView, GrantId, GroupOptions, NewEvent, Stored};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Delivery, EventsView, GrantId, GroupOptions, Stored};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Op, Timestamp};
 
@@ -210,7 +211,7 @@ impl<K: Clone> Feeds<K> {
 
     /// Returns the event of the oldest grant and the time at which it was accepted. If it is not
     /// cached, the feed reads it, and reports a change afterwards.
-    pub(crate) fn next_event(&mut self, shared: &mut Shared, id: FeedId) -> Option<(Timestamp, NewEvent)> {
+    pub(crate) fn next_event(&mut self, shared: &mut Shared, id: FeedId) -> Option<(Timestamp, EventData)> {
         let feed = self.feeds.get_mut(&id)?;
         let delivery = &feed.grants.front()?.delivery;
         let cached = shared.payloads.get(feed.join.partition.group, delivery.stored);

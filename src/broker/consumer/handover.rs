@@ -92,8 +92,9 @@ mod tests {
     use std::sync::Arc;
 
     use chronon_core::catalog::{Layout, Topic};
+    use chronon_core::events::internal::EventData;
     use chronon_core::events::{
-        Deliveries, Delivery, Due, EventName, GrantId, MemberId, NewEvent, Stored, TopicConfig,
+        Deliveries, Delivery, Due, EventName, GrantId, MemberId, Stored, TopicConfig,
     };
     use chronon_core::types::{Blob, Op, Timestamp};
 
@@ -129,7 +130,7 @@ mod tests {
             },
             ack_timeout: nanos(LEASE),
             accepted: Timestamp::default(),
-            event: NewEvent {
+            event: EventData {
                 name: EventName { partition_key: String::new(), message_id: offset.to_string() },
                 ordering_key: String::new(),
                 due: Due::In(0),
@@ -137,6 +138,7 @@ mod tests {
                 payload: Blob::from(Vec::new()),
                 meta: Vec::new(),
                 allow_duplicate: false,
+                fields: None,
             },
         };
         Leased {

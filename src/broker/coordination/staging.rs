@@ -11,6 +11,7 @@ use chronon_core::model::PublishOutcome;
 use chronon_core::types::GroupId;
 
 use crate::api::{Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact};
+use crate::format::Packer;
 use crate::task::{Context, Step};
 use crate::topics::{self, Routed};
 use crate::units::u64_of;
@@ -132,9 +133,13 @@ fn send(
     shares: &[Share],
 ) -> Step<Vec<Results>> {
     let partitions: Vec<Partition> = shares.iter().map(|share| share.partition.clone()).collect();
-    let command =
-        || LogCommand::Stage { transaction, parts: shares.iter().map(|share| share.part(work)).collect() };
-    match topics::log_command(cx, &partitions, command)? {
+    let events = shares.iter().flat_map(|share| &share.events).map(|index| &work.events[*index].1);
+    let form = topics::form_for(cx, partitions[0].group, events)?;
+    let encode = |packer: &mut Packer| {
+        let parts = shares.iter().map(|share| share.part(work, packer)).collect();
+        LogCommand::Stage { transaction, parts }.body()
+    };
+    match topics::execute_log(cx, &partitions, &|| form.body(encode))? {
         LogAnswer::Staged(results) => {
             let of_share = |(partition, (events, acks)): (&Partition, (Vec<Published>, _))| {
                 let receipt = |published: Published| match PublishOutcome::from(&published) {
@@ -168,12 +173,12 @@ impl Share {
         !self.events.is_empty() && self.partition.parent_id().is_some()
     }
 
-    fn part(&self, work: &Transact) -> StagedPart {
+    fn part(&self, work: &Transact, packer: &mut Packer) -> StagedPart {
         let ack = |index: &usize| {
             let Acknowledgement { membership, grant, attempt } = work.acks[*index].clone();
             StagedAck { group: membership.group, member: membership.member, grant, attempt }
         };
-        let events = self.events.iter().map(|index| work.events[*index].1.clone()).collect();
+        let events = self.events.iter().map(|index| packer.pack(work.events[*index].1.clone())).collect();
         StagedPart { log: topics::log_id(&self.partition), events, acks: self.acks.iter().map(ack).collect() }
     }
 }
@@ -182,7 +187,7 @@ impl Routed for Walk<'_> {
     type Result = Receipt;
 
     fn keys(&self) -> Vec<SplitKey> {
-        self.events.iter().map(|index| SplitKey::of(&self.work.events[*index].1)).collect()
+        self.events.iter().map(|index| self.work.events[*index].1.split_key()).collect()
     }
 
     fn concerns(&self, cx: &mut Context<'_>, former: &Partition, subset: &[usize]) -> Step<Vec<bool>> {

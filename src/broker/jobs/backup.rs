@@ -13,10 +13,10 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::Command;
+use chronon_core::events::internal::{Command, EventData};
 use chronon_core::events::{
     Due, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
-    FateQuery, FateView, NewEvent, Rule, Stored,
+    FateQuery, FateView, Rule, Stored,
 };
 use chronon_core::kernel::commands;
 use chronon_core::node::Freshness;
@@ -299,11 +299,8 @@ impl Reading<'_> {
         ready: Option<Ready>,
     ) -> Step<()> {
         cx.emit(self.call, |cx| {
-            let (_, mut event) = cx.next_event(self.partition.group, stored)?;
-            kafka_backup::set_seq(
-                &mut event,
-                ready.as_ref().filter(|_| self.is_numbered).map(|(seq, ..)| *seq),
-            );
+            let (_, event) = cx.next_event(self.partition.group, stored)?;
+            let kafka_offset = ready.as_ref().filter(|_| self.is_numbered).map(|(seq, ..)| *seq);
             let (_, start_ms, endings) = ready.clone().unwrap_or((0, due_ms, Vec::new()));
             let (expires_ms, ttl_ms) = match event.expires {
                 Some(Expires::At(at)) => (Some(at), None),
@@ -319,6 +316,7 @@ impl Reading<'_> {
                 topic,
                 partition_id,
                 offset,
+                kafka_offset,
                 due_ms,
                 expires_ms,
                 ttl_ms,
@@ -333,7 +331,7 @@ impl Reading<'_> {
     /// Supersedes the record of an event that was cancelled or replaced during the backup. It has
     /// expired, so a restore drops it.
     fn tombstone(&self, name: &EventName, offset: u64) -> BackedUpEvent {
-        let event = NewEvent {
+        let event = EventData {
             name: name.clone(),
             ordering_key: String::new(),
             due: Due::At(1),
@@ -341,11 +339,13 @@ impl Reading<'_> {
             payload: Blob::from(b"cancelled".to_vec()),
             meta: Vec::new(),
             allow_duplicate: true,
+            fields: None,
         };
         BackedUpEvent {
             topic: self.partition.topic.name.clone(),
             partition_id: self.partition.id,
             offset,
+            kafka_offset: None,
             due_ms: 1,
             expires_ms: Some(2),
             ttl_ms: None,

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::coordinator::MemberRef;
-use chronon_core::events::{EventStatus, LogCommand, NewEvent, PlacedEvent, RECORD_META_KEY, RestoredEvent};
+use chronon_core::events::LogCommand;
+use chronon_core::events::internal::EventData;
 use chronon_core::model::Retention;
 
 use crate::access::Viewer;
@@ -65,34 +66,11 @@ pub(super) fn bounds(cx: &mut Context<'_>, partition: &Partition) -> Step<KafkaR
     })
 }
 
-/// Gives a backup's event its Kafka offset, or none. Backup format 1 has no field for it.
-pub(super) fn set_seq(event: &mut NewEvent, seq: Option<u64>) {
-    take_seq(event);
-    event.meta.extend(seq.map(|seq| (SEQ_KEY.to_owned(), seq.to_string())));
-}
-
-/// Reverses [`set_seq`].
-pub(super) fn take_seq(event: &mut NewEvent) -> Option<u64> {
-    event.meta.extract_if(.., |(key, _)| key == SEQ_KEY).last()?.1.parse().ok()
-}
-
-pub(super) fn placed(
-    seq: Option<u64>,
-    mut restored: RestoredEvent,
-    statuses: Vec<EventStatus>,
-) -> PlacedEvent {
-    // A second attempt under a shared id would come too late for the offset.
-    restored.event.allow_duplicate |= seq.is_some();
-    let is_native = restored.event.meta.iter().all(|(key, _)| key != RECORD_META_KEY);
-    let (timestamp, is_named) = records::with_record(&restored.event, 0, |record| {
-        (
-            record.timestamp,
-            is_native
-                || record.has_id()
-                || !restored.event.name.message_id.starts_with(records::UNNAMED_PREFIX),
-        )
-    });
-    PlacedEvent { seq: seq.unwrap_or(0), timestamp, is_named, restored, statuses }
+/// Returns the timestamp of an event's record, and false if the broker has made up its message id.
+pub(super) fn record_facts(event: &EventData) -> (i64, bool) {
+    let is_native = event.fields.as_ref().is_none_or(|fields| fields.kafka_record.is_none());
+    let is_named = is_native || !event.name.message_id.starts_with(records::UNNAMED_PREFIX);
+    records::with_record(event, 0, |record| (record.timestamp, is_named || record.has_id()))
 }
 
 pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: &KafkaRecord) -> Step<()> {
@@ -134,5 +112,3 @@ pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: 
     Ok(outcome
         .map_err(|why| Refused::Invalid(format!("cannot restore the state of Kafka clients: {why}")))?)
 }
-
-const SEQ_KEY: &str = "\0chronon-offset";

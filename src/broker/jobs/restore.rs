@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    Due, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedCommand, LogAnswer, LogCommand, NewEvent,
-    PastName, Published, Refusal, RestoredEvent, TopicConfig,
+    Due, Ending, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedAnswer, ExtendedCommand,
+    LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal, RestoredEvent, TopicConfig,
 };
 
 use super::{kafka_backup, restored_schedules};
@@ -15,6 +17,7 @@ use crate::api::{
     error_text, event_bytes,
 };
 use crate::config::KeyHash;
+use crate::format::Packer;
 use crate::operations::{self, endpoints, groups};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
@@ -27,7 +30,8 @@ struct Prepared {
     origin: (i32, u64),
     /// The Kafka offset that it must keep.
     seq: Option<u64>,
-    event: RestoredEvent,
+    event: EventData,
+    endings: Vec<Ending>,
     /// The status of each of its endings.
     statuses: Vec<EventStatus>,
 }
@@ -193,19 +197,18 @@ fn keep_ready(
     partition: &Partition,
     events: Arc<Vec<Prepared>>,
 ) -> Step<Arc<Vec<Prepared>>> {
-    let was_ready = |one: &Prepared| one.seq.is_some() || !one.event.endings.is_empty();
+    let was_ready = |one: &Prepared| one.seq.is_some() || !one.endings.is_empty();
     if !events.iter().any(was_ready) {
         return Ok(events);
     }
     let now_ms = topics::log_time_ms(cx, partition)?;
-    let is_ahead =
-        |one: &Prepared| was_ready(one) && matches!(one.event.event.due, Due::At(ms) if ms > now_ms);
+    let is_ahead = |one: &Prepared| was_ready(one) && matches!(one.event.due, Due::At(ms) if ms > now_ms);
     if !events.iter().any(is_ahead) {
         return Ok(events);
     }
     cx.once(|_| {
         let mut moved = events.to_vec();
-        moved.iter_mut().filter(|one| is_ahead(one)).for_each(|one| one.event.event.due = Due::At(now_ms));
+        moved.iter_mut().filter(|one| is_ahead(one)).for_each(|one| one.event.due = Due::At(now_ms));
         Arc::new(moved)
     })
 }
@@ -217,12 +220,13 @@ fn prepare(record: &BackedUpEvent, now_ms: i64) -> Prepared {
         (Some(ttl_ms), _) => Some(Expires::After(ttl_ms)),
         (None, at) => at.map(Expires::At),
     };
-    let mut event = NewEvent { due: Due::At(record.due_ms), expires, ..record.event.clone() };
+    let event = EventData { due: Due::At(record.due_ms), expires, ..record.event.clone() };
     let (endings, statuses) = record.endings.iter().cloned().unzip();
     Prepared {
         origin: (record.partition_id, record.offset),
-        seq: kafka_backup::take_seq(&mut event),
-        event: RestoredEvent { event, endings },
+        seq: record.kafka_offset,
+        event,
+        endings,
         statuses,
     }
 }
@@ -250,7 +254,7 @@ fn accept(
                     .is_some_and(|origin| *origin != one.origin) =>
             {
                 let mut duplicate = one.clone();
-                duplicate.event.event.allow_duplicate = true;
+                duplicate.event.allow_duplicate = true;
                 again.push(duplicate);
             }
             // The backup lists it twice, or its recurring schedule has planned it again.
@@ -263,27 +267,53 @@ fn accept(
 }
 
 fn send(cx: &mut Context<'_>, partition: &Partition, prepared: &[Prepared]) -> Step<Vec<Published>> {
+    let form = topics::form_for(cx, partition.group, prepared.iter().map(|one| &one.event))?;
     if prepared.iter().any(|one| one.seq.is_some()) {
-        let placed = |one: &Prepared| kafka_backup::placed(one.seq, one.event.clone(), one.statuses.clone());
-        let command = || LogCommand::Restore {
-            log: topics::log_id(partition),
-            events: prepared.iter().map(placed).collect(),
-            end: 0,
+        let encode = |packer: &mut Packer| {
+            let events = prepared.iter().map(|one| one.placed(packer)).collect();
+            LogCommand::Restore { log: topics::log_id(partition), events, end: 0 }.body()
         };
-        return match topics::log_command(cx, std::slice::from_ref(partition), command)? {
+        return match topics::execute_log(cx, std::slice::from_ref(partition), &|| form.body(encode))? {
             LogAnswer::Restored(results) => Ok(results),
             other => Err(Refused::unexpected(&other).into()),
         };
     }
-    let events = prepared.iter().map(|one| (one.event.clone(), one.statuses.clone())).collect();
-    let restore = ExtendedCommand::Restore { topic: partition.state_name(), events };
-    let plain = || EventsCommand::Restore {
-        topic: partition.state_name(),
-        events: prepared.iter().map(|one| one.event.clone()).collect(),
+    let answer = if topics::decide_schema(cx, partition.group)? {
+        let encode = |packer: &mut Packer| {
+            let events = prepared.iter().map(|one| (one.restored(packer), one.statuses.clone())).collect();
+            ExtendedCommand::Restore { topic: partition.state_name(), events }.body()
+        };
+        topics::execute(cx, partition, || form.body(encode))?.1
+    } else {
+        let encode = |packer: &mut Packer| {
+            let events = prepared.iter().map(|one| one.restored(packer)).collect();
+            codec::encode(&EventsCommand::Restore { topic: partition.state_name(), events })
+        };
+        ExtendedAnswer::Base(topics::execute(cx, partition, || form.body(encode))?.1)
     };
-    match topics::extended_or(cx, partition, &restore, plain)? {
-        EventsAnswer::Published(results) => Ok(results),
+    match answer {
+        ExtendedAnswer::Base(EventsAnswer::Published(results)) => Ok(results),
         other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+impl Prepared {
+    fn restored(&self, packer: &mut Packer) -> RestoredEvent {
+        RestoredEvent { event: packer.pack(self.event.clone()), endings: self.endings.clone() }
+    }
+
+    fn placed(&self, packer: &mut Packer) -> PlacedEvent {
+        let (timestamp, is_named) = kafka_backup::record_facts(&self.event);
+        let mut restored = self.restored(packer);
+        // A second attempt under a shared id would come too late for the offset.
+        restored.event.allow_duplicate |= self.seq.is_some();
+        PlacedEvent {
+            seq: self.seq.unwrap_or(0),
+            timestamp,
+            is_named,
+            restored,
+            statuses: self.statuses.clone(),
+        }
     }
 }
 

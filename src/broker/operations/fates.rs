@@ -75,7 +75,8 @@ pub(super) fn fate(cx: &mut Context<'_>, partition: &Partition, original: &FateR
     {
         let event = cx.event(partition.group, stored)?;
         for ((name, _), status) in view.deliveries.iter().zip(&mut statuses.deliveries) {
-            if *status != EventStatus::Skipped && group(name).is_some_and(|group| !group.options.want(&event))
+            if *status != EventStatus::Skipped
+                && group(name).is_some_and(|group| !event.matches(&group.options.filter))
             {
                 *status = EventStatus::Filtered;
             }

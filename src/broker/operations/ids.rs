@@ -6,9 +6,10 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{Order as _, SortedSet};
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{
     BATCH_MAX, Due, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError, Expires,
-    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published, SplitKey, Stored,
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, Published, SplitKey, Stored,
 };
 use chronon_core::model::PublishOutcome;
 
@@ -35,7 +36,7 @@ pub(super) struct Named {
 
 /// A new event, and the events that its id has so far.
 struct Replacement<'a> {
-    event: NewEvent,
+    event: EventData,
     rearms: bool,
     named: &'a Named,
 }
@@ -86,7 +87,7 @@ pub(crate) fn replace(
 pub(super) fn replace_in(
     cx: &mut Context<'_>,
     known: &Arc<KnownTopic>,
-    event: &NewEvent,
+    event: &EventData,
     rearms: bool,
 ) -> Step<Replaced> {
     let topic = &known.name;
@@ -240,13 +241,13 @@ impl Routed for Replacement<'_> {
     type Result = (Partition, Published, usize);
 
     fn keys(&self) -> Vec<SplitKey> {
-        vec![SplitKey::of(&self.event)]
+        vec![self.event.split_key()]
     }
 
     /// The lookup may be older than the fence, so only a scheduled event in a younger partition lets the
     /// replacement pass a former owner.
     fn concerns(&self, _: &mut Context<'_>, former: &Partition, _: &[usize]) -> Step<Vec<bool>> {
-        let child = |position: &u32| former.topic.layout.child_with(*position, SplitKey::of(&self.event));
+        let child = |position: &u32| former.topic.layout.child_with(*position, self.event.split_key());
         let scheduled = self.named.partitions_with_scheduled();
         let mut younger = std::iter::successors(child(&former.position()), child);
         Ok(vec![!younger.any(|position| scheduled.iter().any(|of| of.position() == position))])
@@ -258,14 +259,18 @@ impl Routed for Replacement<'_> {
         to: &Partition,
         _: Option<&[usize]>,
     ) -> Step<Vec<Option<Self::Result>>> {
-        let (event, rearms) = (self.event.clone(), self.rearms);
-        match topics::extended(cx, to, &ExtendedCommand::Replace { topic: to.state_name(), event, rearms })? {
-            Some(ExtendedAnswer::Replaced { published, cancelled }) => {
+        if !topics::decide_schema(cx, to.group)? {
+            return topics::refuse_feature(cx, "replacing an event");
+        }
+        let mut packer = topics::form_for(cx, to.group, [&self.event])?.packer();
+        let event = packer.pack(self.event.clone());
+        let replace = ExtendedCommand::Replace { topic: to.state_name(), event, rearms: self.rearms };
+        match topics::execute(cx, to, || packer.fields.seal(replace.body()))?.1 {
+            ExtendedAnswer::Replaced { published, cancelled } => {
                 let is_judged = PublishOutcome::from(&published) != PublishOutcome::KeyMoved;
                 Ok(vec![is_judged.then(|| (to.clone(), published, cancelled.len()))])
             }
-            Some(other) => Err(Refused::unexpected(&other).into()),
-            None => topics::refuse_feature(cx, "replacing an event"),
+            other => Err(Refused::unexpected(&other).into()),
         }
     }
 }

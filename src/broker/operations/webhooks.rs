@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::ORIGIN_SCHEME;
-use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX, NewEvent};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX};
 
 use super::{access, endpoints, ids, schedules};
 use crate::api::{
@@ -15,9 +16,9 @@ use crate::api::{
     WebhookUrl,
 };
 use crate::task::{Context, Step};
+use crate::topics;
 use crate::trace_context::{self, TRACEPARENT, TRACESTATE};
 use crate::units::usize_of;
-use crate::{private_meta, topics};
 
 pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<ScheduledWebhook> {
     let url = WebhookUrl::parse(&request.url)?;
@@ -29,24 +30,24 @@ pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<
         "" => cx.once(|shared| format!("{:032x}", shared.scheduler.random_id()))?,
         id => id.to_owned(),
     };
-    let headers = (!headers.is_empty()).then(|| private_meta::headers_pair(&headers));
-    let event = NewEvent {
+    let mut event = EventData {
         name: EventName { partition_key: String::new(), message_id: id.clone() },
         ordering_key: String::new(),
         due: Due::In(0),
         expires: request.expires,
         payload: request.body.clone(),
-        meta: headers
-            .into_iter()
-            .chain(trace)
-            .chain([(WEBHOOK_URL_KEY.to_owned(), url.text.clone())])
-            .collect(),
+        meta: trace.into_iter().chain([(WEBHOOK_URL_KEY.to_owned(), url.text.clone())]).collect(),
         allow_duplicate: false,
+        fields: None,
     };
+    if !headers.is_empty() {
+        let pairs = headers.into_iter().map(|Header { name, value }| (name, value));
+        event.fields_mut().webhook_headers = Some(pairs.collect());
+    }
     let outcome = match request.timing.clone() {
         WebhookTiming::Once(due) => {
             let topic = prepare(cx, &url)?;
-            let event = NewEvent { due, ..event };
+            let event = EventData { due, ..event };
             WebhookOutcome::Once(match request.if_known {
                 IfKnown::Replace { rearms } => ids::replace_in(cx, &topic, &event, rearms)?,
                 IfKnown::Duplicate => {

@@ -1,12 +1,13 @@
 //! Converts between records and events.
 //!
-//! The event of a record has a private meta pair with the exact key, headers and timestamp. The record
+//! The event of a record has an optional field with the exact key, headers and timestamp. The record
 //! therefore survives archive compaction, forwarding and backups, which all copy events.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MarkedRecord, NewEvent, RECORD_META_KEY};
+use chronon_core::events::internal::{EventData, OptionalFields};
+use chronon_core::events::{Due, EventName, KEY_BYTES_MAX, MarkedRecord};
 
 use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, is_header};
 use super::record::{Headers, Record};
@@ -17,13 +18,11 @@ pub(crate) fn event_of(
     record: &Record<'_>,
     mark: Option<&MarkedRecord>,
     unnamed: impl FnOnce() -> String,
-) -> NewEvent {
-    let mut exact = Vec::new();
-    Record { value: record.value.map(|_| &[][..]), ..*record }.put(0, 0, &mut exact);
-    let mut meta = plain_meta(record);
-    meta.push((RECORD_META_KEY.to_owned(), BASE64.encode(exact)));
+) -> EventData {
+    let mut fields = Box::<OptionalFields>::default();
+    fields.kafka_record = Some(record.parts());
     let message_id = mark.and_then(|mark| mark.message_id.clone()).unwrap_or_else(unnamed);
-    NewEvent {
+    EventData {
         name: EventName { partition_key: String::new(), message_id },
         ordering_key: match (record.key, plain_key(record)) {
             (Some(key), None) => format!("key-{:016x}", chronon_core::events::ordering_hash(key)),
@@ -32,15 +31,19 @@ pub(crate) fn event_of(
         due: mark.and_then(|mark| mark.due).unwrap_or(Due::In(0)),
         expires: None,
         payload: record.value.unwrap_or_default().to_vec().into(),
-        meta,
+        meta: plain_meta(record),
         allow_duplicate: false,
+        fields: Some(fields),
     }
 }
 
 /// Passes `read` the record that Kafka clients see for an event with this due time.
-pub(crate) fn with_record<T>(event: &NewEvent, due_ms: i64, read: impl FnOnce(&Record<'_>) -> T) -> T {
-    let (exact, payload, mut buffer) = (exact_bytes(event), event.payload.as_slice(), Vec::new());
-    if let Some((_, record)) = Record::take(&mut &exact[..], 0) {
+pub(crate) fn with_record<T>(event: &EventData, due_ms: i64, read: impl FnOnce(&Record<'_>) -> T) -> T {
+    let payload = event.payload.as_slice();
+    let mut buffer = Vec::new();
+    if let Some(record) =
+        event.fields.as_ref().and_then(|fields| Record::from_parts(fields.kafka_record.as_ref()?))
+    {
         let value = Some(payload).filter(|payload| record.value.is_some() || !payload.is_empty());
         return read(&scheduled_view(Record { value, ..record }, due_ms, &mut buffer));
     }
@@ -66,12 +69,11 @@ pub(crate) fn scheduled_view<'a>(record: Record<'a>, due_ms: i64, buffer: &'a mu
     Record { timestamp: due_ms.max(0), headers: Headers::encode(&headers, buffer), ..record }
 }
 
-/// Removes the private pair for a native consumer. If the event's fields cannot show the whole record,
+/// Removes the record for a native consumer. If the event's fields cannot show the whole record,
 /// [`RECORD_DETAILS_KEY`] takes its place.
-pub(crate) fn reveal(event: &mut NewEvent) {
-    let exact = exact_bytes(event);
-    event.meta.retain(|(key, _)| key != RECORD_META_KEY);
-    let Some((_, record)) = Record::take(&mut &exact[..], 0) else { return };
+pub(crate) fn reveal(event: &mut EventData) {
+    let Some(parts) = event.take_field(|fields| &mut fields.kafka_record) else { return };
+    let Some(record) = Record::from_parts(&parts) else { return };
     let has_plain_headers =
         record.headers.iter().filter(|(name, _)| !is_own(name)).count() == plain_meta(&record).len();
     if has_plain_headers && record.value.is_some() && record.key.is_some() == plain_key(&record).is_some() {
@@ -90,12 +92,6 @@ pub(crate) fn reveal(event: &mut NewEvent) {
         RECORD_DETAILS_KEY.to_owned(),
         format!(r#"{{"key":{key},"null_value":{is_null},"headers":[{headers}]}}"#),
     ));
-}
-
-/// Returns the content of the private pair. A publisher may have written it, so it may be invalid.
-fn exact_bytes(event: &NewEvent) -> Vec<u8> {
-    let pair = event.meta.iter().find(|(key, _)| key == RECORD_META_KEY);
-    pair.and_then(|(_, text)| BASE64.decode(text).ok()).unwrap_or_default()
 }
 
 fn plain_key<'a>(record: &Record<'a>) -> Option<&'a str> {

@@ -1,5 +1,8 @@
 //! The encoding of one record and its headers.
 
+use chronon_core::events::internal::RecordParts;
+use chronon_core::types::Blob;
+
 use crate::units::{signed, u64_of};
 
 /// A record that borrows from its batch.
@@ -20,11 +23,31 @@ type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl<'a> Record<'a> {
     /// Decodes the record at the front of `input`, and advances past it. Also returns its offset delta.
-    pub(super) fn take(input: &mut &'a [u8], base_timestamp: i64) -> Option<(i64, Self)> {
+    pub(crate) fn take(input: &mut &'a [u8], base_timestamp: i64) -> Option<(i64, Self)> {
         let (_attributes, mut rest) = take_bytes(input)??.split_first()?;
         let timestamp = base_timestamp.wrapping_add(take_varint(&mut rest)?);
         let (delta, key, value) = (take_varint(&mut rest)?, take_bytes(&mut rest)?, take_bytes(&mut rest)?);
         Some((delta, Self { timestamp, key, value, headers: Headers::parse(rest)? }))
+    }
+
+    /// Returns all that an event keeps of the record beside its payload.
+    pub(crate) fn parts(&self) -> RecordParts {
+        RecordParts {
+            timestamp: self.timestamp,
+            key: self.key.map(|key| key.to_vec().into()),
+            has_value: self.value.is_some(),
+            headers: self.headers.0.to_vec().into(),
+        }
+    }
+
+    /// Reverses [`Self::parts`], with an empty value. Returns `None` if the headers are malformed.
+    pub(crate) fn from_parts(parts: &'a RecordParts) -> Option<Self> {
+        Some(Self {
+            timestamp: parts.timestamp,
+            key: parts.key.as_ref().map(Blob::as_slice),
+            value: parts.has_value.then_some(&[][..]),
+            headers: Headers::parse(parts.headers.as_slice())?,
+        })
     }
 
     /// Returns an upper bound on the encoded size.
@@ -36,7 +59,7 @@ impl<'a> Record<'a> {
         self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len) + self.headers.0.len()
     }
 
-    pub(super) fn put(&self, delta: i64, base_timestamp: i64, out: &mut Vec<u8>) {
+    pub(crate) fn put(&self, delta: i64, base_timestamp: i64, out: &mut Vec<u8>) {
         let elapsed = self.timestamp.wrapping_sub(base_timestamp);
         let numbers = [elapsed, delta, length(self.key), length(self.value)].map(varint_bytes);
         put_varint(1 + numbers.iter().sum::<i64>() + signed(u64_of(self.text_bytes())), out);

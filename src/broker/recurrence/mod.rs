@@ -15,7 +15,8 @@ mod terms;
 mod tests;
 mod timetable;
 
-use chronon_core::events::{Due, EventName, NAME_BYTES_MAX, NewEvent, RecurringView, Rule};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, NAME_BYTES_MAX, RecurringView, Rule};
 use jiff::Timestamp;
 
 use self::calendar::Calendar;
@@ -139,13 +140,13 @@ pub fn zone_name(rule: &Rule) -> &str {
 }
 
 /// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant.
-pub(crate) fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i64) -> NewEvent {
+pub(crate) fn occurrence(schedule: &RecurringView, template: &EventData, at_ms: i64) -> EventData {
     let name =
         EventName { partition_key: String::new(), message_id: format!("{}@{}", schedule.name, label(at_ms)) };
     let ordering_key =
         if template.ordering_key.is_empty() { schedule.name.clone() } else { template.ordering_key.clone() };
     let template = without_terms(template.clone());
-    NewEvent { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
+    EventData { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
 }
 
 /// Returns the instant that names an occurrence.

@@ -3,13 +3,14 @@
 //! All times are milliseconds since the Unix epoch.
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{NewEvent, Rule};
+use chronon_core::events::Rule;
+use chronon_core::events::internal::{EventData, ScheduleTerms};
 use chronon_core::types::Hash;
 
 use super::{instants, label};
 use crate::api::{CatchUp, ScheduleOptions};
+use crate::format;
 use crate::io::Zone;
-use crate::private_meta::OPTIONS_KEY;
 use crate::report::Skipped;
 use crate::units::{signed, u64_of, usize_of};
 
@@ -87,33 +88,26 @@ impl Terms {
     }
 
     /// Reads the terms from a schedule's template.
-    pub(crate) fn of(template: &NewEvent) -> Result<Self, String> {
-        let Some((_, text)) = template.meta.iter().find(|(key, _)| key == OPTIONS_KEY) else {
-            return Ok(Self::default());
-        };
-        Self::parse(text).ok_or_else(|| format!("this node cannot read the schedule's options {text:.200}"))
+    pub(crate) fn of(template: &EventData) -> Result<Self, String> {
+        if let Some(text) = format::unreadable_terms(template) {
+            return Err(format!("this node cannot read the schedule's options {text:.200}"));
+        }
+        let stored = template.fields.as_ref().and_then(|fields| fields.schedule_terms);
+        let ScheduleTerms { options, from_ms, to_ms } = stored.unwrap_or_default();
+        // A backup or a client of the native protocol may have written them.
+        let earliest_ms = [options.start_ms, options.end_ms, from_ms, to_ms].into_iter().flatten().min();
+        let longest_ms = options.jitter_ms.max(options.grace_ms.unwrap_or(0));
+        if earliest_ms.is_some_and(|ms| ms <= 0) || longest_ms > SPAN_MS_MAX {
+            return Err("the schedule's options have a time before 1970 or a span above 365 days".to_owned());
+        }
+        Ok(Self { options, from_ms, to_ms })
     }
 
-    /// Returns the template with these terms. Backups hold the text, so it must stay readable.
-    pub(crate) fn stored_in(self, mut template: NewEvent) -> NewEvent {
-        let Self {
-            options: ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms },
-            from_ms,
-            to_ms,
-        } = self;
-        let numbers = [
-            ("start", start_ms),
-            ("end", end_ms),
-            ("count", count.map(i64::from)),
-            ("jitter", Some(signed(jitter_ms))),
-            ("grace", grace_ms.map(signed)),
-            ("from", from_ms),
-            ("to", to_ms),
-        ];
-        let words = numbers.iter().filter_map(|(key, number)| Some(format!(" {key}={}", (*number)?)));
+    /// Returns the template with these terms.
+    pub(crate) fn stored_in(self, mut template: EventData) -> EventData {
+        let Self { options, from_ms, to_ms } = self;
         if self != Self::default() {
-            let text = format!("catch_up={}{}", catch_up.word(), words.collect::<String>());
-            template.meta.insert(0, (OPTIONS_KEY.to_owned(), text));
+            template.fields_mut().schedule_terms = Some(ScheduleTerms { options, from_ms, to_ms });
         }
         template
     }
@@ -130,27 +124,6 @@ impl Terms {
         let hash = Hash::of_pieces(&[topic.as_bytes(), b"\0", name.as_bytes(), &at_ms.to_le_bytes()]);
         let number = hash.as_bytes().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
         at_ms.saturating_add(signed(number % (self.options.jitter_ms + 1)))
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        let mut terms = Self::default();
-        for word in text.split(' ') {
-            let (key, value) = word.split_once('=')?;
-            let time = || value.parse().ok().filter(|at: &i64| *at > 0);
-            let span = || value.parse().ok().filter(|ms| *ms <= SPAN_MS_MAX);
-            match key {
-                "catch_up" => terms.options.catch_up = CatchUp::of_word(value)?,
-                "start" => terms.options.start_ms = Some(time()?),
-                "end" => terms.options.end_ms = Some(time()?),
-                "count" => terms.options.count = Some(value.parse().ok()?),
-                "jitter" => terms.options.jitter_ms = span()?,
-                "grace" => terms.options.grace_ms = Some(span()?),
-                "from" => terms.from_ms = Some(time()?),
-                "to" => terms.to_ms = Some(time()?),
-                _ => return None,
-            }
-        }
-        Some(terms)
     }
 }
 
@@ -199,8 +172,8 @@ impl Series<'_> {
 }
 
 /// Removes the terms from a template.
-pub(crate) fn without_terms(mut template: NewEvent) -> NewEvent {
-    template.meta.retain(|(key, _)| key != OPTIONS_KEY);
+pub(crate) fn without_terms(mut template: EventData) -> EventData {
+    template.take_field(|fields| &mut fields.schedule_terms);
     template
 }
 

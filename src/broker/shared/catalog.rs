@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{NewEvent, SplitKey};
+use chronon_core::events::internal::EventData;
 use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
@@ -130,12 +130,12 @@ impl Placement {
     }
 
     /// Returns the partition that takes a new event.
-    pub(crate) fn partition_for(&self, topic: &Arc<KnownTopic>, event: &NewEvent) -> Partition {
+    pub(crate) fn partition_for(&self, topic: &Arc<KnownTopic>, event: &EventData) -> Partition {
         let original = self.partition_of(topic, routing_key(event));
         if topic.layout.splits.is_empty() {
             return original;
         }
-        let (key, mut position) = (SplitKey::of(event), original.position());
+        let (key, mut position) = (event.split_key(), original.position());
         while let Some(child) = topic.layout.child_with(position, key) {
             position = child;
         }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Delivery, NewEvent, Published};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Delivery, Published};
 use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 
 use crate::api::{Acknowledgement, CallId, Partition, Refused};
@@ -46,6 +47,8 @@ pub(crate) struct Shared {
     pub publish_bytes: usize,
     /// The groups in which schema 2 is known to be active.
     pub tracking_fates: SortedSet<GroupId>,
+    /// The groups that are known to accept the optional fields of events.
+    pub storing_fields: SortedSet<GroupId>,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: SortedMap<(i32, String), Nanos>,
     /// The topics and names of the endpoints that calls are changing.
@@ -98,6 +101,7 @@ impl Shared {
             zones: Zones::default(),
             publish_bytes: 0,
             tracking_fates: SortedSet::new(),
+            storing_fields: SortedSet::new(),
             ack_timeouts: SortedMap::new(),
             changing_endpoints: SortedSet::new(),
             dev_clock: DevClock::default(),
@@ -149,7 +153,7 @@ impl Shared {
         (partition, group): (&Partition, &str),
         delivery: &Delivery,
         accepted: Timestamp,
-        event: &NewEvent,
+        event: &EventData,
     ) {
         let due = Duration::from_millis(u64::try_from(delivery.due_ms).unwrap_or_default());
         let late = self.scheduler.wall.saturating_sub(due.max(Duration::from_nanos(accepted.as_nanos())));

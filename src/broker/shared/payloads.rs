@@ -5,12 +5,13 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::Command;
-use chronon_core::events::{EventsCommand, LogCommand, NewEvent, PublishedEvents, RecordBatch, Stored};
+use chronon_core::events::internal::{Command, EventData, FieldTable};
+use chronon_core::events::{EventsCommand, LogCommand, PublishedEvents, RecordBatch, Stored};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
 use crate::api::Refused;
+use crate::format;
 use crate::records::{self, Record, Records, UNNAMED_PREFIX};
 use crate::units::{u32_of, usize_of};
 
@@ -37,7 +38,7 @@ pub(crate) struct CachedEntry {
 enum Events {
     Published(PublishedEvents),
     /// Events with the time at which each was accepted.
-    Others(Vec<(Timestamp, NewEvent)>),
+    Others(Vec<(Timestamp, EventData)>),
     Batches(Vec<CachedBatch>),
 }
 
@@ -56,7 +57,7 @@ impl PayloadCache {
     }
 
     /// Returns an event and the time at which it was accepted, if its entry is cached.
-    pub(crate) fn get(&self, group: GroupId, stored: Stored) -> Option<(Timestamp, NewEvent)> {
+    pub(crate) fn get(&self, group: GroupId, stored: Stored) -> Option<(Timestamp, EventData)> {
         self.entries.get(&(group, stored.op))?.event(stored)
     }
 
@@ -104,7 +105,10 @@ impl CachedEntry {
                     .map(|(_, size)| usize_of(*size) + 8)
                     .sum::<usize>();
             }
-            (Blob::default(), OnceLock::from(Events::of_log(command, at)))
+            (
+                Blob::default(),
+                OnceLock::from(Events::of_command(Command::Log(command), &FieldTable::default(), at)),
+            )
         };
         let commands = commands(entry.payload())
             .map(|command| Some(cached(command.ok()?.body)))
@@ -139,9 +143,13 @@ impl CachedEntry {
             .ok_or_else(|| Refused::Unavailable(format!("group {} has no record at {stored:?}", self.group)))
     }
 
-    fn event(&self, stored: Stored) -> Option<(Timestamp, NewEvent)> {
+    fn event(&self, stored: Stored) -> Option<(Timestamp, EventData)> {
         match self.events(stored)? {
-            Events::Published(events) => events.get(usize_of(stored.item)).map(|event| (self.at, event)),
+            Events::Published(events) => {
+                let mut event = events.event(usize_of(stored.item))?;
+                format::unfold(&mut event);
+                Some((self.at, event))
+            }
             Events::Others(events) => events.get(usize_of(stored.item)).cloned(),
             Events::Batches(_) => {
                 let cached = self.batch(stored)?;
@@ -183,43 +191,35 @@ impl CachedBatch {
 }
 
 impl Events {
-    fn of_log(command: LogCommand, at: Timestamp) -> Self {
-        match command {
-            LogCommand::Append { batches, .. } => {
+    fn of(Blob(body): &Blob, at: Timestamp) -> Self {
+        if let Some(events) = PublishedEvents::of(body) {
+            return Self::Published(events);
+        }
+        match Command::decode_with_fields(body) {
+            Ok((command, fields)) => Self::of_command(command, &fields, at),
+            Err(_) => Self::Others(Vec::new()),
+        }
+    }
+
+    fn of_command(mut command: Command<'_>, fields: &FieldTable, at: Timestamp) -> Self {
+        let first_accepted: Vec<Timestamp> = match command {
+            Command::Log(LogCommand::Append { batches, .. }) => {
                 let cached = |next: &mut u32, batch: RecordBatch| {
                     let first = std::mem::replace(next, next.saturating_add(u32_of(batch.records.len())));
                     Some(CachedBatch { first, batch, records: OnceLock::new() })
                 };
-                Self::Batches(batches.into_iter().scan(0, cached).collect())
+                return Self::Batches(batches.into_iter().scan(0, cached).collect());
             }
-            LogCommand::Stage { parts, .. } => Self::Others(
-                parts.into_iter().flat_map(|part| part.events).map(|event| (at, event)).collect(),
-            ),
-            LogCommand::Restore { events, .. } => {
-                Self::Others(events.into_iter().map(|placed| (at, placed.restored.event)).collect())
+            Command::Base(EventsCommand::Carry { ref events, .. }) => {
+                events.iter().map(|carried| carried.accepted_at).collect()
             }
-            _ => Self::Others(Vec::new()),
-        }
-    }
-
-    fn of(Blob(body): &Blob, at: Timestamp) -> Self {
-        let now = |events: Vec<NewEvent>| events.into_iter().map(|event| (at, event)).collect();
-        let others = || match Command::decode(body) {
-            Ok(Command::Base(EventsCommand::Occur { events, .. })) => now(events),
-            Ok(Command::Base(EventsCommand::Recur { event, .. })) => now(vec![event]),
-            Ok(Command::Base(EventsCommand::Forward { events, .. })) => {
-                now(events.into_iter().map(|forwarded| forwarded.event).collect())
-            }
-            Ok(Command::Base(EventsCommand::Restore { events, .. })) => {
-                now(events.into_iter().map(|known| known.event).collect())
-            }
-            Ok(Command::Base(EventsCommand::Carry { events, .. })) => {
-                events.into_iter().map(|carried| (carried.accepted_at, carried.event)).collect()
-            }
-            Ok(Command::Extended(command)) => now(command.into_events()),
             _ => Vec::new(),
         };
-        PublishedEvents::of(body).map_or_else(|| Self::Others(others()), Self::Published)
+        let events = command.owned_events().into_iter().enumerate().map(|(item, positional)| {
+            let event = format::unpack(positional, fields.get(u32_of(item)));
+            (first_accepted.get(item).copied().unwrap_or(at), event)
+        });
+        Self::Others(events.collect())
     }
 }
 

@@ -15,7 +15,7 @@ use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use crate::api::{CallId, Item, Refused, Response};
 use crate::config::Config;
 use crate::io::Effect;
-use crate::private_meta;
+use crate::redaction;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 
 /// The calls that are open or have unwritten bytes.
@@ -99,7 +99,7 @@ impl Responses {
 
     /// Sends an item with the bytes that were reserved for it.
     pub(crate) fn send(&mut self, scheduler: &mut Scheduler, call: CallId, mut item: Item) {
-        private_meta::hide_in_item(&mut item);
+        redaction::hide_in_item(&mut item);
         if let Some(bytes) = self.take_reserved(scheduler.now, call) {
             scheduler.effects.push(Effect::Item { call, item, bytes });
         }
@@ -112,7 +112,7 @@ impl Responses {
         call: CallId,
         mut result: Result<Response, Refused>,
     ) {
-        result.iter_mut().for_each(private_meta::hide_in_response);
+        result.iter_mut().for_each(redaction::hide_in_response);
         if let Some(bytes) = self.take_reserved(scheduler.now, call) {
             scheduler.effects.push(Effect::Respond { call, result, bytes });
         }

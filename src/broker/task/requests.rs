@@ -7,7 +7,8 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogError;
 use chronon_core::codec;
 use chronon_core::codec::wire::{Decode, Encode};
-use chronon_core::events::{EventsError, NewEvent, Stored};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{EventsError, Stored};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, Entry, GroupId, NodeId, Op, Timestamp};
 
@@ -136,13 +137,13 @@ impl Context<'_> {
 
     /// Reads one event.
     #[track_caller]
-    pub(crate) fn event(&mut self, group: GroupId, stored: Stored) -> Step<NewEvent> {
+    pub(crate) fn event(&mut self, group: GroupId, stored: Stored) -> Step<EventData> {
         Ok(self.read_event(group, stored, 0)?.1)
     }
 
     /// Reads an event and the time at which it was accepted, with read-ahead for sequential readers.
     #[track_caller]
-    pub(crate) fn next_event(&mut self, group: GroupId, stored: Stored) -> Step<(Timestamp, NewEvent)> {
+    pub(crate) fn next_event(&mut self, group: GroupId, stored: Stored) -> Step<(Timestamp, EventData)> {
         self.read_event(group, stored, self.config().limits.read_ahead_bytes)
     }
 
@@ -167,7 +168,7 @@ impl Context<'_> {
         group: GroupId,
         stored: Stored,
         read_ahead: u32,
-    ) -> Step<(Timestamp, NewEvent)> {
+    ) -> Step<(Timestamp, EventData)> {
         if let Some(cached) = self.once(|shared| shared.payloads.get(group, stored))? {
             return Ok(cached);
         }

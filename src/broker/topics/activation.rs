@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{FateQuery, FateView};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
@@ -16,6 +17,7 @@ use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
 use crate::api::Refused;
+use crate::format::Form;
 use crate::report::Report;
 use crate::task::{Context, Next, Step};
 
@@ -121,6 +123,33 @@ pub(super) fn least_schema(cx: &mut Context<'_>, group: GroupId, freshness: Fres
         };
     }
     Ok(Schema::introducing(Feature::Fates))
+}
+
+/// Returns the form in which a group stores these events. Only optional fields make it ask the group.
+pub(crate) fn form_for<'a>(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    events: impl IntoIterator<Item = &'a EventData>,
+) -> Step<Form> {
+    if events.into_iter().any(|event| event.fields.is_some()) {
+        newest_form(cx, group)
+    } else {
+        Ok(Form::Tagged)
+    }
+}
+
+/// Returns the newest form that a group is known to accept. A replica that lags gives an older one.
+pub(super) fn newest_form(cx: &mut Context<'_>, group: GroupId) -> Step<Form> {
+    if !cx.once(|shared| shared.storing_fields.contains(&group))? {
+        let query = || BuiltinQuery::fates(&FateQuery::Schema);
+        // A holder of version 0.2.0 does not know the query.
+        let (_, view) = cx.query((group, Freshness::Stale), query, |view| Ok(view.fates()))?;
+        if !matches!(view, Some(FateView::Schema(number)) if Schema(number).has(Feature::EventFields)) {
+            return Ok(Form::Folded);
+        }
+        cx.once(|shared| shared.storing_fields.insert(group))?;
+    }
+    Ok(Form::Tagged)
 }
 
 /// Asks the local replica of a group about fates. This works under both schemas.

@@ -52,7 +52,16 @@ pub(crate) fn log_command(
     partitions: &[Partition],
     command: impl Fn() -> LogCommand,
 ) -> Step<LogAnswer> {
-    let (group, body) = (partitions[0].group, || Blob::from(command().body()));
+    execute_log(cx, partitions, &|| Blob::from(command().body()))
+}
+
+/// Like [`log_command`], for an encoded command.
+pub(crate) fn execute_log(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    body: &dyn Fn() -> Blob,
+) -> Step<LogAnswer> {
+    let group = partitions[0].group;
     require_logs(cx, group)?;
     let mut executed = cx.execute(group, body)?;
     if let Err(Failure::Refused(error)) = &executed

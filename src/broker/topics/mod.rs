@@ -12,14 +12,16 @@ mod schema;
 mod selection;
 mod split;
 
-pub(crate) use activation::{decide_schema, fates_as, refuse_feature, request_activation, request_schema};
+pub(crate) use activation::{
+    decide_schema, fates_as, form_for, refuse_feature, request_activation, request_schema,
+};
 pub(crate) use catalog::{
     change, change_layout, check_new, check_partitions, create, existing, find, finish_deletion, get, list,
     list_stale, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use logs::{
-    at_position, log_command, log_id, log_queries, log_read, read_log, read_logs, require_logs,
+    at_position, execute_log, log_command, log_id, log_queries, log_read, read_log, read_logs, require_logs,
 };
 pub(crate) use partition::{
     applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,

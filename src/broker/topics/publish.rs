@@ -3,19 +3,23 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
+use chronon_core::codec;
 use chronon_core::collections::sorted::SortedSet;
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
-    NewEvent, Published, PublishedEvents, RestoredEvent, SplitKey,
+    Published, PublishedEvents, RestoredEvent, SplitKey,
 };
 use chronon_core::model::PublishOutcome;
 use chronon_core::types::Blob;
 
+use super::activation::{form_for, newest_form};
 use super::partition::execute;
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::fates;
 use crate::api::{Partition, Receipt, Refused, event_bytes};
-use crate::task::{Catch, Context, Step, encoded};
+use crate::format::{self, Form};
+use crate::task::{Catch, Context, Step};
 use crate::trace_context::Traced;
 use crate::units::{u64_of, usize_of};
 
@@ -24,23 +28,37 @@ use crate::units::{u64_of, usize_of};
 pub(crate) struct PublishCommand {
     body: Blob,
     count: usize,
+    /// True if the body has [`Form::Tagged`] fields.
+    has_fields: bool,
     /// The events of sampled traces, by their index.
     traced: Vec<(usize, Traced)>,
 }
 
 impl PublishCommand {
     /// Encodes events in their order, in as few commands as hold them.
-    pub(crate) fn of(partition: &Partition, events: Vec<NewEvent>) -> Vec<Self> {
+    pub(crate) fn of(partition: &Partition, events: Vec<EventData>) -> Vec<Self> {
         split(events).into_iter().map(|events| Self::new(partition, events)).collect()
     }
 
-    fn new(partition: &Partition, events: Vec<NewEvent>) -> Self {
+    fn new(partition: &Partition, events: Vec<EventData>) -> Self {
         let traced = events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
         let (traced, count) = (traced.collect(), events.len());
         Self {
-            body: encoded(&EventsCommand::Publish { topic: partition.state_name(), events }),
+            body: EventData::publish_body(&partition.state_name(), &events),
+            has_fields: events.iter().any(|event| event.fields.is_some()),
             count,
             traced,
+        }
+    }
+
+    fn body(&self, partition: &Partition, form: Form) -> Blob {
+        match form {
+            Form::Tagged => self.body.clone(),
+            Form::Folded => {
+                let mut events: Vec<EventData> = self.events(0..self.count).collect();
+                events.iter_mut().for_each(format::fold);
+                EventData::publish_body(&partition.state_name(), &events)
+            }
         }
     }
 
@@ -48,10 +66,11 @@ impl PublishCommand {
     fn events(
         &self,
         indexes: impl ExactSizeIterator<Item = usize>,
-    ) -> impl ExactSizeIterator<Item = NewEvent> {
+    ) -> impl ExactSizeIterator<Item = EventData> {
         let all = LazyCell::new(|| PublishedEvents::of(&self.body.0));
-        indexes
-            .map(move |index| all.as_ref().and_then(|all| all.get(index)).expect("the body has these events"))
+        indexes.map(move |index| {
+            all.as_ref().and_then(|all| all.event(index)).expect("the body has these events")
+        })
     }
 }
 
@@ -59,11 +78,11 @@ impl Routed for PublishCommand {
     type Result = Receipt;
 
     fn keys(&self) -> Vec<SplitKey> {
-        self.events(0..self.count).map(|event| SplitKey::of(&event)).collect()
+        self.events(0..self.count).map(|event| event.split_key()).collect()
     }
 
     fn concerns(&self, cx: &mut Context<'_>, former: &Partition, subset: &[usize]) -> Step<Vec<bool>> {
-        let moved = |event: NewEvent| MovedEvent { name: NameHash::of(&event.name), grant: None };
+        let moved = |event: EventData| MovedEvent { name: NameHash::of(&event.name), grant: None };
         may_know(cx, former, None, self.events(subset.iter().copied()).map(moved))
     }
 
@@ -102,7 +121,7 @@ pub(crate) fn publish(
 pub(crate) fn publish_all(
     cx: &mut Context<'_>,
     partition: &Partition,
-    events: Vec<NewEvent>,
+    events: Vec<EventData>,
 ) -> Step<Vec<Receipt>> {
     let commands = cx.once(|_| Arc::new(PublishCommand::of(partition, events)))?;
     publish(cx, partition, &commands)
@@ -112,18 +131,21 @@ pub(crate) fn publish_all(
 pub(crate) fn publish_occurrences(
     cx: &mut Context<'_>,
     partition: &Partition,
-    events: Vec<NewEvent>,
+    events: Vec<EventData>,
 ) -> Step<Vec<Receipt>> {
     let commands = cx.once(|_| Arc::new(PublishCommand::of(partition, events)))?;
     let receipts = cx.each(&commands, |cx, command| {
         let mut receipts = publish_one(cx, partition, command)?;
         for (index, receipt) in receipts.iter_mut().enumerate().filter(|(_, receipt)| receipt.is_none()) {
+            let event = command.events(index..index + 1).next().expect("each receipt has an event");
+            let form = form_for(cx, partition.group, [&event])?;
             // The fence does not apply to a restore.
             let restore = || {
-                let events = command
-                    .events(index..index + 1)
-                    .map(|event| RestoredEvent { event, endings: Vec::new() });
-                encoded(&EventsCommand::Restore { topic: partition.state_name(), events: events.collect() })
+                form.body(|packer| {
+                    let events =
+                        vec![RestoredEvent { event: packer.pack(event.clone()), endings: Vec::new() }];
+                    codec::encode(&EventsCommand::Restore { topic: partition.state_name(), events })
+                })
             };
             let published = match execute(cx, partition, restore)?.1 {
                 EventsAnswer::Published(mut results) if results.len() == 1 => results.swap_remove(0),
@@ -142,7 +164,8 @@ fn publish_one(
     partition: &Partition,
     command: &PublishCommand,
 ) -> Step<Vec<Option<Receipt>>> {
-    let results = match execute(cx, partition, || command.body.clone())?.1 {
+    let form = if command.has_fields { newest_form(cx, partition.group)? } else { Form::Tagged };
+    let results = match execute(cx, partition, || command.body(partition, form))?.1 {
         EventsAnswer::Published(results) if results.len() == command.count => results,
         other => return Err(Refused::unexpected(&other).into()),
     };
@@ -192,13 +215,13 @@ fn cancelled_duplicates(
 }
 
 /// Splits events into runs that each fit into one command.
-fn split(events: Vec<NewEvent>) -> Vec<Vec<NewEvent>> {
+fn split(events: Vec<EventData>) -> Vec<Vec<EventData>> {
     if u64_of(events.len()) <= BATCH_MAX
         && events.iter().map(event_bytes).sum::<usize>() <= events_bytes_max()
     {
         return vec![events];
     }
-    let (mut runs, mut bytes) = (Vec::<Vec<NewEvent>>::new(), 0);
+    let (mut runs, mut bytes) = (Vec::<Vec<EventData>>::new(), 0);
     for event in events {
         let size = event_bytes(&event);
         match runs.last_mut() {
@@ -223,14 +246,13 @@ fn events_bytes_max() -> usize {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::codec;
     use chronon_core::consensus::Limits;
     use chronon_core::events::{Due, EventName, Expires};
 
-    use super::{EventsCommand, NAME_BYTES_MAX, NewEvent, event_bytes, events_bytes_max, split, usize_of};
+    use super::{EventData, NAME_BYTES_MAX, event_bytes, events_bytes_max, split, usize_of};
 
-    fn event(payload: usize) -> NewEvent {
-        NewEvent {
+    fn event(payload: usize) -> EventData {
+        EventData {
             name: EventName { partition_key: "key".to_owned(), message_id: "id".to_owned() },
             ordering_key: "ordering".to_owned(),
             due: Due::In(0),
@@ -238,17 +260,18 @@ mod tests {
             payload: vec![0; payload].into(),
             meta: vec![("a".to_owned(), "bc".to_owned())],
             allow_duplicate: false,
+            fields: None,
         }
     }
 
     #[test]
     fn the_fullest_command_is_as_long_as_a_node_allows() {
-        let expiring = NewEvent { expires: Some(Expires::After(1)), ..event(1) };
+        let expiring = EventData { expires: Some(Expires::After(1)), ..event(1) };
         let rest = events_bytes_max() - event_bytes(&expiring) - event_bytes(&event(0));
         assert_eq!(split(vec![expiring.clone(), event(rest + 1)]).len(), 2);
         let [events] = split(vec![expiring, event(rest)]).try_into().unwrap();
-        let command = EventsCommand::Publish { topic: "t".repeat(usize_of(NAME_BYTES_MAX)), events };
-        assert_eq!(codec::encode(&command).len(), usize_of(Limits::default().command_bytes_max));
+        let body = EventData::publish_body(&"t".repeat(usize_of(NAME_BYTES_MAX)), &events);
+        assert_eq!(body.0.len(), usize_of(Limits::default().command_bytes_max));
     }
 
     #[test]

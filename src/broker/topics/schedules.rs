@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
-use chronon_core::events::internal::Declaration;
+use chronon_core::events::internal::{Declaration, EventData, FieldTable};
 use chronon_core::events::{
     EventName, EventsAnswer, EventsError, EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand,
-    FateQuery, FateView, NewEvent, RecurringView,
+    FateQuery, FateView, RecurringView,
 };
 use chronon_core::node::Freshness;
-use chronon_core::types::{Blob, GroupId, Op};
+use chronon_core::types::{GroupId, Op};
 
 use super::activation::decide_schema;
 use super::partition::{try_execute, view};
@@ -25,7 +25,7 @@ use crate::units::millis;
 #[derive(Clone)]
 pub(crate) struct Definition {
     pub view: RecurringView,
-    pub template: NewEvent,
+    pub template: EventData,
     pub terms: Terms,
     pub declared_ms: i64,
     zone: Zone,
@@ -104,8 +104,9 @@ pub(crate) fn revise(
     cx: &mut Context<'_>,
     partition: &Partition,
     declaration: &Declaration,
+    fields: &FieldTable,
 ) -> Step<Revised> {
-    store(cx, partition, &ExtendedCommand::Declare(declaration.clone()))
+    store(cx, partition, &ExtendedCommand::Declare(declaration.clone()), fields)
 }
 
 /// Like [`revise`], with the command of schema 2. That drops the occurrences that have not fired.
@@ -113,16 +114,22 @@ pub(crate) fn revise_from_now(
     cx: &mut Context<'_>,
     partition: &Partition,
     declaration: &Declaration,
+    fields: &FieldTable,
 ) -> Step<Revised> {
     let Declaration { topic, schedule, rule, event, revision, .. } = declaration.clone();
-    store(cx, partition, &ExtendedCommand::Recur { topic, schedule, rule, event, revision })
+    store(cx, partition, &ExtendedCommand::Recur { topic, schedule, rule, event, revision }, fields)
 }
 
-fn store(cx: &mut Context<'_>, partition: &Partition, command: &ExtendedCommand) -> Step<Revised> {
+fn store(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    command: &ExtendedCommand,
+    fields: &FieldTable,
+) -> Step<Revised> {
     if !decide_schema(cx, partition.group)? {
         return Ok(Revised::Unsupported);
     }
-    let failure = match try_execute(cx, partition, || Blob::from(command.body()))? {
+    let failure = match try_execute(cx, partition, || fields.seal(command.body()))? {
         Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
             return Ok(Revised::Stored { revision, until_ms });
         }

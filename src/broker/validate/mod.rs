@@ -6,7 +6,8 @@
 #[cfg(test)]
 mod tests;
 
-use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
 
 use crate::units::usize_of;
 
@@ -65,7 +66,7 @@ pub enum Field {
 }
 
 impl<'a> Draft<'a> {
-    pub fn of(event: &'a NewEvent) -> Self {
+    pub fn of(event: &'a EventData) -> Self {
         Self {
             message_id: &event.name.message_id,
             ordering_key: &event.ordering_key,
@@ -77,14 +78,13 @@ impl<'a> Draft<'a> {
     /// Returns the first rule that the event breaks.
     pub fn check(&self, origin: Origin) -> Result<(), InvalidEvent> {
         check_message_id(self.message_id)?;
-        let mut bytes = self.payload.len();
         for (key, value) in self.meta {
             if key == "partition_key" {
                 check_length(Field::PartitionKey, value.len(), usize_of(KEY_BYTES_MAX))?;
             }
-            bytes += framed_bytes(framed_bytes(key.len()) + framed_bytes(value.len()));
         }
         check_ordering_key(self.ordering_key)?;
+        let bytes = self.content_bytes();
         match origin {
             Origin::Backup => check_length(Field::Payload, self.payload.len(), PAYLOAD_BYTES_MAX),
             Origin::User if bytes > CONTENT_BYTES_MAX => {
@@ -96,6 +96,12 @@ impl<'a> Draft<'a> {
             }
             Origin::User => check_meta_keys(self.meta),
         }
+    }
+
+    /// Returns the size of the payload and the meta in a delivery.
+    pub fn content_bytes(&self) -> usize {
+        let pairs = self.meta.iter().map(|(key, value)| framed_bytes(key.len()) + framed_bytes(value.len()));
+        self.payload.len() + pairs.map(framed_bytes).sum::<usize>()
     }
 
     /// Checks a user's event for a dry run, which also foretells the partition's limit of the meta.
@@ -132,7 +138,7 @@ pub fn check_ordering_key(key: &str) -> Result<(), InvalidEvent> {
     check_length(Field::OrderingKey, key.len(), usize_of(KEY_BYTES_MAX))
 }
 
-/// Refuses the keys under which the broker stores its own data.
+/// Refuses the keys under which older formats store optional fields.
 pub fn check_meta_keys(meta: &[(String, String)]) -> Result<(), InvalidEvent> {
     meta.iter().try_for_each(|(key, _)| check_meta_key(key.as_bytes()))
 }

@@ -62,7 +62,7 @@ fn only_a_backup_may_have_private_meta() {
 #[test]
 fn every_call_that_writes_meta_is_checked() {
     for (key, is_accepted) in [("chronon-record", true), ("\0chronon-record", false)] {
-        let event = || NewEvent {
+        let event = || EventData {
             name: EventName { partition_key: String::new(), message_id: "a".to_owned() },
             ordering_key: String::new(),
             due: Due::In(0),
@@ -70,6 +70,7 @@ fn every_call_that_writes_meta_is_checked() {
             payload: Vec::new().into(),
             meta: pair(key, 1),
             allow_duplicate: false,
+            fields: None,
         };
         let name = || "t".to_owned();
         let work = || Transact { acks: Vec::new(), events: vec![(name(), event())] };

@@ -5,9 +5,11 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::wire::BorrowDecodeDerive as BorrowDecode;
+use crate::codec::wire::{self, BorrowDecodeDerive as BorrowDecode};
 use crate::events::api::command::{Due, Expires, NewEvent};
+use crate::events::event::FieldTable;
 use crate::events::name::{EventName, NameHash};
+use crate::types::usize_of;
 
 /// A borrowed [`NewEvent`] with the same encoding.
 #[derive(Clone, Debug, Eq, PartialEq, BorrowDecode)]
@@ -21,6 +23,19 @@ pub(in crate::events) struct EventInPlace<'a> {
     pub payload: &'a [u8],
     pub meta: Vec<(&'a str, &'a str)>,
     pub allow_duplicate: bool,
+    pub field_bytes: FieldBytes,
+}
+
+/// The size of an event's optional fields. It comes from the command's [`FieldTable`], so decoding reads nothing.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(in crate::events) struct FieldBytes(pub u32);
+
+impl<'a, C> wire::de::BorrowDecode<'a, C> for FieldBytes {
+    fn borrow_decode<D: wire::BorrowDecoder<'a, Context = C>>(
+        _: &mut D,
+    ) -> Result<Self, wire::error::DecodeError> {
+        Ok(Self(0))
+    }
 }
 
 /// The borrowed fields of [`EventsCommand::Publish`](super::EventsCommand::Publish).
@@ -36,9 +51,9 @@ impl EventInPlace<'_> {
         NameHash::new(self.partition_key, self.message_id)
     }
 
-    /// Returns the bytes of payload and meta.
+    /// Returns the bytes of payload, meta and optional fields.
     pub(in crate::events) fn bytes(&self) -> usize {
-        self.payload.len() + self.meta_bytes()
+        self.payload.len() + self.meta_bytes() + usize_of(u64::from(self.field_bytes.0))
     }
 
     pub(in crate::events) fn meta_bytes(&self) -> usize {
@@ -46,11 +61,12 @@ impl EventInPlace<'_> {
     }
 }
 
-impl<'a> From<&'a NewEvent> for EventInPlace<'a> {
-    fn from(event: &'a NewEvent) -> Self {
+impl FieldTable {
+    /// Borrows the command's event with this index.
+    pub(in crate::events) fn in_place<'a>(&self, event: &'a NewEvent, item: u32) -> EventInPlace<'a> {
         let NewEvent { name, ordering_key, due, expires, payload, meta, allow_duplicate } = event;
         let EventName { partition_key, message_id } = name;
-        Self {
+        EventInPlace {
             partition_key,
             message_id,
             ordering_key,
@@ -59,6 +75,7 @@ impl<'a> From<&'a NewEvent> for EventInPlace<'a> {
             payload: payload.as_slice(),
             meta: meta.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect(),
             allow_duplicate: *allow_duplicate,
+            field_bytes: FieldBytes(self.row(item).map_or(0, |row| row.bytes)),
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::events::api::command::Stored;
 use crate::events::api::error::EventsError;
 use crate::events::api::log_command::{LogAnswer, LogCommand, LogId, RECORDS_MAX, RecordBatch, StagedPart};
 use crate::events::api::log_view::{LogPage, LogRead};
+use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::partition::Partition;
 use crate::model::PublishOutcome;
@@ -22,6 +23,7 @@ impl EventsState {
     pub(super) fn execute_log(
         &mut self,
         command: LogCommand,
+        fields: &FieldTable,
         index: u32,
         moment: Moment,
     ) -> Result<LogAnswer, EventsError> {
@@ -30,7 +32,9 @@ impl EventsState {
             LogCommand::Append { log, transaction, batches } => {
                 self.append(&log, transaction, &batches, first, moment)
             }
-            LogCommand::Stage { transaction, parts } => self.stage(transaction, &parts, first, moment),
+            LogCommand::Stage { transaction, parts } => {
+                self.stage(transaction, &parts, fields, first, moment)
+            }
             LogCommand::Seal(transaction) => {
                 Ok(self.transactions.join(transaction).map_or(LogAnswer::TransactionOver, |own| {
                     own.is_sealed = true;
@@ -68,7 +72,7 @@ impl EventsState {
                 let highest = events.iter().map(|event| event.seq).fold(end, u64::max);
                 check_range("a sequence number", highest, 0, SEQ_MAX)?;
                 let (partition, agenda) = self.log(&log)?;
-                partition.restore_log(&events, end, first, moment, agenda).map(LogAnswer::Restored)
+                partition.restore_log(&events, fields, end, first, moment, agenda).map(LogAnswer::Restored)
             }
         }
     }
@@ -127,6 +131,7 @@ impl EventsState {
         &mut self,
         transaction: Option<u64>,
         parts: &[StagedPart],
+        fields: &FieldTable,
         mut stored: Stored,
         moment: Moment,
     ) -> Result<LogAnswer, EventsError> {
@@ -144,7 +149,8 @@ impl EventsState {
             let (partition, agenda) = self.log(&part.log)?;
             let mut published = Vec::with_capacity(part.events.len());
             for event in &part.events {
-                let outcome = partition.stage_event(own, &event.into(), stored, moment);
+                let outcome =
+                    partition.stage_event(own, &fields.in_place(event, stored.item), stored, moment);
                 has_refusal |= match outcome {
                     PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. } => false,
                     // The broker stages a moved event in the child, which one command cannot do.

@@ -31,6 +31,7 @@ mod api;
 mod backlog;
 mod bounds;
 mod continuity;
+mod event;
 mod fates;
 mod format;
 mod forwarding_dedup;
@@ -84,6 +85,7 @@ pub use api::view::{
     KeptFrom, KeptView, PartitionView, RecurringView, ScheduledView,
 };
 use bounds::Bounds;
+use event::FieldTable;
 pub use fates::{
     Activity, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, GroupActivity, NamedEvents,
     Statuses,
@@ -99,19 +101,21 @@ pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
 use recurring::Plan;
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
-pub use released::{FATES_SCHEMA, LOG_KEPT_MAX};
+pub use released::{FATES_SCHEMA, LOG_KEPT_MAX, RECORD_META_BYTES_MAX, RECORD_META_KEY};
 pub use split::{InheritedGroup, KeyHalf, MovedEvent, SPLIT_DEPTH_MAX, SplitKey};
 pub use status::EventStatus;
 pub use timers::Timers;
 pub use topic::{
-    KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, RECORD_META_BYTES_MAX,
-    RECORD_META_KEY, TopicConfig, WHY_BYTES_MAX,
+    KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, TopicConfig, WHY_BYTES_MAX,
 };
 
 /// Unstable items for the other crates of Chronon. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::api::planning::{Declaration, PlanCursor, Room, UnplannedPage};
+    pub use super::api::planning::{
+        CatchUp, Declaration, PlanCursor, Room, ScheduleOptions, ScheduleTerms, UnplannedPage,
+    };
+    pub use super::event::{EventData, FieldRow, FieldTable, OptionalFields, RecordParts};
     pub use super::model::Command;
 }
 
@@ -216,7 +220,10 @@ impl ChrApplication for Events {
 impl EventsState {
     /// Executes a command body, and returns the encoded answer.
     fn apply(&mut self, body: &[u8], index: u32, moment: Moment) -> Result<Vec<u8>, EventsError> {
-        let command = Command::decode(body).map_err(|_| EventsError::Malformed)?;
+        let (command, fields) = Command::decode_with_fields(body).map_err(|_| EventsError::Malformed)?;
+        if !fields.0.is_empty() && !self.schema.has(Feature::EventFields) {
+            return Err(EventsError::Malformed);
+        }
         if command.feature().is_some_and(|feature| !self.schema.has(feature)) {
             return Err(EventsError::Malformed);
         }
@@ -228,16 +235,19 @@ impl EventsState {
                 if self.schema.has(Feature::ScheduleContinuity) {
                     self.protect_occurrences(&command, moment)?;
                 }
-                codec::encode(&self.execute(command, index, moment)?)
+                codec::encode(&self.execute(command, &fields, index, moment)?)
             }
-            Command::Extended(command) => codec::encode(&self.execute_extended(command, index, moment)?),
-            Command::Log(command) => codec::encode(&self.execute_log(command, index, moment)?),
+            Command::Extended(command) => {
+                codec::encode(&self.execute_extended(command, &fields, index, moment)?)
+            }
+            Command::Log(command) => codec::encode(&self.execute_log(command, &fields, index, moment)?),
         })
     }
 
     fn execute(
         &mut self,
         command: EventsCommand,
+        fields: &FieldTable,
         index: u32,
         moment: Moment,
     ) -> Result<EventsAnswer, EventsError> {
@@ -246,7 +256,8 @@ impl EventsState {
             EventsCommand::Close { topic, id } => Ok(self.close(&topic, id, moment)),
             // `apply` decodes `Publish` in place and does not come here.
             EventsCommand::Publish { topic, events } => {
-                let events: Vec<EventInPlace<'_>> = events.iter().map(Into::into).collect();
+                let events: Vec<EventInPlace<'_>> =
+                    (0..).zip(&events).map(|(item, event)| fields.in_place(event, item)).collect();
                 self.publish(&topic, &events, index, moment)
             }
             EventsCommand::Forward { topic, source, settled, events } => {
@@ -256,15 +267,16 @@ impl EventsState {
                 let mut results = Vec::with_capacity(events.len());
                 for (item, event) in (0..).zip(&events) {
                     let stored = Stored { op: moment.op, index, item };
-                    results
-                        .push(partition.forward(source, event, stored, moment, agenda).map(Published::from));
+                    results.push(
+                        partition.forward(source, event, fields, stored, moment, agenda).map(Published::from),
+                    );
                 }
                 partition.grant(None, moment, agenda);
                 Ok(EventsAnswer::Forwarded(results))
             }
             EventsCommand::Restore { topic, events } => {
                 let events: Vec<_> = events.into_iter().map(|event| (event, Vec::new())).collect();
-                self.restore(&topic, &events, index, moment)
+                self.restore(&topic, &events, fields, index, moment)
             }
             EventsCommand::Remember { topic, names } => {
                 check_range("names", u64_of(names.len()), 1, BATCH_MAX)?;
@@ -306,7 +318,7 @@ impl EventsState {
                 let (partition, agenda) = self.partition(&topic)?;
                 let stored = |item| Stored { op: moment.op, index, item };
                 let plan = Plan { revision, after_ms, until_ms };
-                partition.occur(&schedule, plan, (&events, stored), moment, agenda)
+                partition.occur(&schedule, plan, (&events, stored), fields, moment, agenda)
             }
             EventsCommand::Pause { topic, schedule, pauses } => {
                 let (partition, agenda) = self.partition(&topic)?;
@@ -482,6 +494,7 @@ impl EventsState {
         &mut self,
         topic: &str,
         events: &[(RestoredEvent, Vec<EventStatus>)],
+        fields: &FieldTable,
         index: u32,
         moment: Moment,
     ) -> Result<EventsAnswer, EventsError> {
@@ -493,7 +506,7 @@ impl EventsState {
         let mut results = Vec::with_capacity(events.len());
         for (item, (restored, statuses)) in (0..).zip(events) {
             let stored = Stored { op: moment.op, index, item };
-            results.push(partition.restore((restored, statuses), stored, moment, agenda)?.into());
+            results.push(partition.restore((restored, statuses), fields, stored, moment, agenda)?.into());
         }
         partition.grant(None, moment, agenda);
         Ok(EventsAnswer::Published(results))

@@ -7,6 +7,7 @@ use alloc::string::String;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{GrantId, GroupOptions, NewEvent};
+use crate::events::event::EventData;
 use crate::events::name::NameHash;
 use crate::types::Hash;
 
@@ -61,6 +62,13 @@ impl SplitKey {
         // The first bytes of this hash choose among a topic's original partitions.
         let [.., low, high] = *Hash::of(key.unwrap_or(message_id).as_bytes()).as_bytes();
         Self { bits: u16::from_le_bytes([low, high]), is_keyed: key.is_some() }
+    }
+}
+
+impl EventData {
+    /// Returns the part that decides whether a split moves the event.
+    pub fn split_key(&self) -> SplitKey {
+        SplitKey::new(&self.ordering_key, &self.name.partition_key, &self.name.message_id)
     }
 }
 

@@ -67,7 +67,3 @@ pub const KEY_BYTES_MAX: u32 = 255;
 pub const META_BYTES_MAX: u32 = 64 << 10;
 /// A consumer's failure reason is truncated to this many bytes.
 pub const WHY_BYTES_MAX: usize = 512;
-/// The meta key under which an event keeps the exact key, headers and timestamp of its Kafka record.
-pub const RECORD_META_KEY: &str = "\0chronon-record";
-/// Under schema 2, this many bytes of that pair's value do not count against [`META_BYTES_MAX`].
-pub const RECORD_META_BYTES_MAX: usize = 700 << 10;

@@ -17,7 +17,9 @@ impl Feature {
             | Self::EndpointHeaders
             | Self::Layouts
             | Self::Placement => 2,
-            Self::ScheduleContinuity | Self::AnnouncedAccess | Self::TimedProducerIds => 3,
+            Self::ScheduleContinuity | Self::EventFields | Self::AnnouncedAccess | Self::TimedProducerIds => {
+                3
+            }
         }
     }
 }

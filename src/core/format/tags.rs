@@ -9,6 +9,8 @@
 pub(crate) const PUBLISH: u32 = 1;
 pub(crate) const EXTENDED: u32 = 2 << 16;
 pub(crate) const LOG: u32 = 3 << 16;
+/// The optional fields of events, followed by the command that has those events.
+pub(crate) const WITH_FIELDS: u32 = 4 << 16;
 
 // Commands of the catalog.
 pub(crate) const ACCESS: u32 = 2 << 16;

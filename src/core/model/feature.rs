@@ -14,6 +14,8 @@ pub enum Feature {
     ResumedRetention,
     /// No command loses an occurrence of a recurring schedule.
     ScheduleContinuity,
+    /// Commands carry the optional fields of their events.
+    EventFields,
     /// The catalog holds identities and tokens.
     AccessControl,
     /// Another access command always precedes the one that enables access control.

@@ -15,6 +15,7 @@ use chronon_broker::api::{
     Refused, RestoreBatch, SetSchedule,
 };
 use chronon_broker::config::KeyHash;
+use chronon_broker::format::{fold, unfold};
 use chronon_broker::validate::Origin;
 use chronon_wire::proto::cronos_db::{CreateConsumerGroupRequest, Event};
 use chronon_wire::proto::ext::backup_record::What;
@@ -67,8 +68,9 @@ pub(super) fn write(record: BackupRecord) -> What {
             let secrets = EndpointSecrets { signing, headers }.encode();
             What::Endpoint(SetEndpointRequest { endpoint: Some(settings::write_endpoint(endpoint)), secrets })
         }
-        // The options are in the event's meta.
-        BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event, .. }) => {
+        // The options are among the event's optional fields.
+        BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, mut event, .. }) => {
+            fold(&mut event);
             // The time to live applies to each occurrence, from its own due time.
             let ttl_ms = if let Some(Expires::After(ttl_ms)) = event.expires { signed(ttl_ms) } else { 0 };
             let event = convert::unplaced_event(0, 0, event);
@@ -135,7 +137,9 @@ fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
             BackupRecord::Endpoint(endpoint)
         }
         What::Recurring(schedule) => {
-            BackupRecord::Schedule(settings::read_schedule(schedule, Origin::Backup)?)
+            let mut schedule = settings::read_schedule(schedule, Origin::Backup)?;
+            unfold(&mut schedule.event);
+            BackupRecord::Schedule(schedule)
         }
         What::PausedRecurring(RecurringRequest { topic, name }) => {
             BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true })
@@ -169,8 +173,22 @@ fn write_limits(limits: AlterTopic) -> AlterTopicRequest {
 }
 
 fn write_event(record: BackedUpEvent) -> ext::BackedUpEvent {
-    let BackedUpEvent { topic, partition_id, offset, due_ms, expires_ms, ttl_ms, event, planned_by, endings } =
-        record;
+    let BackedUpEvent {
+        topic,
+        partition_id,
+        offset,
+        kafka_offset,
+        due_ms,
+        expires_ms,
+        ttl_ms,
+        mut event,
+        planned_by,
+        endings,
+    } = record;
+    fold(&mut event);
+    // Earlier versions let a publisher write this key.
+    event.meta.retain(|(key, _)| key != OFFSET_KEY);
+    event.meta.extend(kafka_offset.map(|offset| (OFFSET_KEY.to_owned(), offset.to_string())));
     let (allow_duplicate, expires_ts, ttl_ms) =
         (event.allow_duplicate, expires_ms.unwrap_or(0), ttl_ms.map_or(0, signed));
     let event =
@@ -182,19 +200,24 @@ fn write_event(record: BackedUpEvent) -> ext::BackedUpEvent {
 fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
     let ext::BackedUpEvent { event, allow_duplicate, planned_by, endings } = record;
     let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
-    Ok(BackedUpEvent {
+    let mut record = BackedUpEvent {
         topic: std::mem::take(&mut event.topic),
         partition_id: event.partition_id,
         offset: event.offset.cast_unsigned(),
+        kafka_offset: event.meta.remove(OFFSET_KEY).and_then(|text| text.parse().ok()),
         due_ms: event.schedule_ts,
         expires_ms: Some(event.expires_ts).filter(|at| *at != 0),
         ttl_ms: u64::try_from(event.ttl_ms).ok().filter(|ttl_ms| *ttl_ms > 0),
         event: convert::read_event(event, allow_duplicate, Origin::Backup)?,
         planned_by,
         endings: endings.into_iter().map(read_ending).collect(),
-    })
+    };
+    unfold(&mut record.event);
+    Ok(record)
 }
 
+/// The meta key of an event's Kafka offset.
+const OFFSET_KEY: &str = "\0chronon-offset";
 /// Marks a topic whose keys are hashed with FNV-1a. It stands in a limit field that restores ignore,
 /// because the real limits follow in the next record.
 const FNV_MARK: i64 = -1;

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    Due, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, Mode, NewEvent, Published, Refusal, Start,
+    Due, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, Mode, Published, Refusal, Start,
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
@@ -19,14 +20,14 @@ pub(crate) fn published(
     event: Option<Event>,
     allow_duplicate: bool,
     now_ms: i64,
-) -> Result<(String, NewEvent), Refused> {
+) -> Result<(String, EventData), Refused> {
     let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
     check_event(&event, now_ms).map_err(Refused::Invalid)?;
     Ok((std::mem::take(&mut event.topic), read_event(event, allow_duplicate, Origin::User)?))
 }
 
 /// Validates and converts an event.
-pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) -> Result<NewEvent, Refused> {
+pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) -> Result<EventData, Refused> {
     let mut meta: Vec<(String, String)> = event.meta.into_iter().collect();
     meta.sort();
     let draft = Draft {
@@ -57,7 +58,7 @@ pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) ->
     };
     let partition_key = meta.iter().find(|(key, _)| key == "partition_key");
     let partition_key = partition_key.map(|(_, value)| value.clone()).unwrap_or_default();
-    Ok(NewEvent {
+    Ok(EventData {
         name: EventName { partition_key, message_id: event.message_id },
         ordering_key: event.ordering_key,
         due,
@@ -65,6 +66,7 @@ pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) ->
         payload: Blob(event.payload),
         meta,
         allow_duplicate,
+        fields: None,
     })
 }
 
@@ -136,7 +138,7 @@ pub(crate) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEven
 }
 
 /// Converts an event, without its topic and partition.
-pub(crate) fn unplaced_event(offset: u64, due_ms: i64, event: NewEvent) -> Event {
+pub(crate) fn unplaced_event(offset: u64, due_ms: i64, event: EventData) -> Event {
     Event {
         message_id: event.name.message_id,
         schedule_ts: due_ms,
@@ -293,7 +295,7 @@ mod tests {
                 let meta = [("k".to_owned(), "v".repeat(length))].into();
                 read_event(Event { meta, ..event_of(payload) }, false, Origin::User)
             };
-            let room = CONTENT_BYTES_MAX - content_bytes(&read(0).unwrap());
+            let room = CONTENT_BYTES_MAX - content_bytes(&read(0).unwrap().into_parts().0);
             assert!(read(room).is_ok() && read(room + 1).is_err(), "{length}");
         }
     }

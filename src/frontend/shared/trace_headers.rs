@@ -6,8 +6,10 @@
 use axum::http::HeaderMap;
 use chronon_broker::api::{TRANSACT_BYTES_MAX, Transact};
 use chronon_broker::trace_context::{TRACEPARENT, TRACESTATE, bounded_state, is_parent};
-use chronon_core::events::{META_BYTES_MAX, NewEvent};
-use chronon_wire::limits::{CONTENT_BYTES_MAX, content_bytes};
+use chronon_broker::validate::Draft;
+use chronon_core::events::META_BYTES_MAX;
+use chronon_core::events::internal::EventData;
+use chronon_wire::limits::CONTENT_BYTES_MAX;
 
 /// The trace context of a request, as meta entries. It is empty if the request has none.
 #[derive(Debug, Default)]
@@ -34,19 +36,19 @@ impl TraceHeaders {
     }
 
     /// Adds the context to an event that has none of its own.
-    pub(crate) fn add_to(&self, event: &mut NewEvent) {
+    pub(crate) fn add_to(&self, event: &mut EventData) {
         if self.0.is_empty() || event.meta.iter().any(|(key, _)| key == TRACEPARENT || key == TRACESTATE) {
             return;
         }
         let has_meta_room = text_bytes(&event.meta) + text_bytes(&self.0) <= META_BYTES_MAX as usize;
-        if has_meta_room && content_bytes(event) + self.encoded_bytes() <= CONTENT_BYTES_MAX {
+        if has_meta_room && Draft::of(event).content_bytes() + self.encoded_bytes() <= CONTENT_BYTES_MAX {
             event.meta.extend_from_slice(&self.0);
             event.meta.sort();
         }
     }
 
     /// Like [`Self::add_to`], for an event with its topic.
-    pub(crate) fn added(&self, (topic, mut event): (String, NewEvent)) -> (String, NewEvent) {
+    pub(crate) fn added(&self, (topic, mut event): (String, EventData)) -> (String, EventData) {
         self.add_to(&mut event);
         (topic, event)
     }

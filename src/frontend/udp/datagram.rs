@@ -10,7 +10,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use chronon_core::events::{Due, EventName, Expires, NewEvent};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, Expires};
 use chronon_core::types::{Blob, Hash};
 use chronon_text::{Span, Time, TimeZone};
 use percent_encoding::percent_decode_str;
@@ -23,7 +24,7 @@ use chronon_server::metrics::DatagramDrop;
 #[derive(Debug)]
 pub(super) struct Datagram {
     pub topic: String,
-    pub event: NewEvent,
+    pub event: EventData,
     pub credential: Credential,
     /// Present if the sender wants a reply.
     pub tag: Option<Tag>,
@@ -87,7 +88,16 @@ impl Datagram {
         let meta = meta.collect::<Option<_>>()?;
         let name = EventName { partition_key, message_id };
         let payload = Blob::from(parts.next().unwrap_or_default().to_vec());
-        let event = NewEvent { name, ordering_key, due, expires, payload, meta, allow_duplicate: false };
+        let event = EventData {
+            name,
+            ordering_key,
+            due,
+            expires,
+            payload,
+            meta,
+            allow_duplicate: false,
+            fields: None,
+        };
         Some(Self { topic, event, credential, tag })
     }
 }

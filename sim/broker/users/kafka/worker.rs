@@ -8,7 +8,8 @@ use chronon_broker::api::{
     Acknowledgement, BeginTransaction, Claim, Claimed, Delivered, EndTransaction, GroupRequest, Request,
     Response, Stage, Transact, TransactionEnd,
 };
-use chronon_core::events::{Due, NewEvent};
+use chronon_core::events::Due;
+use chronon_core::events::internal::EventData;
 use chronon_core::types::Nanos;
 
 use super::super::super::history::kafka::{NUMBER_HEADER, Outcome, Sent};
@@ -114,7 +115,7 @@ impl Worker {
         }));
     }
 
-    fn output(&self, input: &Delivered, turn: &mut Turn<'_>) -> NewEvent {
+    fn output(&self, input: &Delivered, turn: &mut Turn<'_>) -> EventData {
         let number = input.event.meta.iter().find(|(key, _)| key == NUMBER_HEADER);
         let due_ms = (turn.draw.below(8) == 0).then(|| turn.wall_ms + turn.draw.below(1000) as i64);
         let timestamp = due_ms.unwrap_or(START_MS / 2);
@@ -127,7 +128,7 @@ impl Worker {
             source: number.and_then(|(_, text)| Some((WORKERS, text.parse().ok()?))),
             ..Sent::default()
         });
-        NewEvent {
+        EventData {
             meta: vec![(NUMBER_HEADER.to_owned(), number.to_string())],
             ..event(number.to_string(), timestamp, &self.name)
         }

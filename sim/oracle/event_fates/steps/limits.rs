@@ -17,6 +17,8 @@ use crate::time::MILLISECOND;
 
 #[derive(Clone, Default)]
 pub(super) struct Limits {
+    /// The sizes of optional fields that the current entry accepted, by offset.
+    pub field_bytes: SortedMap<u64, u64>,
     /// The accepted events, by offset.
     events: SortedMap<u64, Accepted>,
     /// The refusals of forwarded events, by source and position. A repeated forward gets the same one.
@@ -89,7 +91,8 @@ impl Limits {
                     holders.for_each(|known| known.holds = None);
                 }
                 let holds = (!event.allow_duplicate && event.expires.is_none()).then(|| event.name.clone());
-                let bytes = (event.payload.0.len() + meta_bytes(event)) as u64;
+                let field_bytes = self.field_bytes.get(offset).copied().unwrap_or(0);
+                let bytes = (event.payload.0.len() + meta_bytes(event)) as u64 + field_bytes;
                 self.events.insert(*offset, Accepted { key: ordering_key(event).to_owned(), bytes, holds });
             }
         }
@@ -274,6 +277,18 @@ fn past(topic: &str, ask: Ask<'_>) -> Vec<(u64, PastName)> {
         EventsView::Past(ids) => ids,
         _ => Vec::new(),
     }
+}
+
+/// Returns the offset of a command's event with this index, if it was accepted.
+pub(super) fn accepted_offset(said: &Said, item: usize) -> Option<u64> {
+    let result = match said.1.as_ref().ok()? {
+        EventsAnswer::Published(results) | EventsAnswer::Occurred { published: results, .. } => {
+            results.get(item)?
+        }
+        EventsAnswer::Forwarded(results) => results.get(item)?.as_ref()?,
+        _ => return None,
+    };
+    if let Published::Accepted { offset, .. } = result { Some(*offset) } else { None }
 }
 
 /// Returns the events of a command with their results.

@@ -35,6 +35,8 @@ pub(super) struct Steps {
     topics: SortedMap<String, Topic>,
     /// The commands of the current entry, by topic.
     said: SortedMap<String, Vec<Said>>,
+    /// The sizes of optional fields that the current entry accepted, by topic and offset.
+    field_bytes: SortedMap<String, SortedMap<u64, u64>>,
     /// True once an entry had more timers than it may fire. The model cannot tell which did.
     is_blind: bool,
 }
@@ -50,7 +52,7 @@ struct Topic {
 
 impl Steps {
     /// Records a command of the current entry.
-    pub(super) fn command(&mut self, body: &[u8], outcome: &Outcome) {
+    pub(super) fn command(&mut self, body: &[u8], field_sizes: &[(usize, u64)], outcome: &Outcome) {
         let said: Vec<Said> = match (ExtendedCommand::read(body), outcome) {
             (Some(Ok(command)), Outcome::Done(answer)) => {
                 let base = codec::decode(answer.as_slice()).map(|answer| as_base(command, answer));
@@ -67,6 +69,11 @@ impl Steps {
             _ => Vec::new(),
         };
         for said in said.into_iter().filter(|said| !topic_of(&said.0).starts_with(KAFKA_TOPICS)) {
+            for (item, bytes) in field_sizes {
+                if let Some(offset) = limits::accepted_offset(&said, *item) {
+                    self.field_bytes.entry(topic_of(&said.0).clone()).or_default().insert(offset, *bytes);
+                }
+            }
             self.said.entry(topic_of(&said.0).clone()).or_default().push(said);
         }
     }
@@ -79,6 +86,7 @@ impl Steps {
     /// Checks the entry whose commands were recorded.
     pub(super) fn entry(&mut self, step: &Step<'_>, compared: &mut Compared) -> Result<(), Broken> {
         let mut said = std::mem::take(&mut self.said);
+        let mut field_bytes = std::mem::take(&mut self.field_bytes);
         self.is_blind |= step.wakes && step.is_timer_due;
         if step.wakes {
             for name in self.topics.keys() {
@@ -89,6 +97,7 @@ impl Steps {
             let said = self.open_and_close(name, said);
             let Some(topic) = self.topics.get_mut(name) else { continue };
             let Some(after) = Picture::take(name, step.ask) else { continue };
+            topic.limits.field_bytes = field_bytes.remove(name).unwrap_or_default();
             if !self.is_blind {
                 topic.check(name, (said, &after), step, compared)?;
             }

@@ -8,7 +8,8 @@ mod tests;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
 use chronon_core::coordinator::{CommittedOffset, TopicPartition};
-use chronon_core::events::{Ending, EventStatus, NewEvent, PastName};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Ending, EventStatus, PastName};
 
 use super::consumers::{CreateGroup, PauseGroup};
 use super::endpoints::SetEndpoint;
@@ -92,13 +93,15 @@ pub struct BackedUpEvent {
     /// The partition's own id. With the offset, it tells the events of a backup apart.
     pub partition_id: i32,
     pub offset: u64,
+    /// The Kafka offset that a restore must keep.
+    pub kafka_offset: Option<u64>,
     /// The current due time. It supersedes `event.due`.
     pub due_ms: i64,
     /// The expiry time as of the backup. It supersedes `event.expires`.
     pub expires_ms: Option<i64>,
     /// The time to live of a scheduled event, which moves with it after a restore too.
     pub ttl_ms: Option<u64>,
-    pub event: NewEvent,
+    pub event: EventData,
     /// The recurring schedule that planned it, or empty.
     pub planned_by: String,
     /// The consumer groups that have finished with it.

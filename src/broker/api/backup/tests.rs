@@ -12,7 +12,8 @@ fn event(id: &str, partition_id: i32, offset: u64) -> BackupRecord {
         due_ms: 1,
         expires_ms: None,
         ttl_ms: None,
-        event: NewEvent {
+        kafka_offset: None,
+        event: EventData {
             name: EventName { partition_key: String::new(), message_id: id.to_owned() },
             ordering_key: String::new(),
             due: Due::At(1),
@@ -20,6 +21,7 @@ fn event(id: &str, partition_id: i32, offset: u64) -> BackupRecord {
             payload: Vec::new().into(),
             meta: Vec::new(),
             allow_duplicate: false,
+            fields: None,
         },
         planned_by: String::new(),
         endings: Vec::new(),

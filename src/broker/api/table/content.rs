@@ -1,6 +1,6 @@
-//! The events in a call or in its reply. A user may neither write nor read their private meta.
+//! The events in a call or in its reply. A user may neither write reserved meta nor read secrets.
 
-use chronon_core::events::NewEvent;
+use chronon_core::events::internal::EventData;
 
 use crate::api::{
     Claimed, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent, Schedule,
@@ -9,7 +9,7 @@ use crate::api::{
 use crate::validate::{InvalidEvent, check_meta_keys};
 
 /// Removes the secrets of an event.
-pub(super) type Hide = fn(&mut NewEvent);
+pub(super) type Hide = fn(&mut EventData);
 type Verdict = Result<(), InvalidEvent>;
 
 /// Neither the call nor its reply has a user's meta.
@@ -125,7 +125,7 @@ impl HasEvents for Claimed {
     }
 }
 
-impl HasEvents for (Schedule, Box<NewEvent>) {
+impl HasEvents for (Schedule, Box<EventData>) {
     fn redact(&mut self, hide: Hide) {
         hide(&mut self.1);
     }

@@ -19,7 +19,7 @@ use chronon_core::catalog::access::Action::{self, Consume, Manage, Read};
 use chronon_core::catalog::access::{self as rules, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, PreparedTransaction, ProducerEpoch};
-use chronon_core::events::NewEvent;
+use chronon_core::events::internal::EventData;
 
 use super::{
     access::*, backup::*, clock::*, cluster::*, consumers::*, endpoints::*, events::*, kafka_groups::*,
@@ -162,7 +162,7 @@ define::calls! { |call|
     EndKafkaTransaction -> Verdict<()>: Other, Unary, Counted, Plain, [Worker];
     ListPrepared -> Vec<PreparedTransaction>: Other, Unary, Counted, Plain, [Identity];
 
-    GetSchedule -> (Schedule, Box<NewEvent>): Other, Unary, Counted, Redacted, [topic(Read, &call.topic)];
+    GetSchedule -> (Schedule, Box<EventData>): Other, Unary, Counted, Redacted, [topic(Read, &call.topic)];
     UpdateSchedule -> Schedule: Other, Unary, Counted, Checked, [topic(Manage, &call.topic)];
 }
 

@@ -144,7 +144,7 @@ impl Subscriptions {
             let Some((accepted, event)) = self.feeds.next_event(shared, id) else { return Halt::Idle };
             let feed = self.feeds.get(id);
             let Some(mut grant) = feed.grants.pop_front() else { return Halt::Idle };
-            if !options.want(&event) {
+            if !event.matches(&options.filter) {
                 self.settler.filter_out(shared, membership, &grant.delivery);
                 continue;
             }

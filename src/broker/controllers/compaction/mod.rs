@@ -6,11 +6,15 @@ mod plan;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::codec;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::engine::Overlong;
-use chronon_core::events::{Carried, EventsCommand, EventsQuery, EventsView, Held, HeldPlace, Holder};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{
+    Carried, EventsAnswer, EventsCommand, EventsQuery, EventsView, Held, HeldPlace, Holder,
+};
 use chronon_core::node::{Freshness, PinnedArchive};
-use chronon_core::types::{GroupId, Op};
+use chronon_core::types::{GroupId, Op, Timestamp};
 
 use crate::api::{Refused, event_bytes, topic_of};
 use crate::report::{CompactionReason as Reason, Report};
@@ -29,7 +33,7 @@ struct Done {
 /// The change for one reference.
 #[derive(Clone)]
 enum Move {
-    Append(Carried),
+    Append { holder: Holder, accepted_at: Timestamp, event: EventData },
     Drop { seq: u64 },
 }
 
@@ -129,7 +133,7 @@ fn relocate(
                     return Ok(Next::Done);
                 }
                 *bytes += size;
-                Move::Append(Carried { holder, accepted_at, event })
+                Move::Append { holder, accepted_at, event }
             }
         });
         Ok(Next::Again)
@@ -143,19 +147,24 @@ fn relocate(
     let known = topics::find(cx, topic_of(topic))?.filter(|known| known.topic.number == *id);
     // The deletion of a topic drops its references anyway.
     if let Some(partition) = known.and_then(|known| cx.placement().partition_in(&known, group, topic)) {
-        let (mut events, mut ended) = (Vec::new(), Vec::new());
+        let appended = moves.iter().filter_map(|one| match one {
+            Move::Append { event, .. } => Some(event),
+            Move::Drop { .. } => None,
+        });
+        let mut packer = topics::form_for(cx, group, appended)?.packer();
+        let mut events = Vec::new();
+        let mut ended = Vec::new();
         for one in moves.iter() {
             match one {
-                Move::Append(carried) => events.push(carried.clone()),
+                &Move::Append { holder, accepted_at, ref event } => {
+                    events.push(Carried { holder, accepted_at, event: packer.pack(event.clone()) });
+                }
                 Move::Drop { seq } => ended.push(*seq),
             }
         }
         (done.events, done.ended) = (done.events + events.len(), done.ended + ended.len());
-        topics::command(
-            cx,
-            &partition,
-            &EventsCommand::Carry { topic: topic.clone(), id: *id, events, ended },
-        )?;
+        let carry = EventsCommand::Carry { topic: topic.clone(), id: *id, events, ended };
+        topics::execute::<EventsAnswer>(cx, &partition, || packer.fields.seal(codec::encode(&carry)))?;
     }
     Ok(moves.len())
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::{Disposition, EventsCommand, Forwarded, GrantId, NewEvent, Settled};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Disposition, EventsCommand, GrantId, Settled};
 use chronon_core::types::Timestamp;
 
 use super::breaker::{Change, Health};
@@ -12,13 +13,13 @@ use super::forwarder::{self, Arrival, Forward};
 use super::queue::{Kind, Waiting};
 use super::webhook::{self, Sent, Verdict};
 use super::{Endpoints, Event, Key, Served};
-use crate::api::Refused;
+use crate::api::{Header, Refused};
 use crate::consumer::{Ended, Join, settlement};
 use crate::io::{Effect, PostId, PostOutcome};
 use crate::report::{EndpointChange, Report};
 use crate::shared::Shared;
 use crate::task::Context;
-use crate::{private_meta, topics};
+use crate::topics;
 
 /// A delivery that occupies a slot.
 #[derive(Clone)]
@@ -38,7 +39,7 @@ pub(super) struct Unsent {
     /// True if it was started although the breaker held back its kind.
     pub has_passed_gate: bool,
     pub accepted: Timestamp,
-    pub event: NewEvent,
+    pub event: EventData,
 }
 
 /// A post or a forward in flight.
@@ -128,16 +129,17 @@ impl Endpoints {
         let now = shared.now();
         self.started.insert((membership.member, delivery.grant));
         shared.report_delivery((partition, &membership.group), delivery, accepted, &event);
-        let own_headers = private_meta::take_headers(&mut event);
+        let own_headers = event.take_field(|fields| &mut fields.webhook_headers).unwrap_or_default();
+        let own_headers = own_headers.into_iter().map(|(name, value)| Header { name, value }).collect();
         let mut sent = Sent::default();
         let mut obstacle = None;
         if let Some(topic) = endpoint.topic() {
             match forwarder::renamed(webhook::position(partition, delivery, accepted), event) {
                 Ok(event) => {
-                    let forwarded = Forwarded { grant: delivery.grant, event };
+                    let grant = delivery.grant;
                     let source = Arc::clone(membership);
                     let forward =
-                        Forward { id, source, watermark: lane.watermark, forwarded, queued_at: now };
+                        Forward { id, source, watermark: lane.watermark, grant, event, queued_at: now };
                     self.forwarder.forward(shared, topic, forward);
                 }
                 Err(why) => obstacle = Some(why),

@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
+use chronon_core::codec;
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{
     Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, MovedEvent,
-    NameHash, NewEvent, Refusal, Source, SplitKey,
+    NameHash, Refusal, Source, SplitKey,
 };
 use chronon_core::model::{PublishOutcome, Rejection};
 
@@ -19,7 +21,7 @@ use crate::batches::Batches;
 use crate::io::PostId;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
-use crate::task::{Context, Step, Tasks, encoded};
+use crate::task::{Context, Step, Tasks};
 use crate::topics::{self, Routed};
 use crate::units::usize_of;
 
@@ -39,7 +41,9 @@ pub(super) struct Forward {
     pub source: Arc<Membership>,
     /// The position below which the source has no open deliveries.
     pub watermark: GrantId,
-    pub forwarded: Forwarded,
+    /// The delivery at the source.
+    pub grant: GrantId,
+    pub event: EventData,
     pub queued_at: Duration,
 }
 
@@ -67,7 +71,7 @@ enum Event {
 struct Command {
     source: Source,
     settled: GrantId,
-    events: Vec<Forwarded>,
+    events: Vec<(GrantId, EventData)>,
 }
 
 impl Forwarder {
@@ -115,12 +119,12 @@ impl Forwarder {
     }
 
     fn enqueue(&mut self, shared: &mut Shared, topic: &Arc<KnownTopic>, forward: Forward) {
-        let target = shared.placement.partition_for(topic, &forward.forwarded.event);
+        let target = shared.placement.partition_for(topic, &forward.event);
         let queue = self.queues.entry((Arc::clone(&forward.source), target.id)).or_insert_with_key(|route| {
             self.tasks.timer(shared, shared.now(), Event::Sent(route.clone(), None));
             Queue { target, waiting: Batches::default(), in_flight: Vec::new() }
         });
-        let bytes = event_bytes(&forward.forwarded.event);
+        let bytes = event_bytes(&forward.event);
         queue.waiting.push(forward, bytes);
     }
 
@@ -137,7 +141,7 @@ impl Forwarder {
         let Some(settled) = batch.iter().map(|forward| forward.watermark).max() else { return ended };
         let source = Source { partition: route.0.partition.unsigned_abs(), group: route.0.group.clone() };
         let (target, events) =
-            (queue.target.clone(), batch.into_iter().map(|forward| forward.forwarded).collect());
+            (queue.target.clone(), batch.into_iter().map(|forward| (forward.grant, forward.event)).collect());
         let command = Command { source, settled, events };
         self.queues.insert(route.clone(), queue);
         self.tasks.spawn(
@@ -153,11 +157,11 @@ impl Routed for Command {
     type Result = Option<PublishOutcome>;
 
     fn keys(&self) -> Vec<SplitKey> {
-        self.events.iter().map(|forwarded| SplitKey::of(&forwarded.event)).collect()
+        self.events.iter().map(|(_, event)| event.split_key()).collect()
     }
 
     fn concerns(&self, cx: &mut Context<'_>, former: &Partition, subset: &[usize]) -> Step<Vec<bool>> {
-        let moved = |Forwarded { grant, event }: &Forwarded| MovedEvent {
+        let moved = |(grant, event): &(GrantId, EventData)| MovedEvent {
             name: NameHash::of(&event.name),
             grant: Some(*grant),
         };
@@ -175,11 +179,24 @@ impl Routed for Command {
         to: &Partition,
         subset: Option<&[usize]>,
     ) -> Step<Vec<Option<Self::Result>>> {
+        let form = topics::form_for(cx, to.group, self.events.iter().map(|(_, event)| event))?;
         let body = || {
-            let some = |subset: &[usize]| subset.iter().map(|index| self.events[*index].clone()).collect();
-            let (source, settled, events) =
-                (self.source.clone(), self.settled, subset.map_or_else(|| self.events.clone(), some));
-            encoded(&EventsCommand::Forward { topic: to.state_name(), source, settled, events })
+            form.body(|packer| {
+                let pack = |(grant, event): &(GrantId, EventData)| Forwarded {
+                    grant: *grant,
+                    event: packer.pack(event.clone()),
+                };
+                let events = match subset {
+                    Some(subset) => subset.iter().map(|index| &self.events[*index]).map(pack).collect(),
+                    None => self.events.iter().map(pack).collect(),
+                };
+                codec::encode(&EventsCommand::Forward {
+                    topic: to.state_name(),
+                    source: self.source.clone(),
+                    settled: self.settled,
+                    events,
+                })
+            })
         };
         match topics::execute(cx, to, body)?.1 {
             EventsAnswer::Forwarded(results)
@@ -232,8 +249,8 @@ pub(super) fn disposition(endpoint: &Endpoint, attempt: u32, arrival: Arrival) -
 
 /// Returns the event to forward: due immediately, with a message id derived from its `position` in
 /// the source. The error is the reason why it must not be forwarded.
-pub(super) fn renamed(position: String, event: NewEvent) -> Result<NewEvent, String> {
-    let mut event = NewEvent { allow_duplicate: false, due: Due::In(0), ..event };
+pub(super) fn renamed(position: String, event: EventData) -> Result<EventData, String> {
+    let mut event = EventData { allow_duplicate: false, due: Due::In(0), ..event };
     let named = format!("{position}:{}", event.name.message_id);
     // The position alone is unique.
     event.name.message_id = if named.len() <= usize_of(MESSAGE_ID_BYTES_MAX) { named } else { position };

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::NewEvent;
+use chronon_core::events::internal::EventData;
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::trace_context;
@@ -17,7 +17,7 @@ pub(super) struct EventHeaders(Vec<(String, String)>);
 
 impl EventHeaders {
     /// Returns the headers, or the reason why no HTTP request can hold them.
-    pub(super) fn of(topic: &str, event: &NewEvent) -> Result<Self, String> {
+    pub(super) fn of(topic: &str, event: &EventData) -> Result<Self, String> {
         if event.meta.len() > META_KEYS_MAX {
             let count = event.meta.len();
             return Err(format!(
@@ -73,7 +73,7 @@ pub(super) fn webhook_id(place: &str, endpoint: &str) -> String {
 }
 
 /// Returns the meta value `content-type` if a header can hold it. Its meta header has it anyway.
-pub(super) fn content_type(event: &NewEvent) -> &str {
+pub(super) fn content_type(event: &EventData) -> &str {
     let named = event.meta.iter().filter(|(key, _)| key.eq_ignore_ascii_case("content-type"));
     named.filter_map(|(_, text)| verbatim(text)).next().unwrap_or(BYTES)
 }
@@ -146,15 +146,16 @@ const USUAL_BYTES_MAX: usize = 7 << 10;
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use chronon_core::events::{Due, EventName, NewEvent};
+    use chronon_core::events::internal::EventData;
+    use chronon_core::events::{Due, EventName};
     use chronon_core::types::{Blob, Prng};
     use http::{HeaderMap, HeaderName, HeaderValue};
     use percent_encoding::percent_decode_str;
 
     use super::{BYTES, EventHeaders, META_KEYS_MAX, content_type, webhook_id};
 
-    fn event<T: Into<String>>(id: &str, meta: impl IntoIterator<Item = (T, T)>) -> NewEvent {
-        NewEvent {
+    fn event<T: Into<String>>(id: &str, meta: impl IntoIterator<Item = (T, T)>) -> EventData {
+        EventData {
             name: EventName { partition_key: String::new(), message_id: id.to_owned() },
             ordering_key: id.to_owned(),
             due: Due::In(0),
@@ -162,11 +163,12 @@ mod tests {
             payload: Blob::from(vec![1]),
             meta: meta.into_iter().map(|(key, value)| (key.into(), value.into())).collect(),
             allow_duplicate: false,
+            fields: None,
         }
     }
 
     /// The headers as a receiver sees them: names in lower case, values trimmed.
-    fn received(topic: &str, event: &NewEvent) -> BTreeMap<String, String> {
+    fn received(topic: &str, event: &EventData) -> BTreeMap<String, String> {
         let mut map = HeaderMap::new();
         for (name, value) in EventHeaders::of(topic, event).unwrap().iter() {
             let (name, value) = (HeaderName::try_from(name).unwrap(), HeaderValue::try_from(value).unwrap());

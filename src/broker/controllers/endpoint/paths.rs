@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_core::events::NewEvent;
+use chronon_core::events::internal::EventData;
 use chronon_core::types::Hash;
 
 use crate::api::WEBHOOK_URL_KEY;
@@ -16,7 +16,7 @@ pub(super) struct Paths(VecDeque<(PathId, u32)>);
 pub(super) struct PathId(Hash);
 
 impl PathId {
-    pub(super) fn of(event: &NewEvent) -> Option<Self> {
+    pub(super) fn of(event: &EventData) -> Option<Self> {
         let (_, url) = event.meta.iter().rfind(|(key, _)| key == WEBHOOK_URL_KEY)?;
         Some(Self(Hash::of(url.split('?').next()?.as_bytes())))
     }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::{Delivery, Disposition, NewEvent};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Delivery, Disposition};
 use chronon_core::types::Timestamp;
 
 use super::breaker::Health;
@@ -45,7 +46,7 @@ pub(super) fn position(partition: &Partition, delivery: &Delivery, accepted: Tim
 pub(super) fn request(
     endpoint: &Endpoint,
     (partition, delivery): (&Partition, &Delivery),
-    (accepted, mut event, own_headers): (Timestamp, NewEvent, Vec<Header>),
+    (accepted, mut event, own_headers): (Timestamp, EventData, Vec<Header>),
     present: Duration,
 ) -> Result<(Post, Sent), String> {
     let secrets = endpoint.decoded_secrets();
@@ -132,7 +133,7 @@ pub(super) fn health(status: Option<u16>, sent: &Sent) -> Health {
 
 /// Removes an event's URL from its meta. It must lie within the endpoint's origin, because a
 /// publisher can write any meta.
-fn take_url(event: &mut NewEvent, origin: &str) -> Result<String, String> {
+fn take_url(event: &mut EventData, origin: &str) -> Result<String, String> {
     let url = event.meta.extract_if(.., |(key, _)| key == WEBHOOK_URL_KEY).last();
     let url = url.and_then(|(_, url)| WebhookUrl::parse(&url).ok()).filter(|url| url.origin == origin);
     url.map(|url| url.text)

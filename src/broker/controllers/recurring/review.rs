@@ -121,19 +121,21 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         return Ok(None);
     }
 
+    let form = topics::form_for(cx, group, [event])?;
+    let mut packer = form.packer();
     // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
     let declaration = Declaration {
         topic: partition.state_name(),
         schedule: name.clone(),
         rule: seen.rule.clone(),
-        event: event.clone(),
+        event: packer.pack(event.clone()),
         revision: Some(seen.revision),
         after_ms: None,
         kept: definition.begun(cx.wall_ms()?),
     };
-    let mut revised = topics::revise(cx, &partition, &declaration)?;
+    let mut revised = topics::revise(cx, &partition, &declaration, &packer.fields)?;
     if revised == Revised::Unsupported {
-        revised = topics::revise_from_now(cx, &partition, &declaration)?;
+        revised = topics::revise_from_now(cx, &partition, &declaration, &packer.fields)?;
     }
     // Otherwise a later review replaces the plan.
     let Revised::Stored { revision, until_ms } = revised else { return Ok(None) };
@@ -144,7 +146,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     let dues = dues.into_iter().map(jittered).collect();
     let plan = Plan { dues, until_ms: instants.last().copied(), skipped: None };
     let schedule = RecurringView { revision, until_ms, ..seen.clone() };
-    let (_, answer) = topics::command(cx, &partition, &plan::command(&schedule, event, &plan))?;
+    let (_, answer) = topics::execute(cx, &partition, || plan::command(&schedule, event, &plan, form))?;
     plan::report_losses(cx, &schedule, &plan, &answer)?;
     notify(cx, seen, ScheduleNotice::PlanReplaced)?;
     Ok(Some(revision))

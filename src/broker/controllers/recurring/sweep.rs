@@ -16,7 +16,7 @@ use super::catch_up::Plan;
 use super::plan;
 use crate::api::{Refused, topic_of};
 use crate::report::{Report, ScheduleNotice};
-use crate::task::{Catch, Context, Next, Step, encoded, refused};
+use crate::task::{Catch, Context, Next, Step, refused};
 use crate::topics::{self, Definition};
 use crate::units::u32_of;
 
@@ -125,8 +125,9 @@ fn log_time_ms(cx: &mut Context<'_>, rows: &[Row]) -> Step<i64> {
 }
 
 fn commit(cx: &mut Context<'_>, group: GroupId, plans: &[Planned]) -> Step<()> {
+    let form = topics::form_for(cx, group, plans.iter().map(|(schedule, _)| &schedule.template))?;
     let answers = cx.try_execute_each::<_, EventsAnswer>(plans, |(schedule, plan)| {
-        (group, encoded(&plan::command(&schedule.view, &schedule.template, plan)))
+        (group, plan::command(&schedule.view, &schedule.template, plan, form))
     })?;
     for ((schedule, plan), answer) in plans.iter().zip(answers.iter()) {
         match answer {

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::Declaration;
-use chronon_core::events::{Due, EventsCommand, NewEvent, Published, Rule};
+use chronon_core::codec;
+use chronon_core::events::internal::{Declaration, EventData, FieldTable};
+use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, Rule};
 
 use super::stored::{await_planner, describe, existing};
 use crate::api::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
@@ -60,11 +61,13 @@ struct Edit<'a> {
 impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, after_ms: Option<i64>) -> Step<Declared> {
         let Some(event) = self.template(cx)? else { return Ok(Declared::Stored) };
+        let has_terms = Terms::of(&event) != Ok(Terms::default());
+        let mut packer = topics::form_for(cx, self.partition.group, [&event])?.packer();
         let mut declaration = Declaration {
             topic: self.partition.state_name(),
             schedule: self.request.name.clone(),
             rule: self.rule.clone(),
-            event,
+            event: packer.pack(event),
             revision: None,
             after_ms,
             kept: Vec::new(),
@@ -72,18 +75,18 @@ impl Edit<'_> {
         if let Some(before) = &self.before {
             self.hand_over(cx, before, &mut declaration)?;
         }
-        match topics::revise(cx, self.partition, &declaration)? {
+        match topics::revise(cx, self.partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(Declared::Stored),
             Revised::Overtaken => Ok(Declared::Overtaken),
-            Revised::Unsupported => self.store_from_now(cx, declaration),
+            Revised::Unsupported => self.store_from_now(cx, declaration, &packer.fields, has_terms),
         }
     }
 
     /// Returns the template to store, with its terms, or `None` if the schedule already has it.
-    fn template(&self, cx: &mut Context<'_>) -> Step<Option<NewEvent>> {
+    fn template(&self, cx: &mut Context<'_>) -> Step<Option<EventData>> {
         let SetSchedule { name, event, options, .. } = &self.request;
         // Placeholders: each occurrence gets its own message id and time.
-        let mut event = NewEvent { due: Due::At(1), allow_duplicate: false, ..event.clone() };
+        let mut event = EventData { due: Due::At(1), allow_duplicate: false, ..event.clone() };
         event.name.message_id.clone_from(name);
         let mut counted_after = None;
         if let Some(before) =
@@ -132,7 +135,7 @@ impl Edit<'_> {
             return Ok(());
         }
         // Only its jitter holds this occurrence back. It fires now, which needs no room in the topic.
-        let event = NewEvent { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
+        let event = EventData { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
         match topics::publish_occurrences(cx, self.partition, vec![event])?.swap_remove(0).published {
             Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
             Published::Refused(refusal) => Err(Refused::Invalid(error_text::of_refusal(&refusal)).into()),
@@ -155,19 +158,25 @@ impl Edit<'_> {
     }
 
     /// Uses the command of an older schema, which drops the occurrences that have not fired.
-    fn store_from_now(&self, cx: &mut Context<'_>, declaration: Declaration) -> Step<Declared> {
+    fn store_from_now(
+        &self,
+        cx: &mut Context<'_>,
+        declaration: Declaration,
+        fields: &FieldTable,
+        has_terms: bool,
+    ) -> Step<Declared> {
         if let Some(before) = &self.before {
             let now_ms = topics::log_time_ms(cx, self.partition)?;
             self.require_planned(cx, before, now_ms)?;
         }
-        match topics::revise_from_now(cx, self.partition, &declaration)? {
+        match topics::revise_from_now(cx, self.partition, &declaration, fields)? {
             Revised::Stored { .. } => return Ok(Declared::StoredFromNow),
             Revised::Overtaken => return Ok(Declared::Overtaken),
             Revised::Unsupported => {}
         }
         let Declaration { topic, schedule, rule, event, .. } = declaration;
         // A leader of version 0.1.0 would ignore the options.
-        if Terms::of(&event) != Ok(Terms::default()) {
+        if has_terms {
             return topics::refuse_feature(
                 cx,
                 "a schedule with a start, end, count, jitter or catch-up policy",
@@ -175,7 +184,8 @@ impl Edit<'_> {
         }
         // The command of schema 1 ends a pause.
         let pause = EventsCommand::Pause { topic: topic.clone(), schedule: schedule.clone(), pauses: true };
-        topics::command(cx, self.partition, &EventsCommand::Recur { topic, schedule, rule, event })?;
+        let recur = EventsCommand::Recur { topic, schedule, rule, event };
+        topics::execute::<EventsAnswer>(cx, self.partition, || fields.seal(codec::encode(&recur)))?;
         if self.before.as_ref().is_some_and(|before| before.view.is_paused)
             && let Err(error) = topics::command(cx, self.partition, &pause).catch()?
         {

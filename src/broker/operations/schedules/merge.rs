@@ -27,7 +27,11 @@ pub(super) fn merged(stored: &Definition, change: &UpdateSchedule) -> SetSchedul
         let declared_type = content_type.filter(|(_, value)| !AUTOMATIC_TYPES.contains(&value.as_str()));
         content_type = payload_type.clone().map(|value| (CONTENT_TYPE.to_owned(), value)).or(declared_type);
     }
-    event.meta = change.meta.clone().unwrap_or(event.meta);
+    if let Some(meta) = &change.meta {
+        event.meta.clone_from(meta);
+        // The meta has a webhook's URL, and its secrets must not go to another.
+        event.take_field(|fields| &mut fields.webhook_headers);
+    }
     if !event.meta.iter().any(is_content_type) {
         event.meta.extend(content_type);
     }

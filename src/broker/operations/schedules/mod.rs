@@ -5,9 +5,9 @@ mod merge;
 mod stored;
 
 use chronon_core::collections::sorted::Order as _;
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    Due, EventsCommand, EventsQuery, EventsView, META_BYTES_MAX, NewEvent, Published, RecurringView, Refusal,
-    Rule,
+    Due, EventsCommand, EventsQuery, EventsView, META_BYTES_MAX, Published, RecurringView, Refusal, Rule,
 };
 
 use crate::api::{
@@ -51,7 +51,7 @@ pub(crate) fn update(cx: &mut Context<'_>, change: &UpdateSchedule) -> Step<Sche
 pub(crate) fn get(
     cx: &mut Context<'_>,
     GetSchedule { topic, name }: &GetSchedule,
-) -> Step<(Schedule, Box<NewEvent>)> {
+) -> Step<(Schedule, Box<EventData>)> {
     let (partition, view) = existing(cx, topic, name)?;
     let template = recurrence::without_terms(cx.event(partition.group, view.made)?);
     Ok((describe(cx, &partition, &view)?, Box::new(template)))
@@ -152,7 +152,7 @@ pub(crate) fn trigger(
 ) -> Step<Receipt> {
     let (partition, schedule) = existing(cx, topic, name)?;
     let template = cx.event(partition.group, schedule.made)?;
-    let event = NewEvent { due: Due::In(0), ..occurrence(&schedule, &template, cx.wall_ms()?) };
+    let event = EventData { due: Due::In(0), ..occurrence(&schedule, &template, cx.wall_ms()?) };
     Ok(topics::publish_occurrences(cx, &partition, vec![event])?.swap_remove(0))
 }
 
@@ -193,7 +193,7 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
 }
 
 /// Refuses an event whose occurrences the topic would refuse.
-fn check_fits(cx: &mut Context<'_>, topic: &str, event: &NewEvent) -> Step<()> {
+fn check_fits(cx: &mut Context<'_>, topic: &str, event: &EventData) -> Step<()> {
     topics::get(cx, topic)?;
     // The cached topic may have older limits.
     let max = topics::existing(cx, topic)?.topic.config.payload_bytes_max;

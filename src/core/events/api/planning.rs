@@ -56,3 +56,67 @@ pub struct Room {
     /// By its limit of message ids. This is a lower bound.
     pub ids: u64,
 }
+
+/// The declared options of a schedule, and the period that they came to when they were declared.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct ScheduleTerms {
+    /// The options.
+    pub options: ScheduleOptions,
+    /// The start of the period, in milliseconds since the Unix epoch.
+    pub from_ms: Option<i64>,
+    /// Its end.
+    pub to_ms: Option<i64>,
+}
+
+/// Limits on the instants of a rule, and on their timing. The default has none.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct ScheduleOptions {
+    /// The earliest instant, in milliseconds since the Unix epoch.
+    pub start_ms: Option<i64>,
+    /// The latest instant.
+    pub end_ms: Option<i64>,
+    /// The number of instants from the start or the declaration, whichever is later. Those that a
+    /// pause or the catch-up policy leaves out count too.
+    pub count: Option<u32>,
+    /// Each occurrence is due up to this much after its instant, by a hash of its topic and id.
+    pub jitter_ms: u64,
+    /// The policy for missed occurrences.
+    pub catch_up: CatchUp,
+    /// An occurrence is missed if the cluster cannot publish it within this time. The default is a
+    /// minute. [`CatchUp::All`] takes none.
+    pub grace_ms: Option<u64>,
+}
+
+/// The occurrences that fire after the cluster has missed some.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub enum CatchUp {
+    /// Every one.
+    #[default]
+    All,
+    /// Only the last one, and only if no later one is due.
+    Latest,
+    /// None.
+    Skip,
+}
+
+impl CatchUp {
+    /// All policies.
+    pub const ALL: [Self; 3] = [Self::All, Self::Latest, Self::Skip];
+
+    /// Returns the word that users see and type.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::All => "all",
+            Self::Latest => "latest",
+            Self::Skip => "skip",
+        }
+    }
+
+    /// Reverses [`Self::word`].
+    pub fn of_word(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|policy| policy.word() == word)
+    }
+}

@@ -8,6 +8,7 @@ use crate::events::agenda::Agenda;
 use crate::events::api::answer::EventsAnswer;
 use crate::events::api::command::{Due, Expires, NewEvent, PastEnd, PastName, Stored};
 use crate::events::api::error::EventsError;
+use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::ids::{Fate, Named};
 use crate::events::in_place::EventInPlace;
@@ -44,6 +45,7 @@ impl EventsState {
     pub(in crate::events) fn execute_extended(
         &mut self,
         command: ExtendedCommand,
+        fields: &FieldTable,
         index: u32,
         moment: Moment,
     ) -> Result<ExtendedAnswer, EventsError> {
@@ -64,7 +66,8 @@ impl EventsState {
             ExtendedCommand::Replace { topic, event, rearms } => {
                 let (partition, agenda) = self.partition(&topic)?;
                 let stored = Stored { op: moment.op, index, item: 0 };
-                let (published, cancelled) = partition.replace((&event, rearms), stored, moment, agenda);
+                let (published, cancelled) =
+                    partition.replace((&event, rearms), fields, stored, moment, agenda);
                 partition.grant(None, moment, agenda);
                 Ok(ExtendedAnswer::Replaced { published: published.into(), cancelled })
             }
@@ -93,7 +96,7 @@ impl EventsState {
             ExtendedCommand::Restore { topic, events } => {
                 let statuses = events.iter().flat_map(|(_, statuses)| statuses);
                 check_final(statuses.copied())?;
-                self.restore(&topic, &events, index, moment).map(ExtendedAnswer::Base)
+                self.restore(&topic, &events, fields, index, moment).map(ExtendedAnswer::Base)
             }
             ExtendedCommand::Remember { topic, names } => {
                 check_range("names", u64_of(names.len()), 1, BATCH_MAX)?;
@@ -171,11 +174,12 @@ impl Partition {
     fn replace(
         &mut self,
         (event, rearms): (&NewEvent, bool),
+        fields: &FieldTable,
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
     ) -> (PublishOutcome, Vec<u64>) {
-        let event = EventInPlace { allow_duplicate: true, ..EventInPlace::from(event) };
+        let event = EventInPlace { allow_duplicate: true, ..fields.in_place(event, stored.item) };
         let name = event.name();
         let has_fired = |newest: &&Named| {
             newest.fate != Fate::Cancelled && !newest.is_over(moment.now, self.config.dedup_window)

@@ -87,6 +87,9 @@ pub enum FateQuery {
         /// The schedule's name.
         name: String,
     },
+    /// Asks for the active schema. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    Schema,
 }
 
 /// The answer to a [`FateQuery`].
@@ -123,6 +126,9 @@ pub enum FateView {
     /// The schedule, if it exists.
     #[doc(hidden)]
     Schedule(Option<RecurringView>),
+    /// The number of the active schema.
+    #[doc(hidden)]
+    Schema(u32),
 }
 
 /// The events that one partition knows under a name.

@@ -16,6 +16,7 @@ impl EventsState {
     /// Answers a query about fates.
     pub fn fates(&self, query: &FateQuery) -> FateView {
         let view = match query {
+            FateQuery::Schema => Some(FateView::Schema(self.schema.0)),
             FateQuery::IsTracking => Some(FateView::IsTracking(self.schema.has(Feature::Fates))),
             FateQuery::Named { topic, event } => {
                 self.partition_of(topic).map(|partition| FateView::Named(partition.named(event)))

@@ -1,14 +1,19 @@
 //! The log form of the event database's commands.
 
+mod fields;
 mod published;
 
 use alloc::vec::Vec;
 
 use crate::codec::{self, CodecError};
 use crate::events::api::log_command::LogCommand;
+use crate::events::event::FieldTable;
 use crate::events::fates::ExtendedCommand;
+use crate::events::in_place::{EventInPlace, FieldBytes};
 use crate::events::model::Command;
+use crate::events::released::{RECORD_META_BYTES_MAX, RECORD_META_KEY};
 use crate::format::tags;
+use crate::types::usize_of;
 pub use published::PublishedEvents;
 
 impl<'a> Command<'a> {
@@ -17,6 +22,30 @@ impl<'a> Command<'a> {
     /// # Errors
     /// [`CodecError`] if the body is malformed.
     pub fn decode(body: &'a [u8]) -> Result<Self, CodecError> {
+        Ok(Self::decode_with_fields(body)?.0)
+    }
+
+    /// Like [`Self::decode`], with the optional fields of the command's events.
+    ///
+    /// # Errors
+    /// [`CodecError`] if the body is malformed.
+    pub fn decode_with_fields(body: &'a [u8]) -> Result<(Self, FieldTable), CodecError> {
+        let (fields, body) = FieldTable::open(body)?;
+        let mut command = Self::decode_positional(body)?;
+        let Some(last) = fields.0.last() else { return Ok((command, fields)) };
+        let no_event = || CodecError::Malformed("optional fields belong to no event".into());
+        if let Self::Publish(publish) = &mut command {
+            for row in &fields.0 {
+                let event = publish.events.get_mut(usize_of(u64::from(row.item))).ok_or_else(no_event)?;
+                event.field_bytes = FieldBytes(row.bytes);
+            }
+        } else if usize_of(u64::from(last.item)) >= command.owned_events().len() {
+            return Err(no_event());
+        }
+        Ok((command, fields))
+    }
+
+    fn decode_positional(body: &'a [u8]) -> Result<Self, CodecError> {
         match tags::split(body) {
             Some((tags::PUBLISH, rest)) => codec::decode_in_place(rest).map(Self::Publish),
             Some((tags::EXTENDED, rest)) => codec::decode(rest).map(Self::Extended),
@@ -25,7 +54,7 @@ impl<'a> Command<'a> {
         }
     }
 
-    /// Decodes a valid [`Command::Log`], and spends no work on any other body.
+    /// Decodes a valid [`Command::Log`] without optional fields, and spends no work on any other body.
     pub fn decode_log(body: &[u8]) -> Option<LogCommand> {
         codec::decode(tags::strip(body, tags::LOG)?).ok()
     }
@@ -42,5 +71,13 @@ impl LogCommand {
     /// Encodes the command for the log.
     pub fn body(&self) -> Vec<u8> {
         codec::encode(&(tags::LOG, self))
+    }
+}
+
+impl EventInPlace<'_> {
+    /// Returns the bytes of the meta that hold a Kafka record in the form of schema 2.
+    pub(in crate::events) fn folded_record_bytes(&self) -> usize {
+        let record = self.meta.iter().find(|(key, _)| *key == RECORD_META_KEY);
+        record.map_or(0, |(_, value)| value.len().min(RECORD_META_BYTES_MAX))
     }
 }

@@ -1,4 +1,4 @@
-//! Reads single events from an encoded `Publish` command.
+//! Encodes a `Publish` command, and reads single events from it.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -6,7 +6,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::codec;
+use crate::codec::wire::error::EncodeError;
+use crate::codec::wire::{Encode, Encoder};
 use crate::events::api::command::NewEvent;
+use crate::events::event::{EventData, FieldTable};
 use crate::events::in_place::EventInPlace;
 use crate::events::name::EventName;
 use crate::format::tags;
@@ -17,18 +20,56 @@ use crate::types::Blob;
 pub struct PublishedEvents {
     body: Bytes,
     starts: Vec<usize>,
+    fields: FieldTable,
+}
+
+/// Encodes as a list of [`NewEvent`], without building one.
+struct Positional<'a>(&'a [EventData]);
+
+impl Encode for Positional<'_> {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.0.len().encode(encoder)?;
+        for EventData { name, ordering_key, due, expires, payload, meta, allow_duplicate, fields: _ } in
+            self.0
+        {
+            (name, ordering_key, due, expires, payload, meta, allow_duplicate).encode(encoder)?;
+        }
+        Ok(())
+    }
+}
+
+impl EventData {
+    /// Returns the body of a command that publishes events. It needs schema 3 if one has optional fields.
+    pub fn publish_body(topic: &str, events: &[Self]) -> Blob {
+        let mut table = FieldTable::default();
+        for (item, event) in (0..).zip(events) {
+            if let Some(fields) = &event.fields {
+                table.push(item, fields.clone());
+            }
+        }
+        table.seal(codec::encode(&(tags::PUBLISH, topic, Positional(events))))
+    }
 }
 
 impl PublishedEvents {
     /// Indexes a command body. Returns `None` unless it is a valid `Publish`.
     pub fn of(body: &Bytes) -> Option<Self> {
-        let mut rest = tags::strip(body, tags::PUBLISH)?;
+        let (fields, command) = FieldTable::open(body).ok()?;
+        let mut rest = tags::strip(command, tags::PUBLISH)?;
         let (_topic, count): (&str, u64) = codec::take_in_place(&mut rest).ok()?;
         let start = |_| {
             let start = body.len() - rest.len();
             codec::take_in_place::<EventInPlace<'_>>(&mut rest).ok().map(|_| start)
         };
-        Some(Self { starts: (0..count).map(start).collect::<Option<_>>()?, body: body.clone() })
+        Some(Self { starts: (0..count).map(start).collect::<Option<_>>()?, body: body.clone(), fields })
+    }
+
+    /// Unstable: like [`Self::get`], with the optional fields.
+    #[doc(hidden)]
+    #[inline]
+    pub fn event(&self, item: usize) -> Option<EventData> {
+        let fields = self.fields.get(u32::try_from(item).ok()?);
+        Some(EventData::from_parts(self.get(item)?, fields))
     }
 
     /// Decodes the event at this index, without copying its payload.
@@ -56,7 +97,7 @@ mod tests {
     use alloc::vec;
     use alloc::vec::Vec;
 
-    use super::PublishedEvents;
+    use super::{FieldTable, PublishedEvents};
     use crate::codec;
     use crate::events::model::Command;
     use crate::events::{Due, EventName, EventsCommand, Expires, NewEvent};
@@ -80,7 +121,9 @@ mod tests {
         let body = codec::encode(&EventsCommand::Publish { topic: "t".to_string(), events: events.clone() });
         let Ok(Command::Publish(read)) = Command::decode(&body) else { panic!("it publishes") };
         assert_eq!(read.topic, "t");
-        assert!(read.events.into_iter().eq(events.iter().map(Into::into)));
+        assert!(
+            read.events.into_iter().eq(events.iter().map(|event| FieldTable::default().in_place(event, 0)))
+        );
         let published = PublishedEvents::of(&body.into()).expect("it publishes");
         assert!((0..).map_while(|item| published.get(item)).eq(events));
     }

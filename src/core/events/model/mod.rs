@@ -1,6 +1,9 @@
 //! Every command of the event database, as one type.
 
-use crate::events::api::command::EventsCommand;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use crate::events::api::command::{EventsCommand, NewEvent};
 use crate::events::api::log_command::LogCommand;
 use crate::events::fates::ExtendedCommand;
 use crate::events::in_place::PublishInPlace;
@@ -20,6 +23,39 @@ pub enum Command<'a> {
 }
 
 impl Command<'_> {
+    /// Returns the events in the order of their `Stored::item`, unless they are borrowed or in record batches.
+    pub fn owned_events(&mut self) -> Vec<&mut NewEvent> {
+        match self {
+            Self::Base(EventsCommand::Publish { events, .. } | EventsCommand::Occur { events, .. }) => {
+                events.iter_mut().collect()
+            }
+            Self::Base(EventsCommand::Recur { event, .. })
+            | Self::Extended(ExtendedCommand::Replace { event, .. } | ExtendedCommand::Recur { event, .. }) => {
+                vec![event]
+            }
+            Self::Base(EventsCommand::Forward { events, .. }) => {
+                events.iter_mut().map(|row| &mut row.event).collect()
+            }
+            Self::Base(EventsCommand::Restore { events, .. }) => {
+                events.iter_mut().map(|row| &mut row.event).collect()
+            }
+            Self::Base(EventsCommand::Carry { events, .. }) => {
+                events.iter_mut().map(|row| &mut row.event).collect()
+            }
+            Self::Extended(ExtendedCommand::Declare(declaration)) => vec![&mut declaration.event],
+            Self::Extended(ExtendedCommand::Restore { events, .. }) => {
+                events.iter_mut().map(|(row, _)| &mut row.event).collect()
+            }
+            Self::Log(LogCommand::Stage { parts, .. }) => {
+                parts.iter_mut().flat_map(|part| &mut part.events).collect()
+            }
+            Self::Log(LogCommand::Restore { events, .. }) => {
+                events.iter_mut().map(|row| &mut row.restored.event).collect()
+            }
+            Self::Publish(_) | Self::Base(_) | Self::Extended(_) | Self::Log(_) => Vec::new(),
+        }
+    }
+
     /// Returns the feature without which the command is malformed, as it is for an earlier build.
     pub(super) fn feature(&self) -> Option<Feature> {
         match self {

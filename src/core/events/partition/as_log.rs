@@ -9,6 +9,7 @@ use crate::events::api::error::EventsError;
 use crate::events::api::log_command::{Grace, PlacedEvent};
 use crate::events::api::log_view::{LogPage, LogRead, LogRun};
 use crate::events::backlog::Ready;
+use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::ids::Fate;
 use crate::events::name::NameHash;
@@ -122,6 +123,7 @@ impl Partition {
     pub(in crate::events) fn restore_log(
         &mut self,
         events: &[PlacedEvent],
+        fields: &FieldTable,
         end: u64,
         first: Stored,
         moment: Moment,
@@ -140,8 +142,9 @@ impl Partition {
         let mut results = Vec::with_capacity(events.len());
         for (item, PlacedEvent { seq, timestamp, is_named, restored, statuses }) in (0..).zip(events) {
             let seq = self.skip_to(*seq);
-            results
-                .push(self.restore((restored, statuses), Stored { item, ..first }, moment, agenda)?.into());
+            results.push(
+                self.restore((restored, statuses), fields, Stored { item, ..first }, moment, agenda)?.into(),
+            );
             self.log.times.note(seq, *timestamp);
             let name = NameHash::of(&restored.event.name);
             if !is_named && self.ids.get(name).is_some_and(|named| named.fate == Fate::Ready { seq }) {

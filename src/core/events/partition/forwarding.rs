@@ -6,9 +6,9 @@
 
 use crate::events::agenda::Agenda;
 use crate::events::api::command::{Forwarded, GrantId, Source, Stored};
+use crate::events::event::FieldTable;
 use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::group::Moment;
-use crate::events::in_place::EventInPlace;
 use crate::events::partition::Partition;
 use crate::model::PublishOutcome;
 
@@ -45,6 +45,7 @@ impl Partition {
         &mut self,
         source: u32,
         forwarded: &Forwarded,
+        fields: &FieldTable,
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
@@ -53,7 +54,7 @@ impl Partition {
         if let Some(known) = self.sources.get_mut(&source).and_then(|arrivals| arrivals.known(*grant)) {
             return known;
         }
-        let event = EventInPlace::from(event);
+        let event = fields.in_place(event, stored.item);
         let published = self.publish_routed((&event, event.name()), stored, moment, agenda);
         let refused = match &published {
             PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. } => None,

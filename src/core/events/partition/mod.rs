@@ -26,6 +26,7 @@ use crate::events::api::command::{
 };
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::backlog::Backlog;
+use crate::events::event::{FIELDS_BYTES_MAX, FieldTable};
 use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::group::{Candidate, Group, GroupKey, Moment};
 use crate::events::ids::{Fate, Ids, Named, PREFETCH_MAX};
@@ -36,9 +37,7 @@ use crate::events::recurring::Recurring;
 use crate::events::references::References;
 use crate::events::schedule::{self, Record, Schedule, Slot, at_ms};
 use crate::events::status::EventStatus;
-use crate::events::topic::{
-    KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, RECORD_META_BYTES_MAX, RECORD_META_KEY, TopicConfig,
-};
+use crate::events::topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, TopicConfig};
 use crate::kernel::Schema;
 use crate::model::{Feature, PublishOutcome, Rejection};
 use crate::types::{Nanos, Timestamp, u64_of};
@@ -195,12 +194,13 @@ impl Partition {
     pub(in crate::events) fn restore(
         &mut self,
         (restored, statuses): (&RestoredEvent, &[EventStatus]),
+        fields: &FieldTable,
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<PublishOutcome, EventsError> {
         let seq = self.backlog.next_seq();
-        let event = EventInPlace::from(&restored.event);
+        let event = fields.in_place(&restored.event, stored.item);
         let published = self.publish((&event, event.name()), stored, moment, agenda);
         self.note_moved_ids(moment.now);
         // An event that is still scheduled, or was not accepted, has no deliveries.
@@ -525,9 +525,10 @@ impl Partition {
         if u64_of(event.payload.len()) > u64::from(max) {
             return Some(Rejection::PayloadTooLong(max));
         }
-        let record =
-            event.meta.iter().find(|(key, _)| self.schema.has(Feature::Logs) && *key == RECORD_META_KEY);
-        let exempt = record.map_or(0, |(_, value)| value.len().min(RECORD_META_BYTES_MAX));
+        if event.field_bytes.0 > FIELDS_BYTES_MAX {
+            return Some(Rejection::MetaTooLong(FIELDS_BYTES_MAX));
+        }
+        let exempt = if self.schema.has(Feature::Logs) { event.folded_record_bytes() } else { 0 };
         (u64_of(event.meta_bytes() - exempt) > u64::from(META_BYTES_MAX))
             .then_some(Rejection::MetaTooLong(META_BYTES_MAX))
     }

@@ -10,9 +10,9 @@ use crate::events::api::answer::EventsAnswer;
 use crate::events::api::command::{NewEvent, Rule, Stored};
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::api::planning::Declaration;
+use crate::events::event::FieldTable;
 use crate::events::group::Moment;
 use crate::events::ids::Fate;
-use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::recurring::{
@@ -128,6 +128,7 @@ impl Partition {
         name: &str,
         plan: Plan,
         (events, stored): (&[NewEvent], impl Fn(u32) -> Stored),
+        fields: &FieldTable,
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
@@ -144,7 +145,7 @@ impl Partition {
         let mut published = Vec::with_capacity(events.len());
         let (mut planned, mut dues) = (Vec::new(), Vec::new());
         for (item, event) in (0..).zip(events) {
-            let in_place = EventInPlace::from(event);
+            let in_place = fields.in_place(event, item);
             let result = self.publish((&in_place, in_place.name()), stored(item), moment, agenda);
             if let PublishOutcome::Accepted { due_ms, .. } = result {
                 planned.push(event.name.clone());

@@ -99,5 +99,9 @@ pub const FATES_SCHEMA: Schema = Schema::introducing(Feature::Fates);
 /// The value of `kept_max` that makes a topic a *log*, whose settled events stay until their age or
 /// size removes them. It is the highest integer that JSON readers keep exactly.
 pub const LOG_KEPT_MAX: u64 = Retention::Log.encode();
+/// The meta key under which schema 2 keeps the exact key, headers and timestamp of a Kafka record.
+pub const RECORD_META_KEY: &str = "\0chronon-record";
+/// Under schema 2, this many bytes of that pair's value do not count against the limit of the meta.
+pub const RECORD_META_BYTES_MAX: usize = 700 << 10;
 
 const MOVED: &str = "a key that a split has moved";

@@ -37,7 +37,7 @@ impl Fixture {
     /// Also checks that a snapshot restores the resulting state.
     fn run(&mut self, command: LogCommand) -> LogAnswer {
         let moment = self.moment();
-        let answer = self.state.execute_log(command, 0, moment).unwrap();
+        let answer = self.state.execute_log(command, &Default::default(), 0, moment).unwrap();
         let (mut copy, mut from) = (EventsState::default(), Some(Cursor::default()));
         while let Some(cursor) = from {
             let mut chunk = Vec::new();

@@ -1,6 +1,7 @@
 //! The test fixture for a partition, and tests of publishing, delivery and settlement.
 
 mod administration;
+mod fields;
 mod forwarding;
 mod late;
 mod limits;
@@ -67,7 +68,7 @@ impl Fixture {
 
     pub(super) fn ask(&mut self, command: Command) -> Result<EventsAnswer, EventsError> {
         let moment = self.moment();
-        self.state.execute(command, 0, moment)
+        self.state.execute(command, &Default::default(), 0, moment)
     }
 
     /// Advances the clock and handles all alarms that become due.

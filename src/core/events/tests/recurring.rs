@@ -230,10 +230,13 @@ fn a_declaration_keeps_due_occurrences_and_unplanned_instants() {
         });
         let moment = fixture.moment();
         let answer = ExtendedAnswer::Base(EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn });
-        assert_eq!(fixture.state.execute_extended(declare.clone(), 0, moment), Ok(answer));
+        assert_eq!(
+            fixture.state.execute_extended(declare.clone(), &Default::default(), 0, moment),
+            Ok(answer)
+        );
         assert_eq!(fixture.wanting(), (moment.op, until_ms));
         assert_eq!(
-            fixture.state.execute_extended(declare, 1, moment),
+            fixture.state.execute_extended(declare, &Default::default(), 1, moment),
             Err(EventsError::StalePlan("s".into()))
         );
     }

@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use chronon_core::events::{CREDITS_MAX, NewEvent};
+use chronon_core::events::CREDITS_MAX;
+use chronon_core::events::internal::EventData;
 use futures_util::stream::{self, StreamExt as _};
 use prost::Message as _;
 use tokio::time::timeout;
@@ -25,7 +26,7 @@ impl Api {
     /// is reported in the response, and other failures as a gRPC status.
     pub(super) fn publish_one(
         &self,
-        event: Result<(String, NewEvent), Refused>,
+        event: Result<(String, EventData), Refused>,
         when_full: WhenFull,
     ) -> impl Future<Output = Result<pb::PublishResponse, Status>> + use<> {
         let pending = event.map(|(topic, event)| self.begin(Publish { topic, event, when_full }));
@@ -182,7 +183,7 @@ impl EventService for Api {
 }
 
 /// Refuses an empty payload, as ChronosDB does. Chronon's own calls accept one.
-fn with_payload((topic, event): (String, NewEvent)) -> Result<(String, NewEvent), Refused> {
+fn with_payload((topic, event): (String, EventData)) -> Result<(String, EventData), Refused> {
     if event.payload.as_slice().is_empty() {
         return Err(Refused::Invalid("payload is required".to_owned()));
     }

@@ -3,7 +3,8 @@
 //! A refusal in a response comes from a partition, which then prevents the commit. An invalid request
 //! reaches no partition, so it fails as a whole, with a gRPC status.
 
-use chronon_core::events::{NewEvent, Settled};
+use chronon_core::events::Settled;
+use chronon_core::events::internal::EventData;
 use tonic::{Request, Response, Status};
 
 use crate::grpc::service::{Api, status};
@@ -66,7 +67,7 @@ impl Api {
     pub(in crate::grpc::service) async fn stage_events(
         &self,
         id: String,
-        events: Vec<Result<(String, NewEvent), Refused>>,
+        events: Vec<Result<(String, EventData), Refused>>,
     ) -> Result<Vec<pb::PublishResponse>, Status> {
         let events = decode_all("events", events, |event| event).map_err(|error| status(&error))?;
         let staged = self.ask(Stage { id, work: Transact { acks: Vec::new(), events } }).await?;

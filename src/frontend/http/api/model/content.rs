@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chronon_core::events::{Due, EventName, NewEvent};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName};
 use chronon_core::types::Blob;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -72,14 +73,14 @@ impl Content {
     }
 
     /// Returns an event that is due at once.
-    pub(crate) fn into_event(self, id: String) -> Result<NewEvent, Problem> {
+    pub(crate) fn into_event(self, id: String) -> Result<EventData, Problem> {
         let (payload, is_json) = payload_bytes("payload", self.payload, self.payload_base64)?;
         let mut meta = self.meta.unwrap_or_default();
         if is_json && !meta.keys().any(|key| key.eq_ignore_ascii_case(CONTENT_TYPE)) {
             meta.insert(CONTENT_TYPE.to_owned(), JSON.to_owned());
         }
         let partition_key = meta.get("partition_key").cloned().unwrap_or_default();
-        let event = NewEvent {
+        let event = EventData {
             name: EventName { partition_key, message_id: id },
             ordering_key: self.key.unwrap_or_default(),
             due: Due::In(0),
@@ -87,6 +88,7 @@ impl Content {
             payload: Blob::from(payload),
             meta: meta.into_iter().collect(),
             allow_duplicate: false,
+            fields: None,
         };
         Draft::of(&event).check(Origin::User)?;
         Ok(event)
@@ -107,7 +109,7 @@ impl From<InvalidEvent> for Problem {
 }
 
 impl Shown {
-    pub(crate) fn of(event: &NewEvent, first: Encoding) -> Self {
+    pub(crate) fn of(event: &EventData, first: Encoding) -> Self {
         let bytes = event.payload.as_slice();
         let Some(text) = str::from_utf8(bytes).ok().filter(|text| first != Encoding::Base64 && is_text(text))
         else {
@@ -207,7 +209,7 @@ fn is_text(text: &str) -> bool {
     controls <= CONTROLS_FREE + text.len() / 8
 }
 
-fn is_marked_json(event: &NewEvent) -> bool {
+fn is_marked_json(event: &EventData) -> bool {
     event.meta.iter().filter(|(key, _)| key.eq_ignore_ascii_case(CONTENT_TYPE)).any(|(_, value)| {
         let essence = value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         essence == JSON || essence.ends_with("+json")

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::NewEvent;
+use chronon_core::events::internal::EventData;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -50,7 +50,7 @@ macro_rules! input {
 
         impl $name {
             /// Takes the content into an event that is due at once.
-            pub(crate) fn take_content(&mut self, id: String) -> Result<NewEvent, Problem> {
+            pub(crate) fn take_content(&mut self, id: String) -> Result<EventData, Problem> {
                 self.take_fields().into_event(id)
             }
 
@@ -198,11 +198,11 @@ pub(crate) fn check_replacement(timing: &Timing<'_>) -> Result<(), Problem> {
 
 /// Gives an event its due time and its time to live.
 pub(crate) fn timed(
-    event: NewEvent,
+    event: EventData,
     timing: Timing<'_>,
     ttl: Option<Span>,
     calendar: &mut Calendar,
-) -> Result<NewEvent, Problem> {
+) -> Result<EventData, Problem> {
     let due = calendar.due(timing)?;
-    Ok(NewEvent { due, expires: calendar.expires(due, ttl)?, ..event })
+    Ok(EventData { due, expires: calendar.expires(due, ttl)?, ..event })
 }

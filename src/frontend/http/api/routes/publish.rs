@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::NewEvent;
+use chronon_core::events::internal::EventData;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -85,7 +85,7 @@ async fn publish(
     let (event, mut calendar) = (input.take_content(id.clone())?, Calendar::new(cx.now()));
     if let Some(rule) = input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
         let Repetition { cron, zone, every_ms, options } = rule;
-        let event = NewEvent { expires: occurrence_expires(input.ttl)?, ..event };
+        let event = EventData { expires: occurrence_expires(input.ttl)?, ..event };
         let schedule = cx.call(SetSchedule { topic, name: id, cron, zone, every_ms, event, options }).await?;
         return Ok(Receipt::of_schedule(schedule).stored());
     }

@@ -1,6 +1,7 @@
 //! Sets, lists, pauses, triggers, backfills and deletes recurring schedules.
 
-use chronon_core::events::{Expires, NewEvent, Rule};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Expires, Rule};
 use chronon_text::format_span_ms;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -173,7 +174,7 @@ async fn set(cx: Context, _: Nothing, mut input: ScheduleInput) -> Result<Json<S
     let Repetition { cron, zone, every_ms, options } =
         rule.ok_or_else(|| Problem::invalid("cron", "give `cron` or `every`"))?;
     let name = cx.path("name");
-    let event = NewEvent { expires: occurrence_expires(input.ttl)?, ..input.take_content(name.clone())? };
+    let event = EventData { expires: occurrence_expires(input.ttl)?, ..input.take_content(name.clone())? };
     Ok(Json(Schedule::of(
         cx.call(SetSchedule { topic: cx.topic(), name, cron, zone, every_ms, event, options }).await?,
     )))

@@ -1,0 +1,72 @@
+//! Hides the headers of scheduled webhooks in an encoded command.
+
+use chronon_core::codec;
+use chronon_core::events::internal::{Command, FieldTable};
+use chronon_core::types::Blob;
+
+use super::meta::HEADERS_KEY;
+use crate::units::usize_of;
+
+/// Overwrites the headers of scheduled webhooks in the body of any command, for display.
+pub fn hide_headers_in(body: &mut [u8]) {
+    match masked(body) {
+        Some(masked) if masked.0.len() == body.len() => body.copy_from_slice(&masked.0),
+        // A field that this version cannot read may be a secret too.
+        _ => body.fill(b'*'),
+    }
+}
+
+fn masked(body: &[u8]) -> Option<Blob> {
+    let (mut table, command) = FieldTable::open(body).ok()?;
+    for (name, value) in table.0.iter_mut().filter_map(|row| row.fields.webhook_headers.as_mut()).flatten() {
+        mask(name);
+        mask(value);
+    }
+    let command = masked_command(command).unwrap_or_else(|| {
+        let mut bytes = command.to_vec();
+        mask_after_keys(&mut bytes);
+        bytes
+    });
+    Some(table.seal(command))
+}
+
+/// Masks folded headers. Returns `None` unless the bytes are a command of the event database.
+fn masked_command(bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut command = match Command::decode(bytes).ok()? {
+        Command::Publish(_) => Command::Base(codec::decode(bytes).ok()?),
+        owned => owned,
+    };
+    for (key, value) in command.owned_events().into_iter().flat_map(|event| &mut event.meta) {
+        if key == HEADERS_KEY {
+            mask(value);
+        }
+    }
+    match command {
+        Command::Base(command) => Some(codec::encode(&command)),
+        Command::Extended(command) => Some(command.body()),
+        Command::Log(command) => Some(command.body()),
+        _ => None,
+    }
+}
+
+fn mask(text: &mut String) {
+    *text = "*".repeat(text.len());
+}
+
+/// Masks all that looks like folded headers, in bytes that do not decode.
+fn mask_after_keys(body: &mut [u8]) {
+    let key = codec::encode(&HEADERS_KEY);
+    // A payload may imitate the key, so all values are found before any is overwritten.
+    let values: Vec<(usize, usize)> = (0..body.len())
+        .filter_map(|at| {
+            let (length, value) = body[at..].strip_prefix(key.as_slice())?.split_first_chunk()?;
+            let start = body.len() - value.len();
+            Some((start, start + usize_of(u64::from_le_bytes(*length)).min(value.len())))
+        })
+        .collect();
+    let mut hidden_to = 0;
+    for (start, end) in values {
+        body[start.max(hidden_to).min(end)..end].fill(b'*');
+        hidden_to = hidden_to.max(end);
+    }
+}

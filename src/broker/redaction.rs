@@ -1,0 +1,26 @@
+//! Prepares stored events for users. The headers of a webhook are secrets, so only a backup shows them.
+
+use chronon_core::events::internal::EventData;
+
+use crate::api::{Item, Response};
+use crate::records;
+
+/// Removes the headers from the events of a stream's item.
+pub(crate) fn hide_in_item(item: &mut Item) {
+    match item {
+        Item::Deliveries(all) => all.iter_mut().for_each(|one| hide(&mut one.event)),
+        Item::Replayed(all) => all.iter_mut().for_each(|(_, one)| hide(&mut one.event)),
+        Item::Synced { events, .. } => events.iter_mut().for_each(|one| hide(&mut one.event)),
+        Item::Opened | Item::Fate(_) | Item::Redriven(_) | Item::MembershipStep(_) | Item::Record(_) => {}
+    }
+}
+
+/// Removes the headers from the events of a reply.
+pub(crate) fn hide_in_response(response: &mut Response) {
+    response.redact(hide);
+}
+
+fn hide(event: &mut EventData) {
+    event.take_field(|fields| &mut fields.webhook_headers);
+    records::reveal(event);
+}

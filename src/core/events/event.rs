@@ -1,0 +1,126 @@
+//! The working type of an event. It grows by [`OptionalFields`].
+//!
+//! A command holds only the positional part of each event, a [`NewEvent`]. The optional fields
+//! travel beside the command, in a [`FieldTable`].
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::api::command::{Due, Expires, NewEvent};
+use crate::events::api::planning::ScheduleTerms;
+use crate::events::name::EventName;
+use crate::types::Blob;
+
+/// An event. Its derived encoding serves only recordings, which belong to one build.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct EventData {
+    /// The partition key and message id.
+    pub name: EventName,
+    /// An ordered consumer group receives events with the same key one at a time, in order.
+    pub ordering_key: String,
+    /// The due time.
+    pub due: Due,
+    /// The expiry time.
+    pub expires: Option<Expires>,
+    /// Opaque bytes for consumers.
+    pub payload: Blob,
+    /// Key-value pairs for consumers.
+    pub meta: Vec<(String, String)>,
+    /// True to accept the event even if its message id is already known.
+    pub allow_duplicate: bool,
+    /// `None` unless a field is set.
+    pub fields: Option<Box<OptionalFields>>,
+}
+
+/// The fields that most events lack.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct OptionalFields {
+    /// The names and values of a scheduled webhook's headers. They are secrets, and may be invalid.
+    pub webhook_headers: Option<Vec<(String, String)>>,
+    /// The terms of the schedule whose template this is. Occurrences have none.
+    pub schedule_terms: Option<ScheduleTerms>,
+    /// The Kafka record that the event was made from.
+    pub kafka_record: Option<RecordParts>,
+}
+
+/// A Kafka record without its value, which is the event's payload.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct RecordParts {
+    /// In milliseconds since the Unix epoch.
+    pub timestamp: i64,
+    /// The exact key.
+    pub key: Option<Blob>,
+    /// False for a null value.
+    pub has_value: bool,
+    /// The headers in Kafka's encoding.
+    pub headers: Blob,
+}
+
+/// The optional fields of a command's events, by ascending `Stored::item`.
+#[derive(Clone, Debug, Default)]
+pub struct FieldTable(pub Vec<FieldRow>);
+
+/// The optional fields of one event.
+#[derive(Clone, Debug)]
+pub struct FieldRow {
+    pub(in crate::events) item: u32,
+    /// The stored size, with any fields that this build skips.
+    pub(in crate::events) bytes: u32,
+    /// The fields.
+    pub fields: Box<OptionalFields>,
+}
+
+impl EventData {
+    /// Reverses [`Self::into_parts`].
+    #[inline]
+    pub fn from_parts(event: NewEvent, fields: Option<Box<OptionalFields>>) -> Self {
+        let NewEvent { name, ordering_key, due, expires, payload, meta, allow_duplicate } = event;
+        Self { name, ordering_key, due, expires, payload, meta, allow_duplicate, fields }
+    }
+
+    /// Returns the positional part and the optional fields.
+    #[inline]
+    pub fn into_parts(self) -> (NewEvent, Option<Box<OptionalFields>>) {
+        let Self { name, ordering_key, due, expires, payload, meta, allow_duplicate, fields } = self;
+        (NewEvent { name, ordering_key, due, expires, payload, meta, allow_duplicate }, fields)
+    }
+
+    /// Returns the optional fields, of which the caller sets one.
+    pub fn fields_mut(&mut self) -> &mut OptionalFields {
+        self.fields.get_or_insert_default()
+    }
+
+    /// Removes an optional field, and returns it.
+    #[inline]
+    pub fn take_field<T>(&mut self, field: fn(&mut OptionalFields) -> &mut Option<T>) -> Option<T> {
+        let value = field(self.fields.as_deref_mut()?).take();
+        self.fields.take_if(|fields| **fields == OptionalFields::default());
+        value
+    }
+
+    /// Returns true if the meta has all pairs of a filter.
+    pub fn matches(&self, filter: &[(String, String)]) -> bool {
+        filter.iter().all(|pair| self.meta.contains(pair))
+    }
+}
+
+impl FieldTable {
+    /// Returns the optional fields of the command's event with this index.
+    #[inline]
+    pub fn get(&self, item: u32) -> Option<Box<OptionalFields>> {
+        self.row(item).map(|row| row.fields.clone()).filter(|fields| **fields != OptionalFields::default())
+    }
+
+    #[inline]
+    pub(in crate::events) fn row(&self, item: u32) -> Option<&FieldRow> {
+        self.0.binary_search_by_key(&item, |row| row.item).ok().map(|index| &self.0[index])
+    }
+}
+
+/// The maximum stored size of an event's optional fields. All that fitted the meta of schema 2 fits.
+pub(in crate::events) const FIELDS_BYTES_MAX: u32 = 768 << 10;

@@ -1,0 +1,119 @@
+//! The optional fields of events in the log, from schema 3 on.
+//!
+//! ```text
+//! body   WITH_FIELDS u32 | row count u64 | row ... | any command that carries events
+//! row    item u32 | length u64 | tagged field ...
+//! ```
+//!
+//! A command whose events have no optional fields has no such prefix.
+
+use alloc::boxed::Box;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use crate::codec::fields::{Fields, put};
+use crate::codec::wire::error::{DecodeError, EncodeError};
+use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
+use crate::codec::{self, CodecError};
+use crate::events::event::{FieldRow, FieldTable, OptionalFields};
+use crate::format::tags;
+use crate::types::{Blob, u64_of};
+
+// The tags are even, because a build that skipped one of these fields would mishandle the event.
+const WEBHOOK_HEADERS: u8 = 2;
+const SCHEDULE_TERMS: u8 = 4;
+const KAFKA_RECORD: u8 = 6;
+
+impl OptionalFields {
+    /// Returns the stored form.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let Self { webhook_headers, schedule_terms, kafka_record } = self;
+        let mut bytes = Vec::new();
+        if let Some(headers) = webhook_headers {
+            put(&mut bytes, WEBHOOK_HEADERS, headers);
+        }
+        if let Some(terms) = schedule_terms {
+            put(&mut bytes, SCHEDULE_TERMS, terms);
+        }
+        if let Some(record) = kafka_record {
+            put(&mut bytes, KAFKA_RECORD, record);
+        }
+        bytes
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+        let mut reader = Fields::new(bytes);
+        let fields = Self {
+            webhook_headers: reader.take(WEBHOOK_HEADERS)?,
+            schedule_terms: reader.take(SCHEDULE_TERMS)?,
+            kafka_record: reader.take(KAFKA_RECORD)?,
+        };
+        reader.finish()?;
+        Ok(fields)
+    }
+}
+
+impl Encode for OptionalFields {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.to_bytes().as_slice().encode(encoder)
+    }
+}
+
+impl<C> Decode<C> for OptionalFields {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let bytes = Blob::decode(decoder)?;
+        Self::from_bytes(bytes.as_slice()).map_err(|error| DecodeError::OtherString(error.to_string()))
+    }
+}
+
+wire::impl_borrow_decode!(OptionalFields);
+
+impl FieldTable {
+    /// Adds the fields of the command's event with this index.
+    ///
+    /// # Panics
+    /// Unless the indexes ascend.
+    pub fn push(&mut self, item: u32, fields: Box<OptionalFields>) {
+        assert!(self.0.last().is_none_or(|last| last.item < item), "the rows of a table ascend");
+        let bytes = u32::try_from(fields.to_bytes().len()).unwrap_or(u32::MAX);
+        self.0.push(FieldRow { item, bytes, fields });
+    }
+
+    /// Returns the body for the log, given the encoded command that has the events.
+    pub fn seal(&self, command: Vec<u8>) -> Blob {
+        if self.0.is_empty() {
+            return command.into();
+        }
+        let mut body = codec::encode(&(tags::WITH_FIELDS, u64_of(self.0.len())));
+        for row in &self.0 {
+            codec::encode_to(&(row.item, &row.fields), &mut body);
+        }
+        body.extend_from_slice(&command);
+        body.into()
+    }
+
+    /// Reverses [`Self::seal`].
+    ///
+    /// # Errors
+    /// [`CodecError`] if the body has a table that is malformed, or that needs a later version.
+    pub fn open(body: &[u8]) -> Result<(Self, &[u8]), CodecError> {
+        let Some(mut rest) = tags::strip(body, tags::WITH_FIELDS) else { return Ok((Self::default(), body)) };
+        let count: u64 = codec::take_in_place(&mut rest)?;
+        if !(1..=ROWS_MAX).contains(&count) {
+            return Err(CodecError::Malformed(alloc::format!("optional fields for {count} events")));
+        }
+        let mut rows = Vec::<FieldRow>::new();
+        for _ in 0..count {
+            let (item, bytes): (u32, &[u8]) = codec::take_in_place(&mut rest)?;
+            if rows.last().is_some_and(|last| last.item >= item) {
+                return Err(CodecError::Malformed("optional fields are out of order".into()));
+            }
+            let fields = Box::new(OptionalFields::from_bytes(bytes)?);
+            rows.push(FieldRow { item, bytes: u32::try_from(bytes.len()).unwrap_or(u32::MAX), fields });
+        }
+        Ok((Self(rows), rest))
+    }
+}
+
+/// No command has more events.
+const ROWS_MAX: u64 = crate::events::BATCH_MAX;

@@ -1,0 +1,70 @@
+//! Tests of commands whose events have optional fields.
+
+use alloc::boxed::Box;
+use alloc::string::ToString;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::{Fixture, event};
+use crate::codec;
+use crate::events::event::{FIELDS_BYTES_MAX, FieldTable, OptionalFields};
+use crate::events::{
+    Due, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, Forwarded, GrantId, LogCommand, LogId,
+    Published, Refusal, RestoredEvent, Source, StagedPart, TopicConfig,
+};
+use crate::kernel::Schema;
+
+/// Returns commands that each accept one event.
+fn commands() -> [Vec<u8>; 5] {
+    let topic = || "t".to_string();
+    let event = || event("a", "", Due::In(0));
+    let source = Source { partition: 7, group: topic() };
+    let forwarded = Forwarded { grant: GrantId { seq: 1, ..GrantId::default() }, event: event() };
+    let restored = RestoredEvent { event: event(), endings: Vec::new() };
+    let part = StagedPart { log: LogId { topic: topic(), id: 1 }, events: vec![event()], acks: Vec::new() };
+    [
+        codec::encode(&EventsCommand::Publish { topic: topic(), events: vec![event()] }),
+        codec::encode(&EventsCommand::Restore { topic: topic(), events: vec![restored] }),
+        codec::encode(&EventsCommand::Forward {
+            topic: topic(),
+            source,
+            settled: GrantId::default(),
+            events: vec![forwarded],
+        }),
+        ExtendedCommand::Replace { topic: topic(), event: event(), rearms: false }.body(),
+        LogCommand::Stage { transaction: None, parts: vec![part] }.body(),
+    ]
+}
+
+fn table(item: u32, value_bytes: usize) -> FieldTable {
+    let webhook_headers = Some(vec![("n".to_string(), "v".repeat(value_bytes))]);
+    let mut table = FieldTable::default();
+    table.push(item, Box::new(OptionalFields { webhook_headers, ..OptionalFields::default() }));
+    table
+}
+
+/// Returns the answer of a new partition, and the bytes that it then retains.
+fn apply(schema: u32, table: &FieldTable, command: &[u8]) -> Result<(Vec<u8>, u64), EventsError> {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.state.activate(Schema(schema));
+    let moment = fixture.moment();
+    let answer = fixture.state.apply(table.seal(command.to_vec()).as_slice(), 0, moment)?;
+    Ok((answer, fixture.state.partition_of("t").unwrap().backlog.bytes()))
+}
+
+#[test]
+fn fields_need_schema_3_and_an_event_and_count_towards_retention() {
+    for command in commands() {
+        assert_eq!(apply(2, &table(0, 70), &command), Err(EventsError::Malformed));
+        assert_eq!(apply(3, &table(1, 70), &command), Err(EventsError::Malformed));
+        let (answer, bytes) = apply(3, &FieldTable::default(), &command).unwrap();
+        assert_eq!(apply(3, &table(0, 70), &command), Ok((answer, bytes + 100)));
+    }
+}
+
+#[test]
+fn fields_above_their_limit_are_refused() {
+    let (answer, _) = apply(3, &table(0, 768 << 10), &commands()[0]).unwrap();
+    let refusal = Published::Refused(Refusal::MetaTooLong { max: FIELDS_BYTES_MAX });
+    assert_eq!(codec::decode(&answer), Ok(EventsAnswer::Published(vec![refusal])));
+}
