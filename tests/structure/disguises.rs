@@ -85,7 +85,8 @@ const DISGUISES: &[Disguise] = &[
     Disguise {
         model: "`Schema::has`",
         signs: &["FATES_SCHEMA", "ACCESS_SCHEMA", "Schema(2)", "tracks_fates", "has_access"],
-        exempt: &[],
+        // An application with schemas of its own.
+        exempt: &["sim/run/toy.rs"],
     },
 ];
 

@@ -30,7 +30,8 @@ impl Command<'_> {
                 events.iter_mut().collect()
             }
             Self::Base(EventsCommand::Recur { event, .. })
-            | Self::Extended(ExtendedCommand::Replace { event, .. } | ExtendedCommand::Recur { event, .. }) => {
+            | Self::Extended(ExtendedCommand::Replace { event, .. } | ExtendedCommand::Recur { event, .. }) =>
+            {
                 vec![event]
             }
             Self::Base(EventsCommand::Forward { events, .. }) => {
