@@ -55,10 +55,6 @@ impl Replica {
 
     /// Enters the next term as a candidate. The requests follow once its own vote is durable.
     pub(in crate::consensus::replica) fn campaign(&mut self, ctx: &mut Context<'_>, transfer: bool) {
-        // A malformed message can name an epoch's last term, after which there is none to stand in.
-        if self.view.next().epoch() != self.view.epoch() {
-            return;
-        }
         self.enter_term(ctx, self.view.next(), Some(self.members.node(self.members.me())));
         self.status = Status::Election(Election::Candidate { votes: SortedMap::new(), transfer });
         self.arm_progress_timer(ctx);

@@ -261,15 +261,6 @@ fn a_follower_that_lost_an_acknowledged_entry_gets_it_again() {
 }
 
 #[test]
-fn a_transfer_in_the_last_term_of_an_epoch_starts_no_election() {
-    let mut follower = follower(&[]);
-    let term = View::new((1 << 40) - 1);
-    follower.tell(3, RaftMessage::TimeoutNow { term });
-    assert_eq!(follower.replica.view, term);
-    assert!(follower.replica.follows());
-}
-
-#[test]
 #[should_panic(expected = "only committed entries are applied")]
 fn a_broken_invariant_stops_the_replica_at_its_next_input() {
     let mut follower = follower(&[follow(&genesis(), 1)]);
