@@ -370,10 +370,16 @@ impl SessionPool {
 }
 
 impl Slot {
-    /// Ends the command, if any. Replaces the session unless the command has used up its number.
+    /// Ends the command, if any. Replaces the session if the command may still use its number.
     fn end(&mut self, index: usize, result: Result<(Op, Blob), ClientError>) -> Option<Completion> {
         let work = self.work.take()?;
-        if !matches!(result, Ok(_) | Err(ClientError::Refused(_) | ClientError::Skipped { .. })) {
+        let keeps_session = match result {
+            Ok(_) | Err(ClientError::Refused(_) | ClientError::Skipped { .. }) => true,
+            // Each new session may evict another client's.
+            Err(ClientError::TooLong { .. }) => !self.session.may_have_run(),
+            Err(_) => false,
+        };
+        if !keeps_session {
             let generation = 1_u128 << 32;
             self.session = Session::new(ClientId::new(self.session.client().get() + generation));
         }
