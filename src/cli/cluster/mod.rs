@@ -284,14 +284,15 @@ fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
     let address = args.address.to_string();
     let change = NodeChange::Replace { node, by, address: address.clone() };
     let map = placement_map(&args.wait, false)?;
+    // A forced removal cannot be undone, so an invalid request must fail first.
+    let planned = map.as_ref().map(|map| membership::plan_map(&change, None, map)).transpose()?;
     let mut done = if args.lost {
         force_removal(&args.wait.nodes, args.wait.catch_up, node)?
     } else {
         hint_at_lost(&args.wait.nodes, node)?;
         Vec::new()
     };
-    if let Some(map) = map {
-        let mut changes = membership::plan_map(&change, None, &map)?;
+    if let Some((map, mut changes)) = map.zip(planned) {
         // A node that an earlier run has removed is no error here.
         changes.retain(|change| *change != Change::Decommission(node) || map.nodes.contains_key(&node));
         return placement::add(&changes, by, Some(node), &args.wait);
