@@ -78,7 +78,7 @@ pub(crate) enum Stimulus {
     },
     Reply {
         call: CallId,
-        result: Result<Response, Refused>,
+        result: Box<Result<Response, Refused>>,
         bytes: usize,
     },
     /// The broker has closed the call's connection.
@@ -192,7 +192,7 @@ impl Users {
         match stimulus {
             Stimulus::Tick => scene.tick(),
             Stimulus::Item { call, item, bytes } => scene.item(call, item, bytes),
-            Stimulus::Reply { call, result, bytes } => scene.end(call, result, bytes),
+            Stimulus::Reply { call, result, bytes } => scene.end(call, *result, bytes),
             Stimulus::Disconnect(call) => scene.cancel(call),
             Stimulus::Down(machine) => {
                 scene.turn.calls.avoided.retain(|other| *other != machine);

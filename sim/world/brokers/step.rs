@@ -79,7 +79,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             Effect::Item { call, item, bytes } => self.stimulate(Stimulus::Item { call, item, bytes }),
             Effect::Respond { call, result, bytes } => {
-                self.stimulate(Stimulus::Reply { call, result, bytes })
+                self.stimulate(Stimulus::Reply { call, result: Box::new(result), bytes })
             }
             Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
             Effect::Send { id, to, request, .. } => {

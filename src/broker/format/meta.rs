@@ -42,6 +42,10 @@ pub(crate) fn unreadable_terms(event: &EventData) -> Option<&str> {
     event.meta.iter().find(|(key, _)| key == TERMS_KEY).map(|(_, text)| text.as_str())
 }
 
+pub(crate) fn remove_unreadable_terms(event: &mut EventData) {
+    take_values(event, TERMS_KEY);
+}
+
 fn unfold_pairs(event: &mut EventData) {
     let texts = take_values(event, HEADERS_KEY);
     if !texts.is_empty() {

@@ -1,7 +1,7 @@
 //! Unstable: the stored forms of an event's optional fields.
 //!
-//! Every schema accepts the folded form, and a group's schema never falls. A command is therefore valid
-//! even if a later schema activates between its encoding and its execution.
+//! Every schema accepts the folded form within its limit of the meta, and a group's schema never falls. A
+//! command is therefore valid even if a later schema activates between its encoding and its execution.
 
 mod meta;
 mod secrets;
@@ -12,8 +12,8 @@ use chronon_core::events::internal::{EventData, FieldTable, OptionalFields};
 use chronon_core::events::{EventName, NewEvent};
 use chronon_core::types::Blob;
 
-pub(crate) use meta::unreadable_terms;
 pub use meta::{fold, unfold};
+pub(crate) use meta::{remove_unreadable_terms, unreadable_terms};
 pub use secrets::hide_headers_in;
 
 /// The form in which a command stores optional fields. Without any, both give the same bytes.

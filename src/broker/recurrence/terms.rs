@@ -174,6 +174,7 @@ impl Series<'_> {
 /// Removes the terms from a template.
 pub(crate) fn without_terms(mut template: EventData) -> EventData {
     template.take_field(|fields| &mut fields.schedule_terms);
+    crate::format::remove_unreadable_terms(&mut template);
     template
 }
 
