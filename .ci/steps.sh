@@ -63,10 +63,13 @@ step_doctests() {
   cargo test -q --doc "${PRODUCT[@]}"
 }
 
+# These two reuse the build, if the run has one. Alone, they are quicker without it.
 step_clippy() {
   if [[ ${LINTING[*]} == *.ci/compile* ]] && is_selected build-tests; then
-    without_warnings cargo build -q "${LINTING[@]}" --lib --bins --examples
-    without_warnings cargo build -q "${PRODUCT[@]}" "${TESTS[@]}"
+    {
+      cargo build -q --color never "${LINTING[@]}" --lib --bins --examples
+      cargo build -q --color never "${PRODUCT[@]}" "${TESTS[@]}"
+    } 2>&1 | awk '{ print } /^warning/ { found = 1 } END { exit found }'
   else
     use_clippy
     cargo check -q "${WORKSPACE[@]}" --lib --bins --examples
@@ -81,10 +84,6 @@ step_rustdoc() {
     use_clippy
     RUSTDOCFLAGS='-D warnings' cargo doc -q --no-deps "${WORKSPACE[@]}" --lib --example wallet
   fi
-}
-
-without_warnings() {
-  "$@" --color never 2>&1 | awk '{ print } /^warning/ { found = 1 } END { exit found }'
 }
 
 # Sets what `cargo clippy -- -Dwarnings` sets, so that `cargo doc` can reuse the checked crates.
