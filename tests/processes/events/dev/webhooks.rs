@@ -100,10 +100,8 @@ fn only_the_receiver_and_a_backup_see_the_values_of_headers() {
         );
     }
     let hex = |text: &str| text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>();
-    assert!(
-        shown.contains("chronon-headers") || shown.contains(&hex("chronon-headers")),
-        "the log has the events"
-    );
+    let masked = "*".repeat("Authorization".len());
+    assert!(shown.contains(&masked) || shown.contains(&hex(&masked)), "the log has the events");
     assert!(!shown.contains("s3cret") && !shown.contains(&hex("s3cret")), "{shown}");
 
     node.text("cluster backup backup");
