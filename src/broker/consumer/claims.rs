@@ -157,6 +157,12 @@ fn claim_until(
         // Avoid a busy loop: other workers may have won the events, or the buffered ones may be
         // obsolete.
         cx.sleep(PAUSE)?;
+        // No node would ever accept this many long polls, so the claim asks again after a pause.
+        let (polled, polls_until) = if polled.len() > cx.config().limits.long_polls {
+            (&[][..], polls_until.min(now + STALL_PAUSE))
+        } else {
+            (polled, polls_until)
+        };
         let poll = |join: &Join| (join.partition.group, BuiltinQuery::Events(buffered(join)));
         cx.long_poll_any(&polled.iter().map(poll).collect::<Vec<_>>(), polls_until)?;
         Ok(Next::again_if(cx.once(|shared| shared.responses.is_open(call))?))
