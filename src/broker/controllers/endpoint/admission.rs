@@ -39,6 +39,7 @@ impl Endpoints {
         let now = shared.now();
         // These count real time, which would hold an advance of the clock up for minutes.
         if shared.dev_clock.is_advancing {
+            self.slow_wait_until = Duration::ZERO;
             served.throttle.resume();
             served.breaker.close();
             served.lanes.values_mut().for_each(|lane| lane.suspects_wait_until = Duration::ZERO);
@@ -71,6 +72,16 @@ impl Endpoints {
         keys.order_by_key(|key| self.served.get(key).map(|served| (served.load.count, served.turn)));
         for key in &keys {
             self.pump(shared, key);
+        }
+    }
+
+    /// Notes the duration of an attempt. Turns alone would give a quick endpoint one post for each timeout
+    /// of those that fill the node, so these then wait for as long as they have shut it out.
+    pub(super) fn share_time(&mut self, served: &mut Served, now: Duration, elapsed: Duration) {
+        served.is_slow = elapsed >= SLOW_ATTEMPT;
+        let mut starved = self.starved.iter().filter_map(|key| self.served.get(key));
+        if served.is_slow && starved.any(|other| !other.is_slow && other.load.count == 0) {
+            self.slow_wait_until = self.slow_wait_until.max(now + elapsed.min(SLOW_WAIT_MAX));
         }
     }
 
@@ -141,6 +152,9 @@ impl Endpoints {
             served.throttle.ready_at(kind).max(lane.waits_until).max(next_probe.unwrap_or_default());
         if kind != Kind::Fresh {
             ready_at = ready_at.max(lane.suspects_wait_until);
+        }
+        if served.is_slow {
+            ready_at = ready_at.max(self.slow_wait_until);
         }
         if now < ready_at {
             return Start::NotBefore(ready_at);
@@ -289,6 +303,8 @@ impl Served {
 
 /// Each endpoint gets one of this many parts of the node's limits.
 const ENDPOINT_SHARES: usize = 8;
+const SLOW_ATTEMPT: Duration = Duration::from_secs(2);
+const SLOW_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The lanes of an endpoint share this look-ahead. It is bounded, because its leases are extended in the log.
 const ENDPOINT_LOOK_AHEAD: usize = 3000;
 const LANE_LOOK_AHEAD_MIN: usize = 32;

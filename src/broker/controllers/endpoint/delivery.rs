@@ -182,6 +182,7 @@ impl Endpoints {
         let mut concerned = served.as_mut().filter(|served| served.endpoint.target == endpoint.target);
         if let Some(served) = &mut concerned {
             served.record(shared, &attempt, &verdict, health);
+            self.share_time(served, shared.now(), shared.now() - attempt.started_at);
         }
         let disposition = match (verdict, concerned) {
             (Verdict::Rest(span, disposition), Some(served)) => {

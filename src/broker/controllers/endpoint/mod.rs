@@ -59,6 +59,8 @@ pub(crate) struct Endpoints {
     load: Load,
     /// The endpoints that wait for the node's limits.
     starved: SortedSet<Key>,
+    /// The time until which slow endpoints leave the node to the others.
+    slow_wait_until: Duration,
     is_enabled: bool,
 }
 
@@ -81,6 +83,8 @@ struct Served {
     suspect_load: Load,
     /// Orders the endpoints by their last starts.
     turn: u64,
+    /// True if its last attempt took long.
+    is_slow: bool,
     /// True from a 410 until the group is paused.
     is_pausing: bool,
     timer: Option<(Duration, TaskId)>,
@@ -145,6 +149,7 @@ impl Endpoints {
             started: SortedSet::new(),
             load: Load::default(),
             starved: SortedSet::new(),
+            slow_wait_until: Duration::ZERO,
             is_enabled: true,
         }
     }
@@ -284,6 +289,7 @@ impl Endpoints {
             endpoint: Arc::new(endpoint.clone()),
             lanes: SortedMap::new(),
             load: Load::default(),
+            is_slow: false,
             is_pausing: false,
             suspect_load: Load::default(),
             turn: 0,
