@@ -53,8 +53,10 @@ step_semver() {
   local release
   require_releases
   PATH=$PATH:$PWD/target/tools/bin
+  # Its own debug profile optimizes its 400 dependencies, which takes too long on two cores.
   has cargo-semver-checks \
-    || bounded 2400 cargo install -q --locked --debug --root target/tools cargo-semver-checks --version "$SEMVER_CHECKS_VERSION" \
+    || bounded 2400 cargo install -q --locked --debug --config 'profile.dev.package."*".opt-level=0' \
+      --target-dir target/tools/build --root target/tools cargo-semver-checks --version "$SEMVER_CHECKS_VERSION" \
     || skip "cargo-semver-checks could not be installed"
   for release in "${RELEASES[@]}"; do
     cargo semver-checks --baseline-rev "$release" --release-type minor --default-features -p chronon-core -p chronon-sim
