@@ -99,7 +99,8 @@ where
     let unwritable = |error: std::io::Error| format!("{}: {error}", out.display());
     // Open the file first, so that a bad path fails before the search.
     OpenOptions::new().create(true).append(true).open(out).map_err(unwritable)?;
-    let (before, began) = (Size::of_run(&config), Instant::now());
+    let before = Size::of_run(&config);
+    let began = Instant::now();
     let mut progress = Progress::new("smaller runs", None);
     let effort = Effort { jobs: super::jobs(args.jobs), time: Some(Duration::from_nanos(args.time)) };
     // Ctrl-C abandons the runs in progress. The smallest run so far is still written.
@@ -123,7 +124,8 @@ fn print_shrunk(
     json: bool,
 ) {
     let Shrunk { config, cause, at, tried, finished } = shrunk;
-    let (after, file) = (Size::of_run(config), out.display());
+    let after = Size::of_run(config);
+    let file = out.display();
     if json {
         println!(
             "{}",

@@ -92,7 +92,8 @@ impl SubjectArgs {
         let looks_like_a_file = Path::new(what).exists() || what.ends_with(".toml") || what.contains('/');
         let mut subject = if looks_like_a_file {
             let scenario = Scenario::load(Path::new(what), simulation.kinds())?;
-            let (mut name, mut config) = (scenario.name.clone(), scenario.run_config_under(consensus));
+            let mut name = scenario.name.clone();
+            let mut config = scenario.run_config_under(consensus);
             if let Some(seed) = seed {
                 (name, config.seed) = (format!("{name}, seed {seed}"), seed);
             }

@@ -93,7 +93,8 @@ impl RunConfig {
             (1..=group_count).map(|group| draw_group(&mut draw, cluster, group, nodes, kinds)).collect();
         let faults_ns = draw.between(60 * SECOND, 75 * SECOND);
         let (count, clients) = draw_clients(&mut draw, group_count, faults_ns);
-        let (mut engine, mut limits) = (draw_engine(&mut draw), draw_limits(&mut draw));
+        let mut engine = draw_engine(&mut draw);
+        let mut limits = draw_limits(&mut draw);
         if randomness.draw(Purpose::Config, 0, &[LENGTH]).below(4) == 0 {
             (limits.command_bytes_max, limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
         }
@@ -206,7 +207,8 @@ impl RunConfig {
 
 /// Draws the permanent loss of one node's disk. Returns the node, the time and the fault.
 fn draw_loss(draw: &mut Draw, nodes: &[NodeId], faults_ns: u64) -> (NodeId, u64, Fault) {
-    let (node, at) = (*draw.pick(nodes), draw.between(5 * SECOND, faults_ns / 2));
+    let node = *draw.pick(nodes);
+    let at = draw.between(5 * SECOND, faults_ns / 2);
     let what = FaultKind::Wipe { node, down_ns: draw.tailed(400 * MILLISECOND) };
     (node, at, Fault { at: WorldTime::from_nanos(at), what })
 }
@@ -365,14 +367,17 @@ fn draw_disk(draw: &mut Draw, allocation: &mut Draw) -> DiskModel {
 
 fn draw_net(draw: &mut Draw) -> NetModel {
     let mut share = |low: u64, high: u64| if draw.coin() { draw.between(low, high) as u32 } else { 0 };
-    let (loss_ppm, duplicate_ppm) = (share(1_000, 40_000), share(1_000, 60_000));
+    let loss_ppm = share(1_000, 40_000);
+    let duplicate_ppm = share(1_000, 60_000);
     NetModel { delay_ns: draw.between(50 * MICROSECOND, 5 * MILLISECOND), loss_ppm, duplicate_ppm }
 }
 
 fn draw_sinks(draw: &mut Draw) -> SinkModel {
     let mut share = |most: u64| if draw.coin() { draw.below(most) as u32 } else { 0 };
-    let (fail_ppm, silent_ppm) = (share(500_000), share(300_000));
-    let (lie_ppm, down_ppm) = (share(300_000), share(600_000));
+    let fail_ppm = share(500_000);
+    let silent_ppm = share(300_000);
+    let lie_ppm = share(300_000);
+    let down_ppm = share(600_000);
     let delay_ns = *draw.pick(&[MILLISECOND, 20 * MILLISECOND, 300 * MILLISECOND]);
     SinkModel { delay_ns, fail_ppm, silent_ppm, lie_ppm, down_ppm, refuse_ppm: 0 }
 }
