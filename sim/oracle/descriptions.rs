@@ -1,4 +1,7 @@
 //! One-sentence descriptions of the invariants, shown to the user when a run fails.
+//!
+//! The names are released and cannot change. If two are easy to confuse, each description ends by
+//! saying what the other one checks.
 
 /// Returns a sentence that states what the named invariant guarantees, or `None` if there is no
 /// such invariant.
@@ -110,7 +113,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("FlushPrefix", "a journal flush is acknowledged only when every earlier flush is durable"),
     (
         "ForwardedOnce",
-        "an event is forwarded from one topic to another exactly once, however long that takes",
+        "in the log, a topic accepts each forwarded event exactly once, however long that takes \
+         (ForwardArrivesOnce checks what users receive)",
     ),
     ("FullDiskPrefix", "a full disk neither halts the node nor changes durable data"),
     ("GrantedOnce", "a side-effect attempt is assigned to one worker, once per fencing token"),
@@ -179,7 +183,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "an application panic halts only its own group, on every replica at the same event, until an \
          operator skips that event",
     ),
-    ("PauseHolds", "a consumer group receives no deliveries while it or its topic is paused"),
+    (
+        "PauseHolds",
+        "in the log, a consumer group gets no deliveries while it or its topic is paused (TopicPauseHolds \
+         checks what users receive)",
+    ),
     (
         "PlannedOnce",
         "each occurrence of a recurring schedule is created once and cancelled with its schedule, and \
@@ -212,7 +220,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "SpaceReturned",
-        "a node deletes unreferenced archive chunks, and reports a full disk only while it lacks space",
+        "a node deletes unreferenced archive chunks, and reports a full disk only while it lacks space \
+         (SpaceReturns checks the groups that it has left)",
     ),
     (
         "StallNamed",
@@ -233,8 +242,16 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a delivery that a consumer hands back before processing it does not count against the attempt \
          limit",
     ),
-    ("FateIsTrue", "the reported status of each event and delivery matches what happened to it"),
-    ("PayloadKept", "the archive never deletes the payload of a scheduled, ready or retained event"),
+    (
+        "FateIsTrue",
+        "the replicated state reports the status of each event and delivery that follows from the log \
+         (FateTrue checks what brokers tell users)",
+    ),
+    (
+        "PayloadKept",
+        "the archive never deletes the payload of a scheduled, ready or retained event (LoadKept counts \
+         the events of a load test)",
+    ),
     (
         "Undisturbed",
         "a view change starts only when a majority of the voters asks for it, or on a requested \
@@ -297,15 +314,27 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("AttemptsTrue", "the attempts that a fate lists are those that the receiver saw, with their statuses"),
     ("BalanceRests", "the balancer spreads the primaries evenly and then stops, once the faults have ended"),
     ("BuffersBounded", "a broker's responses, publishes and posts stay within their limits"),
-    ("CompactionKeeps", "an event keeps its payload, keys, meta and due time when compaction has moved it"),
+    (
+        "CompactionKeeps",
+        "an event keeps its payload, keys, meta and due time when archive compaction has moved it \
+         (CompactionEnds checks Kafka's key compaction)",
+    ),
     ("ConsumersProgress", "a consumer group with a working consumer settles all events, however slow it is"),
     ("CronOnce", "a schedule publishes each instant of its rule exactly once, and no other"),
     ("DeadOnRequest", "without an attempt limit, only a consumer's request makes a dead letter"),
     ("DrainEnds", "a draining broker starts no delivery or post, and finishes draining"),
     ("EndpointLimits", "a broker keeps to an endpoint's concurrency and rate, and no 422 opens its breaker"),
-    ("FateTrue", "every accepted event has a fate that a query tells, and that agrees with its history"),
+    (
+        "FateTrue",
+        "a broker knows every accepted event, and tells users a status that agrees with what they saw \
+         (FateIsTrue checks the replicated state)",
+    ),
     ("FilterExact", "a consumer group gets no event that its filter does not match"),
-    ("ForwardArrivesOnce", "a forwarded event exists once in its target topic"),
+    (
+        "ForwardArrivesOnce",
+        "users see a forwarded event at only one partition and offset of its target topic (ForwardedOnce \
+         checks the log)",
+    ),
     ("GonePauses", "a 410 stops the posts of an endpoint until an operator resumes it"),
     ("KeyPlacement", "the events of a key go to one partition, and a batch keeps its order there"),
     ("NodeLeaves", "a confirmed removal takes one node out of every group"),
@@ -333,7 +362,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("ScheduleOptionsHold", "a schedule keeps to its start, end, count, jitter and catch-up policy"),
     ("RouteStable", "a partition never changes its group, and each split takes effect once"),
     ("SecretsHidden", "no listing, delivery or fate shows the value of a custom header"),
-    ("TopicPauseHolds", "an event that was published to a paused topic waits until the topic is resumed"),
+    (
+        "TopicPauseHolds",
+        "no user receives an event that was published to a paused topic until the topic is resumed \
+         (PauseHolds checks the log)",
+    ),
     ("UsersServed", "the calls of publishers and operators succeed once the faults have ended"),
     ("ValidAccepted", "a broker never rejects a valid event or schedule as invalid"),
     (
@@ -354,14 +387,22 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a node that gets a dropped group again votes in no epoch in which it voted before",
     ),
     ("FoundedOnce", "a group id is founded once, and never used again"),
-    ("LoadKept", "a topic under full load stores every accepted event, and no more than were sent"),
+    (
+        "LoadKept",
+        "a topic under full load stores every accepted event, and no more than were sent (PayloadKept \
+         checks the archive)",
+    ),
     ("OneMoveAGroup", "a group has one learner at most, and a node is the learner of one group at most"),
     (
         "PlacementSettles",
         "after the faults, every group has its voters on active nodes, and a zone's nodes differ by one replica",
     ),
     ("RetiredEmpty", "no partition is routed to a retired group"),
-    ("SpaceReturns", "a node deletes the replicas and archives of the groups that it has left"),
+    (
+        "SpaceReturns",
+        "under placement, a node deletes the replicas and archives of the consensus groups that it has \
+         left (SpaceReturned checks the groups that it holds)",
+    ),
     ("ZonesApart", "after the faults, a group's voters are in as many zones as possible"),
     ("AcknowledgedRead", "every record of an acknowledged batch is read, unless its topic may remove it"),
     (
@@ -369,7 +410,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a log's start and end never fall, and its end covers all that was acknowledged or read",
     ),
     ("ClientsRecover", "after the faults, every producer writes again and every group reaches the end"),
-    ("CompactionEnds", "after the faults, each key is left with one value at most and no tombstone"),
+    (
+        "CompactionEnds",
+        "after the faults, key compaction leaves each Kafka key with one value at most and no tombstone \
+         (CompactionKeeps checks archive compaction)",
+    ),
     ("FailureIsFinal", "a write that was aborted, or refused with a definite error, has no effect"),
     ("FetchFits", "a fetch below the end makes progress, and only its first batch exceeds a limit"),
     ("LastValueKept", "key compaction removes only superseded records and old tombstones"),
