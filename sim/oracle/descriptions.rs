@@ -298,6 +298,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "no event waits while a consumer has a free credit, unless a pause or its ordering key holds it back",
     ),
     (
+        "RetriesTakeTurns",
+        "events that keep failing alternate with new events, and are retried in the order in which their backoffs ended",
+    ),
+    (
         "SettingsHold",
         "a topic or consumer group has the settings and the position that its commands asked for",
     ),

@@ -27,6 +27,21 @@ impl<T> Batches<T> {
         self.0.retain(|(item, _)| keeps(item));
     }
 
+    pub(crate) fn items_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.0.iter_mut().map(|(item, _)| item)
+    }
+
+    /// Returns true if a further item would not be in the next batch.
+    pub(crate) fn fills_batch(&self, limits: &Limits) -> bool {
+        self.0.len() >= limits.batch_items
+            || self.0.iter().map(|(_, bytes)| bytes).sum::<usize>() >= limits.batch_bytes
+    }
+
+    /// Drops the newest items, as far as one batch cannot have so many.
+    pub(crate) fn truncate_to_batch(&mut self, limits: &Limits) {
+        self.0.truncate(limits.batch_items);
+    }
+
     /// Takes as many of the oldest items as the limits allow, but at least one.
     pub(crate) fn take(&mut self, limits: &Limits) -> Vec<T> {
         let (mut batch, mut total) = (Vec::with_capacity(self.0.len().min(limits.batch_items)), 0);

@@ -171,6 +171,11 @@ impl Scheduler {
         (0..).take(count).map(move |turn| Waiter { owner: Owner::Gather, task, turn })
     }
 
+    /// Returns a waiter whose outcome is dropped, like a late answer to a gather that has ended.
+    pub(crate) fn nobody(&mut self) -> Waiter {
+        Waiter { owner: Owner::Gather, task: self.number(), turn: 0 }
+    }
+
     pub(crate) fn report(&mut self, report: Report) {
         self.effects.push(Effect::Report(report));
     }

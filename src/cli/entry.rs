@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use anyhow::anyhow;
 use chronon_client::ClientError;
-use chronon_core::catalog::CatalogCommand;
+use chronon_core::catalog::{CatalogCommand, GuardedCommand};
 use chronon_core::codec;
 use chronon_core::engine::{At, LookupResult};
 use chronon_core::kernel::commands;
@@ -139,11 +139,21 @@ fn show(entry: &Entry) -> Answer {
 
 /// Shows the body of a command. Signing secrets and the values of headers are replaced.
 fn without_secrets(body: &[u8]) -> String {
-    let Ok(CatalogCommand::SetEndpoint { topic, mut endpoint }) = codec::decode(body) else {
-        let mut body = body.to_vec();
-        chronon_server::broker::hide_headers_in(&mut body);
-        return text_or_hex(&body);
-    };
-    endpoint.secrets.fill("(hidden)".to_owned());
-    text_or_hex(&codec::encode(&CatalogCommand::SetEndpoint { topic, endpoint }))
+    if let Some(mut guarded) = GuardedCommand::read(body) {
+        hide_secrets(&mut guarded.command);
+        return text_or_hex(&guarded.body());
+    }
+    if let Ok(mut command @ CatalogCommand::SetEndpoint { .. }) = codec::decode(body) {
+        hide_secrets(&mut command);
+        return text_or_hex(&codec::encode(&command));
+    }
+    let mut body = body.to_vec();
+    chronon_server::broker::hide_headers_in(&mut body);
+    text_or_hex(&body)
+}
+
+fn hide_secrets(command: &mut CatalogCommand) {
+    if let CatalogCommand::SetEndpoint { endpoint, .. } = command {
+        endpoint.secrets.fill("(hidden)".to_owned());
+    }
 }

@@ -41,6 +41,25 @@ def producer_id(node, transactional_id=None):
     return issued
 
 
+def produce(node, topic, partition):
+    """Sends one empty record (Produce, version 3), and returns the error code."""
+    record = bytes([12, 0, 0, 0, 1, 0, 0])
+    checked = struct.pack(">hiqqqhii", 0, 0, 0, 0, -1, -1, -1, 1) + record
+    batch = bytes(8) + sized(struct.pack(">ibI", 0, 2, crc32c(checked)) + checked)
+    head = one(text(topic) + one(struct.pack(">i", partition)))
+    answer = call(node, (0, 3), struct.pack(">hhi", -1, -1, 30_000) + head + sized(batch))
+    return struct.unpack_from(">h", answer, len(head))[0]
+
+
+def crc32c(data):
+    remainder = 0xFFFFFFFF
+    for byte in data:
+        remainder ^= byte
+        for _ in range(8):
+            remainder = remainder >> 1 ^ (0x82F63B78 if remainder & 1 else 0)
+    return remainder ^ 0xFFFFFFFF
+
+
 def call(node, key_and_version, body, client_id="test"):
     address = ("127.0.0.1", int(node.address("kafka").split(":")[1]))
     with (

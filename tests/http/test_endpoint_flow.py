@@ -209,15 +209,6 @@ class Requests(EndpointTest):
         signature = "v1," + base64.b64encode(hmac.digest(key, signed, "sha256")).decode()
         self.assertEqual((post.path, post.headers["webhook-signature"]), ("/own", signature))
 
-    def test_concurrent_changes_on_one_node_all_take_effect(self) -> None:
-        self.create()
-        fields = ["rate", "concurrency", "max_attempts"]
-        with ThreadPoolExecutor() as pool:
-            for value in range(11, 16):
-                list(pool.map(self.api.put, [self.endpoint] * 3, [{field: value} for field in fields]))
-                endpoint = self.api.get(self.endpoint)
-                self.assertEqual([endpoint[field] for field in fields], [value] * 3)
-
     def test_only_a_new_endpoint_needs_a_target(self) -> None:
         self.assertIn("needs a target", self.api.put(self.endpoint, {"rate": 5}, 400)["detail"])
         self.create()

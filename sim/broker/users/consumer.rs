@@ -25,8 +25,8 @@ pub(super) struct Consumer {
     /// The most deliveries that its stream may get at once, and in all.
     credits: u32,
     remaining: u64,
-    /// The machine of its stream, if it settles there and not through a load balancer.
-    home: Option<usize>,
+    /// The machine that it settles at, unless it uses a load balancer. It need not be that of its stream.
+    settles_at: Option<usize>,
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -67,7 +67,7 @@ impl Consumer {
                     busy_until,
                     credits: 0,
                     remaining: 0,
-                    home: None
+                    settles_at: None
                 };
                 count as usize
             ]
@@ -151,7 +151,8 @@ impl Consumer {
         };
         let patience_ns = if is_brief { turn.draw.below(3 * SECOND) } else { u64::MAX };
         let machine = turn.some_machine();
-        self.home = turn.draw.coin().then_some(turn.serving_machine(machine));
+        let home = turn.serving_machine(machine);
+        self.settles_at = *turn.draw.pick(&[None, Some(home), Some((home + 1) % turn.machines)]);
         turn.call_at(machine, caller, subscribe.into(), patience_ns);
     }
 
@@ -179,7 +180,7 @@ impl Consumer {
             disposition,
         };
         let settle = Settle { membership: (**membership).clone(), settlements: vec![settlement] };
-        let machine = self.home.unwrap_or_else(|| turn.some_machine());
+        let machine = self.settles_at.unwrap_or_else(|| turn.some_machine());
         turn.call_at(machine, Caller::Nobody, settle.into(), TIMEOUT_NS);
         // A broker may combine this settlement with those of the events that the filter drops.
         if self.group == FILTERED && turn.draw.coin() {

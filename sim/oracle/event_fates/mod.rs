@@ -34,7 +34,7 @@ use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::events::{ALARMS_MAX, Events, EventsQuery, EventsState, EventsView, KeptFrom};
-use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
+use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, Schema, commands};
 use chronon_core::node::Answer;
 use chronon_core::types::{
     ClientId, Entry, EntryKind, GroupId, GroupInit, NoMarks, Op, RequestNumber, Timestamp,
@@ -92,6 +92,7 @@ pub(crate) struct Compared {
     pub backoffs: u64,
     pub retention: u64,
     pub credits_used: u64,
+    pub turns: u64,
     pub polls: u64,
     fates: SortedMap<EventFate, u64>,
 }
@@ -108,6 +109,8 @@ struct Ledger {
     executor: Executor<Builtin>,
     model: Model,
     steps: Steps,
+    /// The schema of the last activation in the log.
+    schema: Schema,
     /// The latest states, each with its op.
     states: VecDeque<(Op, EventsState)>,
     /// The outcomes of each request, with their ops. A request can have several: a retry after its
@@ -233,6 +236,7 @@ impl Oracle for EventFates {
             "LateAckHolds",
             "RetentionHolds",
             "CreditUsed",
+            "RetriesTakeTurns",
             "SettingsHold",
         ]
     }
@@ -262,6 +266,7 @@ impl Oracle for EventFates {
         counts.add("LateAckHolds", compared.late_acks_accepted + compared.late_acks_refused);
         counts.add("RetentionHolds", compared.retention);
         counts.add("CreditUsed", compared.credits_used);
+        counts.add("RetriesTakeTurns", compared.turns);
         counts.add("SettingsHold", compared.settings);
         counts.add("RefusalJustified", compared.refusals);
         counts.add("LeaseHolds", compared.leases);
@@ -290,7 +295,7 @@ impl Ledger {
     fn new(init: &GroupInit) -> Self {
         let executor = Executor::new(Builtin, init.clone());
         let (model, steps, states, outcomes, chunks) = Default::default();
-        Self { executor, model, steps, states, outcomes, chunks, rests: 0 }
+        Self { executor, model, steps, schema: Schema::FIRST, states, outcomes, chunks, rests: 0 }
     }
 
     fn apply(&mut self, entry: &Entry, compared: &mut Compared) -> Result<(), Broken> {
@@ -306,6 +311,7 @@ impl Ledger {
         self.model.entry(entry.op(), now, kind == EntryKind::Wakeup, compared);
         if kind == EntryKind::Activation {
             self.model.activated();
+            self.schema = codec::decode(entry.payload()).expect("the executor has decoded the activation");
         }
         if kind == EntryKind::Commands {
             let commands = commands(entry.payload()).map_while(Result::ok);
@@ -343,6 +349,7 @@ impl Ledger {
         let step = Step {
             op,
             now: now.as_nanos(),
+            schema: self.schema,
             wakes: entry.header().kind() == EntryKind::Wakeup,
             is_timer_due: Events.next_wakeup(after).is_some_and(|at| at <= now),
             ask_before: &|question| ask(before, question),

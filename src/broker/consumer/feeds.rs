@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{Delivery, EventsView, GrantId, GroupOptions, Stored};
+use chronon_core::events::{Delivery, EventsView, GrantId, GroupOptions, Start, Stored};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Op, Timestamp};
 
@@ -40,7 +40,7 @@ pub(crate) struct FeedId(u64);
 pub(crate) enum FeedEvent {
     /// The feed has new grants or options, or the event of its oldest grant can be read now.
     Changed,
-    /// The feed cannot continue. The owner must close it.
+    /// The feed cannot continue. The owner must close it, or let it join again if it is shut out.
     Failed(Refused),
 }
 
@@ -73,8 +73,11 @@ pub(crate) struct Feed<K> {
     pub grants: VecDeque<Grant>,
     /// The last grant that was shown to the consumer.
     pub shown: GrantId,
+    /// The ack deadline of the newest grant, in the cluster's time.
+    pub newest_deadline: Timestamp,
     user: K,
     requires_same_options: bool,
+    has_failed_to_join: bool,
     credits: u32,
     /// The credits that the partition has confirmed. `None` if the member must attach again.
     confirmed_credits: Option<u32>,
@@ -142,8 +145,10 @@ impl<K: Clone> Feeds<K> {
             options: None,
             grants: VecDeque::new(),
             shown: GrantId::default(),
+            newest_deadline: Timestamp::default(),
             user,
             requires_same_options,
+            has_failed_to_join: false,
             credits,
             confirmed_credits: None,
             joined_at: None,
@@ -172,6 +177,17 @@ impl<K: Clone> Feeds<K> {
     pub(crate) fn refresh(&mut self, shared: &mut Shared, id: FeedId) {
         self.get(id).confirmed_credits = None;
         self.advance(shared, id, Duration::ZERO);
+    }
+
+    /// Lets a feed that is shut out try again. Its consumer has been waiting since `opened_at`.
+    pub(crate) fn join_again(&mut self, shared: &mut Shared, id: FeedId, opened_at: Timestamp) {
+        let feed = self.get(id);
+        assert!(feed.is_shut_out(), "only a feed that has never joined joins again");
+        // A consumer group that this feed creates later must not skip what became ready meanwhile.
+        if feed.join.options.start == Start::Latest {
+            Arc::make_mut(&mut feed.join).options.start = Start::Since(opened_at);
+        }
+        self.advance(shared, id, JOIN_PAUSE);
     }
 
     /// Closes a feed. Unless `leaves` is true, the member stays in its group with its open
@@ -300,6 +316,11 @@ impl<K: Clone> Feeds<K> {
 
 /// The handlers return the pause before the feed's next request.
 impl<K> Feed<K> {
+    /// Returns true if the member has tried to join, and has never succeeded.
+    pub(crate) fn is_shut_out(&self) -> bool {
+        self.has_failed_to_join && self.options.is_none()
+    }
+
     fn on_attached(
         &mut self,
         shared: &mut Shared,
@@ -318,7 +339,10 @@ impl<K> Feed<K> {
                 self.confirmed_credits = None;
                 Ok(PAUSE)
             }
-            Err(error) => Err(error),
+            Err(error) => {
+                self.has_failed_to_join = true;
+                Err(error)
+            }
         }
     }
 
@@ -358,6 +382,7 @@ impl<K> Feed<K> {
 
     fn receive(&mut self, shared: &Shared, delivery: &Delivery) {
         self.after = self.after.max(delivery.grant);
+        self.newest_deadline = self.newest_deadline.max(delivery.until);
         // A replica that was partitioned shows old grants, which have since gone to other members.
         let ends = Duration::from_nanos(delivery.until.as_nanos()) + CLOCK_SKEW_MAX;
         if shared.scheduler.wall <= ends || !shared.status.has_cluster_time() {
@@ -403,6 +428,7 @@ impl<K> Feed<K> {
 /// A grant or a check is trusted for this time, so a consumer that keeps up needs no reads.
 const VALID_FOR: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(20);
+const JOIN_PAUSE: Duration = Duration::from_millis(250);
 /// A backup usually learns of a commit within this time.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(5);
 /// A generous bound on clock skew.

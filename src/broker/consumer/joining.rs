@@ -124,9 +124,12 @@ pub(crate) fn resolve_options(
             let failed = some.iter().zip(views.iter()).filter(|(_, view)| view.is_err());
             silent.extend(failed.map(|(partition, _)| partition.clone()));
         }
-        let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
-        if let Some(options) = views.iter().find_map(resolve) {
-            return Ok(options);
+        // Without a split, any partition that lacks the group shows that the group is new.
+        if silent.len() == partitions.len() || !topic.layout.splits.is_empty() {
+            let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
+            if let Some(options) = views.iter().find_map(resolve) {
+                return Ok(options);
+            }
         }
     }
     Ok(wanted.resolve(None))

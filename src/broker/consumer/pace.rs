@@ -12,7 +12,7 @@
 //!
 //! There is no such proof while a consumer works through what an earlier stream has sent it, or once
 //! its expired deliveries are forgotten. So the limit also halves for each lease in which it settles
-//! nothing that is known here, while its consumer group sends settlements that are too late.
+//! nothing that is known here, while its consumer group sends late settlements to any node.
 
 use std::time::Duration;
 
@@ -112,6 +112,11 @@ impl Pace {
         if is_working && number > self.newest_settled {
             self.slow_down(now, lease);
         }
+    }
+
+    /// Returns true if a late settlement of this age shows that the consumer is still behind.
+    pub(super) fn is_recent(age: Duration, lease: Duration) -> bool {
+        age < lease * (IDLE_LEASES + 1)
     }
 
     pub(super) fn on_stale_settlement(&mut self, now: Duration) {

@@ -94,6 +94,23 @@ impl<K> Settler<K> {
         );
     }
 
+    /// Queues settlements whose results nobody waits for, unless a whole command's worth is waiting.
+    pub(crate) fn settle_unanswered(
+        &mut self,
+        shared: &mut Shared,
+        membership: &Arc<Membership>,
+        settlements: Vec<Settlement>,
+    ) {
+        let limits = &shared.config.limits;
+        if !self.queues.get(membership).is_some_and(|queue| queue.waiting.fills_batch(limits)) {
+            self.push(
+                shared,
+                membership,
+                Request { ticket: None, settlements, are_filtered: false, status: None },
+            );
+        }
+    }
+
     /// Like [`Self::settle`], for the outcome of a post and its HTTP status.
     pub(crate) fn settle_post(
         &mut self,
@@ -127,7 +144,17 @@ impl<K> Settler<K> {
             return Vec::new();
         };
         let Some(mut queue) = self.queues.remove(&membership) else { return Vec::new() };
-        let requests = std::mem::take(&mut queue.in_flight);
+        let mut requests = std::mem::take(&mut queue.in_flight);
+        if self.serves_clients && matches!(answer, Some(Err(Refused::Unavailable(_)))) {
+            // The partition has not answered for a whole timeout. The clients that queued meanwhile are
+            // told now, instead of waiting one more timeout for each batch.
+            for request in queue.waiting.items_mut() {
+                let Some(ticket) = request.ticket.take() else { continue };
+                let settlements = request.settlements.clone();
+                requests.push(Request { ticket: Some(ticket), settlements, ..*request });
+            }
+            queue.waiting.truncate_to_batch(&shared.config.limits);
+        }
         if !queue.waiting.is_empty() {
             queue.in_flight = queue.waiting.take(&shared.config.limits);
             let mut all = Vec::new();
@@ -230,7 +257,7 @@ fn distribute<K>(
     if let Err(error) = &answer
         && requests.iter().any(|request| request.ticket.is_none())
     {
-        shared.report_retry("settle a delivery that was filtered out or never shown", error.clone());
+        shared.report_retry("settle a delivery whose result nobody waits for", error.clone());
     }
     let ended = requests.into_iter().filter_map(|Request { ticket, settlements, .. }| {
         let result = match &mut answer {

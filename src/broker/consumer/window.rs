@@ -63,6 +63,10 @@ impl Window {
         self.size().saturating_sub(self.open.len())
     }
 
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
     pub(super) fn has_open_in(&self, partition: i32) -> bool {
         self.open_in(partition).next().is_some()
     }
@@ -116,6 +120,14 @@ impl Window {
     /// Records that a member of the consumer's group has settled a delivery too late.
     pub(super) fn note_stale_settlement(&mut self, now: Duration) {
         self.pace.on_stale_settlement(now);
+    }
+
+    /// Records a late settlement that another node has received `age` ago. Call it after an expiry.
+    pub(super) fn note_stale_elsewhere(&mut self, now: Duration, age: Duration) {
+        if Pace::is_recent(age, self.lease) {
+            self.pace.on_stale_settlement(now);
+            self.pace.back_off(now, self.lease, self.credits);
+        }
     }
 
     /// Frees the slot of a delivery that the consumer has given back unstarted.
@@ -238,6 +250,15 @@ mod tests {
     #[test]
     fn a_consumer_that_is_busy_with_deliveries_of_an_earlier_stream_gets_fewer() {
         assert_eq!(sent_without_settlements(true), [8, 0, 0, 4, 0, 0, 2, 0]);
+    }
+
+    #[test]
+    fn only_a_recent_late_settlement_at_another_node_narrows_the_window() {
+        let mut window = Window::new(8, LEASE, u64::MAX);
+        window.note_stale_elsewhere(LEASE, LEASE * 3);
+        assert_eq!(window.paced_limit(), None);
+        window.note_stale_elsewhere(LEASE, LEASE);
+        assert_eq!(window.paced_limit(), Some(4));
     }
 
     #[test]

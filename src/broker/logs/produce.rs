@@ -2,11 +2,13 @@
 
 use chronon_core::coordinator::{CoordinatorError, ProducerEpoch};
 use chronon_core::events::{AppendError, LogAnswer, LogCommand};
+use chronon_core::types::GroupId;
 
 use crate::access::Viewer;
 use crate::api::{LogError, LogSettings, Produce, Refused, Verdict};
 use crate::coordination::producers::open_in;
 use crate::records::{BatchError, ProducedBatch};
+use crate::router::stall_reason;
 use crate::task::{Context, Step};
 use crate::topics;
 use crate::units::u64_of;
@@ -17,6 +19,7 @@ pub(crate) fn produce(
     call: &Produce,
 ) -> Step<Vec<Result<Option<u64>, LogError>>> {
     let partition = topics::at_position(cx, &call.partition)?;
+    require_not_down(cx, partition.group)?;
     let id =
         call.transactional_id.as_ref().filter(|_| call.batches.iter().any(|batch| batch.is_transactional));
     let open = id.map(|id| open_in(cx, viewer, id, partition.group)).transpose()?;
@@ -41,6 +44,19 @@ pub(crate) fn produce(
         .into_iter()
         .map(|check| check.and_then(|_| Ok(answers.next().expect("the count was checked")?)))
         .collect())
+}
+
+/// Refuses at once while a partition's consensus group is down. A Kafka connection answers in order, so
+/// a batch that waits would hold up those of all other partitions.
+fn require_not_down(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+    let is_down = cx.once(|shared| {
+        let is_down = shared.router.stalls.is_down(shared.now(), group);
+        if is_down {
+            shared.router.probe(&mut shared.scheduler, group);
+        }
+        is_down
+    })?;
+    if is_down { Err(Refused::Overloaded(stall_reason(group)).into()) } else { Ok(()) }
 }
 
 /// Returns the number of the transaction that stages a valid batch, if any.

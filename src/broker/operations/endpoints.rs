@@ -16,8 +16,8 @@ use crate::topics;
 
 /// Runs a change once no other call on this node changes the endpoint. The task must run to its end.
 ///
-/// A change reads the endpoint, and replaces all of it. The catalog has no conditional command, so
-/// calls on different nodes can still overwrite each other.
+/// A change reads the endpoint, and replaces all of it. Before schema 3, nothing else keeps two changes
+/// from overwriting each other.
 pub(crate) fn in_turn<T>(
     cx: &mut Context<'_>,
     topic: &str,
@@ -45,37 +45,52 @@ pub(crate) fn in_turn<T>(
 }
 
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint> {
-    let known = topics::find(cx, &request.topic)?;
-    let before =
-        known.iter().flat_map(|known| &known.topic.endpoints).find(|known| known.name == request.name);
-    let target = resolve_target(request, before)?;
-    store(cx, &SetEndpoint { target, ..request.clone() })
+    if topics::find(cx, &request.topic)?.is_none() {
+        // An invalid call must not create the topic.
+        let target = resolve_target(request, None)?;
+        check(&SetEndpoint { target, ..request.clone() })?;
+    }
+    change(cx, request, &|before| resolve_target(request, before))
 }
 
 /// Like [`set`], for a target that is settled. A backup may hold one that [`set`] refuses.
 pub(crate) fn store(cx: &mut Context<'_>, request: &SetEndpoint) -> Step<Endpoint> {
+    check(request)?;
+    change(cx, request, &|_| Ok(request.target.clone()))
+}
+
+fn check(request: &SetEndpoint) -> Result<(), Refused> {
     if !request.secrets.iter().all(|secret| is_secret(secret)) {
         // Do not quote the secret: the error may be logged.
         let why = "invalid secret: it must be `whsec_` followed by the base64 of 24 to 64 bytes";
-        return Err(Refused::Invalid(why.to_owned()).into());
+        return Err(Refused::Invalid(why.to_owned()));
     }
     Header::check_all(request.headers.as_deref().unwrap_or_default())?;
-    check_origin(request)?;
+    check_origin(request)
+}
+
+/// Merges a call into the endpoint as the catalog has it. `target` derives the target from that endpoint.
+fn change(
+    cx: &mut Context<'_>,
+    request: &SetEndpoint,
+    target: &dyn Fn(Option<&Endpoint>) -> Result<String, Refused>,
+) -> Step<Endpoint> {
     topics::get(cx, &request.topic)?;
-    // The cached topic may have older endpoints.
-    let before = topics::existing(cx, &request.topic)?;
-    let before = before.topic.endpoints.iter().find(|known| known.name == request.name);
-    let endpoint = request.resolve(before);
-    let has_headers = !endpoint.decoded_secrets().headers.is_empty();
-    if has_headers {
-        check_headers_fit(request, before)?;
-    }
-    if has_headers || endpoint.origin().is_some() {
-        // An earlier release would post without the headers, or reveal those of an event.
-        access::activate_for(cx, "use custom headers or scheduled webhooks")?;
-    }
-    let command = CatalogCommand::SetEndpoint { topic: request.topic.clone(), endpoint: endpoint.clone() };
-    let known = topics::change(cx, &request.topic, &command)?;
+    let (known, endpoint) = topics::update(cx, &request.topic, |cx, topic| {
+        let before = topic.endpoints.iter().find(|known| known.name == request.name);
+        let request = SetEndpoint { target: target(before)?, ..request.clone() };
+        check(&request)?;
+        let endpoint = request.resolve(before);
+        let has_headers = !endpoint.decoded_secrets().headers.is_empty();
+        if has_headers {
+            check_headers_fit(&request, before)?;
+        }
+        if has_headers || endpoint.origin().is_some() {
+            // An earlier release would post without the headers, or reveal those of an event.
+            access::activate_for(cx, "use custom headers or scheduled webhooks")?;
+        }
+        Ok((CatalogCommand::SetEndpoint { topic: request.topic, endpoint: endpoint.clone() }, endpoint))
+    })?;
     // Create the group now, so that events that become ready before posting starts are not missed.
     // It may also be left over from an earlier endpoint of the same name.
     topics::across_splits(cx, &known, |cx, partitions| {

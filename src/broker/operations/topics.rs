@@ -72,15 +72,19 @@ pub(crate) fn describe(
 }
 
 pub(crate) fn alter(cx: &mut Context<'_>, request: &AlterTopic) -> Step<Arc<KnownTopic>> {
-    let config = request.apply(&topics::existing(cx, &request.topic)?.topic.config)?;
-    change_everywhere(cx, &request.topic, &CatalogCommand::Alter { name: request.topic.clone(), config })
+    let (topic, ()) = topics::update(cx, &request.topic, |_, before| {
+        let config = request.apply(&before.config)?;
+        Ok((CatalogCommand::Alter { name: request.topic.clone(), config }, ()))
+    })?;
+    configure_partitions(cx, topic)
 }
 
 pub(crate) fn pause(
     cx: &mut Context<'_>,
     PauseTopic { topic, pauses }: &PauseTopic,
 ) -> Step<Arc<KnownTopic>> {
-    change_everywhere(cx, topic, &CatalogCommand::Pause { name: topic.clone(), pauses: *pauses })
+    let topic = topics::change(cx, topic, &CatalogCommand::Pause { name: topic.clone(), pauses: *pauses })?;
+    configure_partitions(cx, topic)
 }
 
 /// Deletes a topic. Lookups stop finding it as soon as the catalog has committed that.
@@ -89,10 +93,9 @@ pub(crate) fn delete(cx: &mut Context<'_>, DeleteTopic { topic }: &DeleteTopic) 
     topics::finish_deletion(cx, &deleted)
 }
 
-/// Changes the catalog and then each partition. If that is interrupted, the topic controller
+/// Passes a change of the catalog on to each partition. If that is interrupted, the topic controller
 /// completes it.
-fn change_everywhere(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
-    let topic = topics::change(cx, name, command)?;
+fn configure_partitions(cx: &mut Context<'_>, topic: Arc<KnownTopic>) -> Step<Arc<KnownTopic>> {
     topics::open_all(cx, &cx.placement().planned_partitions(&topic))?;
     Ok(topic)
 }

@@ -7,6 +7,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use chronon_core::codec;
+use chronon_core::events::{EventsCommand, MemberId};
 use chronon_core::node::{Answer, Request};
 use chronon_core::session::{Session, Step};
 use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op};
@@ -73,6 +75,23 @@ impl Router {
         self.pool(group).queue.push_back(Queued { waiter, body, until, began: None });
         self.shed(scheduler, group);
         self.start_command(scheduler, group);
+    }
+
+    /// Finds out whether an events group answers again, unless a command is already on its way there.
+    pub(crate) fn probe(&mut self, scheduler: &mut Scheduler, group: GroupId) {
+        if !self.pool(group).is_idle() {
+            return;
+        }
+        // No topic has the empty name, so the group refuses this command, and changes nothing.
+        let probe = EventsCommand::Settle {
+            topic: String::new(),
+            group: String::new(),
+            member: MemberId(0),
+            settlements: Vec::new(),
+            after: None,
+        };
+        let nobody = scheduler.nobody();
+        self.command(scheduler, nobody, group, Blob::from(codec::encode(&probe)));
     }
 
     /// Refuses the newest commands of each stalled group, as far as they exceed its share of the memory.

@@ -127,8 +127,12 @@ impl Router {
     }
 
     fn end_query(&mut self, scheduler: &mut Scheduler, job: &QueryJob, result: Result<(Op, Blob), Failure>) {
-        if job.freshness == Freshness::Linearizable && (result.is_ok() || scheduler.now < job.until) {
-            self.stalls.note_answer(job.group);
+        let has_timed_out = result.is_err() && scheduler.now >= job.until;
+        match (job.freshness, has_timed_out) {
+            (Freshness::Linearizable, false) => self.stalls.note_answer(job.group),
+            // A call may begin with a stale read, and never get to a command.
+            (Freshness::Stale, true) => self.stalls.note_timeout(scheduler.now, job.group),
+            _ => {}
         }
         if let Some(waiter) = job.waiter {
             return scheduler.wake(waiter, Outcome::Answered(result));

@@ -1,7 +1,7 @@
 //! Tells which consensus groups have stopped answering, as one without a quorum does.
 //!
-//! Only commands and linearizable queries count, because a lone replica answers the others. The
-//! verdict lapses soon after the last request has timed out, since nothing would then show a recovery.
+//! Only answers to commands and linearizable queries count, because a lone replica answers the others.
+//! The verdict lapses soon after the last request has timed out, since nothing would then show a recovery.
 
 use std::time::Duration;
 
@@ -38,6 +38,11 @@ impl Stalls {
         self.current(now, group).is_some_and(|unanswered| now >= unanswered.first + self.threshold())
     }
 
+    /// Returns true if the group has been silent for so long that a request to it has timed out.
+    pub(crate) fn is_down(&self, now: Duration, group: GroupId) -> bool {
+        self.current(now, group).is_some_and(|unanswered| now >= unanswered.first + self.timeouts.request)
+    }
+
     /// Returns true unless a recent request is still being retried, which would show a recovery.
     pub(crate) fn needs_probe(&self, now: Duration, group: GroupId) -> bool {
         self.current(now, group).is_none_or(|unanswered| now >= unanswered.last + self.timeouts.request / 2)
@@ -53,6 +58,14 @@ impl Stalls {
     pub(super) fn note_request(&mut self, now: Duration, group: GroupId) {
         let first = self.current(now, group).map_or(now, |unanswered| unanswered.first);
         self.unanswered.insert(group, Unanswered { first, last: now });
+    }
+
+    /// Records that no replica has answered another kind of query for a whole request timeout.
+    pub(super) fn note_timeout(&mut self, now: Duration, group: GroupId) {
+        let began = now.saturating_sub(self.timeouts.request);
+        let Unanswered { first, last } =
+            self.current(now, group).copied().unwrap_or(Unanswered { first: began, last: began });
+        self.unanswered.insert(group, Unanswered { first: first.min(began), last: last.max(began) });
     }
 
     pub(super) fn note_answer(&mut self, group: GroupId) {
@@ -89,6 +102,8 @@ mod tests {
         assert_eq!(stalls.queue_bytes_max(at(5), first, 80), Some(10));
         assert!(!stalls.needs_probe(at(5), first));
         assert!(stalls.needs_probe(at(6), first));
+        assert!(stalls.is_down(at(8), first));
+        assert!(!stalls.is_down(at(8), second));
         stalls.note_answer(second);
         assert!(!stalls.is_stalled(at(6), second));
         stalls.note_request(at(60), first);

@@ -131,7 +131,11 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
 /// Executes a catalog command, and returns the topic as it is afterwards.
 pub(crate) fn change(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
     let (_, changed) = execute(cx, command)?;
-    // The answer has no room for the layout.
+    after_change(cx, name, &changed)
+}
+
+/// Reads a topic again after a command, whose answer has no room for the layout.
+pub(super) fn after_change(cx: &mut Context<'_>, name: &str, changed: &Topic) -> Step<Arc<KnownTopic>> {
     let (op, found) = ask(cx, CatalogQuery::Topic(name.to_owned()), Freshness::Linearizable)?;
     cx.once(|shared| shared.catalog.note(op, name, found.first()))?;
     let same = found.first().filter(|known| known.topic.number == changed.number);

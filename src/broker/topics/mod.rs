@@ -11,6 +11,7 @@ mod schedules;
 mod schema;
 mod selection;
 mod split;
+mod update;
 
 pub(crate) use activation::{
     decide_schema, fates_as, form_for, refuse_feature, request_activation, request_schema,
@@ -32,6 +33,7 @@ pub(crate) use routing::{Routed, may_know, route};
 pub(crate) use schedules::{Definition, Revised, find_schedule, revise, revise_from_now};
 pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{
-    at_most_one, means_all, partition, replayed_partitions, select, select_all, some_partitions,
+    at_most_one, cached_group, means_all, partition, replayed_partitions, select, select_all, some_partitions,
 };
 pub(crate) use split::{across_splits, finish_split, settled};
+pub(crate) use update::update;

@@ -8,6 +8,7 @@ use chronon_core::types::GroupId;
 use super::catalog::{list, named_or_all};
 use crate::api::{KnownTopic, Partition, Refused, Selected};
 use crate::config::Config;
+use crate::shared::Shared;
 use crate::task::{Context, Step};
 
 /// Returns the partition with the cluster-wide `id`.
@@ -22,6 +23,14 @@ pub(crate) fn partition(cx: &mut Context<'_>, id: i32) -> Step<Partition> {
     };
     let topic = topic.filter(|known| position < known.topic.partitions).ok_or_else(unknown)?;
     Ok(cx.placement().nth(&topic, position))
+}
+
+/// Returns the consensus group of the partition with this id, if the cached catalog has it.
+pub(crate) fn cached_group(shared: &Shared, id: i32) -> Option<GroupId> {
+    let id = u32::try_from(id).ok()?;
+    let position = id % PARTITIONS_MAX;
+    let topic = shared.catalog.by_number(id / PARTITIONS_MAX)?;
+    (position < topic.topic.partitions).then(|| shared.placement.nth(topic, position).group)
 }
 
 /// Returns all partitions of a topic if `id` is -1. Otherwise returns the one with that id or, for

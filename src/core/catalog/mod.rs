@@ -13,6 +13,7 @@ pub mod access;
 mod coordination;
 mod endpoint;
 mod format;
+mod guarded;
 mod layout;
 mod model;
 
@@ -40,6 +41,8 @@ use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{
     ENDPOINT_GROUP_PREFIX, Endpoint, HEADERS_BYTES_MAX, HEADERS_MAX, ORIGIN_SCHEME, TOPIC_SCHEME,
 };
+#[doc(hidden)]
+pub use guarded::GuardedCommand;
 pub use layout::{Layout, LayoutCommand, LayoutError, Split};
 use model::Command;
 
@@ -363,6 +366,7 @@ impl CatalogState {
         }
         let answer = match command {
             Command::Topic(command) => codec::encode(&self.execute(command)?),
+            Command::Guarded(command) => codec::encode(&self.execute_guarded(command)?),
             Command::Access(command) => codec::encode(&self.access.execute(command, now)),
             Command::Layout(command) => codec::encode(&self.change_layout(command)),
             Command::Placement(command) => {

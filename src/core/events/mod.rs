@@ -558,7 +558,7 @@ impl EventsState {
                 (Alarm::Retain { .. }, _) => partition.retain_alarm_was_taken(),
                 (Alarm::Plan { schedule, .. }, _) => partition.wants_plan(schedule, agenda),
                 (_, None) => {}
-                (Alarm::BackoffEnded { seq, .. }, Some(group)) => group.end_backoff(seq),
+                (Alarm::BackoffEnded { seq, .. }, Some(group)) => group.end_backoff(seq, self.schema),
                 (Alarm::Unsettled { topic, group: number, seq }, Some(group)) => {
                     let place = group::GroupKey { topic, group: number };
                     group.time_out(place, seq, self.schema.has(Feature::LateAcks), moment, agenda);

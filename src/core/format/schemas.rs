@@ -17,6 +17,7 @@ impl Feature {
             | Self::EndpointHeaders
             | Self::Layouts
             | Self::Placement => 2,
+            Self::FairRetries | Self::StaleSettlements | Self::GuardedChanges => 3,
             Self::ScheduleContinuity | Self::EventFields | Self::AnnouncedAccess | Self::TimedProducerIds => {
                 3
             }

@@ -16,6 +16,7 @@ pub(crate) const WITH_FIELDS: u32 = 4 << 16;
 pub(crate) const ACCESS: u32 = 2 << 16;
 pub(crate) const LAYOUT: u32 = 5 << 16;
 pub(crate) const COORDINATOR: u32 = 6 << 16;
+pub(crate) const GUARDED: u32 = 7 << 16;
 pub(crate) const PLACEMENT: u32 = 0x50 << 16;
 
 // Queries of the catalog. An access query has no tag, and starts with 0 or 1.

@@ -16,6 +16,10 @@ pub enum Feature {
     ScheduleContinuity,
     /// Commands carry the optional fields of their events.
     EventFields,
+    /// Events that keep failing take turns with new events.
+    FairRetries,
+    /// A consumer group records when a consumer last settled too late.
+    StaleSettlements,
     /// The catalog holds identities and tokens.
     AccessControl,
     /// Another access command always precedes the one that enables access control.
@@ -26,6 +30,8 @@ pub enum Feature {
     TimedProducerIds,
     /// Endpoints have custom headers.
     EndpointHeaders,
+    /// A change of a topic can require that the topic is as its sender has read it.
+    GuardedChanges,
     /// Topics have splits, settings and groups of their own.
     Layouts,
     /// The catalog assigns consensus groups to nodes.

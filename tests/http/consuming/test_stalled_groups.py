@@ -1,4 +1,4 @@
-"""A consensus group without a quorum holds up neither claims, fetches nor publishes of the others."""
+"""A consensus group without a quorum holds up no consumer or producer of the others."""
 
 import struct
 import time
@@ -14,6 +14,7 @@ from nodes import chronon, until
 TOPIC = "/v1/topics/jobs"
 PARTITIONS = 8
 REQUEST_TIMEOUT_SECONDS = 8
+NOT_ENOUGH_REPLICAS = 19
 
 
 class StalledGroups(unittest.TestCase):
@@ -59,6 +60,31 @@ class StalledGroups(unittest.TestCase):
         for options in [{}, {"lease": "5m"}] * 4:
             claimed = self.api.post(f"{TOPIC}/groups/g/claim", {"options": options})
             self.assertEqual(len(claimed["deliveries"]), 1)
+
+    def test_a_new_subscription_outlasts_its_failure_to_join_a_stalled_partition(self) -> None:
+        request = {"topics": ["jobs"], "options": {"from": "latest", "lease": "5m"}}
+        with self.api.stream("/v1/groups/newcomer/subscribe", request) as events:
+            time.sleep(REQUEST_TIMEOUT_SECONDS + 2)
+            self.api.post(f"{TOPIC}/events", {"id": "after-the-timeout", "key": self.keys[False]}, 201)
+            name, _, delivery = next(events)
+            self.assertIsNone(name, delivery)
+            self.assertEqual(delivery["id"], "after-the-timeout")
+
+    def test_only_the_first_settlement_waits_for_a_group_that_is_down(self) -> None:
+        request = {"settlements": [{"delivery_id": self.stalled_delivery, "action": "ack"}]}
+        self.api.exchange("POST", "/v1/settlements", request)
+        began = time.monotonic()
+        answer = self.api.exchange("POST", "/v1/settlements", request)
+        self.assertLess(time.monotonic() - began, REQUEST_TIMEOUT_SECONDS / 2)
+        self.assertIn(b"does not answer", answer.body)
+
+    def test_only_the_first_kafka_batch_waits_for_a_group_that_is_down(self) -> None:
+        stalled = self.is_down.index(True)
+        self.assertNotEqual(kafka.produce(self.node, "jobs", stalled), 0)
+        began = time.monotonic()
+        self.assertEqual(kafka.produce(self.node, "jobs", stalled), NOT_ENOUGH_REPLICAS)
+        self.assertLess(time.monotonic() - began, REQUEST_TIMEOUT_SECONDS / 2)
+        self.assertEqual(kafka.produce(self.node, "jobs", self.is_down.index(False)), 0)
 
     def test_a_fetch_fails_only_the_stalled_partitions_and_does_not_wait_for_them(self) -> None:
         wanted = b"".join(struct.pack(">iqi", index, 0, 1000) for index in range(PARTITIONS))

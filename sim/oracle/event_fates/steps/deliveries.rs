@@ -5,10 +5,12 @@ use chronon_core::events::{
     DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, EventsQuery, GrantId, GroupChange,
     GroupOptions, GroupView, MemberId, Mode, Settled, Settlement, Start,
 };
+use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
 use super::Said;
 use super::picture::{Change, Picture, Step};
+use super::turns::{Grants, Turns};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 
@@ -33,6 +35,7 @@ pub(super) struct Group {
     /// True from an expiry until the next grant. Retention runs after granting, so a credit that it
     /// frees is used by the next command.
     may_idle: bool,
+    turns: Turns,
 }
 
 #[derive(Clone, Copy)]
@@ -106,6 +109,7 @@ impl Group {
             claim_has_room: false,
             expired: 0,
             may_idle: false,
+            turns: Turns::default(),
         }
     }
 
@@ -242,7 +246,7 @@ impl Group {
     }
 
     /// Ends every attempt, backoff and lease that is due. Returns the events whose attempts have ended.
-    fn wake(&mut self, now: u64) -> Vec<u64> {
+    fn wake(&mut self, &Step { now, schema, .. }: &Step<'_>) -> Vec<u64> {
         let mut ended = Vec::new();
         for (seq, stage) in &mut self.stages {
             match *stage {
@@ -254,6 +258,9 @@ impl Group {
                     }
                 }
                 Stage::Resting { attempts, until } if until <= now => {
+                    if schema.has(Feature::FairRetries) {
+                        self.turns.note_backoff_end(*seq, attempts, until);
+                    }
                     *stage = Stage::Waiting { attempts: Some(attempts) };
                 }
                 _ => {}
@@ -276,7 +283,7 @@ impl Group {
         let view = &after.view.groups[index];
         // An event may expire before the timeout of its last attempt, in the same wake-up. It is then
         // no dead letter.
-        let may_expire = if step.wakes { self.wake(step.now) } else { Vec::new() };
+        let may_expire = if step.wakes { self.wake(step) } else { Vec::new() };
         self.check_view(view, change, compared)?;
         let states = after.states.get(index).map_or(&[][..], Vec::as_slice);
         let restores = change.said.iter().any(|said| matches!(said.0, EventsCommand::Restore { .. }));
@@ -284,6 +291,7 @@ impl Group {
         let mut expected = std::mem::take(&mut self.stages);
         let letters = expected.values().filter(|stage| matches!(stage, Stage::Dead { .. })).count();
         let mut dropped = None;
+        let mut grants = Grants::default();
         for (row, state) in after.rows.iter().zip(states) {
             let is_fresh = fresh_from.is_some_and(|from| row.seq >= from);
             let stage =
@@ -298,11 +306,23 @@ impl Group {
                     dropped = Some(row.seq);
                 }
             }
+            match (stage, seen) {
+                (Some(Stage::Waiting { .. }), Some(Stage::Open { attempt, .. })) => {
+                    grants.granted.push((row.seq, attempt))
+                }
+                (_, Some(Stage::Waiting { attempts })) => grants.waiting.push((row.seq, attempts)),
+                _ => {}
+            }
             self.stages.extend(seen.map(|seen| (row.seq, seen)));
         }
         if fresh_from.is_some() {
             expected.retain(|seq, _| !may_expire.contains(seq));
             self.check_losses((&view.name, letters), (dropped, &expected), change)?;
+        }
+        if fresh_from.is_some() && !self.is_placed && self.options.mode == Mode::Shared {
+            compared.turns += self.turns.check(&view.name, &grants)? as u64;
+        } else {
+            self.turns = Turns::default();
         }
         self.may_idle |=
             std::mem::replace(&mut self.expired, view.expired) != view.expired || !after.is_whole;

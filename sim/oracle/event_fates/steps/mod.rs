@@ -8,6 +8,7 @@ mod deliveries;
 mod limits;
 mod picture;
 pub(super) mod ranges;
+mod turns;
 
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;

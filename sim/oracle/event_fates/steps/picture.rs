@@ -3,6 +3,7 @@
 use chronon_core::events::{
     DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, PartitionView, Start, TopicConfig,
 };
+use chronon_core::kernel::Schema;
 use chronon_core::types::Op;
 
 use super::{Ask, Said};
@@ -11,6 +12,8 @@ use super::{Ask, Said};
 pub(in crate::oracle::event_fates) struct Step<'a> {
     pub op: Op,
     pub now: u64,
+    /// The schema of the last activation in the log.
+    pub schema: Schema,
     /// True for a timer wake-up.
     pub wakes: bool,
     /// True if a timer is still due after the entry.

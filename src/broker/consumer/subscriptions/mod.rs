@@ -2,6 +2,7 @@
 //!
 //! A subscription has a feed in each of its partitions, and merges their grants into one stream.
 
+mod lateness;
 mod pump;
 mod recount;
 
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Disposition, EventsView, GrantId, MemberId, Settled};
-use chronon_core::types::Op;
+use chronon_core::types::{Op, Timestamp};
 
 use self::recount::Recount;
 use super::feeds::{Feed, FeedEvent, FeedId, Feeds};
@@ -25,11 +26,12 @@ use crate::api::{
     CallId, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe, SubscribeTopics,
 };
 use crate::io::Effect;
+use crate::router::stall_reason;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Context, TaskId, Tasks};
 use crate::topics;
-use crate::units::{duration, u32_of, usize_of};
+use crate::units::{duration, nanos, u32_of, usize_of};
 
 /// All subscriptions of a broker.
 #[derive(Clone)]
@@ -64,7 +66,9 @@ struct Subscription {
     blocked: Option<(Duration, TaskId)>,
     timer: Option<(Duration, TaskId)>,
     recount: Recount,
-
+    lateness_read: Option<TaskId>,
+    /// The time by this node's wall clock at which it began.
+    opened_at: Timestamp,
     /// The earliest time at which the group's options are fetched again.
     refresh_at: Duration,
     is_reported_slow: bool,
@@ -97,6 +101,8 @@ enum Event {
     RecountDue,
     /// The open deliveries in a partition, unless the read has failed.
     Recounted(i32, Option<(Op, Arc<EventsView>)>),
+    /// The time of the consumer group's last late settlement at any node.
+    Lateness(Option<Timestamp>),
 }
 
 impl Subscriptions {
@@ -174,13 +180,23 @@ impl Subscriptions {
         call: CallId,
         Settle { membership, settlements }: Settle,
     ) {
-        let (count, max) = (settlements.len().max(1), shared.config.limits.settlements);
+        let membership = Arc::new(membership);
+        if let Some(group) = topics::cached_group(shared, membership.partition)
+            && shared.router.stalls.is_down(shared.now(), group)
+        {
+            // A stream answers in order, so waiting would hold up the settlements of other partitions.
+            self.settler.settle_unanswered(shared, &membership, settlements);
+            let result = Err(Refused::Unavailable(stall_reason(group)));
+            return shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
+        }
+        let count = settlements.len().max(1);
+        let max = shared.config.limits.settlements;
         if self.settling > 0 && self.settling + count > max {
             let result = Err(Refused::at_limit(max, "unanswered settlements"));
             return shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
         }
         self.settling += count;
-        self.settler.settle(shared, &Arc::new(membership), call, settlements);
+        self.settler.settle(shared, &membership, call, settlements);
     }
 
     /// Frees the window slots of the deliveries that transactions have taken over.
@@ -223,6 +239,15 @@ impl Subscriptions {
                     if self.is_matched(call, feed) =>
                 {
                     self.drop_feed(shared, call, feed);
+                }
+                Some((
+                    call,
+                    feed,
+                    FeedEvent::Failed(error @ (Refused::Unavailable(_) | Refused::Overloaded(_))),
+                )) if self.can_join_later(call, feed) => {
+                    shared.report_retry("join a partition for a subscription", error);
+                    let opened_at = self.open.get(&call).expect("the subscription has the feed").opened_at;
+                    self.feeds.join_again(shared, feed, opened_at);
                 }
                 Some((call, _, FeedEvent::Failed(error))) => self.end(shared, call, Some(error), true),
                 None => {}
@@ -283,6 +308,7 @@ impl Subscriptions {
             (Event::Room, Some(subscription)) => subscription.blocked = None,
             (Event::RecountDue, _) => self.on_recount_due(shared, call),
             (Event::Recounted(partition, view), _) => self.on_recounted(shared, call, partition, view),
+            (Event::Lateness(stale_at), _) => self.on_lateness(shared, call, stale_at),
             (_, None) => {}
         }
         self.pump(shared, call);
@@ -308,6 +334,8 @@ impl Subscriptions {
             blocked: None,
             timer: None,
             recount: Recount::default(),
+            lateness_read: None,
+            opened_at: Timestamp::from_nanos(nanos(shared.scheduler.wall).as_nanos()),
             refresh_at: Duration::ZERO,
             is_reported_slow: false,
             follows_splits: topics::means_all(&shared.config, request.partition_id),
@@ -415,6 +443,13 @@ impl Subscriptions {
         Ok(())
     }
 
+    /// Returns true if a feed has failed to join, while another feed of its subscription has not.
+    fn can_join_later(&mut self, call: CallId, failed: FeedId) -> bool {
+        let Some(subscription) = self.open.get(&call) else { return false };
+        self.feeds.get(failed).is_shut_out()
+            && subscription.feeds.iter().any(|feed| !self.feeds.get(*feed).is_shut_out())
+    }
+
     /// Returns true if a subscription has a feed only because of a pattern.
     fn is_matched(&mut self, call: CallId, feed: FeedId) -> bool {
         let topic = &self.feeds.get(feed).join.partition.topic.name;
@@ -446,9 +481,11 @@ impl Subscriptions {
             Some(error) => shared.responses.respond(&mut shared.scheduler, call, Err(error)),
             None => shared.responses.close(&mut shared.scheduler, call),
         }
-        let Some(Subscription { feeds, blocked, timer, recount, .. }) = subscription else { return };
+        let Some(Subscription { feeds, blocked, timer, recount, lateness_read, .. }) = subscription else {
+            return;
+        };
         let waits = [blocked, timer].into_iter().flatten().map(|(_, task)| task);
-        waits.chain(recount.tasks()).for_each(|task| self.tasks.cancel(shared, task));
+        waits.chain(recount.tasks()).chain(lateness_read).for_each(|task| self.tasks.cancel(shared, task));
         for feed in feeds {
             let membership = &self.feeds.get(feed).join.membership;
             // A member that another subscription has taken over stays in its group.

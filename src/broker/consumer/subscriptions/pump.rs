@@ -36,6 +36,7 @@ impl Subscriptions {
             // An operator may have raised the ack timeout.
             subscription.refresh_at = now + lease;
             subscription.feeds.iter().for_each(|feed| self.feeds.refresh(shared, *feed));
+            self.read_lateness(shared, call, &mut subscription);
         }
         // A client that reads nothing must not keep events from the other members.
         let patience = shared.config.timeouts.stalled_stream.min(lease / 2);
@@ -59,8 +60,13 @@ impl Subscriptions {
         if oldest.is_some() && !subscription.window.has_slot() {
             self.plan_recount(shared, call, &mut subscription);
         }
+        let has_open = subscription.window.has_open();
+        if has_open && now >= subscription.recount.routine_at {
+            self.start_routine_recount(shared, call, &mut subscription);
+        }
+        let recounts = has_open.then_some(subscription.recount.routine_at);
         let stalls = subscription.blocked.filter(|_| !is_stalled).map(|(since, _)| since + patience);
-        let deadlines = [oldest, subscription.window.deadline(), stalls];
+        let deadlines = [oldest, subscription.window.deadline(), stalls, recounts];
         if let Some(at) = deadlines.into_iter().flatten().min()
             && subscription.timer.is_none_or(|(set_at, _)| at < set_at)
         {

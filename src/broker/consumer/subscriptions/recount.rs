@@ -2,6 +2,7 @@
 //!
 //! While grants wait for a slot, the subscription runs rounds. A round pauses, and then reads each
 //! partition that occupies a slot. Its cost thus depends on the window, and not on the topic's size.
+//! Otherwise it runs four rounds in a lease, so that a timely consumer never looks like a slow one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +25,8 @@ pub(super) struct Recount {
     /// The pause before this round, or zero once the round has freed a slot.
     pause: Duration,
     timer: Option<TaskId>,
+    /// The time of the next round if no grant waits.
+    pub(super) routine_at: Duration,
     unread: Vec<Arc<Join>>,
     /// The reads in flight, by partition.
     reads: SortedMap<i32, TaskId>,
@@ -52,6 +55,20 @@ impl Subscriptions {
         recount.pause = (recount.pause * 2).min(window.lease / 4).clamp(PAUSE_MIN, PAUSE_MAX);
         let at = shared.now() + recount.pause;
         recount.timer = Some(self.tasks.timer(shared, at, (call, Event::RecountDue)));
+    }
+
+    /// Starts a round without a pause, unless one is running.
+    pub(super) fn start_routine_recount(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        subscription: &mut Subscription,
+    ) {
+        let Subscription { recount, window, .. } = subscription;
+        recount.routine_at = shared.now() + (window.lease / 4).max(ROUTINE_INTERVAL_MIN);
+        if recount.tasks().next().is_none() {
+            recount.timer = Some(self.tasks.timer(shared, shared.now(), (call, Event::RecountDue)));
+        }
     }
 
     pub(super) fn on_recount_due(&mut self, shared: &mut Shared, call: CallId) {
@@ -105,5 +122,6 @@ impl Subscriptions {
 
 /// The reads that one subscription may have in flight.
 const READS_MAX: usize = 8;
+const ROUTINE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);

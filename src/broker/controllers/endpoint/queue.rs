@@ -1,6 +1,6 @@
 //! The grants that wait in a lane, and the order in which they start.
 //!
-//! A partition grants retries before new events. A lane therefore keeps the deliveries that are likely
+//! Retries that wait can take all the credits of a lane. It therefore keeps the deliveries that are likely
 //! to fail, its *suspects*, apart, and asks for more grants to reach the events behind them.
 
 use std::collections::BTreeMap;

@@ -2,6 +2,7 @@
 
 use super::CatalogCommand;
 use super::access::AccessCommand;
+use super::guarded::GuardedCommand;
 use super::layout::LayoutCommand;
 use crate::coordinator::CoordinatorCommand;
 use crate::model::Feature;
@@ -10,6 +11,7 @@ use crate::placement::PlacementCommand;
 /// A decoded command.
 pub(super) enum Command {
     Topic(CatalogCommand),
+    Guarded(GuardedCommand),
     Access(AccessCommand),
     Coordinator(CoordinatorCommand),
     Layout(LayoutCommand),
@@ -21,6 +23,7 @@ impl Command {
     pub(super) fn feature(&self) -> Option<Feature> {
         match self {
             Self::Topic(_) => None,
+            Self::Guarded(_) => Some(Feature::GuardedChanges),
             Self::Access(_) => Some(Feature::AccessControl),
             Self::Coordinator(_) => Some(Feature::Coordinator),
             Self::Layout(_) => Some(Feature::Layouts),
@@ -31,7 +34,7 @@ impl Command {
     /// Returns true if the command is accepted while a quorum's disks are full.
     pub(super) fn is_urgent(&self) -> bool {
         match self {
-            Self::Topic(command) => {
+            Self::Topic(command) | Self::Guarded(GuardedCommand { command, .. }) => {
                 !matches!(command, CatalogCommand::Create { .. } | CatalogCommand::SetEndpoint { .. })
             }
             Self::Access(command) => command.is_urgent(),

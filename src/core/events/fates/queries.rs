@@ -13,6 +13,7 @@ use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView
 use crate::events::group::DeliveryAttempt;
 use crate::events::name::EventName;
 use crate::events::split::MovedEvent;
+use crate::types::Timestamp;
 
 /// A query about fates. It works under both schemas; schema 1 has recorded less.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -90,6 +91,14 @@ pub enum FateQuery {
     /// Asks for the active schema. Only builds that support schema 3 know this query.
     #[doc(hidden)]
     Schema,
+    /// Asks when a consumer last settled too late. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    StaleSettlement {
+        /// The topic.
+        topic: String,
+        /// The consumer group.
+        group: String,
+    },
 }
 
 /// The answer to a [`FateQuery`].
@@ -129,6 +138,9 @@ pub enum FateView {
     /// The number of the active schema.
     #[doc(hidden)]
     Schema(u32),
+    /// The time of the consumer group's last settlement that came too late.
+    #[doc(hidden)]
+    StaleSettlement(Option<Timestamp>),
 }
 
 /// The events that one partition knows under a name.

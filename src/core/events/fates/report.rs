@@ -41,6 +41,10 @@ impl EventsState {
             FateQuery::Unplanned { after, count, now_ms } => {
                 Some(FateView::Unplanned(self.unplanned(*after, *count, *now_ms)))
             }
+            FateQuery::StaleSettlement { topic, group } => self.partition_of(topic).map(|partition| {
+                let found = partition.present().find(|(_, known)| known.head.name == *group);
+                FateView::StaleSettlement(found.and_then(|(_, known)| known.stale_at))
+            }),
             FateQuery::Schedule { topic, name } => self.partition_of(topic).map(|partition| {
                 let found = partition.recurring.values().find(|known| known.name == *name);
                 FateView::Schedule(found.map(|known| partition.recurring_seen(known)))

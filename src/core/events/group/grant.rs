@@ -21,6 +21,14 @@ pub(in crate::events) enum Candidate {
     Expires,
 }
 
+/// The queue that an event was buffered in.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Queue {
+    Again,
+    Repeats,
+    New,
+}
+
 impl Group {
     /// Grants buffered events to members with free credits. Work beyond the limit of one log entry
     /// is deferred to the next.
@@ -52,9 +60,8 @@ impl Group {
                 return;
             }
             steps += 1;
-            let is_new = self.again.is_empty();
-            let Some((seq, attempts)) = self.next_buffered(end) else { return };
-            if is_new && self.is_passed_over(seq) {
+            let Some((queue, seq, attempts)) = self.next_buffered(end) else { return };
+            if queue == Queue::New && self.is_passed_over(seq) {
                 continue;
             }
             let key = match candidate(seq) {
@@ -81,6 +88,9 @@ impl Group {
             run = Some((member, left.saturating_sub(1)));
             self.open_delivery(place, (seq, attempts, key), member, moment, agenda);
             room -= 1;
+            if queue != Queue::Again {
+                self.repeats.yields = queue == Queue::Repeats;
+            }
         }
     }
 
@@ -109,24 +119,30 @@ impl Group {
     }
 
     fn buffered(&self, end: u64) -> u64 {
-        u64_of(self.again.len()) + end.saturating_sub(self.head.next)
+        u64_of(self.again.len() + self.repeats.len()) + end.saturating_sub(self.head.next)
     }
 
     fn has_room(&self, member: MemberId) -> bool {
         self.members.get(&member).is_some_and(|member| member.room() > 0)
     }
 
-    /// Takes the next event to grant, with its attempts so far.
-    fn next_buffered(&mut self, end: u64) -> Option<(u64, u32)> {
-        if let Some(again) = self.again.pop_first() {
-            return Some(again);
+    /// Takes the next event to grant. Returns its queue, its sequence number and its attempts so far.
+    fn next_buffered(&mut self, end: u64) -> Option<(Queue, u64, u32)> {
+        if let Some((seq, attempts)) = self.again.pop_first() {
+            return Some((Queue::Again, seq, attempts));
         }
-        let seq = self.head.next;
-        if seq >= end {
+        let has_new = self.head.next < end;
+        if !(has_new && self.repeats.yields)
+            && let Some((seq, attempts)) = self.repeats.pop()
+        {
+            return Some((Queue::Repeats, seq, attempts));
+        }
+        if !has_new {
             return None;
         }
+        let seq = self.head.next;
         self.head.next += 1;
-        Some((seq, 0))
+        Some((Queue::New, seq, 0))
     }
 
     /// Returns true if another event blocks the key, and queues this one behind it. Otherwise this

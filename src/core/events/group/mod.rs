@@ -8,9 +8,9 @@
 //! ```
 //!
 //! An event is buffered if it is at or after `next` in the ready sequence, waits for a retry
-//! (`again`), or waits for its ordering key (`held`). Every event below the floor is settled or
-//! dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek, and
-//! `late.rs` the acknowledgement of an attempt that has timed out.
+//! (`again` or `repeats`), or waits for its ordering key (`held`). Every event below the floor is
+//! settled or dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek,
+//! and `late.rs` the acknowledgement of an attempt that has timed out.
 
 mod attempts;
 mod grant;
@@ -18,6 +18,7 @@ mod late;
 mod lifecycle;
 mod members;
 mod outcomes;
+mod repeats;
 mod saved;
 mod settle;
 mod staged;
@@ -33,6 +34,7 @@ pub(in crate::events) use grant::Candidate;
 use late::Overdue;
 pub(in crate::events) use lifecycle::Retirement;
 pub(in crate::events) use members::Member;
+use repeats::Repeats;
 pub(in crate::events) use saved::{GroupRow, GroupRowKey};
 pub(in crate::events) use settle::Ended;
 
@@ -123,6 +125,8 @@ pub(in crate::events) struct Group {
     resting: PersistentMap<u64, Backoff>,
     /// Events to grant before any new one, with their attempts so far.
     again: PersistentMap<u64, u32>,
+    /// See `repeats.rs`. Empty before schema 3.
+    repeats: Repeats,
     /// Ordered mode: events that wait for their key, by key and sequence number.
     held: PersistentMap<(u64, u64), u32>,
     /// Ordered mode: the event that blocks each key.
@@ -141,6 +145,8 @@ pub(in crate::events) struct Group {
     outcomes: PersistentMap<u64, EventStatus>,
     /// See `late.rs`. Empty under schema 1.
     overdue: PersistentMap<u64, Overdue>,
+    /// The time at which a consumer last settled an attempt that had ended. `None` before schema 3.
+    pub(in crate::events) stale_at: Option<Timestamp>,
     /// True once schema 2 is active. See `attempts.rs` for this and the next two fields.
     pub(in crate::events) records_attempts: bool,
     successes: PersistentMap<u64, Success>,
@@ -174,6 +180,7 @@ impl Group {
             open: PersistentMap::default(),
             resting: PersistentMap::default(),
             again: PersistentMap::default(),
+            repeats: Repeats::default(),
             held: PersistentMap::default(),
             busy: PersistentMap::default(),
             settled: IntervalSet::default(),
@@ -183,6 +190,7 @@ impl Group {
             unsettled: PersistentMap::default(),
             outcomes: PersistentMap::default(),
             overdue: PersistentMap::default(),
+            stale_at: None,
             records_attempts: false,
             successes: PersistentMap::default(),
             histories: PersistentMap::default(),
@@ -209,7 +217,7 @@ impl Group {
 
     /// Counts the deliveries that are open, backing off, queued again and dead.
     pub(in crate::events) fn counts(&self) -> Counts {
-        let again = self.again.len() + self.held.len();
+        let again = self.again.len() + self.repeats.len() + self.held.len();
         Counts { open: self.open.len(), resting: self.resting.len(), again, dead: self.dead.len() }
     }
 
@@ -246,7 +254,9 @@ impl Group {
     /// is the event's ordering key.
     pub(in crate::events) fn is_settled(&self, seq: u64, key: u64) -> bool {
         let is_passed = seq < self.head.floor || self.settled.contains(seq);
-        let is_buffered = self.again.contains_key(&seq) || self.held.contains_key(&(key, seq));
+        let is_buffered = self.again.contains_key(&seq)
+            || self.repeats.contains(seq)
+            || self.held.contains_key(&(key, seq));
         is_passed && !is_buffered && !self.open.contains_key(&seq) && !self.resting.contains_key(&seq)
     }
 

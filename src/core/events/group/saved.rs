@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use super::repeats::RepeatKey;
 use super::{
     Backoff, DeadLetter, DeliveryAttempt, Group, GroupKey, Member, Open, Overdue, Success, Unsettled,
 };
@@ -11,6 +12,7 @@ use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::MemberId;
 use crate::events::status::EventStatus;
+use crate::types::Timestamp;
 
 /// A snapshot row, including its key.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -31,6 +33,9 @@ pub(in crate::events) enum GroupRow {
     Overdue(u64, Overdue),
     Success(u64, Success),
     History(u64, Vec<DeliveryAttempt>),
+    Repeat(RepeatKey, u32),
+    RepeatsYield,
+    StaleAt(Timestamp),
 }
 
 /// The key of a row within its group. Rows are written in this order.
@@ -53,6 +58,9 @@ pub(in crate::events) enum GroupRowKey {
     Overdue(u64),
     Success(u64),
     History(u64),
+    Repeat(RepeatKey),
+    RepeatsYield,
+    StaleAt,
 }
 
 impl GroupRow {
@@ -73,6 +81,9 @@ impl GroupRow {
             Self::Overdue(seq, _) => GroupRowKey::Overdue(*seq),
             Self::Success(seq, _) => GroupRowKey::Success(*seq),
             Self::History(seq, _) => GroupRowKey::History(*seq),
+            Self::Repeat(key, _) => GroupRowKey::Repeat(*key),
+            Self::RepeatsYield => GroupRowKey::RepeatsYield,
+            Self::StaleAt(_) => GroupRowKey::StaleAt,
         }
     }
 }
@@ -87,7 +98,17 @@ impl Group {
         };
         let members = last.map(|last| self.saved_members(last)).into_iter().flatten();
         let members = members.map(|(member, known)| GroupRow::Member(member, known.clone()));
-        members.chain(self.saved_deliveries(after))
+        members.chain(self.saved_deliveries(after)).chain(self.saved_by_schema_3(after))
+    }
+
+    fn saved_by_schema_3(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
+        let last_key = if let GroupRowKey::Repeat(key) = after { key } else { (0, 0) };
+        let span = (GroupRowKey::Repeat((0, 0)), GroupRowKey::Repeat((u64::MAX, u64::MAX)));
+        let repeats = section(self.repeats.queue(), after, span, &last_key)
+            .map(|(key, attempts)| GroupRow::Repeat(*key, *attempts));
+        let singles =
+            [self.repeats.yields.then_some(GroupRow::RepeatsYield), self.stale_at.map(GroupRow::StaleAt)];
+        repeats.chain(singles.into_iter().flatten().filter(move |row| row.place() > after))
     }
 
     fn saved_deliveries(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
@@ -98,7 +119,12 @@ impl Group {
         let last = |place: GroupRowKey| match place {
             Open(key) | Backoff(key) | Again(key) | Busy(key) | Settled(key) | Dead(key) | Unsettled(key)
             | Earlier(key) | Revived(key) | Outcome(key) | Overdue(key) | Success(key) | History(key) => key,
-            Held(_) | GroupRowKey::Head | GroupRowKey::Member(_) => 0,
+            Held(_)
+            | GroupRowKey::Head
+            | GroupRowKey::Member(_)
+            | GroupRowKey::Repeat(_)
+            | GroupRowKey::RepeatsYield
+            | GroupRowKey::StaleAt => 0,
         };
         let last = last(after);
         let open = section(&self.open, after, (Open(0), Open(u64::MAX)), &last)
@@ -182,6 +208,11 @@ impl Group {
             GroupRow::History(seq, history) => {
                 self.histories.insert(seq, history);
             }
+            GroupRow::Repeat((backoff_end, seq), attempts) => {
+                self.repeats.push(seq, attempts, Timestamp::from_nanos(backoff_end));
+            }
+            GroupRow::RepeatsYield => self.repeats.yields = true,
+            GroupRow::StaleAt(at) => self.stale_at = Some(at),
         }
     }
 }

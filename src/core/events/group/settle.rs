@@ -5,10 +5,13 @@
 use alloc::format;
 use alloc::string::{String, ToString};
 
+use super::repeats::REPEAT_ATTEMPTS;
 use super::{AttemptOutcome, Backoff, DeadLetter, Group, GroupKey, Moment, Open, Unsettled};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{Disposition, MemberId, Mode, Settlement};
 use crate::events::topic::WHY_BYTES_MAX;
+use crate::kernel::Schema;
+use crate::model::Feature;
 use crate::types::{Nanos, u64_of};
 
 /// Proof that a group has finished with an event permanently. Only this module can create one.
@@ -138,8 +141,11 @@ impl Group {
     }
 
     /// Buffers a delivery whose backoff alarm has fired.
-    pub(in crate::events) fn end_backoff(&mut self, seq: u64) {
-        if let Some(backoff) = self.resting.remove(&seq) {
+    pub(in crate::events) fn end_backoff(&mut self, seq: u64, schema: Schema) {
+        let Some(backoff) = self.resting.remove(&seq) else { return };
+        if backoff.attempts >= REPEAT_ATTEMPTS && schema.has(Feature::FairRetries) {
+            self.repeats.push(seq, backoff.attempts, backoff.until);
+        } else {
             let replaced = self.again.insert(seq, backoff.attempts);
             assert!(replaced.is_none(), "event {seq} is not buffered during its backoff");
         }
@@ -241,7 +247,9 @@ impl Group {
             agenda.clear(backoff.until, Alarm::BackoffEnded { topic: place.topic, group: place.group, seq });
             return true;
         }
-        self.again.remove(&seq).is_some() || self.held.remove(&(key, seq)).is_some()
+        self.again.remove(&seq).is_some()
+            || self.repeats.remove(seq)
+            || self.held.remove(&(key, seq)).is_some()
     }
 
     /// Records an event as expired and moves past it.

@@ -9,6 +9,7 @@ use crate::events::api::error::EventsError;
 use crate::events::group::{AttemptOutcome, Moment};
 use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
+use crate::model::Feature;
 
 impl Partition {
     /// Applies settlements and renews the member's lease. Each settlement has a flag that is true
@@ -45,6 +46,8 @@ impl Partition {
                 Disposition::Nack { .. } | Disposition::Term { .. } => (true, None),
                 Disposition::Ack | Disposition::Release | Disposition::InProgress => (false, None),
             };
+            // Brokers release deliveries that no consumer has seen.
+            let is_from_consumer = settlement.disposition != Disposition::Release && !is_filtered;
             results.push(match group.settle(place, member, settlement, moment, agenda) {
                 Ok(ended) => {
                     if let Some(outcome) = outcome {
@@ -61,7 +64,12 @@ impl Partition {
                     }
                     Settled::Done
                 }
-                Err(why) => Settled::Stale { why },
+                Err(why) => {
+                    if is_from_consumer && self.schema.has(Feature::StaleSettlements) {
+                        group.stale_at = Some(moment.now);
+                    }
+                    Settled::Stale { why }
+                }
             });
         }
         self.grant(Some(number), moment, agenda);

@@ -9,6 +9,7 @@ mod logs;
 mod recurring;
 mod references;
 mod retention;
+mod retries;
 mod schedule;
 mod sequences;
 mod splitting;
