@@ -13,10 +13,17 @@ use crate::records::{BatchWriter, copy_batch};
 use crate::shared::CachedEntry;
 use crate::task::{Catch, Context, Next, Patience, Step};
 use crate::topics;
-use crate::units::{u32_of, usize_of};
+use crate::units::{u32_of, u64_of, usize_of};
 
 /// A partition with its page, in the order of the call.
 type Listed = Result<(Partition, Arc<LogPage>), LogError>;
+
+/// The order in which the partitions are filled.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Order {
+    OfClient,
+    Rotated,
+}
 
 /// The room in one partition's answer.
 #[derive(Clone, Copy)]
@@ -34,6 +41,31 @@ pub(crate) fn fetch(
     call: &Fetch,
 ) -> Step<Vec<Result<Fetched, LogError>>> {
     let bytes_max = usize_of(call.bytes_max).min(cx.config().limits.page_bytes).max(1);
+    let wanted_bytes: usize = call.partitions.iter().map(|from| usize_of(from.bytes_max)).sum();
+    if wanted_bytes.min(usize_of(call.bytes_max)) <= bytes_max || call.partitions.len() < 2 {
+        return fetch_in_order(cx, id, viewer, call, (bytes_max, Order::OfClient));
+    }
+    // This node's limit is lower than the client's. A client whose own limit covers all its partitions
+    // has no reason to change their order, so the last ones would starve.
+    let (first, rotated) = cx.once(|shared| {
+        let first = usize_of(shared.scheduler.random_id() % u128::from(u64_of(call.partitions.len())));
+        let mut rotated = call.clone();
+        rotated.partitions.rotate_left(first);
+        (first, Arc::new(rotated))
+    })?;
+    let mut results = fetch_in_order(cx, id, viewer, &rotated, (bytes_max, Order::Rotated))?;
+    results.rotate_right(first);
+    Ok(results)
+}
+
+/// Gives `bytes_max` to the partitions in the order of the call.
+fn fetch_in_order(
+    cx: &mut Context<'_>,
+    id: CallId,
+    viewer: &Viewer,
+    call: &Fetch,
+    (bytes_max, order): (usize, Order),
+) -> Step<Vec<Result<Fetched, LogError>>> {
     let listed = wait_for_records(cx, viewer, call, bytes_max)?;
     // The reservation comes before the reads, so that concurrent fetches stay within the budget.
     let size = |run: &LogRun| usize_of(run.bytes) + usize_of(run.count) * RECORD_OVERHEAD + BATCH_OVERHEAD;
@@ -58,6 +90,10 @@ pub(crate) fn fetch(
                 let batches = read(cx, partition.group, (from.offset.cast_unsigned(), page), room).catch()?;
                 batches.map_err(LogError::from).map(|batches| {
                     *left = left.saturating_sub(batches.0.len());
+                    // Only the first batch of a reply may exceed its limit, so this one must stay alone.
+                    if order == Order::Rotated && batches.0.len() > room.bytes {
+                        *left = 0;
+                    }
                     *takes_any &= batches.0.is_empty();
                     Fetched { start: page.start, end: page.end, batches }
                 })
