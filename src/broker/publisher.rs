@@ -63,7 +63,7 @@ struct Lane {
 struct Batch {
     /// The events, until their topics are known.
     events: Vec<(String, EventData)>,
-    results: Vec<Result<Receipt, String>>,
+    results: Vec<Result<Receipt, Refused>>,
     /// The indexes of the events of each partition that has not answered.
     parts: SortedMap<i32, Vec<usize>>,
     failure: Option<Refused>,
@@ -300,7 +300,7 @@ impl Publisher {
         let mut parts: SortedMap<i32, (Partition, Vec<usize>, Vec<EventData>)> = SortedMap::new();
         match found {
             Ok(found) => {
-                batch.results = vec![Err(String::new()); batch.events.len()];
+                batch.results = vec![Err(Refused::Invalid(String::new())); batch.events.len()];
                 for (index, (topic, event)) in std::mem::take(&mut batch.events).into_iter().enumerate() {
                     match &found[&topic] {
                         Ok(topic) => {
@@ -311,7 +311,7 @@ impl Publisher {
                             indexes.push(index);
                             events.push(event);
                         }
-                        Err(error) => batch.results[index] = Err(error.to_string()),
+                        Err(error) => batch.results[index] = Err(error.clone()),
                     }
                 }
             }
@@ -347,7 +347,9 @@ impl Publisher {
             Ok(receipts) => {
                 indexes.zip(receipts).for_each(|(index, receipt)| batch.results[index] = Ok(receipt))
             }
-            Err(Refused::Invalid(why)) => indexes.for_each(|index| batch.results[index] = Err(why.clone())),
+            Err(error @ Refused::Invalid(_)) => {
+                indexes.for_each(|index| batch.results[index] = Err(error.clone()))
+            }
             Err(other) => batch.failure = batch.failure.take().or(Some(other)),
         }
         self.end_batch_if_done(shared, call);

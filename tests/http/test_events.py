@@ -3,7 +3,7 @@
 import json
 
 from api_client import escaped
-from nodes import SharedNodeTest, chronon, until
+from nodes import Node, SharedNodeTest, chronon, until
 
 FAR = "2099-01-05T09:00:00.000Z"
 
@@ -81,6 +81,12 @@ class Events(SharedNodeTest):
         self.publish("a", in_="1h", meta={"partition_key": "p q"})
         self.assertIn("p q", self.api.get(f"{self.topic}/events/a", 404)["detail"])
         self.api.delete(f"{self.topic}/events/a?partition_key=p+q")
+
+    def test_an_unknown_topic_has_the_same_code_for_one_event_and_in_a_batch(self):
+        api = Node(self.addCleanup, "--http-api", dev=False).api
+        single = api.post(f"{self.topic}/events", {"id": "a"}, 404)
+        [result] = api.post(f"{self.topic}/batch", {"events": [{"id": "a"}]})["results"]
+        self.assertEqual([single["code"], result["problem"]["code"]], ["not_found"] * 2)
 
     def test_a_batch_has_a_result_for_each_event_and_lists_have_pages(self):
         events = [{"id": f"e{day}", "at": f"2099-01-{day:02}"} for day in range(1, 26)]

@@ -319,7 +319,7 @@ impl Orders {
     fn receipt(
         &mut self,
         label: &str,
-        receipt: Option<&Result<Receipt, String>>,
+        receipt: Option<&Result<Receipt, Refused>>,
         findings: &mut Findings,
     ) -> String {
         let sent = self.sent.get_mut(label).expect("the call's start has recorded the event");
@@ -462,7 +462,7 @@ impl Sent {
     }
 }
 
-fn check_batch_order(receipts: &[Result<Receipt, String>], findings: &mut Findings) {
+fn check_batch_order(receipts: &[Result<Receipt, Refused>], findings: &mut Findings) {
     let mut last = SortedMap::new();
     for Receipt { partition_id, published, .. } in receipts.iter().flatten() {
         if let Published::Accepted { offset, .. } = published

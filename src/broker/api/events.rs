@@ -27,8 +27,8 @@ pub enum WhenFull {
 }
 
 /// Publishes events, each to its topic. Those of one partition keep their order, and go into one
-/// log entry if they fit. The reply has a result for each event; an error is the reason why that
-/// event is invalid.
+/// log entry if they fit. The reply has a result for each event; an error says that the
+/// event is invalid, or that its topic does not exist.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct PublishBatch {

@@ -21,6 +21,7 @@ use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as En
 use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, PreparedTransaction, ProducerEpoch};
 use chronon_core::events::internal::EventData;
 
+use super::Refused;
 use super::{
     access::*, backup::*, clock::*, cluster::*, consumers::*, endpoints::*, events::*, kafka_groups::*,
     logs::*, placement::*, schedules::*, search::*, topics::*, transactions::*, webhooks::*,
@@ -55,7 +56,7 @@ define::calls! { |call|
     RunRetention -> Retained: Other, Unary, Counted, Plain, [partition(Manage, call.partition_id)];
 
     Publish -> Receipt: Other, Unary, call.budget(), Checked, [topic(Action::Publish, &call.topic)];
-    PublishBatch -> Vec<Result<Receipt, String>>: Other, Unary, call.budget(), Checked, call.needs();
+    PublishBatch -> Vec<Result<Receipt, Refused>>: Other, Unary, call.budget(), Checked, call.needs();
     ReplaceEvent -> Replaced:
         Other, Unary, Events(event_bytes(&call.event)), Checked, [topic(Action::Publish, &call.topic)];
     CancelEvents -> u64: Other, Unary, Counted, Plain, [topic(Action::Publish, &call.topic)];

@@ -54,7 +54,8 @@ impl Api {
                 Err(why) => invalid.push((index, why.to_string())),
             }
         }
-        let mut receipts = self.call(PublishBatch { events: valid }).await?.into_iter();
+        let receipts = self.call(PublishBatch { events: valid }).await?;
+        let mut receipts = receipts.into_iter().map(|receipt| receipt.map_err(|error| error.to_string()));
         let mut invalid = invalid.into_iter().peekable();
         let result = |index| {
             invalid.next_if(|(at, _)| *at == index).map(|(_, why)| Err(why)).or_else(|| receipts.next())

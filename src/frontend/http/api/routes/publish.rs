@@ -134,7 +134,7 @@ async fn batch(cx: Context, _: Nothing, input: BatchInput) -> Result<Json<BatchR
     for id in decoded {
         let receipt = id.and_then(|id| {
             let receipt = receipts.next().ok_or_else(Problem::unexpected)?;
-            Receipt::of(topic.clone(), id, receipt.map_err(|why| Problem::new(Code::Invalid, why))?)
+            Receipt::of(topic.clone(), id, receipt?)
         });
         *match &receipt {
             Ok(receipt) if receipt.status == Acceptance::Duplicate => &mut all.duplicates,
