@@ -139,7 +139,7 @@ fn show(entry: &Entry) -> Answer {
 
 /// Shows the body of a command. Signing secrets and the values of headers are replaced.
 fn without_secrets(body: &[u8]) -> String {
-    if let Some(mut guarded) = GuardedCommand::read(body) {
+    if let Some(mut guarded) = GuardedCommand::from_body(body) {
         hide_secrets(&mut guarded.command);
         return text_or_hex(&guarded.body());
     }

@@ -51,6 +51,21 @@ def produce(node, topic, partition):
     return struct.unpack_from(">h", answer, len(head))[0]
 
 
+def fetch_sizes(node, topic, partitions):
+    """Fetches up to 1 MiB from the start of each partition (Fetch, version 4). Returns each error code and size."""
+    wanted = b"".join(struct.pack(">iqi", index, 0, 1 << 20) for index in range(partitions))
+    topics = one(text(topic) + struct.pack(">i", partitions))
+    answer = call(node, (1, 4), struct.pack(">iiiib", -1, 0, 1, 50 << 20, 0) + topics + wanted)[4 + len(topics) :]
+    head = struct.Struct(">ihqqii")
+    sizes = []
+    while answer:
+        index, error, *_, length = head.unpack_from(answer)
+        assert index == len(sizes), index
+        sizes.append((error, max(length, 0)))
+        answer = answer[head.size + max(length, 0) :]
+    return sizes
+
+
 def crc32c(data):
     remainder = 0xFFFFFFFF
     for byte in data:

@@ -124,7 +124,8 @@ pub(crate) fn resolve_options(
             let failed = some.iter().zip(views.iter()).filter(|(_, view)| view.is_err());
             silent.extend(failed.map(|(partition, _)| partition.clone()));
         }
-        // Without a split, any partition that lacks the group shows that the group is new.
+        // A group of the whole topic is in every partition, except in the child of a split. So a consumer
+        // waits for the silent partitions only if no other one can tell.
         if silent.len() == partitions.len() || !topic.layout.splits.is_empty() {
             let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
             if let Some(options) = views.iter().find_map(resolve) {

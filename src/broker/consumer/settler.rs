@@ -13,7 +13,7 @@ use crate::api::{Membership, Refused};
 use crate::batches::Batches;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
-use crate::task::{Context, Step, Tasks, encoded};
+use crate::task::{Catch, Context, Step, Tasks, encoded};
 use crate::topics;
 
 /// The unanswered settlements of one owner, which identifies each request by a `K`.
@@ -167,11 +167,19 @@ impl<K> Settler<K> {
             let statuses: Vec<_> = if has_status { statuses.collect() } else { Vec::new() };
             let tells_lease = self.serves_clients
                 && all.iter().any(|(settlement, _)| settlement.disposition == Disposition::InProgress);
+            let is_from_consumer = self.serves_clients
+                && all.iter().any(|(settlement, is_filtered)| {
+                    !is_filtered && settlement.disposition != Disposition::Release
+                });
             let (of, key) = (Arc::clone(&membership), Arc::clone(&membership));
             self.tasks.spawn(
                 shared,
                 move |cx| {
-                    let answer = settle(cx, &of, &all, &statuses)?;
+                    let answer = settle(cx, &of, &all, &statuses).catch()?;
+                    if is_from_consumer && matches!(answer, Err(Refused::NotAMember)) {
+                        cx.attempt("record a former member's late settlement", |cx| note_stale(cx, &of))?;
+                    }
+                    let answer = answer?;
                     Ok((answer, if tells_lease { read_ack_timeout(cx, &of)? } else { None }))
                 },
                 move |answer| (Arc::clone(&key), Some(answer)),
@@ -228,6 +236,17 @@ pub(super) fn settle(
         },
         plain,
     )
+}
+
+/// Lets other nodes learn that a consumer still works on the deliveries of an earlier stream.
+fn note_stale(cx: &mut Context<'_>, membership: &Membership) -> Step<()> {
+    let partition = topics::partition(cx, membership.partition)?;
+    if topics::has_newest_schema(cx, partition.group)? {
+        let command =
+            ExtendedCommand::NoteStale { topic: partition.state_name(), group: membership.group.clone() };
+        topics::extended(cx, &partition, &command)?;
+    }
+    Ok(())
 }
 
 /// Reads the length of a renewed lease. The settlements stand even if this fails.

@@ -130,8 +130,11 @@ impl Router {
         let has_timed_out = result.is_err() && scheduler.now >= job.until;
         match (job.freshness, has_timed_out) {
             (Freshness::Linearizable, false) => self.stalls.note_answer(job.group),
-            // A call may begin with a stale read, and never get to a command.
-            (Freshness::Stale, true) => self.stalls.note_timeout(scheduler.now, job.group),
+            // A call may begin with a stale read, and never get to a command. Without placement, that read
+            // has asked only the local replica, which says nothing about the group.
+            (Freshness::Stale, true) if self.holders.is_some() => {
+                self.stalls.note_timeout(scheduler.now, job.group)
+            }
             _ => {}
         }
         if let Some(waiter) = job.waiter {

@@ -152,6 +152,11 @@ pub(super) fn newest_form(cx: &mut Context<'_>, group: GroupId) -> Step<Form> {
     Ok(Form::Tagged)
 }
 
+/// Returns true if a group is known to have the newest schema. A replica that lags says no.
+pub(crate) fn has_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
+    Ok(matches!(newest_form(cx, group)?, Form::Tagged))
+}
+
 /// Asks the local replica of a group about fates. This works under both schemas.
 pub(crate) fn fates_as(
     cx: &mut Context<'_>,

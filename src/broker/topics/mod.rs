@@ -14,7 +14,7 @@ mod split;
 mod update;
 
 pub(crate) use activation::{
-    decide_schema, fates_as, form_for, refuse_feature, request_activation, request_schema,
+    decide_schema, fates_as, form_for, has_newest_schema, refuse_feature, request_activation, request_schema,
 };
 pub(crate) use catalog::{
     change, change_layout, check_new, check_partitions, create, existing, find, finish_deletion, get, list,

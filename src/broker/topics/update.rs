@@ -38,25 +38,35 @@ fn change_unless_changed(
     before: &KnownTopic,
     command: CatalogCommand,
 ) -> Step<Option<Arc<KnownTopic>>> {
-    let catalog = cx.placement().catalog;
-    let has_guards = cx.once(|shared| shared.placed.has_newest_schema)?;
-    if !has_guards {
-        // The controller of a new cluster may not have activated the schema yet. The command's answer
-        // shows whether this request has.
-        let _answer = request_activation(cx, catalog)?;
+    if !has_guards(cx, before)? {
+        return change(cx, &before.name, &command).map(Some);
     }
     let guarded = GuardedCommand::new(before.name.clone(), &before.topic, command);
-    match cx.execute::<Option<Topic>>(catalog, || Blob::from(guarded.body()))? {
-        Ok((_, Some(changed))) => after_change(cx, &before.name, &changed).map(Some),
-        Ok((_, None)) => Ok(None),
-        // An earlier version does not know the command. On a full disk it does not even admit it.
-        Err(failure)
-            if !has_guards && (is_malformed(&failure) || matches!(failure, Failure::Overloaded(_))) =>
-        {
-            change(cx, &before.name, &guarded.command).map(Some)
-        }
+    let changed = execute(cx, &guarded)?.map_err(|failure| refused(&failure))?;
+    changed.map(|changed| after_change(cx, &before.name, &changed)).transpose()
+}
+
+/// Returns true if the catalog accepts a guarded command.
+fn has_guards(cx: &mut Context<'_>, known: &KnownTopic) -> Step<bool> {
+    if cx.once(|shared| shared.placed.has_newest_schema)? {
+        return Ok(true);
+    }
+    // The controller of a new cluster may not have activated the schema yet. The trial below shows the result.
+    let _answer = request_activation(cx, cx.placement().catalog)?;
+    // No topic has the empty name, so this changes nothing. The real command must not be the trial,
+    // because an earlier version would not mask its secrets when it shows the log.
+    let pause = CatalogCommand::Pause { name: String::new(), pauses: false };
+    match execute(cx, &GuardedCommand::new(String::new(), &known.topic, pause))? {
+        Ok(_) => Ok(true),
+        // On a full disk, an earlier version does not even admit a command that it does not know.
+        Err(failure) if is_malformed(&failure) || matches!(failure, Failure::Overloaded(_)) => Ok(false),
         Err(failure) => Err(refused(&failure).into()),
     }
+}
+
+fn execute(cx: &mut Context<'_>, guarded: &GuardedCommand) -> Step<Result<Option<Topic>, Failure>> {
+    let executed = cx.execute(cx.placement().catalog, || Blob::from(guarded.body()))?;
+    Ok(executed.map(|(_, changed)| changed))
 }
 
 fn is_malformed(failure: &Failure) -> bool {

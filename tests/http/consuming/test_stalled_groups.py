@@ -1,6 +1,5 @@
 """A consensus group without a quorum holds up no consumer or producer of the others."""
 
-import struct
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -87,19 +86,9 @@ class StalledGroups(unittest.TestCase):
         self.assertEqual(kafka.produce(self.node, "jobs", self.is_down.index(False)), 0)
 
     def test_a_fetch_fails_only_the_stalled_partitions_and_does_not_wait_for_them(self) -> None:
-        wanted = b"".join(struct.pack(">iqi", index, 0, 1000) for index in range(PARTITIONS))
-        topics = kafka.one(kafka.text("jobs") + struct.pack(">i", PARTITIONS))
-        request = struct.pack(">iiiib", -1, 0, 1, 100_000, 0) + topics + wanted
-
         def is_prompt_and_right() -> bool:
             began = time.monotonic()
-            answer = kafka.call(self.node, (1, 4), request)[4 + len(topics) :]
-            head = struct.Struct(">ihqqii")
-            failed = []
-            while answer:
-                _, error, *_, length = head.unpack_from(answer)
-                failed.append(error != 0)
-                answer = answer[head.size + max(length, 0) :]
+            failed = [error != 0 for error, _ in kafka.fetch_sizes(self.node, "jobs", PARTITIONS)]
             return failed == self.is_down and time.monotonic() - began < REQUEST_TIMEOUT_SECONDS / 2
 
         until(is_prompt_and_right)

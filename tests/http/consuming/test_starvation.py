@@ -1,8 +1,9 @@
-"""Neither jobs that keep failing nor a consumer's own backlog stop a consumer group."""
+"""Neither failing jobs, nor busy partitions, nor a consumer's own backlog keep events from a consumer."""
 
 import time
 import unittest
 
+import kafka_requests as kafka
 import nodes
 from api_client import Client
 from launcher import cluster
@@ -26,20 +27,59 @@ class FailingJobs(SharedNodeTest):
         self.assertEqual(good, set())
 
 
+class KafkaFetches(unittest.TestCase):
+    def test_a_client_that_keeps_its_order_of_partitions_gets_records_from_all(self):
+        node = nodes.Node(self.addCleanup, *kafka.FLAGS)
+        node.api.put("/v1/topics/wide", {"partitions": 7})
+        for batch in range(4):
+            events = [{"key": f"{batch}-{n}", "payload": "x" * 100_000} for n in range(35)]
+            node.api.post("/v1/topics/wide/batch", {"events": events})
+        served = set()
+        for _ in range(40):
+            sizes = kafka.fetch_sizes(node, "wide", 7)
+            self.assertLess(sum(size > 900_000 for _, size in sizes), 5, "the node's limit applies")
+            served |= {index for index, (_, size) in enumerate(sizes) if size > 0}
+            if len(served) == 7:
+                break
+        self.assertEqual(served, set(range(7)))
+
+
 class SlowConsumers(unittest.TestCase):
-    def test_a_consumer_that_settles_late_at_another_node_is_paced(self):
-        home, other, _ = self.enterContext(cluster(nodes.BINARY, 3, "--http-api"))
-        api = Client(home.ports["http"])
-        elsewhere = Client(other.ports["http"])
-        api.put("/v1/topics/jobs", {"partitions": 1})
-        api.post("/v1/topics/jobs/batch", {"events": [{"id": str(n)} for n in range(50)]})
-        request = {"topics": ["jobs"], "credits": 8, "options": {"lease": "1s"}}
-        with api.stream("/v1/groups/g/subscribe", request) as events:
+    """The consumer's stream is on one node, and it settles at another."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.home, other, _ = cls.enterClassContext(cluster(nodes.BINARY, 3, "--http-api"))
+        cls.api = Client(cls.home.ports["http"])
+        cls.elsewhere = Client(other.ports["http"])
+
+    def setUp(self):
+        self.name = self._testMethodName
+        self.topic = f"/v1/topics/{self.name}"
+        self.api.put(self.topic, {"partitions": 1})
+        self.api.post(f"{self.topic}/batch", {"events": [{"id": str(n)} for n in range(50)]})
+
+    def subscribe(self):
+        request = {"topics": [self.name], "credits": 8, "options": {"lease": "1s"}}
+        return self.api.stream("/v1/groups/g/subscribe", request)
+
+    def settle_late_until_paced(self, delivery):
+        def is_paced():
+            settlement = {"delivery_id": delivery["delivery_id"], "action": "ack"}
+            self.elsewhere.post("/v1/settlements", {"settlements": [settlement]})
+            return any("gets fewer" in line and self.name in line for line in self.home.log.read_text().splitlines())
+
+        until(is_paced)
+
+    def test_late_settlements_of_the_stream_pace_it(self):
+        with self.subscribe() as events:
             first = next(events)[2]
             next(delivery for _, _, delivery in events if delivery["id"] == first["id"])
+            self.settle_late_until_paced(first)
 
-            def is_paced():
-                elsewhere.post("/v1/settlements", {"settlements": [{"delivery_id": first["delivery_id"], "action": "ack"}]})
-                return "gets fewer" in home.log.read_text()
-
-            until(is_paced)
+    def test_late_settlements_of_an_earlier_stream_pace_the_next_one(self):
+        with self.subscribe() as events:
+            left_over = next(events)[2]
+        until(lambda: self.api.get(f"{self.topic}/groups/g")["members"] == 0)
+        with self.subscribe():
+            self.settle_late_until_paced(left_over)

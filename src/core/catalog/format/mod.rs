@@ -49,7 +49,7 @@ impl GuardedCommand {
     }
 
     /// Decodes the body of a command, if it is a guarded one.
-    pub fn read(body: &[u8]) -> Option<Self> {
+    pub fn from_body(body: &[u8]) -> Option<Self> {
         codec::decode(tags::strip(body, tags::GUARDED)?).ok()
     }
 }

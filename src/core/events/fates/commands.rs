@@ -118,6 +118,15 @@ pub enum ExtendedCommand {
     /// Like `Recur`, but it loses no occurrence. It is malformed until schema 3 is active.
     #[doc(hidden)]
     Declare(Declaration),
+    /// Records that a former member has settled too late. Its settlement was refused, and so could record
+    /// nothing. This is malformed until schema 3 is active.
+    #[doc(hidden)]
+    NoteStale {
+        /// The topic.
+        topic: String,
+        /// The consumer group.
+        group: String,
+    },
 }
 
 /// The answer to an [`ExtendedCommand`].
@@ -140,6 +149,9 @@ pub enum ExtendedAnswer {
     Inherited(bool),
     /// The keys are behind the fence.
     Fenced,
+    /// The late settlement is recorded.
+    #[doc(hidden)]
+    Noted,
 }
 
 impl ExtendedCommand {
@@ -154,12 +166,13 @@ impl ExtendedCommand {
             | Self::Reschedule { .. }
             | Self::Remember { .. }
             | Self::Inherit { .. }
-            | Self::Fence { .. } => Vec::new(),
+            | Self::Fence { .. }
+            | Self::NoteStale { .. } => Vec::new(),
         }
     }
 
     /// Returns true if the command is accepted while a quorum's disks are full.
     pub(in crate::events) fn frees_space(&self) -> bool {
-        matches!(self, Self::Settle { .. } | Self::Cancel { .. })
+        matches!(self, Self::Settle { .. } | Self::Cancel { .. } | Self::NoteStale { .. })
     }
 }

@@ -93,6 +93,13 @@ impl EventsState {
                 let made = Stored { op: moment.op, index, item: 0 };
                 partition.declare(declaration, made, moment, agenda).map(ExtendedAnswer::Base)
             }
+            ExtendedCommand::NoteStale { topic, group } => {
+                let (partition, _) = self.partition(&topic)?;
+                let number = partition.group_named(&group)?;
+                partition.groups.get_mut(&number).expect("the group was just found").stale_at =
+                    Some(moment.now);
+                Ok(ExtendedAnswer::Noted)
+            }
             ExtendedCommand::Restore { topic, events } => {
                 let statuses = events.iter().flat_map(|(_, statuses)| statuses);
                 check_final(statuses.copied())?;

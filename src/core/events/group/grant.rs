@@ -6,7 +6,7 @@ use super::members::Member;
 use super::{Group, GroupKey, Moment, Open};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
-use crate::types::u64_of;
+use crate::types::{Timestamp, u64_of};
 
 /// The backlog's state of an event that is about to be granted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -74,6 +74,10 @@ impl Group {
                     self.pass_expired(seq, 0);
                     continue;
                 }
+                Candidate::Expires if queue == Queue::Repeats => {
+                    self.repeats.push(seq, attempts, Timestamp::default());
+                    return;
+                }
                 Candidate::Expires => {
                     self.again.insert(seq, attempts);
                     return;
@@ -88,7 +92,7 @@ impl Group {
             run = Some((member, left.saturating_sub(1)));
             self.open_delivery(place, (seq, attempts, key), member, moment, agenda);
             room -= 1;
-            if queue != Queue::Again {
+            if queue == Queue::Repeats || attempts == 0 {
                 self.repeats.yields = queue == Queue::Repeats;
             }
         }
@@ -128,14 +132,18 @@ impl Group {
 
     /// Takes the next event to grant. Returns its queue, its sequence number and its attempts so far.
     fn next_buffered(&mut self, end: u64) -> Option<(Queue, u64, u32)> {
+        let has_new = self.head.next < end;
+        // In an ordered group, each ack puts the next event of its key in `again`. That one is new too.
+        let is_repeats_turn = match self.again.first() {
+            Some((_, 0)) => !self.repeats.yields,
+            Some(_) => false,
+            None => !(has_new && self.repeats.yields),
+        };
+        if is_repeats_turn && let Some((seq, attempts)) = self.repeats.pop() {
+            return Some((Queue::Repeats, seq, attempts));
+        }
         if let Some((seq, attempts)) = self.again.pop_first() {
             return Some((Queue::Again, seq, attempts));
-        }
-        let has_new = self.head.next < end;
-        if !(has_new && self.repeats.yields)
-            && let Some((seq, attempts)) = self.repeats.pop()
-        {
-            return Some((Queue::Repeats, seq, attempts));
         }
         if !has_new {
             return None;

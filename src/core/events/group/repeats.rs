@@ -20,7 +20,7 @@ pub(super) struct Repeats {
     queue: PersistentMap<RepeatKey, u32>,
     /// The end of each repeat's backoff, by sequence number.
     backoff_ends: PersistentMap<u64, u64>,
-    /// True from the grant of a repeat until the grant of a new event.
+    /// True from the grant of a repeat until the grant of a first attempt.
     pub(super) yields: bool,
 }
 

@@ -62,6 +62,7 @@ impl Command<'_> {
         match self {
             Self::Publish(_) | Self::Base(_) => None,
             Self::Extended(ExtendedCommand::Declare(_)) => Some(Feature::ScheduleContinuity),
+            Self::Extended(ExtendedCommand::NoteStale { .. }) => Some(Feature::StaleSettlements),
             Self::Extended(_) => Some(Feature::Fates),
             Self::Log(_) => Some(Feature::Logs),
         }

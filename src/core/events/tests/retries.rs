@@ -46,6 +46,31 @@ fn entries_of_earlier_schemas_replay_with_retries_first() {
 }
 
 #[test]
+fn the_backlog_of_one_ordering_key_does_not_hold_up_the_repeats_of_others() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.upgrade();
+    for id in 0..9 {
+        fixture.publish(&id.to_string(), &(id % 3).to_string(), Due::In(0));
+    }
+    let options = options(Mode::Ordered);
+    for attempt in 1..=2 {
+        fixture.attach("g", 1, 3, options.clone());
+        fixture.attach("g", 1, 0, options.clone());
+        fixture
+            .settle("g", 1, (0..3).map(|seq| settlement(seq, attempt, nack())).collect())
+            .expect("a member");
+        fixture.pass(300);
+    }
+    fixture.attach("g", 1, 1, options);
+    let work = |_| {
+        let (offset, attempt) = fixture.open("g", 1)[0];
+        fixture.settle("g", 1, vec![settlement(offset, attempt, Disposition::Ack)]).expect("a member");
+        offset
+    };
+    assert_eq!((0..9).map(work).collect::<Vec<_>>(), [0, 3, 1, 4, 2, 5, 6, 7, 8]);
+}
+
+#[test]
 fn a_group_records_when_a_consumer_settled_too_late() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.upgrade();
