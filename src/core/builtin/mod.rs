@@ -107,6 +107,7 @@ impl ChrApplication for Builtin {
             Query::Coordinator(state, query) => View::Coordinator(state.ask_coordinator(&query)),
             Query::Events(state, query) => View::Events(state.view(query)),
             Query::Fates(state, query) => View::Fates(state.fates(&query)),
+            Query::Entries(state, query) => View::Entries(state.entries(Catalog.query(state, query, ctx))),
             Query::Layouts(state, query) => {
                 View::Layouts(state.with_layouts(Catalog.query(state, query, ctx)))
             }

@@ -40,6 +40,8 @@ use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{
     ENDPOINT_GROUP_PREFIX, Endpoint, HEADERS_BYTES_MAX, HEADERS_MAX, ORIGIN_SCHEME, TOPIC_SCHEME,
 };
+#[doc(hidden)]
+pub use layout::TopicEntry;
 pub use layout::{Layout, LayoutCommand, LayoutError, Split};
 use model::Command;
 
@@ -190,6 +192,8 @@ pub struct CatalogState {
     topics: PersistentMap<String, Topic>,
     /// The layouts other than the default, by topic number.
     layouts: PersistentMap<u32, Layout>,
+    /// The [`TopicEntry::token_base`] of each restored topic, by topic number.
+    token_bases: PersistentMap<u32, u64>,
     /// The id of the most recently created topic.
     last_number: u32,
     access: AccessState,
@@ -209,6 +213,8 @@ enum Row {
     /// A topic with a layout other than the default.
     LaidOut(String, Topic, Layout),
     Coordinator(coordinator::Row),
+    /// A topic with a base for its fencing tokens, and its layout if that is stored.
+    Restored(String, Topic, Option<Layout>, u64),
 }
 
 /// The position of a snapshot row.
@@ -288,9 +294,11 @@ impl ChrApplication for Catalog {
         let first = after.is_none().then(|| (Key::Topic(String::new()), Row::LastNumber(state.last_number)));
         let topics = topics_from.into_iter().flat_map(|from| state.topics.range(from));
         let topics = topics.map(|(name, topic)| {
-            let row = match state.layouts.get(&topic.number) {
-                Some(layout) => Row::LaidOut(name.clone(), topic.clone(), layout.clone()),
-                None => Row::Topic(name.clone(), topic.clone()),
+            let layout = state.layouts.get(&topic.number).cloned();
+            let row = match (state.token_bases.get(&topic.number), layout) {
+                (Some(base), layout) => Row::Restored(name.clone(), topic.clone(), layout, *base),
+                (None, Some(layout)) => Row::LaidOut(name.clone(), topic.clone(), layout),
+                (None, None) => Row::Topic(name.clone(), topic.clone()),
             };
             (Key::Topic(name.clone()), row)
         });
@@ -321,6 +329,13 @@ impl ChrApplication for Catalog {
                 }
                 Row::LaidOut(name, topic, layout) => {
                     state.layouts.insert(topic.number, layout);
+                    state.topics.insert(name, topic);
+                }
+                Row::Restored(name, topic, layout, token_base) => {
+                    if let Some(layout) = layout {
+                        state.layouts.insert(topic.number, layout);
+                    }
+                    state.token_bases.insert(topic.number, token_base);
                     state.topics.insert(name, topic);
                 }
                 Row::Access(row) => state.access.insert(row),

@@ -6,12 +6,13 @@
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::fmt;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Due, Expires, NewEvent};
 use crate::events::api::planning::ScheduleTerms;
 use crate::events::name::EventName;
-use crate::types::Blob;
+use crate::types::{Blob, Timestamp};
 
 /// An event. Its derived encoding serves only recordings, which belong to one build.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -45,6 +46,27 @@ pub struct OptionalFields {
     pub schedule_terms: Option<ScheduleTerms>,
     /// The Kafka record that the event was made from.
     pub kafka_record: Option<RecordParts>,
+    /// The first acceptance of an event that was restored from a backup.
+    pub origin: Option<EventOrigin>,
+}
+
+/// The place and time at which a cluster first accepted an event. Its text is the event's delivery key.
+/// Clusters share partition ids and offsets, so the time tells their events apart.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct EventOrigin {
+    /// The partition's own id.
+    pub partition_id: i32,
+    /// The offset in that partition.
+    pub offset: u64,
+    /// The time of the log entry.
+    pub accepted_at: Timestamp,
+}
+
+impl fmt::Display for EventOrigin {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}:{:x}", self.partition_id, self.offset, self.accepted_at.as_nanos())
+    }
 }
 
 /// A Kafka record without its value, which is the event's payload.
@@ -69,7 +91,7 @@ pub struct FieldTable(pub Vec<FieldRow>);
 #[derive(Clone, Debug)]
 pub struct FieldRow {
     pub(in crate::events) item: u32,
-    /// The stored size, with any fields that this build skips.
+    /// The size that counts towards limits, with any fields that this build skips.
     pub(in crate::events) bytes: u32,
     /// The fields.
     pub fields: Box<OptionalFields>,

@@ -115,7 +115,7 @@ pub mod internal {
     pub use super::api::planning::{
         CatchUp, Declaration, PlanCursor, Room, ScheduleOptions, ScheduleTerms, UnplannedPage,
     };
-    pub use super::event::{EventData, FieldRow, FieldTable, OptionalFields, RecordParts};
+    pub use super::event::{EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts};
     pub use super::model::Command;
 }
 

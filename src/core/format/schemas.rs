@@ -20,6 +20,7 @@ impl Feature {
             Self::ScheduleContinuity | Self::EventFields | Self::AnnouncedAccess | Self::TimedProducerIds => {
                 3
             }
+            Self::TokenBases => 3,
         }
     }
 }

@@ -22,6 +22,7 @@ pub(crate) const PLACEMENT: u32 = 0x50 << 16;
 pub(crate) const COORDINATOR_QUERY: u8 = b'K';
 pub(crate) const LAYOUT_QUERY: u8 = b'L';
 pub(crate) const PLACEMENT_QUERY: u8 = b'P';
+pub(crate) const ENTRIES_QUERY: u8 = b'T';
 
 /// Splits a command's body into its tag and the rest.
 pub(crate) fn split(body: &[u8]) -> Option<(u32, &[u8])> {

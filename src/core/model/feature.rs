@@ -30,4 +30,6 @@ pub enum Feature {
     Layouts,
     /// The catalog assigns consensus groups to nodes.
     Placement,
+    /// The fencing tokens of a restored topic count from a base.
+    TokenBases,
 }

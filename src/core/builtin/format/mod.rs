@@ -10,7 +10,7 @@ use super::BuiltinState;
 use super::model::{Query, View};
 use super::released::{BuiltinQuery, BuiltinView};
 use crate::catalog::access::{AccessPage, AccessQuery};
-use crate::catalog::{CatalogQuery, Layout, Topic};
+use crate::catalog::{CatalogQuery, Layout, Topic, TopicEntry};
 use crate::codec;
 use crate::coordinator::{Coordinated, CoordinatorQuery};
 use crate::events::{FateQuery, FateView};
@@ -27,6 +27,7 @@ impl<'a> Query<'a> {
             (BuiltinState::Catalog(state), BuiltinQuery::Catalog(query)) => Self::Topics(state, query),
             (BuiltinState::Catalog(state), BuiltinQuery::Value { key }) => match key.as_slice() {
                 [tags::COORDINATOR_QUERY, rest @ ..] => Self::Coordinator(state, codec::decode(rest).ok()?),
+                [tags::ENTRIES_QUERY, rest @ ..] => Self::Entries(state, codec::decode(rest).ok()?),
                 [tags::LAYOUT_QUERY, rest @ ..] => Self::Layouts(state, codec::decode(rest).ok()?),
                 [tags::PLACEMENT_QUERY, rest @ ..] => Self::Placement(state, codec::decode(rest).ok()?),
                 untagged => Self::Access(state, codec::decode(untagged).ok()?),
@@ -49,6 +50,7 @@ impl View {
             Self::Access(page) => value(codec::encode(&page)),
             Self::Balance(balance) => BuiltinView::Balance(balance),
             Self::Coordinator(answer) => value(codec::encode(&answer)),
+            Self::Entries(topics) => value(codec::encode(&topics)),
             Self::Events(view) => BuiltinView::Events(view),
             Self::Fates(view) => value(codec::encode(&view)),
             Self::Layouts(topics) => value(codec::encode(&topics)),
@@ -74,6 +76,12 @@ impl BuiltinQuery {
     /// Wraps a query for topics in the same way, so that the answer includes their layouts.
     pub fn layouts(query: &CatalogQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::LAYOUT_QUERY, query))) }
+    }
+
+    /// Unstable: like [`Self::layouts`], for whole entries. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    pub fn topic_entries(query: &CatalogQuery) -> Self {
+        Self::Value { key: Blob::from(codec::encode(&(tags::ENTRIES_QUERY, query))) }
     }
 
     /// Wraps a query for the catalog's coordinator in the same way.
@@ -102,6 +110,13 @@ impl BuiltinView {
 
     /// Unwraps the answer to [`BuiltinQuery::layouts`]. Returns `None` for any other answer.
     pub fn layouts(&self) -> Option<Vec<(String, Topic, Layout)>> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
+
+    /// Unstable: unwraps the answer to [`BuiltinQuery::topic_entries`]. Returns `None` for any other answer.
+    #[doc(hidden)]
+    pub fn topic_entries(&self) -> Option<Vec<TopicEntry>> {
         let Self::Value(Some(value)) = self else { return None };
         codec::decode(value.as_slice()).ok()
     }

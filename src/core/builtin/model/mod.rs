@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::catalog::access::{AccessPage, AccessQuery};
-use crate::catalog::{CatalogQuery, CatalogState, Layout, Topic};
+use crate::catalog::{CatalogQuery, CatalogState, Layout, Topic, TopicEntry};
 use crate::coordinator::{Coordinated, CoordinatorQuery};
 use crate::demos::bank::BankState;
 use crate::demos::post::{Letter, PostState};
@@ -22,6 +22,7 @@ pub(super) enum Query<'a> {
     Events(&'a EventsState, &'a EventsQuery),
     Fates(&'a EventsState, FateQuery),
     Layouts(&'a CatalogState, CatalogQuery),
+    Entries(&'a CatalogState, CatalogQuery),
     Letter(&'a PostState, SideEffectId),
     Placement(&'a CatalogState, MapQuery),
     Register(&'a RegisterState, &'a Blob),
@@ -36,6 +37,7 @@ pub(super) enum View {
     Events(EventsView),
     Fates(FateView),
     Layouts(Vec<(String, Topic, Layout)>),
+    Entries(Vec<TopicEntry>),
     Letter(Option<Letter>),
     Placement(MapView),
     Register(Option<Blob>),

@@ -72,6 +72,17 @@ pub enum LayoutCommand {
         /// The new settings.
         settings: BTreeMap<String, String>,
     },
+    /// Creates a topic for a restore. An existing topic is an error. The command is malformed until
+    /// schema 3 is active.
+    #[doc(hidden)]
+    CreateRestored {
+        /// Its name.
+        name: String,
+        /// The number of partitions.
+        partitions: u32,
+        /// The number from which its fencing tokens count.
+        token_base: u64,
+    },
 }
 
 /// The reason that the catalog refused a [`LayoutCommand`]. The state is unchanged.
@@ -144,12 +155,13 @@ impl CatalogState {
                 (name, topic, layout)
             }
             LayoutCommand::CreateWithSettings { name, partitions, config, settings } => {
-                if let Some(Topic { partitions, .. }) = self.check_new(&name, partitions)? {
-                    return Err(CatalogError::Exists { name, partitions }.into());
-                }
-                let mut layout = Layout { settings, ..Layout::default() };
-                self.route(self.last_number + 1, &mut layout, 0..partitions);
-                return Ok((self.insert_new(name, partitions, config, layout.clone()), layout));
+                return self.create_new(name, partitions, config, settings);
+            }
+            LayoutCommand::CreateRestored { name, partitions, token_base } => {
+                let (topic, layout) =
+                    self.create_new(name, partitions, TopicConfig::default(), BTreeMap::new())?;
+                self.token_bases.insert(topic.number, token_base);
+                return Ok((topic, layout));
             }
             LayoutCommand::Configure { name, number, config, settings } => {
                 let (topic, layout) = self.laid_out(&name, number)?;
@@ -171,6 +183,21 @@ impl CatalogState {
         self.topics.insert(name, topic.clone());
         self.layouts.insert(topic.number, layout.clone());
         Ok((topic, layout))
+    }
+
+    fn create_new(
+        &mut self,
+        name: String,
+        partitions: u32,
+        config: TopicConfig,
+        settings: BTreeMap<String, String>,
+    ) -> Result<(Topic, Layout), LayoutError> {
+        if let Some(Topic { partitions, .. }) = self.check_new(&name, partitions)? {
+            return Err(CatalogError::Exists { name, partitions }.into());
+        }
+        let mut layout = Layout { settings, ..Layout::default() };
+        self.route(self.last_number + 1, &mut layout, 0..partitions);
+        Ok((self.insert_new(name, partitions, config, layout.clone()), layout))
     }
 
     fn create_dedicated(

@@ -6,11 +6,11 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 
 use super::{Layout, LayoutCommand, LayoutError};
-use crate::catalog::{Catalog, CatalogCommand, CatalogState, Topic};
+use crate::catalog::{Catalog, CatalogCommand, CatalogError, CatalogState, Topic};
 use crate::events::{Due, EventName, NewEvent, SplitKey, TopicConfig};
 use crate::kernel::{ChrApplication, Cursor, Schema};
 use crate::placement::{Change, Members, NodeReport, PlacementCommand, PlacementError};
-use crate::types::{ClusterId, GroupId, GroupInit, NodeId, Protocol};
+use crate::types::{ClusterId, GroupId, GroupInit, NodeId, Protocol, Timestamp};
 
 type Changed = Result<(Topic, Layout), LayoutError>;
 
@@ -171,4 +171,26 @@ fn dedicated_groups_are_founded_with_their_partitions_and_retired_with_their_top
         state.execute(command).expect("the topic exists");
     }
     assert_eq!(state.placement.groups, before.placement.groups);
+}
+
+#[test]
+fn a_token_base_needs_schema_3_and_lasts_as_long_as_its_topic() {
+    let name = || "t".to_string();
+    let create = LayoutCommand::CreateRestored { name: name(), partitions: 1, token_base: 77 };
+    let mut state = CatalogState { schema: Schema(2), ..CatalogState::default() };
+    assert_eq!(state.apply(&create.body(), Timestamp::default()), Err(CatalogError::Malformed));
+    state.schema = Schema(3);
+    let (topic, _) = state.change_layout(create.clone()).expect("a new topic");
+    assert_eq!(state.entries(vec![(name(), topic)])[0].token_base, 77);
+    assert_eq!(state.change_layout(create), Err(CatalogError::Exists { name: name(), partitions: 1 }.into()));
+
+    let mut slice = Vec::new();
+    assert!(Catalog.snapshot(&state, Cursor::START, &mut slice).is_none());
+    let mut restored = CatalogState::default();
+    Catalog.restore(&mut restored, Schema(3), &slice).expect("the catalog restores its own slice");
+    assert_eq!((&restored.token_bases, &restored.layouts), (&state.token_bases, &state.layouts));
+
+    state.execute(CatalogCommand::Delete { name: name() }).expect("the topic exists");
+    state.execute(CatalogCommand::Remove { name: name(), number: 1 }).expect("the topic is being deleted");
+    assert!(state.token_bases.is_empty());
 }

@@ -23,6 +23,7 @@ impl Command {
             Self::Topic(_) => None,
             Self::Access(_) => Some(Feature::AccessControl),
             Self::Coordinator(_) => Some(Feature::Coordinator),
+            Self::Layout(LayoutCommand::CreateRestored { .. }) => Some(Feature::TokenBases),
             Self::Layout(_) => Some(Feature::Layouts),
             Self::Placement(_) => Some(Feature::Placement),
         }

@@ -23,11 +23,12 @@ use crate::types::{Blob, u64_of};
 const WEBHOOK_HEADERS: u8 = 2;
 const SCHEDULE_TERMS: u8 = 4;
 const KAFKA_RECORD: u8 = 6;
+const ORIGIN: u8 = 8;
 
 impl OptionalFields {
     /// Returns the stored form.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Self { webhook_headers, schedule_terms, kafka_record } = self;
+        let Self { webhook_headers, schedule_terms, kafka_record, origin } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
             put(&mut bytes, WEBHOOK_HEADERS, headers);
@@ -38,15 +39,23 @@ impl OptionalFields {
         if let Some(record) = kafka_record {
             put(&mut bytes, KAFKA_RECORD, record);
         }
+        if let Some(origin) = origin {
+            put(&mut bytes, ORIGIN, origin);
+        }
         bytes
     }
 
-    fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+    /// Reverses [`Self::to_bytes`].
+    ///
+    /// # Errors
+    /// [`CodecError`] if the bytes are malformed, or have a field that needs a later version.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         let mut reader = Fields::new(bytes);
         let fields = Self {
             webhook_headers: reader.take(WEBHOOK_HEADERS)?,
             schedule_terms: reader.take(SCHEDULE_TERMS)?,
             kafka_record: reader.take(KAFKA_RECORD)?,
+            origin: reader.take(ORIGIN)?,
         };
         reader.finish()?;
         Ok(fields)
@@ -68,6 +77,14 @@ impl<C> Decode<C> for OptionalFields {
 
 wire::impl_borrow_decode!(OptionalFields);
 
+impl FieldRow {
+    fn new(item: u32, fields: Box<OptionalFields>, stored_bytes: usize) -> Self {
+        // A topic at its limit of bytes would lose events in a restore if their origins counted.
+        let counted_bytes = stored_bytes - fields.origin.map_or(0, |_| ORIGIN_BYTES);
+        Self { item, bytes: u32::try_from(counted_bytes).unwrap_or(u32::MAX), fields }
+    }
+}
+
 impl FieldTable {
     /// Adds the fields of the command's event with this index.
     ///
@@ -75,8 +92,8 @@ impl FieldTable {
     /// Unless the indexes ascend.
     pub fn push(&mut self, item: u32, fields: Box<OptionalFields>) {
         assert!(self.0.last().is_none_or(|last| last.item < item), "the rows of a table ascend");
-        let bytes = u32::try_from(fields.to_bytes().len()).unwrap_or(u32::MAX);
-        self.0.push(FieldRow { item, bytes, fields });
+        let stored_bytes = fields.to_bytes().len();
+        self.0.push(FieldRow::new(item, fields, stored_bytes));
     }
 
     /// Returns the body for the log, given the encoded command that has the events.
@@ -109,7 +126,7 @@ impl FieldTable {
                 return Err(CodecError::Malformed("optional fields are out of order".into()));
             }
             let fields = Box::new(OptionalFields::from_bytes(bytes)?);
-            rows.push(FieldRow { item, bytes: u32::try_from(bytes.len()).unwrap_or(u32::MAX), fields });
+            rows.push(FieldRow::new(item, fields, bytes.len()));
         }
         Ok((Self(rows), rest))
     }
@@ -117,3 +134,5 @@ impl FieldTable {
 
 /// No command has more events.
 const ROWS_MAX: u64 = crate::events::BATCH_MAX;
+/// The tag, the length and the value of an origin.
+const ORIGIN_BYTES: usize = 1 + 4 + 20;

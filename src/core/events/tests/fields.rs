@@ -7,12 +7,13 @@ use alloc::vec::Vec;
 
 use super::{Fixture, event};
 use crate::codec;
-use crate::events::event::{FIELDS_BYTES_MAX, FieldTable, OptionalFields};
+use crate::events::event::{EventOrigin, FIELDS_BYTES_MAX, FieldTable, OptionalFields};
 use crate::events::{
     Due, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, Forwarded, GrantId, LogCommand, LogId,
     Published, Refusal, RestoredEvent, Source, StagedPart, TopicConfig,
 };
 use crate::kernel::Schema;
+use crate::types::Timestamp;
 
 /// Returns commands that each accept one event.
 fn commands() -> [Vec<u8>; 5] {
@@ -67,4 +68,17 @@ fn fields_above_their_limit_are_refused() {
     let (answer, _) = apply(3, &table(0, 768 << 10), &commands()[0]).unwrap();
     let refusal = Published::Refused(Refusal::MetaTooLong { max: FIELDS_BYTES_MAX });
     assert_eq!(codec::decode(&answer), Ok(EventsAnswer::Published(vec![refusal])));
+}
+
+#[test]
+fn an_origin_is_stored_and_does_not_count_towards_retention() {
+    let origin = EventOrigin { partition_id: 1000, offset: 7, accepted_at: Timestamp::from_nanos(255) };
+    assert_eq!(origin.to_string(), "1000:7:ff");
+    let fields = Box::new(OptionalFields { origin: Some(origin), ..OptionalFields::default() });
+    let mut table = FieldTable::default();
+    table.push(0, fields.clone());
+    let restore = &commands()[1];
+    let body = table.seal(restore.clone());
+    assert_eq!(FieldTable::open(body.as_slice()).unwrap().0.get(0), Some(fields));
+    assert_eq!(apply(3, &table, restore), apply(3, &FieldTable::default(), restore));
 }
