@@ -323,6 +323,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("PublishOnce", "an event exists once, however often its publisher repeats the call"),
     ("ReadsComplete", "a replay or a paged listing shows each event that was there throughout, once"),
     ("RepliesFollow", "each reply to a user who makes one call at a time follows from the earlier ones"),
+    ("RestoreContinues", "a restore keeps delivery keys, raises fencing tokens, and lets schedules catch up"),
     (
         "RestoreEqualsBackup",
         "a backup holds a topic's events and settings, and a restored topic equals its backup",

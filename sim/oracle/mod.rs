@@ -439,7 +439,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 81] = [
+pub(crate) const OF_THE_WORLD: [&str; 82] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "AcknowledgedRead",
@@ -498,6 +498,7 @@ pub(crate) const OF_THE_WORLD: [&str; 81] = [
     "RecordIntact",
     "RecordOnce",
     "RepliesFollow",
+    "RestoreContinues",
     "RestoreEqualsBackup",
     "RestoreKeepsState",
     "RetiredEmpty",

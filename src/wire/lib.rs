@@ -2,6 +2,8 @@
 
 pub mod causes;
 pub mod handshake;
+#[doc(hidden)]
+pub mod internal;
 pub mod limits;
 pub mod proto;
 pub mod protocol;

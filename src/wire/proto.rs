@@ -1,4 +1,4 @@
-//! The gRPC messages and services, generated from `proto/`.
+//! The gRPC messages and services, generated from `proto/`. The structs lack the fields numbered from 200 on.
 
 /// Package `cronos_db`.
 pub mod cronos_db {

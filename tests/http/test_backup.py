@@ -8,6 +8,14 @@ import kafka_requests
 from nodes import Node, Receiver, chronon, until
 
 
+def download(node, query=""):
+    return node.api.exchange("GET", f"/v1/backup{query}").body
+
+
+def claim(node, topic="t"):
+    return node.api.post(f"/v1/topics/{topic}/groups/g/claim", {"wait": "15s"})["deliveries"][0]
+
+
 class Backup(unittest.TestCase):
     def test_a_download_is_the_file_of_the_command_line_and_restores_only_when_whole(self):
         source, target = Node(self.addCleanup), Node(self.addCleanup)
@@ -15,9 +23,11 @@ class Backup(unittest.TestCase):
             events = [{"id": f"e{n}", "in": "1h", "payload": "x" * 4000} for n in range(300)]
             source.api.post(f"/v1/topics/{topic}/batch", {"events": events})
         self.assertEqual(source.api.get("/v1/backup?topic=absent", 404)["code"], "not_found")
-        download = source.api.exchange("GET", "/v1/backup?topic=a")
-        self.assertEqual((download.status, download.headers["content-type"]), (200, "application/octet-stream"))
-        file = download.body
+        self.assertIn("formats 1 and 2", source.api.get("/v1/backup?format=3", 400)["detail"])
+        response = source.api.exchange("GET", "/v1/backup?topic=a")
+        self.assertEqual((response.status, response.headers["content-type"]), (200, "application/octet-stream"))
+        file = response.body
+        self.assertEqual(file[:17], b"chronon backup 2\n")
 
         changed = file[:-100] + bytes([file[-100] ^ 1]) + file[-99:]
         for bad, why in [(file[:-1], "truncated"), (changed, "corrupt"), (b"{}", "not a Chronon backup")]:
@@ -28,12 +38,63 @@ class Backup(unittest.TestCase):
             a, b = Path(folder, "a"), Path(folder, "b")
             a.write_bytes(file)
             self.assertIn("300 events", chronon("cluster", "restore", a, "--server", target.grpc))
-            chronon("cluster", "backup", b, "--topic", "b", "--server", source.grpc)
+            chronon("cluster", "backup", b, "--topic", "b", "--backup-format", "1", "--server", source.grpc)
+            self.assertEqual(b.read_bytes()[:17], b"chronon backup 1\n")
             restored = target.api.post("/v1/restore?paused=true", b.read_bytes())
         self.assertEqual((restored["topics"], restored["events"]), (1, 300))
         for topic in "ab":
             self.assertEqual(target.api.get(f"/v1/topics/{topic}/events/e299")["payload"], "x" * 4000)
             self.assertEqual(target.api.get(f"/v1/topics/{topic}")["settings"]["paused"], topic == "b")
+
+    def test_fencing_tokens_rise_and_delivery_keys_stay_across_restores(self):
+        first, second, third, sibling = (Node(self.addCleanup) for _ in range(4))
+        first.api.put("/v1/topics/t", {"partitions": 1})
+        first.api.post("/v1/topics/t/events", {"id": "a", "payload": "a"}, 201)
+        seen = [claim(first)]
+        backup, released = download(first), download(first, "?format=1")
+        # The old cluster goes on after its backup.
+        for _ in range(20):
+            first.api.post(f"/v1/deliveries/{seen[-1]['delivery_id']}/fail", {"retry_in": "0s"}, 204)
+            seen.append(claim(first))
+
+        # This cluster's clock is ahead, so the next one cannot go by its own.
+        second.api.post("/v1/dev/clock", {"advance": "1d"})
+        self.assertNotIn("warning", second.api.post("/v1/restore", backup))
+        seen.append(claim(second))
+        third.api.post("/v1/restore", download(second))
+        seen.append(claim(third))
+        tokens = [int(delivery["fencing_token"]) for delivery in seen]
+        self.assertEqual(tokens, sorted(set(tokens)))
+        self.assertEqual({delivery["delivery_key"] for delivery in seen}, {seen[0]["delivery_key"]})
+
+        third.api.post("/v1/topics/t/events", {"id": "new", "payload": "new"}, 201)
+        new = claim(third)
+        self.assertGreater(int(new["fencing_token"]), tokens[-1])
+        self.assertNotEqual(new["delivery_key"], seen[0]["delivery_key"])
+
+        sibling.api.post("/v1/restore", released)
+        self.assertGreater(int(claim(sibling)["fencing_token"]), tokens[20])
+
+    def test_a_restored_webhook_keeps_its_key_and_a_forward_is_not_doubled(self):
+        source, target = Node(self.addCleanup), Node(self.addCleanup)
+        receiver = Receiver(self.addCleanup)
+        for topic in "copy", "t":
+            source.api.put(f"/v1/topics/{topic}", {"partitions": 1})
+        source.api.put("/v1/topics/t/endpoints/hook", {"target": f"{receiver.url}/in"})
+        source.api.put("/v1/topics/t/endpoints/onward", {"target": "topic:copy"})
+        source.api.post("/v1/topics/t/events", {"id": "a", "in": "1d", "payload": "a"}, 201)
+        target.api.post("/v1/restore", download(source))
+        posts, copies = [], []
+        for node in source, target:
+            node.api.post("/v1/dev/clock", {"advance": "2d"})
+            posts.append(receiver.next()[1])
+            copies.append(claim(node, "copy"))
+        self.assertEqual(posts[0]["webhook-id"], posts[1]["webhook-id"])
+        old_token, new_token = (int(post["Fencing-Token"].split(":")[1]) for post in posts)
+        self.assertLess(old_token, new_token)
+        # The id makes the second forward a duplicate wherever the first has arrived.
+        self.assertEqual(copies[0]["id"], copies[1]["id"])
+        self.assertNotIn(copies[1]["delivery_key"], posts[1]["webhook-id"])
 
     def test_a_restored_cluster_issues_no_producer_id_again(self):
         source, target = (Node(self.addCleanup, *kafka_requests.FLAGS) for _ in range(2))

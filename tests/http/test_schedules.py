@@ -99,10 +99,16 @@ class Backlogs(unittest.TestCase):
         source.api.put("/v1/topics/unfired/schedules/s", {"cron": daily_in_12_hours(), "catch_up": "latest"})
         target.api.post("/v1/dev/clock", {"advance": "40d"})
         restored = target.api.post("/v1/restore", source.api.exchange("GET", "/v1/backup").body)
-        self.assertRegex(restored["warning"], "^1 of the recurring schedules")
+        self.assertNotIn("warning", restored)
+        topics["unfired"] = 1
         until(lambda: {topic: fired(target.api, topic) for topic in topics} == topics)
-        until(lambda: missed(target.api) == 38 + 39)
-        until(lambda: target.log.read_text().count("skipped missed occurrences") == 2)
+        until(lambda: missed(target.api) == 38 + 39 + 38)
+        until(lambda: target.log.read_text().count("skipped missed occurrences") == 3)
+
+        # Format 1 lacks the position, and this schedule has no occurrence that would tell it.
+        target.api.put("/v1/topics/old/schedules/s", {"cron": daily_in_12_hours(), "catch_up": "latest"})
+        old = target.api.exchange("GET", "/v1/backup?topic=old&format=1").body
+        self.assertRegex(source.api.post("/v1/restore", old)["warning"], "^1 of the recurring schedules")
 
     def test_an_edit_keeps_an_occurrence_that_was_postponed(self):
         api = Node(self.addCleanup).api

@@ -13,6 +13,7 @@ pub(super) mod kafka;
 mod ledger;
 mod log_times;
 mod orders;
+mod restores;
 mod schedules;
 mod splits;
 mod topics;
@@ -272,6 +273,7 @@ fn topic_of(request: &Request) -> Option<&str> {
         Request::PauseSchedule(call) => &call.topic,
         Request::Backfill(call) => &call.topic,
         Request::Backup(_) | Request::Restore(_) => VAULT,
+        Request::Claim(call) if call.topic == VAULT => VAULT,
         Request::AlterTopic(call) => &call.topic,
         Request::PauseTopic(call) => &call.topic,
         Request::CreateGroup(call) => &call.topic,

@@ -11,6 +11,7 @@ use chronon_core::events::{Due, Expires};
 use super::super::names::NEVER_MS;
 use super::findings::Findings;
 use super::log_times::LogTimes;
+use super::restores::Restores;
 use crate::config::BrokerSetup;
 
 #[derive(Clone, Default)]
@@ -31,6 +32,7 @@ pub(super) struct Vault {
     is_compacted: bool,
     /// True if all partitions had schema 2 when the last reschedule began.
     moves_expiries: bool,
+    restores: Restores,
 }
 
 /// One event. The writer changes it at most once.
@@ -72,7 +74,11 @@ impl Vault {
     }
 
     pub(super) fn asked(&mut self, request: &Request, logs: &LogTimes) {
+        self.restores.asked(request, logs);
         match request {
+            Request::ReplaceEvent(call) => {
+                self.kept(&call.event.name.message_id).change = Some(Change::Move(call.event.due));
+            }
             Request::Publish(call) => {
                 let kept =
                     Kept { event: call.event.clone(), is_accepted: false, change: None, is_changed: false };
@@ -99,7 +105,9 @@ impl Vault {
         result: &Result<Response, Refused>,
         findings: &mut Findings,
     ) {
+        self.restores.answered(items, result, findings);
         match (request, result) {
+            (Request::ReplaceEvent(call), Ok(_)) => self.kept(&call.event.name.message_id).is_changed = true,
             (Request::Publish(call), Ok(_)) => self.kept(&call.event.name.message_id).is_accepted = true,
             (Request::RescheduleEvents(call), Err(Refused::Invalid(why))) if why.contains("expires_ts") => {
                 findings.check("ValidAccepted", !self.moves_expiries, || {
@@ -115,11 +123,12 @@ impl Vault {
                 self.kept(&call.event.message_id).is_changed = true;
             }
             (Request::Restore(call), Ok(_)) => {
-                (self.is_restoring, self.restored) = (false, Some(call.records.clone()));
+                self.is_restoring = false;
+                self.restored = Some(call.records.iter().map(without_progress).collect());
             }
             (Request::Backup(_), Ok(_)) => {
                 let records = items.iter().filter_map(|item| match item {
-                    Item::Record(record) => Some(self.with_original_due((**record).clone())),
+                    Item::Record(record) => Some(self.with_original_due(without_progress(record))),
                     _ => None,
                 });
                 self.check_backup(&records.collect::<Vec<_>>(), findings);
@@ -252,14 +261,27 @@ impl Vault {
     }
 }
 
-/// Returns the last record of each published event, unless that is a tombstone.
+/// Removes the parts of a record that [`Restores`] checks, and that differ from one backup to the next.
+fn without_progress(record: &BackupRecord) -> BackupRecord {
+    let mut record = record.clone();
+    match &mut record {
+        BackupRecord::Event(record) => {
+            record.event.take_field(|fields| &mut fields.origin);
+        }
+        BackupRecord::Topic { tokens, .. } => *tokens = None,
+        BackupRecord::SchedulePosition { after_ms, .. } => *after_ms = 0,
+        _ => {}
+    }
+    record
+}
+
+/// Returns the records of published events.
 fn events_of(records: &[BackupRecord]) -> Vec<&BackedUpEvent> {
     let events = records.iter().filter_map(|record| match record {
-        BackupRecord::Event(of) => Some(((of.partition_id, of.offset), of)),
+        BackupRecord::Event(record) => Some(record),
         _ => None,
     });
-    let last = events.collect::<SortedMap<_, _>>().into_values();
-    last.filter(|of| is_published(&of.event) && of.expires_ms.is_none_or(|ms| ms >= NEVER_MS)).collect()
+    events.filter(|record| is_published(&record.event)).collect()
 }
 
 /// Describes everything in a backup that a restore must keep.
@@ -294,9 +316,12 @@ fn setting(request: &Request) -> Option<BackupRecord> {
 fn has(record: &BackupRecord, setting: &BackupRecord) -> bool {
     match (record, setting) {
         (BackupRecord::Schedule(of), BackupRecord::Schedule(asked)) => {
+            let mut template = of.event.clone();
+            let terms = template.take_field(|fields| &mut fields.schedule_terms).unwrap_or_default();
             (&of.name, &of.cron, of.every_ms) == (&asked.name, &asked.cron, asked.every_ms)
                 && (of.cron.is_empty() || of.zone == asked.zone)
-                && is_same(&of.event, &asked.event)
+                && terms.options == asked.options
+                && is_same(&template, &asked.event)
         }
         _ => record == setting,
     }

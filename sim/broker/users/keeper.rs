@@ -1,15 +1,16 @@
-//! The two users of [`VAULT`]. The writer publishes, moves, cancels and settles events, while the
+//! The two users of [`VAULT`]. The writer publishes, moves, replaces, cancels and settles events, while the
 //! reader takes backups, replays and listings. After the fault phase the reader deletes the topic,
-//! restores it, and backs it up again.
+//! restores the records as they came, claims some events, and backs the topic up again.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_broker::api::{
     Backup, CancelEvents, Claim, Claimed, DeleteTopic, GroupRequest, Item, ListScheduled, PauseTopic,
-    Publish, Refused, Replay, Request, RescheduleEvents, Response, Restore, RestoreProgress, Settle,
-    WhenFull, select_records,
+    Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response, Restore, RestoreProgress,
+    Settle, WhenFull,
 };
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Due, Expires, KeptFrom, Settlement};
 
 use super::super::names::{NEVER_MS, VAULT, WORKERS};
@@ -122,10 +123,10 @@ impl Keeper {
                 });
                 let restore = Restore {
                     progress: RestoreProgress::default(),
-                    records: select_records(records.collect()),
+                    records: records.collect(),
                     is_last: true,
                 };
-                duties.extend([delete(), restore.into()]);
+                duties.extend([delete(), restore.into(), claim()]);
                 duties.extend(self.cancelled.take().map(Request::from));
                 duties.push_back(backup());
                 (self.stage, self.reader.calls_at) = (Stage::Restoring, Some(turn.now));
@@ -146,11 +147,7 @@ impl Keeper {
                 CancelEvents { topic, event }.into()
             }
             1 if !self.scheduled.is_empty() => self.reschedule(turn),
-            2 => {
-                let (group, options, worker) =
-                    (WORKERS.to_owned(), GroupRequest::default(), "keeper".to_owned());
-                Claim { topic, group, options, worker, count: 2, wait: Duration::ZERO }.into()
-            }
+            2 => claim(),
             _ => {
                 let (far, ready) = (Due::At(NEVER_MS + turn.draw.below(2) as i64), Due::At(1));
                 let due = *turn.draw.pick(&[far, far, ready]);
@@ -200,8 +197,8 @@ impl Keeper {
         publish.into()
     }
 
-    /// Moves the oldest scheduled event. Only one without an expiry becomes due, and one with a time to
-    /// live moves beyond its first expiry.
+    /// Moves the oldest scheduled event. Only one without an expiry becomes due or is replaced, and one with a
+    /// time to live moves beyond its first expiry.
     fn reschedule(&mut self, turn: &mut Turn<'_>) -> Request {
         let Publish { topic, event, .. } = self.scheduled.remove(0);
         let due = Due::At(match event.expires {
@@ -209,6 +206,9 @@ impl Keeper {
             Some(Expires::After(ttl_ms)) => NEVER_MS + 2 * ttl_ms as i64,
             _ => NEVER_MS - 1000,
         });
+        if event.expires.is_none() && turn.draw.coin() {
+            return ReplaceEvent { topic, event: EventData { due, ..event }, rearms: false }.into();
+        }
         RescheduleEvents { topic, event: event.name, due }.into()
     }
 }
@@ -242,6 +242,18 @@ impl Lane {
 
 fn backup() -> Request {
     Backup { topics: vec![VAULT.to_owned()] }.into()
+}
+
+fn claim() -> Request {
+    Claim {
+        topic: VAULT.to_owned(),
+        group: WORKERS.to_owned(),
+        options: GroupRequest::default(),
+        worker: "keeper".to_owned(),
+        count: 2,
+        wait: Duration::ZERO,
+    }
+    .into()
 }
 
 fn delete() -> Request {

@@ -1,8 +1,8 @@
 //! The calls that create a run's topics, consumer groups, endpoints and schedules.
 
 use chronon_broker::api::{
-    AlterTopic, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
-    SetEndpoint, SetSchedule,
+    AlterTopic, CatchUp, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
+    ScheduleOptions, SetEndpoint, SetSchedule,
 };
 use chronon_core::events::{Mode, TopicConfig};
 use chronon_core::types::Nanos;
@@ -124,7 +124,17 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
     let (cron, zone) = ("0 0 0 1 7 *".to_owned(), "Sim/Forward".to_owned());
     // Only a run with the customer is sure to have no node of an older build.
     let headers = setup.customer.then(|| vec![Header::new("Authorization", "Bearer vault")]);
-    vec![
+    // This one runs, and plans no occurrence ahead. Only the backup's position tells where it stands.
+    let running = setup.customer.then(|| SetSchedule {
+        topic: topic(),
+        name: "latest".to_owned(),
+        cron: cron.clone(),
+        zone: zone.clone(),
+        every_ms: 0,
+        event: event("latest".to_owned(), 0, "report"),
+        options: ScheduleOptions { catch_up: CatchUp::Latest, ..ScheduleOptions::default() },
+    });
+    let mut calls = vec![
         AlterTopic::to(topic(), &config).into(),
         group(VAULT, WORKERS, draw),
         group(VAULT, FILTERED, draw),
@@ -141,7 +151,9 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
         }
         .into(),
         PauseSchedule { topic: topic(), name: name(), pauses: true }.into(),
-    ]
+    ];
+    calls.extend(running.map(Request::from));
+    calls
 }
 
 pub(super) const RECEIVER: &str = "http://receiver.invalid/";

@@ -190,10 +190,21 @@ pub struct Delivered {
     pub delivery: Delivery,
     /// The time allowed for settling the delivery.
     pub ack_timeout: Nanos,
-    /// The time at which the event was accepted. With the offset, it identifies the event across
-    /// clusters.
+    /// The time at which this cluster accepted the event.
     pub accepted: Timestamp,
     pub event: EventData,
+}
+
+impl Delivered {
+    /// Returns a number that is higher for each later attempt, also after a restore.
+    pub fn fencing_token(&self) -> u64 {
+        self.partition.fencing_token(self.delivery.grant.op)
+    }
+
+    /// Returns a text that names the event in all its attempts, also after a restore.
+    pub fn delivery_key(&self) -> String {
+        self.partition.origin_of(self.delivery.offset, self.accepted, &self.event).to_string()
+    }
 }
 
 /// Settles deliveries of one member, batched with its concurrent calls. Any node takes it.

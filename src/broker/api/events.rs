@@ -256,7 +256,7 @@ fn field_bytes(fields: &OptionalFields) -> usize {
 
 /// Returns an upper bound on the size of an event in a response, without its group's name.
 pub fn delivery_bytes(topic: &str, event: &EventData) -> usize {
-    /// Tags, lengths, times, counters, and the numbers in a delivery id.
-    const FIXED_BYTES: usize = 176;
+    /// Tags, lengths, times, counters, and the numbers in a delivery id, and the delivery key.
+    const FIXED_BYTES: usize = 228;
     event_bytes(event) + topic.len() + FIXED_BYTES
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::events::{PartitionView, TopicConfig};
 use chronon_core::model::PartitionName;
-use chronon_core::types::{GroupId, Nanos, Protocol};
+use chronon_core::types::{GroupId, Nanos, Op, Protocol, Timestamp};
 use chronon_status::GroupReport;
 
 use super::Refused;
@@ -18,6 +19,8 @@ pub struct KnownTopic {
     pub name: String,
     pub topic: Topic,
     pub layout: Layout,
+    /// The number from which its fencing tokens count. It is 0 unless the topic was restored.
+    pub(crate) token_base: u64,
     /// The `group` and `is_first_in_group` of each partition, and of each child of a pending split.
     pub(crate) routes: Vec<(GroupId, bool)>,
 }
@@ -213,6 +216,17 @@ pub struct Retained {
 }
 
 impl Partition {
+    /// Returns the fencing token of a delivery that was granted at this op.
+    pub(crate) fn fencing_token(&self, granted: Op) -> u64 {
+        self.topic.token_base.saturating_add(granted.get())
+    }
+
+    /// Returns the first acceptance of an event that this partition has accepted, which may precede a restore.
+    pub(crate) fn origin_of(&self, offset: u64, accepted_at: Timestamp, event: &EventData) -> EventOrigin {
+        let restored = event.fields.as_ref().and_then(|fields| fields.origin);
+        restored.unwrap_or(EventOrigin { partition_id: self.id, offset, accepted_at })
+    }
+
     /// Returns its position in its topic, from 0.
     pub fn position(&self) -> u32 {
         self.id.cast_unsigned() % PARTITIONS_MAX

@@ -5,28 +5,30 @@
 //!
 //! 1. ready events;
 //! 2. scheduled events;
-//! 3. events that the log shows were rescheduled meanwhile, since they may have moved behind the scan;
+//! 3. events that the log shows were moved or replaced meanwhile, since they may now lie behind the scan;
 //! 4. events that have become ready since the first pass.
 //!
-//! If an event is recorded twice, the last record is the correct one.
+//! No event is recorded twice, so a restore can take the records as they come. An event that is accepted
+//! after the first pass is left out, unless it replaces one that has no record.
 
 use std::sync::Arc;
 
+use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::internal::{Command, EventData};
+use chronon_core::events::internal::Command;
 use chronon_core::events::{
-    Due, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
-    FateQuery, FateView, Rule, Stored,
+    Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
+    FateQuery, FateView, NameHash, Rule, Stored,
 };
 use chronon_core::kernel::commands;
 use chronon_core::node::Freshness;
-use chronon_core::types::{Blob, Entry, Op};
+use chronon_core::types::{Entry, Op};
 
 use super::kafka_backup;
 use crate::api::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KafkaRecord,
     KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, ScheduleOptions, SetEndpoint, SetSchedule,
-    event_bytes,
+    TokenMark, event_bytes,
 };
 use crate::operations::ids::is_scheduled;
 use crate::task::{Context, Next, Step};
@@ -41,6 +43,17 @@ struct Reading<'a> {
     planned: Arc<SortedMap<EventName, String>>,
     /// True if a restore must keep the Kafka offsets.
     is_numbered: bool,
+}
+
+/// The events that the passes after the first have to record, and have recorded.
+#[derive(Clone)]
+struct Tally {
+    /// The offset of the first event that was accepted after the first pass.
+    end_offset: u64,
+    /// The offsets of replacements that became ready before the third pass could record them.
+    owed: PersistentMap<u64, ()>,
+    /// The name and offset of each record. The partition itself keeps more for each scheduled event.
+    recorded: PersistentMap<(NameHash, u64), ()>,
 }
 
 /// A ready event's sequence number, the time at which it became ready, and the groups that have finished with it.
@@ -77,14 +90,12 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
     Ok(())
 }
 
-fn write_topic(
-    cx: &mut Context<'_>,
-    call: CallId,
-    KnownTopic { name, topic, layout, .. }: &KnownTopic,
-) -> Step<()> {
+fn write_topic(cx: &mut Context<'_>, call: CallId, known: &Arc<KnownTopic>) -> Step<()> {
+    let KnownTopic { name, topic, layout, token_base, .. } = &**known;
+    let tokens = (*token_base > 0).then(|| token_mark(cx, known)).transpose()?;
     let key_hash = cx.config().policy.key_hash;
     let partitions = layout.original_count(topic.partitions);
-    write(cx, call, BackupRecord::Topic { topic: name.clone(), partitions, key_hash })?;
+    write(cx, call, BackupRecord::Topic { topic: name.clone(), partitions, key_hash, tokens })?;
     cx.each(&layout.splits, |cx, split| {
         write(
             cx,
@@ -105,6 +116,23 @@ fn write_topic(
         write(cx, call, BackupRecord::PausedTopic(PauseTopic { topic: name.clone(), pauses: true }))?;
     }
     Ok(())
+}
+
+fn token_mark(cx: &mut Context<'_>, known: &Arc<KnownTopic>) -> Step<TokenMark> {
+    let at_ms = cx.wall_ms()?;
+    let mut partitions = cx.placement().partitions(known);
+    partitions.retain(|partition| partition.is_first_in_group);
+    let tokens =
+        cx.each(&partitions, |cx, partition| Ok(partition.fencing_token(latest(cx, partition)?.0)))?;
+    Ok(TokenMark { highest: tokens.iter().copied().fold(known.token_base, u64::max), at_ms })
+}
+
+/// Returns the latest op of a partition's group, and the partition's next offset unless it has never been used.
+fn latest(cx: &mut Context<'_>, partition: &Partition) -> Step<(Op, Option<u64>)> {
+    let query = EventsQuery::Partition { topic: partition.state_name() };
+    let (op, view) = topics::read(cx, partition.group, Freshness::Linearizable, query)?;
+    let EventsView::Partition(view) = &*view else { return Ok((op, None)) };
+    Ok((op, Some(view.next_offset)))
 }
 
 fn write_groups(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) -> Step<()> {
@@ -144,8 +172,11 @@ fn write_schedules(
 ) -> Step<Arc<SortedMap<EventName, String>>> {
     let view = topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
     let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
+    let now_ms =
+        rows.iter().any(|row| !row.is_paused).then(|| topics::log_time_ms(cx, partition)).transpose()?;
     cx.each(rows, |cx, row| {
-        let (topic, name) = (partition.topic.name.clone(), row.name.clone());
+        let topic = partition.topic.name.clone();
+        let name = row.name.clone();
         cx.emit(call, |cx| {
             let event = cx.event(partition.group, row.made)?;
             let (cron, zone, every_ms) = match row.rule.clone() {
@@ -168,10 +199,14 @@ fn write_schedules(
                 bytes,
             ))
         })?;
-        if row.is_paused {
-            write(cx, call, BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true }))?;
-        }
-        Ok(())
+        let state = match now_ms.filter(|_| !row.is_paused) {
+            // A pause or an edit may withdraw the future occurrences before the scan has reached them.
+            Some(now_ms) => {
+                BackupRecord::SchedulePosition { topic, name, after_ms: row.until_ms.min(now_ms) }
+            }
+            None => BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true }),
+        };
+        write(cx, call, state)
     })?;
     let planned =
         rows.iter().flat_map(|row| row.planned.iter().map(|event| (event.clone(), row.name.clone())));
@@ -206,32 +241,21 @@ fn write_ids(cx: &mut Context<'_>, call: CallId, partition: &Partition) -> Step<
 
 impl Reading<'_> {
     fn write_events(&self, cx: &mut Context<'_>) -> Step<()> {
-        let Some(began) = self.current_op(cx)? else { return Ok(()) };
+        let (_, Some(_)) = latest(cx, self.partition)? else { return Ok(()) };
         let bounds = self.is_numbered.then(|| kafka_backup::bounds(cx, self.partition)).transpose()?;
-        let next_seq = self.write_ready(cx, 0)?;
+        let next_seq = self.write_ready(cx, 0, None)?;
         bounds.into_iter().try_for_each(|bounds| write(cx, self.call, BackupRecord::Kafka(bounds)))?;
-        cx.repeat(None, |cx, after| {
-            let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
-            let view = topics::view(cx, self.partition, query)?;
-            let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
-            *after = rows.last().map(|last| (last.due_ms, last.offset));
-            cx.each(rows, |cx, row| self.write_event(cx, (row.offset, row.due_ms, row.stored), None))?;
-            Ok(Next::again_if(after.is_some()))
-        })?;
-        self.write_rescheduled(cx, began)?;
-        self.write_ready(cx, next_seq)?;
+        let (began, Some(end_offset)) = latest(cx, self.partition)? else { return Ok(()) };
+        let tally = Tally { end_offset, owed: PersistentMap::default(), recorded: PersistentMap::default() };
+        let tally = self.write_scheduled(cx, tally)?;
+        let tally = self.write_changed(cx, began, tally)?;
+        self.write_ready(cx, next_seq, Some(&tally))?;
         Ok(())
     }
 
-    /// Returns the partition's latest op, or `None` if it has never been used.
-    fn current_op(&self, cx: &mut Context<'_>) -> Step<Option<Op>> {
-        let query = EventsQuery::Partition { topic: self.partition.state_name() };
-        let (op, view) = topics::read(cx, self.partition.group, Freshness::Linearizable, query)?;
-        Ok(matches!(*view, EventsView::Partition(_)).then_some(op))
-    }
-
-    /// Writes the ready events from a position of the ready sequence, and returns the next position.
-    fn write_ready(&self, cx: &mut Context<'_>, from: u64) -> Step<u64> {
+    /// Writes the ready events from a position of the ready sequence, and returns the next position. With a
+    /// tally, it writes only those that are missing.
+    fn write_ready(&self, cx: &mut Context<'_>, from: u64, tally: Option<&Tally>) -> Step<u64> {
         cx.repeat(from, |cx, next| {
             let query =
                 FateQuery::Rows(EventsQuery::Endings { topic: self.partition.state_name(), from: *next });
@@ -243,13 +267,18 @@ impl Reading<'_> {
                 let Some(((row, endings), statuses)) = rows.get(*index).zip(statuses.get(*index)) else {
                     return Ok(Next::Done);
                 };
+                *index += 1;
+                if let Some(tally) = tally
+                    && self.missing(cx, tally, row.offset, row.stored)?.is_none()
+                {
+                    return Ok(Next::Again);
+                }
                 let endings = endings.iter().cloned().zip(statuses.deliveries.iter().copied()).collect();
                 self.write_event(
                     cx,
                     (row.offset, row.due_ms, row.stored),
                     Some((row.seq, millis(row.at), endings)),
                 )?;
-                *index += 1;
                 Ok(Next::Again)
             })?;
             *next = rows.last().map_or(*next, |(row, _)| row.seq + 1);
@@ -257,9 +286,46 @@ impl Reading<'_> {
         })
     }
 
-    /// Writes the events again that were moved, replaced or cancelled after op `since`.
-    fn write_rescheduled(&self, cx: &mut Context<'_>, since: Op) -> Step<()> {
-        let (topic, until) = (&self.partition.state_name(), self.current_op(cx)?.unwrap_or(since));
+    fn write_scheduled(&self, cx: &mut Context<'_>, tally: Tally) -> Step<Tally> {
+        let (tally, _) = cx.repeat((tally, None), |cx, (tally, after)| {
+            let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
+            let view = topics::view(cx, self.partition, query)?;
+            let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
+            *after = rows.last().map(|last| (last.due_ms, last.offset));
+            (*tally, _) = cx.repeat((tally.clone(), 0), |cx, (tally, index)| {
+                let Some(row) = rows.get(*index) else { return Ok(Next::Done) };
+                *index += 1;
+                // An event that moves to a later time meets the scan again.
+                if let Some(name) = self.missing(cx, tally, row.offset, row.stored)? {
+                    self.write_event(cx, (row.offset, row.due_ms, row.stored), None)?;
+                    tally.recorded.insert((name, row.offset), ());
+                }
+                Ok(Next::Again)
+            })?;
+            Ok(Next::again_if(after.is_some()))
+        })?;
+        Ok(tally)
+    }
+
+    /// Returns the name of an event that belongs in the backup and has no record yet.
+    fn missing(
+        &self,
+        cx: &mut Context<'_>,
+        tally: &Tally,
+        offset: u64,
+        stored: Stored,
+    ) -> Step<Option<NameHash>> {
+        if offset >= tally.end_offset && !tally.owed.contains_key(&offset) {
+            return Ok(None);
+        }
+        let name = cx.scope(|cx| Ok(NameHash::of(&cx.next_event(self.partition.group, stored)?.1.name)))?;
+        Ok((!tally.recorded.contains_key(&(name, offset))).then_some(name))
+    }
+
+    /// Writes the missing events of the names that were moved or replaced after op `since`.
+    fn write_changed(&self, cx: &mut Context<'_>, since: Op, tally: Tally) -> Step<Tally> {
+        let topic = &self.partition.state_name();
+        let (until, _) = latest(cx, self.partition)?;
         let names = cx.scope(|cx| {
             let (_, names) = cx.collect(since.next(), |cx, next, names| {
                 if *next > until {
@@ -273,23 +339,32 @@ impl Reading<'_> {
             })?;
             Ok(names.iter().cloned().collect::<SortedSet<_>>().into_iter().collect::<Arc<[_]>>())
         })?;
-        cx.each(&names, |cx, event| {
-            let view = topics::fates(
-                cx,
-                self.partition,
-                &FateQuery::Named { topic: topic.clone(), event: event.clone() },
-            )?;
-            let FateView::Named(named) = &*view else { return Ok(()) };
-            cx.each(&named.events, |cx, report| match report.view.open.filter(|_| is_scheduled(report)) {
-                Some((due_ms, stored)) => self.write_event(cx, (report.view.offset, due_ms, stored), None),
-                None if report.statuses.event == EventStatus::Cancelled => {
-                    write(cx, self.call, BackupRecord::Event(self.tombstone(event, report.view.offset)))
+        let (tally, _) = cx.repeat((tally, 0), |cx, (tally, index)| {
+            let Some(event) = names.get(*index) else { return Ok(Next::Done) };
+            *index += 1;
+            let query = FateQuery::Named { topic: topic.clone(), event: event.clone() };
+            let view = topics::fates(cx, self.partition, &query)?;
+            let FateView::Named(named) = &*view else { return Ok(Next::Again) };
+            let name = NameHash::of(event);
+            let has_record =
+                tally.recorded.ceiling(&(name, 0)).is_some_and(|((first, _), ())| *first == name);
+            for report in &named.events {
+                let offset = report.view.offset;
+                // A replacement beside the record of its predecessor would double the event.
+                let is_surplus = has_record && offset >= tally.end_offset;
+                if is_surplus || tally.recorded.contains_key(&(name, offset)) {
+                    continue;
                 }
-                None => Ok(()),
-            })?;
-            Ok(())
+                if let Some((due_ms, stored)) = report.view.open.filter(|_| is_scheduled(report)) {
+                    self.write_event(cx, (offset, due_ms, stored), None)?;
+                    tally.recorded.insert((name, offset), ());
+                } else {
+                    tally.owed.insert(offset, ());
+                }
+            }
+            Ok(Next::Again)
         })?;
-        Ok(())
+        Ok(tally)
     }
 
     fn write_event(
@@ -299,7 +374,9 @@ impl Reading<'_> {
         ready: Option<Ready>,
     ) -> Step<()> {
         cx.emit(self.call, |cx| {
-            let (_, event) = cx.next_event(self.partition.group, stored)?;
+            let (accepted_at, mut event) = cx.next_event(self.partition.group, stored)?;
+            let origin = self.partition.origin_of(offset, accepted_at, &event);
+            event.fields_mut().origin = Some(origin);
             let kafka_offset = ready.as_ref().filter(|_| self.is_numbered).map(|(seq, ..)| *seq);
             let (_, start_ms, endings) = ready.clone().unwrap_or((0, due_ms, Vec::new()));
             let (expires_ms, ttl_ms) = match event.expires {
@@ -327,49 +404,18 @@ impl Reading<'_> {
             Ok((item(BackupRecord::Event(record)), bytes))
         })
     }
-
-    /// Supersedes the record of an event that was cancelled or replaced during the backup. It has
-    /// expired, so a restore drops it.
-    fn tombstone(&self, name: &EventName, offset: u64) -> BackedUpEvent {
-        let event = EventData {
-            name: name.clone(),
-            ordering_key: String::new(),
-            due: Due::At(1),
-            expires: None,
-            payload: Blob::from(b"cancelled".to_vec()),
-            meta: Vec::new(),
-            allow_duplicate: true,
-            fields: None,
-        };
-        BackedUpEvent {
-            topic: self.partition.topic.name.clone(),
-            partition_id: self.partition.id,
-            offset,
-            kafka_offset: None,
-            due_ms: 1,
-            expires_ms: Some(2),
-            ttl_ms: None,
-            event,
-            planned_by: String::new(),
-            endings: Vec::new(),
-        }
-    }
 }
 
-/// Returns the events of a topic that an entry reschedules, replaces or cancels.
+/// Returns the events of a topic that an entry reschedules or replaces.
 fn changed_events<'a>(entry: &'a Entry, topic: &'a str) -> impl Iterator<Item = EventName> + 'a {
     commands(entry.payload()).flatten().filter_map(move |command| {
-        let (of, event) = match Command::decode(command.body.as_slice()).ok()? {
-            Command::Extended(
-                ExtendedCommand::Reschedule { topic, event, .. } | ExtendedCommand::Cancel { topic, event },
-            )
-            | Command::Base(
-                EventsCommand::Reschedule { topic, event, .. } | EventsCommand::Cancel { topic, event },
-            ) => (topic, event),
+        let (changed_topic, event) = match Command::decode(command.body.as_slice()).ok()? {
+            Command::Extended(ExtendedCommand::Reschedule { topic, event, .. })
+            | Command::Base(EventsCommand::Reschedule { topic, event, .. }) => (topic, event),
             Command::Extended(ExtendedCommand::Replace { topic, event, .. }) => (topic, event.name),
             _ => return None,
         };
-        (of == topic).then_some(event)
+        (changed_topic == topic).then_some(event)
     })
 }
 

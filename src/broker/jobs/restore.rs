@@ -10,11 +10,13 @@ use chronon_core::events::{
     Due, Ending, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedAnswer, ExtendedCommand,
     LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal, RestoredEvent, TopicConfig,
 };
+use chronon_core::node::{Answer, Freshness};
+use chronon_core::types::GroupId;
 
 use super::{kafka_backup, restored_schedules};
 use crate::api::{
     BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
-    error_text, event_bytes,
+    error_text, event_bytes, token_base,
 };
 use crate::config::KeyHash;
 use crate::format::Packer;
@@ -45,8 +47,9 @@ pub(crate) fn restore(
         let Some(record) = rest.first() else { return Ok(Next::Done) };
         *done += 1;
         match record {
-            BackupRecord::Topic { topic, partitions, key_hash } => {
-                create_topic(cx, progress, topic, (*partitions, *key_hash))?
+            BackupRecord::Topic { topic, partitions, key_hash, tokens } => {
+                let base = token_base(*tokens, cx.wall_ms()?)?;
+                create_topic(cx, progress, topic, (*partitions, *key_hash), base)?
             }
             BackupRecord::Split { topic, parent, moves_keys } => {
                 split(cx, progress, topic, (*parent, *moves_keys))?
@@ -57,7 +60,12 @@ pub(crate) fn restore(
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
             BackupRecord::Endpoint(endpoint) => drop(endpoints::store(cx, endpoint)?),
             BackupRecord::Schedule(schedule) => restored_schedules::hold(progress, schedule),
-            BackupRecord::PausedSchedule(pause) => restored_schedules::note_pause(progress, pause)?,
+            BackupRecord::PausedSchedule(pause) => {
+                restored_schedules::held(progress, &pause.topic, &pause.name)?.is_paused = pause.pauses;
+            }
+            BackupRecord::SchedulePosition { topic, name, after_ms } => {
+                restored_schedules::held(progress, topic, name)?.position_ms = Some(*after_ms);
+            }
             BackupRecord::Ids { topic, partition_id, ids } => {
                 remember(cx, progress, (topic, *partition_id), ids)?
             }
@@ -82,6 +90,7 @@ fn create_topic(
     progress: &mut RestoreProgress,
     topic: &str,
     (partitions, key_hash): (u32, KeyHash),
+    token_base: u64,
 ) -> Step<()> {
     if topics::find(cx, topic)?.is_some() {
         return Err(Refused::Invalid(format!(
@@ -95,12 +104,38 @@ fn create_topic(
         Err(Refused::Invalid(_)) => partitions.min(u32_of(cx.placement().groups.len())),
         Err(error) => return Err(error.into()),
     };
-    topics::create(cx, topic, count, TopicConfig::default())?;
+    let create = |cx: &mut Context<'_>| topics::create_restored(cx, topic, count, token_base);
+    if !with_newest_schema(cx, progress, cx.placement().catalog, &create)? {
+        topics::create(cx, topic, count, TopicConfig::default())?;
+    }
     if count != partitions || key_hash != cx.config().policy.key_hash {
         progress.repartitioned.insert(topic.to_owned(), ());
     }
     progress.topics += 1;
     Ok(())
+}
+
+/// Repeats a step that returns false while a group lacks schema 3. A new cluster or group activates that
+/// within moments. One with an older node does not, so a restore waits only once.
+fn with_newest_schema(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    group: GroupId,
+    step: &dyn Fn(&mut Context<'_>) -> Step<bool>,
+) -> Step<bool> {
+    let mut is_done = step(cx)?;
+    if !is_done && !progress.has_old_schema {
+        let deadline = cx.now()? + cx.config().timeouts.reconcile * SCHEMA_ROUNDS_MAX;
+        is_done = cx.repeat(false, |cx, is_done| {
+            if !matches!(topics::request_activation(cx, group)?, Ok(Answer::Committed { .. })) {
+                cx.sleep(cx.config().timeouts.reconcile / 2)?;
+            }
+            *is_done = step(cx)?;
+            Ok(Next::again_if(!*is_done && cx.now()? < deadline))
+        })?;
+    }
+    progress.has_old_schema |= !is_done;
+    Ok(is_done)
 }
 
 /// Repeats a split, so that each event and id returns to its partition. If the cluster cannot have
@@ -176,8 +211,15 @@ fn restore_events(
             .collect::<Vec<_>>())
     })?;
     for (partition, events) in by_partition {
+        let has_origin =
+            |one: &Prepared| one.event.fields.as_ref().is_some_and(|fields| fields.origin.is_some());
+        if events.iter().any(has_origin) {
+            // A replica that lags would make the command drop the origins.
+            let ask =
+                |cx: &mut Context<'_>| topics::stores_fields(cx, partition.group, Freshness::Linearizable);
+            with_newest_schema(cx, progress, partition.group, &ask)?;
+        }
         let events = keep_ready(cx, &partition, events)?;
-
         (*progress, _) = cx.repeat((progress.clone(), events), |cx, (progress, events)| {
             *events = Arc::new(accept(cx, progress, &partition, events)?);
             Ok(Next::again_if(!events.is_empty()))
@@ -364,3 +406,5 @@ const BYTES_MAX: usize = 1 << 20;
 const EVENT_BYTES: usize = 256;
 /// The bytes of an ending beside its texts.
 const ENDING_BYTES: usize = 48;
+/// The rounds of the schema controllers for which a restore waits.
+const SCHEMA_ROUNDS_MAX: u32 = 6;

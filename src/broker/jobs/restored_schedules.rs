@@ -18,19 +18,21 @@ pub(super) fn hold(progress: &mut RestoreProgress, declaration: &SetSchedule) {
     let held = HeldSchedule {
         declaration: declaration.clone(),
         is_paused: false,
+        position_ms: None,
         next_ms: None,
         last_restored_ms: None,
     };
     progress.schedules.insert((declaration.topic.clone(), declaration.name.clone()), held);
 }
 
-pub(super) fn note_pause(
-    progress: &mut RestoreProgress,
-    PauseSchedule { topic, name, pauses }: &PauseSchedule,
-) -> Step<()> {
+/// Returns a schedule that an earlier record has declared.
+pub(super) fn held<'a>(
+    progress: &'a mut RestoreProgress,
+    topic: &str,
+    name: &str,
+) -> Step<&'a mut HeldSchedule> {
     let unknown = || Refused::NotFound(format!("topic {topic} has no schedule {name} in the backup"));
-    progress.schedules.get_mut(&(topic.clone(), name.clone())).ok_or_else(unknown)?.is_paused = *pauses;
-    Ok(())
+    Ok(progress.schedules.get_mut(&(topic.to_owned(), name.to_owned())).ok_or_else(unknown)?)
 }
 
 /// Returns true for a future occurrence, which its schedule plans again.
@@ -69,8 +71,8 @@ pub(super) fn start_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) ->
 
 /// Returns true if the schedule may have skipped occurrences.
 fn start(cx: &mut Context<'_>, held: &HeldSchedule) -> Step<bool> {
-    let after_ms =
-        held.next_ms.map(|next_ms| next_ms - 1).or(held.last_restored_ms).filter(|_| !held.is_paused);
+    let accounted_ms = held.position_ms.max(held.last_restored_ms);
+    let after_ms = held.next_ms.map(|next_ms| next_ms - 1).or(accounted_ms).filter(|_| !held.is_paused);
     let (schedule, declared) = schedules::restore(cx, &held.declaration, after_ms)?;
     if held.is_paused {
         schedules::pause(cx, &PauseSchedule { topic: schedule.topic, name: schedule.name, pauses: true })?;

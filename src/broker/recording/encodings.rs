@@ -118,18 +118,37 @@ impl Encode for ServingState {
 
 impl Encode for RestoreProgress {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let Self { topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now } =
-            self;
+        let Self {
+            topics,
+            events,
+            expired,
+            ids,
+            repartitioned,
+            origins,
+            schedules,
+            schedules_from_now,
+            has_old_schema,
+        } = self;
         let schedules = Vec::from_iter(schedules.iter());
         let (repartitioned, origins) = (Vec::from_iter(repartitioned.iter()), Vec::from_iter(origins.iter()));
-        (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now).encode(encoder)
+        (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now, has_old_schema)
+            .encode(encoder)
     }
 }
 
 impl<C> Decode<C> for RestoreProgress {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now) =
-            Decode::decode(decoder)?;
+        let (
+            topics,
+            events,
+            expired,
+            ids,
+            repartitioned,
+            origins,
+            schedules,
+            schedules_from_now,
+            has_old_schema,
+        ) = Decode::decode(decoder)?;
         let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
         Ok(Self {
             topics,
@@ -140,6 +159,7 @@ impl<C> Decode<C> for RestoreProgress {
             origins,
             schedules: map_of(schedules),
             schedules_from_now,
+            has_old_schema,
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
+use chronon_core::catalog::{PARTITIONS_MAX, Topic, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::EventData;
 use chronon_core::model::PartitionName;
@@ -108,13 +108,25 @@ impl Placement {
     }
 
     /// Resolves the routes of a topic that the catalog has returned.
-    pub(crate) fn known(&self, name: String, topic: Topic, layout: Layout) -> Arc<KnownTopic> {
+    pub(crate) fn resolve(&self, entry: TopicEntry) -> Arc<KnownTopic> {
+        let TopicEntry { name, topic, layout, token_base } = entry;
         let positions = 0..layout.planned_count(topic.partitions);
         let mut used = SortedSet::new();
         let group =
             |position| layout.group(topic.number, position, &self.groups).expect("a broker has a group");
         let routes = positions.map(group).map(|group| (group, used.insert(group))).collect();
-        Arc::new(KnownTopic { name, topic, layout, routes })
+        Arc::new(KnownTopic { name, topic, layout, token_base, routes })
+    }
+
+    /// Resolves a topic that was never restored.
+    #[cfg(test)]
+    pub(crate) fn known(
+        &self,
+        name: String,
+        topic: Topic,
+        layout: chronon_core::catalog::Layout,
+    ) -> Arc<KnownTopic> {
+        self.resolve(TopicEntry { name, topic, layout, token_base: 0 })
     }
 
     /// Returns the partitions of a topic, in order.

@@ -140,16 +140,21 @@ pub(crate) fn form_for<'a>(
 
 /// Returns the newest form that a group is known to accept. A replica that lags gives an older one.
 pub(super) fn newest_form(cx: &mut Context<'_>, group: GroupId) -> Step<Form> {
+    Ok(if stores_fields(cx, group, Freshness::Stale)? { Form::Tagged } else { Form::Folded })
+}
+
+/// Returns true if a group has [`Feature::EventFields`]. From then on, [`form_for`] gives the tagged form.
+pub(crate) fn stores_fields(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<bool> {
     if !cx.once(|shared| shared.storing_fields.contains(&group))? {
         let query = || BuiltinQuery::fates(&FateQuery::Schema);
         // A holder of version 0.2.0 does not know the query.
-        let (_, view) = cx.query((group, Freshness::Stale), query, |view| Ok(view.fates()))?;
+        let (_, view) = cx.query((group, freshness), query, |view| Ok(view.fates()))?;
         if !matches!(view, Some(FateView::Schema(number)) if Schema(number).has(Feature::EventFields)) {
-            return Ok(Form::Folded);
+            return Ok(false);
         }
         cx.once(|shared| shared.storing_fields.insert(group))?;
     }
-    Ok(Form::Tagged)
+    Ok(true)
 }
 
 /// Asks the local replica of a group about fates. This works under both schemas.

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::{
     CatalogCommand, CatalogError, CatalogQuery, Layout, LayoutCommand, LayoutError, PARTITIONS_MAX, Topic,
+    TopicEntry,
 };
+use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
 use chronon_core::model::PartitionName;
@@ -13,6 +15,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
 use crate::api::{DeletedCounts, KnownTopic, Partition, Refused, error_text};
+use crate::scheduler::Failure;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, encoded, refused};
 use crate::units::{u32_of, usize_of};
@@ -144,19 +147,62 @@ pub(crate) fn change_layout(
     name: &str,
     command: &LayoutCommand,
 ) -> Step<Arc<KnownTopic>> {
-    let executed = cx.execute::<Result<(Topic, Layout), LayoutError>>(cx.placement().catalog, || {
-        Blob::from(command.body())
-    })?;
+    let executed = cx.execute(cx.placement().catalog, || Blob::from(command.body()))?;
     let (op, answer) = executed.map_err(|failure| refused(&failure))?;
-    let (topic, layout) = answer.map_err(|error| match error {
+    let (topic, layout) = laid_out(name, answer)?;
+    let token_base = match command {
+        LayoutCommand::CreateDedicated { .. } | LayoutCommand::CreateWithSettings { .. } => 0,
+        // The answer has no room for the base.
+        _ => token_base_of(cx, name, topic.number)?,
+    };
+    remember(cx, op, TopicEntry { name: name.to_owned(), topic, layout, token_base })
+}
+
+/// Creates a topic whose fencing tokens count from `token_base`. Returns false, and creates nothing, if the
+/// catalog lacks schema 3.
+pub(crate) fn create_restored(
+    cx: &mut Context<'_>,
+    name: &str,
+    partitions: u32,
+    token_base: u64,
+) -> Step<bool> {
+    let partitions = check_new(cx, name, partitions)?;
+    let command = LayoutCommand::CreateRestored { name: name.to_owned(), partitions, token_base };
+    let malformed = BuiltinError::Catalog(CatalogError::Malformed);
+    let (op, answer) = match cx.execute(cx.placement().catalog, || Blob::from(command.body()))? {
+        Err(Failure::Refused(error))
+            if codec::decode::<BuiltinError>(error.as_slice()).is_ok_and(|error| error == malformed) =>
+        {
+            return Ok(false);
+        }
+        executed => executed.map_err(|failure| refused(&failure))?,
+    };
+    let (topic, layout) = laid_out(name, answer)?;
+    remember(cx, op, TopicEntry { name: name.to_owned(), topic, layout, token_base })?;
+    Ok(true)
+}
+
+fn laid_out(name: &str, answer: Result<(Topic, Layout), LayoutError>) -> Result<(Topic, Layout), Refused> {
+    answer.map_err(|error| match error {
         LayoutError::Catalog(CatalogError::UnknownTopic(_)) => Refused::no_topic(name),
         LayoutError::Catalog(error) => Refused::Invalid(error_text::of_catalog(&error)),
         LayoutError::Pending | LayoutError::OtherRevision => Refused::Unavailable(error.to_string()),
         other => Refused::Invalid(other.to_string()),
-    })?;
+    })
+}
+
+fn token_base_of(cx: &mut Context<'_>, name: &str, number: u32) -> Step<u64> {
+    let known = match cx.once(|shared| shared.catalog.by_number(number).cloned())? {
+        Some(cached) => Some(cached),
+        None => find(cx, name)?.filter(|found| found.topic.number == number),
+    };
+    Ok(known.ok_or_else(|| Refused::no_topic(name))?.token_base)
+}
+
+fn remember(cx: &mut Context<'_>, op: Op, entry: TopicEntry) -> Step<Arc<KnownTopic>> {
     cx.once(|shared| {
-        let known = shared.placement.known(name.to_owned(), topic, layout);
-        shared.catalog.note(op, name, Some(&known));
+        let known = shared.placement.resolve(entry);
+        shared.catalog.note(op, &known.name, Some(&known));
         known
     })
 }
@@ -207,21 +253,21 @@ fn list_as(cx: &mut Context<'_>, freshness: Freshness) -> Step<Listing> {
 
 fn ask(cx: &mut Context<'_>, query: CatalogQuery, freshness: Freshness) -> Step<(Op, Listing)> {
     let placement = cx.placement().clone();
-    cx.query(
-        (placement.catalog, freshness),
-        || BuiltinQuery::layouts(&query),
-        |view| {
-            let topics = view
-                .layouts()
-                .ok_or_else(|| Refused::Unavailable(format!("the catalog answered {view:?}")))?;
-            Ok(Arc::new(
-                topics
-                    .into_iter()
-                    .map(|(name, topic, layout)| placement.known(name, topic, layout))
-                    .collect(),
-            ))
-        },
-    )
+    let resolve = |entries: Vec<TopicEntry>| -> Listing {
+        Arc::new(entries.into_iter().map(|entry| placement.resolve(entry)).collect())
+    };
+    let replica = (placement.catalog, freshness);
+    let select = |view: BuiltinView| Ok(view.topic_entries().map(resolve));
+    if let (op, Some(listing)) = cx.query(replica, || BuiltinQuery::topic_entries(&query), select)? {
+        return Ok((op, listing));
+    }
+    // The holder runs version 0.2.0, so the catalog lacks schema 3 and no topic has a base.
+    let select = |view: BuiltinView| {
+        let topics = view.layouts().ok_or_else(|| Refused::unexpected(&view))?;
+        let entry = |(name, topic, layout)| TopicEntry { name, topic, layout, token_base: 0 };
+        Ok(resolve(topics.into_iter().map(entry).collect()))
+    };
+    cx.query(replica, || BuiltinQuery::layouts(&query), select)
 }
 
 fn check_name(name: &str) -> Result<(), Refused> {

@@ -13,11 +13,11 @@ mod selection;
 mod split;
 
 pub(crate) use activation::{
-    decide_schema, fates_as, form_for, refuse_feature, request_activation, request_schema,
+    decide_schema, fates_as, form_for, refuse_feature, request_activation, request_schema, stores_fields,
 };
 pub(crate) use catalog::{
-    change, change_layout, check_new, check_partitions, create, existing, find, finish_deletion, get, list,
-    list_stale, named_or_all,
+    change, change_layout, check_new, check_partitions, create, create_restored, existing, find,
+    finish_deletion, get, list, list_stale, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use logs::{

@@ -1,19 +1,19 @@
 //! The format of a backup file, which the command line and the HTTP API share.
 //!
 //! ```text
-//! "chronon backup 1\n"   (length, record) ...   0   blake3 of everything before
+//! "chronon backup 2\n"   (length, record) ...   0   blake3 of everything before
 //! ```
 //!
-//! A record is a `BackupRecord`; lengths are u32, little endian. A restore reads the file twice, and
-//! changes nothing before it has verified all of it.
+//! The first line has the number of the format. A record is a `BackupRecord`; lengths are u32, little endian.
+//! A restore reads the file twice, and changes nothing before it has verified all of it.
 
 use std::io::{self, ErrorKind, Read};
 
 use chronon_core::types::Hasher;
 use prost::Message as _;
 
-use chronon_wire::proto::ext::BackupRecord;
-use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::internal::ext::BackupRecord;
+use chronon_wire::internal::ext::backup_record::What;
 
 /// Turns records into the bytes of a file.
 #[derive(Debug, Default)]
@@ -47,7 +47,8 @@ impl Encoder {
     pub fn encode(&mut self, record: &BackupRecord) -> Vec<u8> {
         let mut bytes = Vec::new();
         if !std::mem::replace(&mut self.has_begun, true) {
-            bytes.extend(MAGIC);
+            let has_header = matches!(record.what, Some(What::Header(_)));
+            bytes.extend(if has_header { MAGIC } else { FIRST_MAGIC });
         }
         bytes.extend(u32::try_from(record.encoded_len()).unwrap_or(u32::MAX).to_le_bytes());
         record.encode(&mut bytes).expect("a vector grows");
@@ -67,7 +68,7 @@ impl<R: Read> Decoder<R> {
     pub fn open(input: R) -> Result<Self, FileError> {
         let mut decoder = Self { input, hasher: Hasher::default() };
         match decoder.bytes(MAGIC.len()) {
-            Ok(magic) if magic == MAGIC => Ok(decoder),
+            Ok(magic) if magic == MAGIC || magic == FIRST_MAGIC => Ok(decoder),
             Err(FileError::Io(error)) => Err(FileError::Io(error)),
             _ => Err(FileError::NoBackup),
         }
@@ -111,7 +112,8 @@ pub fn decode(record: &[u8]) -> Result<BackupRecord, FileError> {
     BackupRecord::decode(record).map_err(|_| FileError::Corrupt("a record cannot be decoded".to_owned()))
 }
 
-const MAGIC: &[u8; 17] = b"chronon backup 1\n";
+const MAGIC: &[u8; 17] = b"chronon backup 2\n";
+const FIRST_MAGIC: &[u8; 17] = b"chronon backup 1\n";
 /// The length that ends the records.
 const END: [u8; 4] = [0; 4];
 const RECORD_BYTES_MAX: usize = 64 << 20;
@@ -121,7 +123,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{BackupRecord, Decoder, Encoder, FileError, What, decode};
-    use chronon_wire::proto::ext::{BackupEnd, PauseTopicRequest};
+    use chronon_wire::internal::ext::{BackupEnd, PauseTopicRequest};
 
     fn read(file: &[u8]) -> Result<Vec<BackupRecord>, FileError> {
         let mut decoder = Decoder::open(file)?;

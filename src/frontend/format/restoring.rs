@@ -1,8 +1,8 @@
 //! Applies the broker's selection to the records of a file, which stay in their format.
 
 use chronon_broker::api::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
-use chronon_wire::proto::ext::backup_record::What;
-use chronon_wire::proto::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
+use chronon_wire::internal::ext::backup_record::What;
+use chronon_wire::internal::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
 
 /// The first pass over a file.
 #[derive(Debug, Default)]
@@ -45,6 +45,7 @@ impl Restoring {
 fn outline(record: &BackupRecord) -> RecordOutline<'_> {
     match &record.what {
         Some(What::Topic(topic)) => RecordOutline::Topic(&topic.topic),
+        Some(What::WholeTopic(topic)) => RecordOutline::Topic(&topic.topic),
         Some(What::Event(BackedUpEvent { event: Some(event), .. })) => {
             RecordOutline::Event { partition_id: event.partition_id, offset: event.offset.cast_unsigned() }
         }
@@ -56,7 +57,7 @@ fn outline(record: &BackupRecord) -> RecordOutline<'_> {
 #[cfg(test)]
 mod tests {
     use super::{BackedUpEvent, BackupEnd, BackupRecord, Latest, Restoring, What};
-    use chronon_wire::proto::cronos_db::Event;
+    use chronon_wire::internal::cronos_db::Event;
 
     #[test]
     fn the_last_record_of_an_event_counts() {

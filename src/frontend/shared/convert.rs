@@ -12,8 +12,8 @@ use super::delivery_ids::delivery_id;
 use super::timestamps::check_event;
 use chronon_broker::api::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
 use chronon_broker::validate::{Code, Draft, Field, InvalidEvent, Origin};
+use chronon_wire::internal::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 use chronon_wire::limits::PAYLOAD_BYTES_MAX;
-use chronon_wire::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 
 /// Validates and converts the event of a publish, and returns it with its topic.
 pub(crate) fn published(
@@ -162,6 +162,8 @@ fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
 }
 
 pub(crate) fn delivery(delivered: Delivered) -> Delivery {
+    let fencing_token = delivered.fencing_token();
+    let delivery_key = delivered.delivery_key();
     let Delivered { partition, membership, delivery, ack_timeout, accepted, event: published, .. } =
         delivered;
     let expires_ts = expires_ts(published.expires, delivery.due_ms.max(millis(accepted)));
@@ -170,7 +172,8 @@ pub(crate) fn delivery(delivered: Delivered) -> Delivery {
         attempt: i32::try_from(delivery.attempt).unwrap_or(i32::MAX),
         ack_timeout_ms: i32::try_from(ack_timeout.as_nanos() / NANOS_PER_MS).unwrap_or(i32::MAX),
         batch: Vec::new(),
-        fencing_token: delivery.grant.op.get(),
+        fencing_token,
+        delivery_key,
         lease_expires_ts: millis(delivery.until),
         ready_seq: signed(delivery.grant.seq),
         event: Some(Event {
@@ -257,9 +260,9 @@ mod tests {
 
     use super::{Origin, delivery_id, read_event};
     use chronon_broker::api::{Membership, delivery_bytes};
+    use chronon_wire::internal::cronos_db::{Delivery, Event};
+    use chronon_wire::internal::ext;
     use chronon_wire::limits::{ANSWER_BYTES_MAX, CONTENT_BYTES_MAX, content_bytes};
-    use chronon_wire::proto::cronos_db::{Delivery, Event};
-    use chronon_wire::proto::ext;
 
     /// An event with the longest names and numbers.
     fn event_of(payload: usize) -> Event {
@@ -313,6 +316,7 @@ mod tests {
             ack_timeout_ms: i32::MAX,
             batch: Vec::new(),
             fencing_token: u64::MAX,
+            delivery_key: format!("{}:{}:{:x}", i32::MAX, u64::MAX, u64::MAX),
             lease_expires_ts: i64::MAX,
             ready_seq: i64::MAX,
         };

@@ -2,7 +2,7 @@
 
 use chronon_broker::api::{KafkaGroupState, Refused};
 use chronon_core::coordinator::{KafkaGroup, KafkaMember, TopicPartition};
-use chronon_wire::proto::ext;
+use chronon_wire::internal::ext;
 
 pub(crate) fn outline(group: KafkaGroup) -> ext::KafkaGroup {
     ext::KafkaGroup {

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronon_broker::validate;
-use chronon_wire::proto::cronos_db::Event;
+use chronon_wire::internal::cronos_db::Event;
 
 /// Returns this machine's time in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> i64 {

@@ -1,5 +1,6 @@
 //! The event database on real nodes.
 
+mod backups;
 mod client;
 mod commands;
 mod compaction;

@@ -4,6 +4,7 @@ mod batch;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod tokens;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
@@ -19,9 +20,9 @@ use crate::config::KeyHash;
 #[doc(hidden)]
 pub use batch::{DamagedBackup, RestoreBatch};
 #[doc(hidden)]
-pub use selection::select_records;
-#[doc(hidden)]
 pub use selection::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
+pub use tokens::TokenMark;
+pub(crate) use tokens::token_base;
 
 /// Streams a backup of these topics, or of all if the list is empty.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -40,6 +41,8 @@ pub enum BackupRecord {
         topic: String,
         partitions: u32,
         key_hash: KeyHash,
+        /// `None` unless the topic was itself restored.
+        tokens: Option<TokenMark>,
     },
     Limits(AlterTopic),
     PausedTopic(PauseTopic),
@@ -48,7 +51,12 @@ pub enum BackupRecord {
     Endpoint(SetEndpoint),
     Schedule(SetSchedule),
     PausedSchedule(PauseSchedule),
-    /// If an event is recorded twice, the last record is the correct one.
+    /// The backup accounts for the occurrences of a running schedule up to `after_ms`.
+    SchedulePosition {
+        topic: String,
+        name: String,
+        after_ms: i64,
+    },
     Event(BackedUpEvent),
     /// The ids of finished events that are retained only for deduplication.
     Ids {
@@ -65,7 +73,7 @@ pub enum BackupRecord {
     Kafka(KafkaRecord),
 }
 
-/// The state of Kafka clients in a backup. Backups hold its encoding, so variants are only appended.
+/// The state of Kafka clients in a backup. Backup format 1 holds its encoding, so variants are only appended.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub enum KafkaRecord {
@@ -101,6 +109,7 @@ pub struct BackedUpEvent {
     pub expires_ms: Option<i64>,
     /// The time to live of a scheduled event, which moves with it after a restore too.
     pub ttl_ms: Option<u64>,
+    /// Its optional fields have its origin, except in backup format 1.
     pub event: EventData,
     /// The recurring schedule that planned it, or empty.
     pub planned_by: String,
@@ -129,6 +138,8 @@ pub struct RestoreProgress {
     pub ids: u64,
     /// Running schedules that could not catch up with the time since the backup.
     pub schedules_from_now: u64,
+    /// True if a consensus group lacked schema 3, without which tokens and delivery keys start anew.
+    pub has_old_schema: bool,
     /// The schedules that wait for the end of the restore, by topic and name.
     pub(crate) schedules: PersistentMap<(String, String), HeldSchedule>,
     /// The topics whose partition count or key hash differs from the backup's.
@@ -143,6 +154,8 @@ pub struct RestoreProgress {
 pub(crate) struct HeldSchedule {
     pub declaration: SetSchedule,
     pub is_paused: bool,
+    /// The time of its [`BackupRecord::SchedulePosition`], which backup format 1 lacks.
+    pub position_ms: Option<i64>,
     /// The time of the first occurrence that is known not to be restored as an event.
     pub next_ms: Option<i64>,
     /// The instant of the last one that is.
@@ -152,12 +165,20 @@ pub(crate) struct HeldSchedule {
 impl RestoreProgress {
     /// Returns a message for the operator, if the restore has left something undone.
     pub fn warning(&self) -> Option<String> {
-        (self.schedules_from_now > 0).then(|| {
-            format!(
+        let mut warnings = Vec::new();
+        if self.schedules_from_now > 0 {
+            warnings.push(format!(
                 "{} of the recurring schedules could not catch up with their occurrences since the backup; the \
                  node's log names them, and `chronon schedule backfill` publishes the occurrences",
                 self.schedules_from_now
-            )
-        })
+            ));
+        }
+        if self.has_old_schema {
+            warnings.push(OLD_SCHEMA.to_owned());
+        }
+        (!warnings.is_empty()).then(|| warnings.join("; also, "))
     }
 }
+
+const OLD_SCHEMA: &str = "the cluster has not activated schema 3, so fencing tokens may start low and events may have \
+    new delivery keys; to keep both, upgrade and start all nodes, delete the topics and restore again";

@@ -1,11 +1,10 @@
 //! Unstable: selects the records of a backup that a restore keeps, in two passes.
 //!
-//! An event that changes during a backup is recorded again. An earlier record would restore it at its old
-//! time, or although it was cancelled.
+//! Versions 0.1.0 and 0.2.0 record an event again if it changes during their backup, and only its last
+//! record counts.
 
 use std::collections::BTreeMap;
 
-use super::BackupRecord;
 use crate::units::u64_of;
 
 /// The facts about a record that the selection needs, in any backup format.
@@ -101,21 +100,4 @@ impl RecordSelection {
             RecordOutline::Topic(_) | RecordOutline::Other => RecordChoice::Keep,
         }
     }
-}
-
-/// Makes both passes over a backup in memory, and returns the records to restore.
-pub fn select_records(mut records: Vec<BackupRecord>) -> Vec<BackupRecord> {
-    let outline = |record: &BackupRecord| match record {
-        BackupRecord::Event(event) => {
-            RecordOutline::Event { partition_id: event.partition_id, offset: event.offset }
-        }
-        _ => RecordOutline::Other,
-    };
-    let mut latest = LatestRecords::default();
-    for record in &records {
-        latest.note(outline(record));
-    }
-    let mut selection = latest.select(false);
-    records.retain(|record| selection.choose(outline(record)) == RecordChoice::Keep);
-    records
 }

@@ -29,9 +29,17 @@ fn event(id: &str, partition_id: i32, offset: u64) -> BackupRecord {
 }
 
 #[test]
-fn only_the_last_record_of_a_position_is_restored() {
-    let records = [event("a", 1, 7), event("b", 1, 8), event("c", 2, 7), event("d", 1, 7)];
-    assert_eq!(format!("{:?}", select_records(records.to_vec())), format!("{:?}", &records[1..]));
+fn tokens_start_above_the_clock_and_above_all_that_the_old_topic_can_have_issued() {
+    let now_ms = 1_800_000_000_000;
+    assert_eq!(token_base(None, now_ms).unwrap(), 1_800_000_000_001_000);
+    let behind = TokenMark { highest: 5, at_ms: now_ms - 10 };
+    assert_eq!(token_base(Some(behind), now_ms).unwrap(), 1_800_000_000_001_000);
+    for at_ms in [now_ms - 10, now_ms + 10] {
+        let ahead = TokenMark { highest: 1_900_000_000_000_000, at_ms };
+        assert_eq!(token_base(Some(ahead), now_ms).unwrap(), 1_900_000_000_011_000);
+    }
+    let damaged = TokenMark { highest: u64::MAX, at_ms: i64::MIN };
+    assert!(token_base(Some(damaged), now_ms).unwrap_err().to_string().contains("the limit is"));
 }
 
 #[test]

@@ -134,7 +134,7 @@ impl Endpoints {
         let mut sent = Sent::default();
         let mut obstacle = None;
         if let Some(topic) = endpoint.topic() {
-            match forwarder::renamed(webhook::position(partition, delivery, accepted), event) {
+            match forwarder::renamed(webhook::position(partition, delivery, accepted, &event), event) {
                 Ok(event) => {
                     let grant = delivery.grant;
                     let source = Arc::clone(membership);

@@ -251,6 +251,8 @@ pub(super) fn disposition(endpoint: &Endpoint, attempt: u32, arrival: Arrival) -
 /// the source. The error is the reason why it must not be forwarded.
 pub(super) fn renamed(position: String, event: EventData) -> Result<EventData, String> {
     let mut event = EventData { allow_duplicate: false, due: Due::In(0), ..event };
+    // The copy is another event, with a delivery key of its own.
+    event.take_field(|fields| &mut fields.origin);
     let named = format!("{position}:{}", event.name.message_id);
     // The position alone is unique.
     event.name.message_id = if named.len() <= usize_of(MESSAGE_ID_BYTES_MAX) { named } else { position };

@@ -35,10 +35,14 @@ pub(super) struct Sent {
     has_own_url: bool,
 }
 
-/// Returns a text that identifies an event in all its attempts. It includes the time of acceptance,
-/// because a cluster restored from a backup reuses offsets, and may post to the same receiver.
-pub(super) fn position(partition: &Partition, delivery: &Delivery, accepted: Timestamp) -> String {
-    format!("{}:{}:{:x}", partition.id, delivery.offset, accepted.as_nanos())
+/// Returns a text that identifies an event in all its attempts, also after a restore.
+pub(super) fn position(
+    partition: &Partition,
+    delivery: &Delivery,
+    accepted: Timestamp,
+    event: &EventData,
+) -> String {
+    partition.origin_of(delivery.offset, accepted, event).to_string()
 }
 
 /// Returns the request, or the reason why no request can carry the event. `own_headers` are those
@@ -77,8 +81,8 @@ pub(super) fn request(
     let paths: Vec<Header> = paths.map(|path| Header::new("", path)).collect();
     let post = Post {
         target,
-        key: headers::webhook_id(&position(partition, delivery, accepted), &endpoint.name),
-        token: format!("{}:{}", partition.group, delivery.grant.op),
+        key: headers::webhook_id(&position(partition, delivery, accepted, event), &endpoint.name),
+        token: format!("{}:{}", partition.group, partition.fencing_token(delivery.grant.op)),
         secrets: secrets.signing.into_iter().map(str::to_owned).collect(),
         signed_at: present.as_secs(),
         headers: all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),

@@ -17,9 +17,9 @@ use crate::output::Answer;
 use crate::output::{counted, progress};
 use chronon_client::events::Events;
 use chronon_frontend::format::{Decoder, Encoder, FileError, Latest, Restoring, decode};
-use chronon_wire::proto::ext::backup_record::What;
-use chronon_wire::proto::ext::cluster_service_client::ClusterServiceClient;
-use chronon_wire::proto::ext::{BackupRecord, BackupRequest, RestoreResponse};
+use chronon_wire::internal::ext::backup_record::What;
+use chronon_wire::internal::ext::cluster_service_client::ClusterServiceClient;
+use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
 use encryption::{Decrypting, Encrypting, Key};
 
 #[derive(Args, Debug)]
@@ -30,6 +30,10 @@ pub(crate) struct BackupArgs {
     /// Back up only this topic; may be repeated [default: all topics].
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
+    /// The backup format. Versions before 0.3.0 write and restore only format 1, which lacks
+    /// delivery keys and the positions of schedules.
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=2))]
+    backup_format: u32,
     /// Encrypt the backup with the key in this file, which `openssl rand -hex 32` makes.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
@@ -76,12 +80,15 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
                 .backup(request)
                 .await
         };
-        let request = BackupRequest { topics: args.topics.clone() };
+        let request = BackupRequest { topics: args.topics.clone(), format: args.backup_format };
         let to_error = |status: tonic::Status| anyhow::anyhow!("{}", status.message());
         // Only the start of the stream fails over: another node cannot continue a backup.
         let mut records = cluster.call(request, start).await?;
         let (mut count, mut events) = (0, Latest::default());
         while let Some(record) = records.message().await.map_err(to_error)? {
+            if count == 0 && args.backup_format > 1 && !matches!(record.what, Some(What::Header(_))) {
+                eprintln!("warning: the node runs an earlier version, so the backup has format 1");
+            }
             file.record(&record).with_context(cannot)?;
             events.note(&record);
             count += 1;

@@ -6,8 +6,8 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, respond};
 use chronon_broker::api::{AdvanceClock, ClusterTime, GetClock};
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::clock_service_server::ClockService;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::clock_service_server::ClockService;
 
 #[tonic::async_trait]
 impl ClockService for Api {

@@ -8,8 +8,8 @@ use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::{
     GetDead, Item, Letter, LetterId, ListDead, RedriveMatching, Refused, Resolution, ResolveDead,
 };
-use chronon_wire::proto::ext::dead_letter_service_server::DeadLetterService;
-use chronon_wire::proto::ext::{
+use chronon_wire::internal::ext::dead_letter_service_server::DeadLetterService;
+use chronon_wire::internal::ext::{
     DeadLetter, GetDeadRequest, LetterName, ListDeadRequest, ListDeadResponse, RedriveProgress,
     RedriveRequest, ReviveRequest, ReviveResponse,
 };

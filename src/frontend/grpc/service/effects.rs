@@ -7,11 +7,11 @@ use super::{Api, given, pull, respond, status};
 use crate::shared::convert;
 use crate::shared::settings::{read_endpoint, write_endpoint};
 use chronon_broker::api::{EndpointState, ListEndpoints, RemoveEndpoint, Resolution, SetEndpoint};
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::effect_service_server::EffectService;
-use chronon_wire::proto::ext::endpoint_breaker::State;
-use chronon_wire::proto::ext::{
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::effect_service_server::EffectService;
+use chronon_wire::internal::ext::endpoint_breaker::State;
+use chronon_wire::internal::ext::{
     ClaimRequest, ClaimResponse, CompleteRequest, EndpointBreaker, FailRequest, ListByStateResponse,
     ListEffectsRequest, ListEndpointsRequest, ListEndpointsResponse, RemoveEndpointRequest,
     RemoveEndpointResponse, RenewRequest, ReviveRequest, ReviveResponse, SetEndpointRequest, SettleResponse,

@@ -17,9 +17,9 @@ use crate::shared::transactions::metadata::transaction_id;
 use chronon_broker::api::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
 use chronon_server::broker::Items;
 use chronon_server::net::idle::IDLE_TIMEOUT;
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::cronos_db::event_service_server::EventService;
 use chronon_wire::limits::{ANSWER_BYTES_MAX, shorten};
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::cronos_db::event_service_server::EventService;
 
 impl Api {
     /// Sends one event to the broker at once, and returns a future of its response. An invalid event

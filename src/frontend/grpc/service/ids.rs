@@ -11,8 +11,8 @@ use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::{convert, fates};
 use chronon_broker::api::{DescribeEvents, Refused, ReplaceEvent};
-use chronon_wire::proto::ext::event_id_service_server::EventIdService;
-use chronon_wire::proto::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};
+use chronon_wire::internal::ext::event_id_service_server::EventIdService;
+use chronon_wire::internal::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};
 
 #[tonic::async_trait]
 impl EventIdService for Api {

@@ -6,7 +6,7 @@ use super::Api;
 use crate::shared::convert::{self, signed};
 use crate::shared::fates::{delivery_fate, read_status};
 use chronon_broker::api::{ListEvents, Refused};
-use chronon_wire::proto::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
+use chronon_wire::internal::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
 
 impl Api {
     pub(super) async fn list_in_state(

@@ -8,8 +8,8 @@ use super::Api;
 use crate::shared::convert::Wanted;
 use crate::shared::fates::read_status;
 use chronon_broker::api::{Claim, Refused};
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::ext::{
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::ext::{
     ClaimRequest, ListByStateRequest, ListByStateResponse, ListEffectsRequest, SettleResponse,
 };
 

@@ -8,8 +8,8 @@ use crate::shared::settings::read_schedule;
 use crate::shared::timestamps::{check_event, check_millis, now_ms};
 use chronon_broker::api::{CatchUp, ListSchedules, Refused, Schedule, ScheduleOptions, SetSchedule};
 use chronon_broker::validate::Origin;
-use chronon_wire::proto::ext::recurring_service_server::RecurringService;
-use chronon_wire::proto::ext::{
+use chronon_wire::internal::ext::recurring_service_server::RecurringService;
+use chronon_wire::internal::ext::{
     self, ListRecurringRequest, Recurring, ScheduleDefinition, ScheduleDetail, ScheduleDetails,
     SetRecurringRequest,
 };

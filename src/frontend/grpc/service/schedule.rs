@@ -13,9 +13,9 @@ use chronon_broker::api::{
     Backfill, CancelEvents, DeleteSchedule, GetScheduled, ListScheduled, ListSchedules, PauseSchedule,
     Refused, RescheduleEvents, Rescheduled, ScheduleOptions, TriggerSchedule,
 };
-use chronon_wire::proto::cronos_db::{Event, PublishResponse};
-use chronon_wire::proto::ext::schedule_service_server::ScheduleService;
-use chronon_wire::proto::ext::{
+use chronon_wire::internal::cronos_db::{Event, PublishResponse};
+use chronon_wire::internal::ext::schedule_service_server::ScheduleService;
+use chronon_wire::internal::ext::{
     BackfillRequest, BackfillResponse, CancelRequest, ChangeResponse, DeleteRecurringResponse,
     GetEventRequest, ListRecurringRequest, ListRecurringResponse, ListScheduledRequest,
     ListScheduledResponse, Recurring, RecurringRequest, RescheduleRequest, SetRecurringRequest,

@@ -12,10 +12,10 @@ use chronon_broker::api::{
     Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
     WebhookOutcome, WebhookTiming, error_text,
 };
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::schedule_webhook_request::Timing;
-use chronon_wire::proto::ext::scheduled_webhook::Outcome;
-use chronon_wire::proto::ext::webhook_service_server::WebhookService;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::schedule_webhook_request::Timing;
+use chronon_wire::internal::ext::scheduled_webhook::Outcome;
+use chronon_wire::internal::ext::webhook_service_server::WebhookService;
 
 #[tonic::async_trait]
 impl WebhookService for Api {

@@ -11,8 +11,8 @@ use chronon_broker::api::{
     CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, ListIdentities, ListTokens,
     RevokeToken, SetIdentity, SetJwtIssuer,
 };
-use chronon_wire::proto::ext::access_service_server::AccessService;
-use chronon_wire::proto::ext::{self, AccessChanged, TokenInfo};
+use chronon_wire::internal::ext::access_service_server::AccessService;
+use chronon_wire::internal::ext::{self, AccessChanged, TokenInfo};
 use chronon_wire::proto::{TOKEN_DIGITS, TOKEN_PREFIX};
 
 #[tonic::async_trait]

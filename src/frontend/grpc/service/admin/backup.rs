@@ -5,20 +5,22 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use tonic::{Response, Status, Streaming};
 
-use crate::format::{RecordStream, read_into};
+use crate::format::{Format, RecordStream, read_into};
 use crate::grpc::service::{Answers, Api, status};
 use chronon_broker::api::{Backup, DamagedBackup, RestoreBatch, RestoreProgress};
-use chronon_wire::proto::ext::backup_record::What;
-use chronon_wire::proto::ext::{BackupRecord, RestoreResponse};
+use chronon_wire::internal::ext::backup_record::What;
+use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
 
 impl Api {
-    pub(super) fn back_up(&self, topics: Vec<String>) -> Answers<BackupRecord> {
-        let records =
-            stream::unfold(RecordStream::new(self.stream(Backup { topics })), |mut records| async {
-                let record = records.next().await?;
-                Some((record.map_err(|error| status(&error)), records))
-            });
-        records.boxed()
+    pub(super) fn back_up(&self, request: BackupRequest) -> Result<Answers<BackupRecord>, Status> {
+        // A released program sends no format, and would drop the fields of the second.
+        let format = Format::numbered(request.format.max(1)).map_err(|error| status(&error))?;
+        let records = RecordStream::new(self.stream(Backup { topics: request.topics }), format);
+        let answers = stream::unfold(records, |mut records| async {
+            let record = records.next().await?;
+            Some((record.map_err(|error| status(&error)), records))
+        });
+        Ok(answers.boxed())
     }
 
     pub(super) async fn restore_all(

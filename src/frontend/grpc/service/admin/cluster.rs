@@ -9,8 +9,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::grpc::service::{Answers, Api, results, status, wrong_item};
 use chronon_broker::api::{ChangeNodes, ClusterStatus, Item, NodeChange, Refused, TransferLeader};
-use chronon_wire::proto::ext::cluster_service_server::ClusterService;
-use chronon_wire::proto::ext::{
+use chronon_wire::internal::ext::cluster_service_server::ClusterService;
+use chronon_wire::internal::ext::{
     AddNodeRequest, BackupRecord, BackupRequest, ClusterStatusRequest, ClusterStatusResponse, ConsensusGroup,
     ConsensusMember, MembershipStep, RemoveNodeRequest, RestoreResponse, TransferLeaderRequest,
     TransferLeaderResponse,
@@ -89,7 +89,7 @@ impl ClusterService for Api {
     }
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        Ok(Response::new(self.back_up(request.into_inner().topics)))
+        self.back_up(request.into_inner()).map(Response::new)
     }
 
     async fn restore(

@@ -7,8 +7,8 @@ use crate::grpc::service::{Api, given, topics};
 use chronon_broker::api::{
     CreateTopic, Dedicated, DescribeTopics, PartitionState, SplitTopic, TopicSplit, TopicState,
 };
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::layout_service_server::LayoutService;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::layout_service_server::LayoutService;
 
 #[tonic::async_trait]
 impl LayoutService for Api {

@@ -13,10 +13,10 @@ use chronon_broker::api::{
     AlterGroup, DeleteGroup, DescribeTopics, PartitionState, PauseGroup, Refused, SeekGroup, Sought,
     TopicState,
 };
-use chronon_wire::proto::cronos_db::CreateConsumerGroupRequest;
-use chronon_wire::proto::ext::group_service_server::GroupService;
-use chronon_wire::proto::ext::seek_group_request::To;
-use chronon_wire::proto::ext::{
+use chronon_wire::internal::cronos_db::CreateConsumerGroupRequest;
+use chronon_wire::internal::ext::group_service_server::GroupService;
+use chronon_wire::internal::ext::seek_group_request::To;
+use chronon_wire::internal::ext::{
     AlterGroupRequest, DeleteGroupRequest, DeleteGroupResponse, DescribeGroupRequest, GroupInfo,
     GroupPartition, GroupRequest, ListGroupsRequest, ListGroupsResponse, SeekGroupRequest, SeekGroupResponse,
     SoughtPartition,

@@ -15,8 +15,8 @@ use crate::shared::transactions::parts::{acknowledgement, decode_all};
 use chronon_broker::api::{
     Acknowledgement, BeginTransaction, EndTransaction, Refused, Stage, Transact, TransactionEnd,
 };
-use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::cronos_db::transaction_service_server::TransactionService;
+use chronon_wire::internal::cronos_db as pb;
+use chronon_wire::internal::cronos_db::transaction_service_server::TransactionService;
 
 #[tonic::async_trait]
 impl TransactionService for Api {

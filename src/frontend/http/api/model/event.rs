@@ -14,7 +14,7 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Stored;
 use crate::shared::fates::delivery_fate;
 use chronon_broker::api::{self, Schedule, StoredEvent, error_text};
-use chronon_wire::proto::ext::DeliveryFate;
+use chronon_wire::internal::ext::DeliveryFate;
 
 /// An event with its content.
 #[derive(Serialize, ToSchema)]

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use crate::format::{Decoder, Encoder, FileError, Latest, RecordStream, Restoring, decode, read_into};
+use crate::format::{
+    Decoder, Encoder, FileError, Format, Latest, RecordStream, Restoring, decode, read_into,
+};
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
 use crate::http::api::problem::{Code, Problem};
@@ -28,6 +30,8 @@ pub(super) fn routes() -> Vec<Route> {
 struct BackupQuery {
     /// The only topic to back up.
     topic: Option<String>,
+    /// The backup format, by default 2. Versions before 0.3.0 restore only format 1.
+    format: Option<u32>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -62,7 +66,8 @@ struct BackupStream {
 }
 
 async fn back_up(cx: Context, query: BackupQuery, _: Nothing) -> Result<Download, Problem> {
-    let records = RecordStream::new(cx.stream(Backup { topics: query.topic.into_iter().collect() }));
+    let format = query.format.map_or(Ok(Format::Second), Format::numbered)?;
+    let records = RecordStream::new(cx.stream(Backup { topics: query.topic.into_iter().collect() }), format);
     let mut rest = BackupStream { records, encoder: Encoder::default() };
     let first = rest.next().await.ok_or_else(Problem::unexpected)??;
     Ok(Download { first, rest })

@@ -91,8 +91,10 @@ struct Delivery {
     /// The length of the lease, at most an hour. A renewal starts it again.
     lease_ms: Count,
     lease_expires: DateTime,
-    /// A number that grows with each attempt.
+    /// A number that grows with each attempt, also after a restore.
     fencing_token: Uint64,
+    /// An opaque text that names the event in all its attempts, also after a restore. Deduplicate by it.
+    delivery_key: String,
     accepted: DateTime,
     /// The event's position in its partition, in the order of falling due.
     seq: Uint64,
@@ -186,6 +188,8 @@ impl ClaimInput {
 
 impl Delivery {
     fn of(delivered: Delivered, encoding: Encoding) -> Self {
+        let fencing_token = Uint64(delivered.fencing_token());
+        let delivery_key = delivered.delivery_key();
         let Delivered { partition, membership, delivery, ack_timeout, accepted, event } = delivered;
         // A worker that is silent for longer leaves its group, and loses its deliveries.
         let lease = ack_timeout.min(WORKER_LEASE_MAX);
@@ -200,7 +204,8 @@ impl Delivery {
             attempt: delivery.attempt,
             lease_ms: Count(span_ms(lease)),
             lease_expires: DateTime::of(Timestamp::from_nanos(delivery.until.as_nanos().saturating_sub(cut))),
-            fencing_token: Uint64(delivery.grant.op.get()),
+            fencing_token,
+            delivery_key,
             accepted: DateTime::of(accepted),
             seq: Uint64(delivery.grant.seq),
         }

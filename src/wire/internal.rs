@@ -1,0 +1,25 @@
+//! Unstable: the gRPC messages with all their fields, for the server and the command line.
+//!
+//! A type here is the exported one of [`crate::proto`], unless `build.rs` has generated a copy that hides it.
+
+/// Package `cronos_db`.
+pub mod cronos_db {
+    pub use crate::proto::cronos_db::*;
+    tonic::include_proto!("internal/cronos_db");
+
+    /// Package `cronos_db.ext`.
+    pub mod ext {
+        /// Package `cronos_db.ext.v1`.
+        pub mod v1 {
+            pub use crate::proto::ext::*;
+            tonic::include_proto!("internal/cronos_db.ext.v1");
+        }
+    }
+}
+pub use cronos_db::ext::v1 as ext;
+
+impl From<ext::backup_record::What> for ext::BackupRecord {
+    fn from(what: ext::backup_record::What) -> Self {
+        Self { what: Some(what) }
+    }
+}
