@@ -13,9 +13,11 @@ def outcomes(client, topic, id):
 def test_a_handler_fails_by_raising_and_acknowledges_by_returning(client, topic, caplog):
     client.publish(topic, id="a")
     consumer, tokens = client.consume(topic, "g", backoff="10ms"), []
+    keys = []
 
     def handle(delivery):
         tokens.append(delivery.fencing_token)
+        keys.append(delivery.delivery_key)
         if delivery.attempt == 1:
             raise KeyError("paper")
         consumer.stop()
@@ -23,6 +25,7 @@ def test_a_handler_fails_by_raising_and_acknowledges_by_returning(client, topic,
     consumer.run(handle)
     assert outcomes(client, topic, "a") == [("failed", "KeyError: 'paper'"), ("succeeded", None)]
     assert tokens[0] < tokens[1]
+    assert keys[0] and keys[0] == keys[1]
     assert "the handler failed on event 'a'" in caplog.text
 
 

@@ -21,6 +21,8 @@ export interface Delivery<T = unknown> extends StoredEvent<T> {
   attempt: number;
   /** A number that grows with each attempt. Compare it as a `BigInt`. */
   fencingToken: string;
+  /** Names the event in all its attempts, also after a restore. Nodes before version 0.3.0 send none. */
+  deliveryKey?: string;
   accepted: Date;
   leaseMs: number;
   /** Aborts once a node has refused a renewal. Another consumer may then have the event. */

@@ -34,6 +34,8 @@ class BaseDelivery(Event):
     """A number that grows with each attempt."""
     accepted: datetime
     lease_ms: int
+    delivery_key: str | None = field(default=None, kw_only=True)
+    """Names the event in all its attempts, also after a restore. Nodes before version 0.3.0 send none."""
     _lease: Lease = field(default_factory=Lease, init=False, repr=False, compare=False)
 
     @property
