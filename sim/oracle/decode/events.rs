@@ -28,11 +28,11 @@ fn origin_bytes(mut fields: &[u8]) -> Option<u64> {
         let (tag, field) = fields.split_first()?;
         let (length, value) = field.split_first_chunk()?;
         let length = u32::from_le_bytes(*length);
-        if *tag == ORIGIN_TAG {
+        if *tag == ORIGIN_FIELD {
             return Some(5 + u64::from(length));
         }
         fields = value.get(length as usize..)?;
     }
 }
 
-const ORIGIN_TAG: u8 = 8;
+const ORIGIN_FIELD: u8 = 8;
