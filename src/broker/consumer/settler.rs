@@ -7,6 +7,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantId, Settled, Settlement,
 };
+use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
 use crate::api::{Membership, Refused};
@@ -241,7 +242,8 @@ pub(super) fn settle(
 /// Lets other nodes learn that a consumer still works on the deliveries of an earlier stream.
 fn note_stale(cx: &mut Context<'_>, membership: &Membership) -> Step<()> {
     let partition = topics::partition(cx, membership.partition)?;
-    if topics::has_newest_schema(cx, partition.group)? {
+    // The command came with the same schema as the optional fields.
+    if topics::stores_fields(cx, partition.group, Freshness::Stale)? {
         let command =
             ExtendedCommand::NoteStale { topic: partition.state_name(), group: membership.group.clone() };
         topics::extended(cx, &partition, &command)?;

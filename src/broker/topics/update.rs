@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinError;
-use chronon_core::catalog::{CatalogCommand, CatalogError, GuardedCommand, Topic};
-use chronon_core::codec;
+use chronon_core::catalog::{CatalogCommand, GuardedCommand, Topic};
 use chronon_core::types::Blob;
 
 use super::activation::request_activation;
-use super::catalog::{after_change, change, existing};
+use super::catalog::{after_change, change, existing, is_malformed};
 use crate::api::{KnownTopic, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Next, Step, Value, refused};
@@ -67,9 +65,4 @@ fn has_guards(cx: &mut Context<'_>, known: &KnownTopic) -> Step<bool> {
 fn execute(cx: &mut Context<'_>, guarded: &GuardedCommand) -> Step<Result<Option<Topic>, Failure>> {
     let executed = cx.execute(cx.placement().catalog, || Blob::from(guarded.body()))?;
     Ok(executed.map(|(_, changed)| changed))
-}
-
-fn is_malformed(failure: &Failure) -> bool {
-    let Failure::Refused(error) = failure else { return false };
-    matches!(codec::decode(error.as_slice()), Ok(BuiltinError::Catalog(CatalogError::Malformed)))
 }

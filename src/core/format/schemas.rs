@@ -21,6 +21,7 @@ impl Feature {
             Self::ScheduleContinuity | Self::EventFields | Self::AnnouncedAccess | Self::TimedProducerIds => {
                 3
             }
+            Self::TokenBases => 3,
         }
     }
 }
