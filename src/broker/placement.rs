@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::node::Freshness;
 use chronon_core::placement::{Change, MapQuery, MapView, PlacementCommand, PlacementError};
-use chronon_core::types::{Blob, NodeId};
+use chronon_core::types::NodeId;
 use chronon_status::StatusReport;
 use chronon_status::placement::PlacementReport;
 
@@ -26,8 +26,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Step<Arc<MapView>> {
 }
 
 pub(crate) fn execute(cx: &mut Context<'_>, command: &PlacementCommand) -> Step<()> {
-    let executed =
-        cx.execute::<Result<(), PlacementError>>(cx.placement().catalog, || Blob::from(command.body()))?;
+    let executed = cx.execute_in_catalog::<Result<(), PlacementError>>(|| command.body())?;
     Ok(executed
         .map_err(|failure| refused(&failure))?
         .1

@@ -252,7 +252,8 @@ impl Publisher {
                 assert!(lane.turns.len() == lane.queues.len(), "each queue has one turn");
                 assert!(lane.queues.is_empty() == (lane.queued_bytes == 0), "a lane counts its queued bytes");
                 let (calls, events) = singles.into_iter().map(|single| (single.call, single.event)).unzip();
-                let (command, commands) = (shared.scheduler.number(), PublishCommand::of(&partition, events));
+                let command = shared.scheduler.number();
+                let commands = PublishCommand::of(shared, &partition, events);
                 self.commands.insert(command, (calls, bytes));
                 lane.in_flight += 1;
                 self.tasks.spawn(
@@ -320,7 +321,7 @@ impl Publisher {
         for (id, (partition, indexes, events)) in parts {
             batch.parts.insert(id, indexes);
             let bytes = events.iter().map(event_bytes).sum();
-            let commands = PublishCommand::of(&partition, events);
+            let commands = PublishCommand::of(shared, &partition, events);
             self.tasks.spawn(
                 shared,
                 move |cx| topics::publish(cx, &partition, &commands),

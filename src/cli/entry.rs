@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use anyhow::anyhow;
 use chronon_client::ClientError;
-use chronon_core::catalog::{CatalogCommand, GuardedCommand};
+use chronon_core::catalog::{CatalogCommand, Endpoint, TopicChange};
 use chronon_core::codec;
 use chronon_core::engine::{At, LookupResult};
 use chronon_core::kernel::commands;
@@ -139,21 +139,25 @@ fn show(entry: &Entry) -> Answer {
 
 /// Shows the body of a command. Signing secrets and the values of headers are replaced.
 fn without_secrets(body: &[u8]) -> String {
-    if let Some(mut guarded) = GuardedCommand::from_body(body) {
-        hide_secrets(&mut guarded.command);
-        return text_or_hex(&guarded.body());
+    if let Some(change) = TopicChange::from_body(body) {
+        // A field that this version cannot read may be a secret too.
+        let Ok(mut change) = change else { return HIDDEN.to_owned() };
+        if let Some(endpoint) = change.endpoint_mut() {
+            hide_secrets(endpoint);
+        }
+        return text_or_hex(&change.body());
     }
-    if let Ok(mut command @ CatalogCommand::SetEndpoint { .. }) = codec::decode(body) {
-        hide_secrets(&mut command);
-        return text_or_hex(&codec::encode(&command));
+    if let Ok(CatalogCommand::SetEndpoint { topic, mut endpoint }) = codec::decode(body) {
+        hide_secrets(&mut endpoint);
+        return text_or_hex(&codec::encode(&CatalogCommand::SetEndpoint { topic, endpoint }));
     }
     let mut body = body.to_vec();
     chronon_server::broker::hide_headers_in(&mut body);
     text_or_hex(&body)
 }
 
-fn hide_secrets(command: &mut CatalogCommand) {
-    if let CatalogCommand::SetEndpoint { endpoint, .. } = command {
-        endpoint.secrets.fill("(hidden)".to_owned());
-    }
+fn hide_secrets(endpoint: &mut Endpoint) {
+    endpoint.secrets.fill(HIDDEN.to_owned());
 }
+
+const HIDDEN: &str = "(hidden)";

@@ -74,7 +74,7 @@ impl Customer {
         self.entries.insert((group, (entry.header().timestamp().as_nanos() / MILLISECOND) as i64));
         for command in commands(entry.payload()).map_while(Result::ok) {
             let (body, _) = decode::events::open(command.body.as_slice());
-            if let Ok(EventsCommand::Carry { topic, ended, .. }) = codec::decode(body)
+            if let Ok(EventsCommand::Carry { topic, ended, .. }) = codec::decode(&body)
                 && topic == LIVE_TOPIC
             {
                 self.evicted.extend(ended);

@@ -1,38 +1,92 @@
-//! The table of optional fields that may precede a command of the event database.
+//! The envelope that precedes a command of the event database in the tagged form.
+
+use std::borrow::Cow;
+
+use chronon_core::codec;
+use chronon_core::events::EventsCommand;
+use chronon_core::model::{PartitionName, Retention};
 
 /// The index of each event that has optional fields, with their size. That of an origin does not count.
 pub(crate) type FieldSizes = Vec<(usize, u64)>;
 
-/// Returns the command in a body. A body without a whole table is returned as it is.
-pub(crate) fn open(body: &[u8]) -> (&[u8], FieldSizes) {
-    split_table(body).unwrap_or((body, Vec::new()))
+/// Returns the folded form of the command in a body, without the optional fields of its events. A body
+/// without a whole envelope is returned as it is. So are the names in a command about Kafka logs.
+pub(crate) fn open(body: &[u8]) -> (Cow<'_, [u8]>, FieldSizes) {
+    unwrap(body).unwrap_or((Cow::Borrowed(body), Vec::new()))
 }
 
-fn split_table(body: &[u8]) -> Option<(&[u8], FieldSizes)> {
-    let (count, mut rest) = body.strip_prefix(&[0, 0, 4, 0])?.split_first_chunk()?;
+/// Returns true if a folded command is one about Kafka logs or transactions.
+pub(crate) fn is_about_logs(command: &[u8]) -> bool {
+    command.starts_with(&LOG)
+}
+
+/// Returns true if a folded command is one about fates, schedules or splits.
+pub(crate) fn is_extended(command: &[u8]) -> bool {
+    command.starts_with(&EXTENDED)
+}
+
+fn unwrap(body: &[u8]) -> Option<(Cow<'_, [u8]>, FieldSizes)> {
+    let (fields, positional) = split_counted(body.strip_prefix(&TAGGED)?)?;
+    let mut command = Cow::Borrowed(positional);
+    if let Some(positions) = field(fields, POSITIONS_FIELD).filter(|_| !is_about_logs(positional)) {
+        let [Some(position)] = codec::decode::<Vec<Option<u32>>>(positions).ok()?[..] else { return None };
+        command = with_position(positional, position)?.into();
+    }
+    if field(fields, LOG_RETENTION_FIELD).is_some() {
+        let EventsCommand::Open { topic, mut config, id } = codec::decode(&command).ok()? else {
+            return None;
+        };
+        config.set_retention(Retention::Log);
+        command = codec::encode(&EventsCommand::Open { topic, config, id }).into();
+    }
+    let sizes = field(fields, EVENTS_FIELD).map_or(Some(Vec::new()), field_sizes)?;
+    Some((command, sizes))
+}
+
+/// Every such command has its topic after its tag and its variant.
+fn with_position(command: &[u8], position: u32) -> Option<Vec<u8>> {
+    let (variant, rest) = command.split_at_checked(if is_extended(command) { 8 } else { 4 })?;
+    let (topic, rest) = split_counted(rest)?;
+    let name = PartitionName { topic: str::from_utf8(topic).ok()?, position: Some(position) };
+    Some([variant, &codec::encode(&name.encode()), rest].concat())
+}
+
+fn field_sizes(table: &[u8]) -> Option<FieldSizes> {
+    let (count, mut rest) = table.split_first_chunk()?;
     let mut sizes = Vec::new();
     for _ in 0..u64::from_le_bytes(*count) {
         let (item, row) = rest.split_first_chunk()?;
-        let (length, fields) = row.split_first_chunk()?;
-        let length = u64::from_le_bytes(*length);
-        let (fields, later_rows) = fields.split_at_checked(usize::try_from(length).ok()?)?;
+        let (fields, later_rows) = split_counted(row)?;
         rest = later_rows;
-        sizes.push((u32::from_le_bytes(*item) as usize, length - origin_bytes(fields).unwrap_or(0)));
+        let origin_bytes = field(fields, ORIGIN_FIELD).map_or(0, |origin| 5 + origin.len());
+        sizes.push((u32::from_le_bytes(*item) as usize, (fields.len() - origin_bytes) as u64));
     }
-    Some((rest, sizes))
+    Some(sizes)
 }
 
-/// Returns the size of the origin among tagged fields, if they have one.
-fn origin_bytes(mut fields: &[u8]) -> Option<u64> {
+/// Splits off the bytes that a `u64` at the start counts.
+fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(usize::try_from(u64::from_le_bytes(*length)).ok()?)
+}
+
+/// Returns the value of one among tagged fields.
+fn field(mut fields: &[u8], wanted: u8) -> Option<&[u8]> {
     loop {
-        let (tag, field) = fields.split_first()?;
-        let (length, value) = field.split_first_chunk()?;
-        let length = u32::from_le_bytes(*length);
-        if *tag == ORIGIN_FIELD {
-            return Some(5 + u64::from(length));
+        let (tag, rest) = fields.split_first()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (value, later_fields) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        if *tag == wanted {
+            return Some(value);
         }
-        fields = value.get(length as usize..)?;
+        fields = later_fields;
     }
 }
 
+const EXTENDED: [u8; 4] = [0, 0, 2, 0];
+const LOG: [u8; 4] = [0, 0, 3, 0];
+const TAGGED: [u8; 4] = [0, 0, 4, 0];
+const POSITIONS_FIELD: u8 = 2;
+const LOG_RETENTION_FIELD: u8 = 4;
+const EVENTS_FIELD: u8 = 6;
 const ORIGIN_FIELD: u8 = 8;

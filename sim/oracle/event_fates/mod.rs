@@ -33,7 +33,10 @@ use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, FileId};
-use chronon_core::events::{ALARMS_MAX, Events, EventsQuery, EventsState, EventsView, KeptFrom};
+use chronon_core::events::internal::FamilyAnswer;
+use chronon_core::events::{
+    ALARMS_MAX, Events, EventsAnswer, EventsQuery, EventsState, EventsView, ExtendedAnswer, KeptFrom,
+};
 use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, Schema, commands};
 use chronon_core::node::Answer;
 use chronon_core::types::{
@@ -42,6 +45,7 @@ use chronon_core::types::{
 
 use super::{Counts, Kind, Observed, Oracle, Violation};
 use crate::oracle::decode::archive;
+use crate::oracle::decode::events::{is_about_logs, is_extended, open};
 use crate::oracle::summary;
 use crate::record::tally::Tally;
 use crate::time::WorldTime;
@@ -291,6 +295,22 @@ impl Oracle for EventFates {
     }
 }
 
+/// Returns a command's outcome in the folded form, which the models read. They know no command about Kafka logs.
+fn folded_outcome(command: &[u8], outcome: Outcome) -> Result<Outcome, Broken> {
+    let Outcome::Done(answer) = &outcome else { return Ok(outcome) };
+    if is_about_logs(command) {
+        return Ok(outcome);
+    }
+    let folded = if is_extended(command) {
+        ExtendedAnswer::from_body(answer.as_slice()).map(|answer| codec::encode(&answer))
+    } else {
+        EventsAnswer::from_body(answer.as_slice()).map(|answer| codec::encode(&answer))
+    };
+    let what = |error| format!("expected a valid reply to a command, but it does not decode: {error}");
+    let folded = folded.map_err(|error| Broken::new("FateIsTrue", what(error)))?;
+    Ok(Outcome::Done(folded.into()))
+}
+
 impl Ledger {
     fn new(init: &GroupInit) -> Self {
         let executor = Executor::new(Builtin, init.clone());
@@ -322,9 +342,10 @@ impl Ledger {
                     continue;
                 }
                 known.push((done.op, done.outcome.clone()));
-                let (body, field_sizes) = super::decode::events::open(command.body.as_slice());
-                self.steps.command(body, &field_sizes, &done.outcome);
-                self.model.command(index, body, &done.outcome, compared)?;
+                let (body, field_sizes) = open(command.body.as_slice());
+                let outcome = folded_outcome(&body, done.outcome)?;
+                self.steps.command(&body, &field_sizes, &outcome);
+                self.model.command(index, &body, &outcome, compared)?;
             }
         }
         if let BuiltinState::Events(state) = self.executor.state() {

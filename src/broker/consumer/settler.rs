@@ -7,6 +7,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantId, Settled, Settlement,
 };
+use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
@@ -14,7 +15,7 @@ use crate::api::{Membership, Refused};
 use crate::batches::Batches;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
-use crate::task::{Catch, Context, Step, Tasks, encoded};
+use crate::task::{Catch, Context, Step, Tasks};
 use crate::topics;
 
 /// The unanswered settlements of one owner, which identifies each request by a `K`.
@@ -221,7 +222,7 @@ pub(super) fn settle(
         EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }
     };
     if statuses.is_empty() && !marked.iter().any(|(_, is_filtered)| *is_filtered) {
-        return Ok(topics::execute(cx, &partition, || encoded(&plain()))?.1);
+        return Ok(topics::execute(cx, &partition, |form| form.encode(plain()))?.1);
     }
     let (topic, group, settlements) = (topic.clone(), group.clone(), marked.to_vec());
     topics::extended_or(
@@ -242,8 +243,8 @@ pub(super) fn settle(
 /// Lets other nodes learn that a consumer still works on the deliveries of an earlier stream.
 fn note_stale(cx: &mut Context<'_>, membership: &Membership) -> Step<()> {
     let partition = topics::partition(cx, membership.partition)?;
-    // The command came with the same schema as the optional fields.
-    if topics::stores_fields(cx, partition.group, Freshness::Stale)? {
+    // The command came with the same schema as the tagged form.
+    if topics::ask_form(cx, partition.group, Freshness::Stale)? == Form::Tagged {
         let command =
             ExtendedCommand::NoteStale { topic: partition.state_name(), group: membership.group.clone() };
         topics::extended(cx, &partition, &command)?;

@@ -41,7 +41,7 @@ impl Controllers {
         tasks.spawn(shared, schema::upgrade_catalog, |ended| ended);
         tasks.spawn(shared, balancer::run, |ended| ended);
         if !shared.config.assumes_no_placement {
-            for task in [placement::follow, placement::report, placement::control] {
+            for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
                 tasks.spawn(shared, task, |ended| ended);
             }
         }

@@ -6,7 +6,6 @@ use chronon_core::coordinator::{
     TransactionKey, TransactionStep, TransactionView,
 };
 use chronon_core::node::Freshness;
-use chronon_core::types::Blob;
 
 use crate::access::Viewer;
 use crate::api::{Refused, Verdict};
@@ -25,7 +24,7 @@ pub(crate) fn activate(cx: &mut Context<'_>) -> Step<()> {
 
 pub(crate) fn execute(cx: &mut Context<'_>, command: &CoordinatorCommand) -> Step<Coordinated> {
     activate(cx)?;
-    let executed = cx.execute(cx.placement().catalog, || Blob::from(command.body()))?;
+    let executed = cx.execute_in_catalog(|| command.body())?;
     Ok(executed.map_err(|failure| refused(&failure))?.1)
 }
 

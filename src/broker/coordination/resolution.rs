@@ -5,7 +5,6 @@ use chronon_core::coordinator::{
 };
 use chronon_core::events::{LogAnswer, LogCommand};
 use chronon_core::node::Freshness;
-use chronon_core::types::Blob;
 
 use super::client::{ask, execute};
 use crate::api::Refused;
@@ -39,9 +38,13 @@ pub(crate) fn resolve_pending(cx: &mut Context<'_>) -> Step<bool> {
 /// A group that is unavailable holds up only its own transactions.
 fn resolve(cx: &mut Context<'_>, Decisions { floor, groups, .. }: &Decisions) -> Step<()> {
     let groups: Vec<_> = groups.iter().collect();
-    let results = cx.try_execute_each::<_, LogAnswer>(&groups, |(group, decisions)| {
-        (**group, Blob::from(LogCommand::Resolve { decisions: decisions.to_vec(), floor: *floor }.body()))
-    })?;
+    let results = cx.try_execute_each::<_, LogAnswer>(
+        &groups,
+        |(group, _)| **group,
+        |(_, decisions), form| {
+            form.encode(LogCommand::Resolve { decisions: decisions.to_vec(), floor: *floor })
+        },
+    )?;
     let applied = groups.iter().zip(results.iter()).filter(|(_, result)| result.is_ok());
     let applied = applied
         .map(|((group, decisions), _)| (**group, decisions.iter().map(|(number, _)| *number).collect()));

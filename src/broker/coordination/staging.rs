@@ -11,7 +11,7 @@ use chronon_core::model::PublishOutcome;
 use chronon_core::types::GroupId;
 
 use crate::api::{Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact};
-use crate::format::Packer;
+use crate::format::{Packer, packed};
 use crate::task::{Context, Step};
 use crate::topics::{self, Routed};
 use crate::units::u64_of;
@@ -134,12 +134,12 @@ fn send(
 ) -> Step<Vec<Results>> {
     let partitions: Vec<Partition> = shares.iter().map(|share| share.partition.clone()).collect();
     let events = shares.iter().flat_map(|share| &share.events).map(|index| &work.events[*index].1);
-    let form = topics::form_for(cx, partitions[0].group, events)?;
+    topics::form_for(cx, partitions[0].group, events)?;
     let encode = |packer: &mut Packer| {
         let parts = shares.iter().map(|share| share.part(work, packer)).collect();
-        LogCommand::Stage { transaction, parts }.body()
+        LogCommand::Stage { transaction, parts }
     };
-    match topics::execute_log(cx, &partitions, &|| form.body(encode))? {
+    match topics::execute_log(cx, &partitions, &|form| packed(form, encode))? {
         LogAnswer::Staged(results) => {
             let of_share = |(partition, (events, acks)): (&Partition, (Vec<Published>, _))| {
                 let receipt = |published: Published| match PublishOutcome::from(&published) {

@@ -8,7 +8,7 @@ use chronon_core::coordinator::{
 };
 use chronon_core::events::{LogAnswer, LogCommand};
 use chronon_core::node::Freshness;
-use chronon_core::types::{Blob, GroupId};
+use chronon_core::types::GroupId;
 
 use super::client::{ask, may_use, take_step, transaction};
 use super::resolution::complete;
@@ -95,9 +95,11 @@ pub(crate) fn list_prepared(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<P
 
 /// Stops all staging. Returns false if a group has refused something.
 fn seal(cx: &mut Context<'_>, number: u64, groups: &BTreeSet<GroupId>) -> Step<bool> {
-    let answers = cx.execute_each(&Vec::from_iter(groups), |group| {
-        (**group, Blob::from(LogCommand::Seal(number).body()))
-    })?;
+    let answers = cx.execute_each(
+        &Vec::from_iter(groups),
+        |group| **group,
+        |_, form| form.encode(LogCommand::Seal(number)),
+    )?;
     let answers = answers
         .iter()
         .cloned()

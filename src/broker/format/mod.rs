@@ -8,22 +8,14 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
-use chronon_core::events::internal::{EventData, FieldTable, OptionalFields};
+use chronon_core::events::internal::{EventData, Family, FieldTable, OptionalFields};
 use chronon_core::events::{EventName, NewEvent};
+use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
 pub use meta::{fold, unfold};
 pub(crate) use meta::{remove_unreadable_terms, unreadable_terms};
 pub use secrets::hide_headers_in;
-
-/// The form in which a command stores optional fields. Without any, both give the same bytes.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Form {
-    /// In reserved pairs of the meta.
-    Folded,
-    /// As tagged fields, which need `Feature::EventFields`.
-    Tagged,
-}
 
 /// Prepares the events of one command, in the order of their `Stored::item`.
 pub(crate) struct Packer {
@@ -32,20 +24,18 @@ pub(crate) struct Packer {
     pub fields: FieldTable,
 }
 
-impl Form {
-    pub(crate) fn packer(self) -> Packer {
-        Packer { form: self, next_item: 0, fields: FieldTable::default() }
-    }
-
-    /// Returns the body of the command that `encode` makes of packed events.
-    pub(crate) fn body(self, encode: impl FnOnce(&mut Packer) -> Vec<u8>) -> Blob {
-        let mut packer = self.packer();
-        let command = encode(&mut packer);
-        packer.fields.seal(command)
-    }
+/// Returns the body of the command that `make` builds from packed events.
+pub(crate) fn packed<F: Family>(form: Form, make: impl FnOnce(&mut Packer) -> F) -> Blob {
+    let mut packer = Packer::new(form);
+    let command = make(&mut packer);
+    form.encode_with(command, packer.fields)
 }
 
 impl Packer {
+    pub(crate) fn new(form: Form) -> Self {
+        Self { form, next_item: 0, fields: FieldTable::default() }
+    }
+
     /// Returns the part of the next event that belongs in the command itself.
     pub(crate) fn pack(&mut self, mut event: EventData) -> NewEvent {
         if self.form == Form::Folded {

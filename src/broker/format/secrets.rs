@@ -1,7 +1,8 @@
 //! Hides the headers of scheduled webhooks in an encoded command.
 
 use chronon_core::codec;
-use chronon_core::events::internal::{Command, FieldTable};
+use chronon_core::events::internal::{Command, Envelope};
+use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
 use super::meta::HEADERS_KEY;
@@ -17,8 +18,10 @@ pub fn hide_headers_in(body: &mut [u8]) {
 }
 
 fn masked(body: &[u8]) -> Option<Blob> {
-    let (mut table, command) = FieldTable::open(body).ok()?;
-    for (name, value) in table.0.iter_mut().filter_map(|row| row.fields.webhook_headers.as_mut()).flatten() {
+    let (mut envelope, command) = Envelope::open(body).ok()?;
+    for (name, value) in
+        envelope.events.0.iter_mut().filter_map(|row| row.fields.webhook_headers.as_mut()).flatten()
+    {
         mask(name);
         mask(value);
     }
@@ -27,7 +30,10 @@ fn masked(body: &[u8]) -> Option<Blob> {
         mask_after_keys(&mut bytes);
         bytes
     });
-    Some(table.seal(command))
+    Some(match Form::of(body) {
+        Form::Folded => command.into(),
+        Form::Tagged => envelope.seal(&command),
+    })
 }
 
 /// Masks folded headers. Returns `None` unless the bytes are a command of the event database.

@@ -3,10 +3,11 @@
 use chronon_core::codec;
 use chronon_core::events::internal::{CatchUp, Command, EventData, ScheduleOptions, ScheduleTerms};
 use chronon_core::events::{Due, EventName, EventsCommand, LogCommand, LogId, StagedPart};
+use chronon_core::model::PartitionName;
 use chronon_core::types::Prng;
 
 use super::meta::HEADERS_KEY;
-use super::{Form, fold, hide_headers_in, unfold, unpack, unreadable_terms};
+use super::{Form, fold, hide_headers_in, packed, unfold, unpack, unreadable_terms};
 use crate::api::event_bytes;
 use crate::records::{Headers, Record};
 use crate::units::{u64_of, usize_of};
@@ -39,15 +40,19 @@ fn event(bits: u8) -> EventData {
 }
 
 fn staged(form: Form, events: &[EventData]) -> Vec<u8> {
-    let body = form.body(|packer| {
+    let body = packed(form, |packer| {
         let part = |events: &[EventData]| StagedPart {
             log: LogId { topic: "t".to_owned(), id: 1 },
             events: events.iter().map(|event| packer.pack(event.clone())).collect(),
             acks: Vec::new(),
         };
-        LogCommand::Stage { transaction: None, parts: events.chunks(3).map(part).collect() }.body()
+        LogCommand::Stage { transaction: None, parts: events.chunks(3).map(part).collect() }
     });
     body.0.to_vec()
+}
+
+fn published(form: Form, events: &[EventData]) -> Vec<u8> {
+    EventData::publish_body(form, PartitionName { topic: "t", position: None }, events).0.to_vec()
 }
 
 fn read(body: &[u8]) -> Option<Vec<EventData>> {
@@ -66,7 +71,7 @@ fn each_event_keeps_its_own_fields_in_both_forms() {
         let body = staged(form, &events);
         assert_eq!(read(&body).unwrap(), events);
         assert_eq!(has(&body, "chronon-schedule"), form == Form::Folded);
-        assert_eq!(LogCommand::read(&body).is_some(), form == Form::Folded);
+        assert!(matches!(LogCommand::read(&body), Some(Ok(LogCommand::Stage { .. }))));
     }
 }
 
@@ -83,18 +88,18 @@ fn the_folded_form_is_that_of_the_released_versions() {
     assert_eq!(event.meta, expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let released =
         EventsCommand::Publish { topic: "t".to_owned(), events: vec![event.clone().into_parts().0] };
-    assert_eq!(EventData::publish_body("t", &[event]).as_slice(), codec::encode(&released));
+    assert_eq!(published(Form::Folded, &[event]), codec::encode(&released));
 }
 
 #[test]
 fn the_charged_size_covers_both_forms() {
-    let empty = EventData::publish_body("t", &[]).0.len();
+    let empty = published(Form::Tagged, &[]).len();
     for tagged in (0..8).map(event) {
         let charged = event_bytes(&tagged);
         let mut folded = tagged.clone();
         fold(&mut folded);
         for event in [tagged, folded] {
-            assert!(EventData::publish_body("t", &[event]).0.len() <= empty + charged);
+            assert!(published(Form::Tagged, &[event]).len() <= empty + charged);
         }
     }
 }
@@ -126,7 +131,7 @@ fn only_headers_are_hidden_in_a_valid_command() {
     let mut folded = event(7);
     fold(&mut folded);
     for events in [[event(7)], [folded]] {
-        for mut body in [staged(Form::Tagged, &events), EventData::publish_body("t", &events).0.to_vec()] {
+        for mut body in [staged(Form::Tagged, &events), published(Form::Tagged, &events)] {
             assert!(has(&body, "s3cret"));
             hide_headers_in(&mut body);
             assert!(has(&body, "imitation") && !has(&body, "s3cret"));

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::PARTITIONS_MAX;
-use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{
     Due, Ending, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedAnswer, ExtendedCommand,
     LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal, RestoredEvent, TopicConfig,
 };
+use chronon_core::model::Form;
 use chronon_core::node::{Answer, Freshness};
 use chronon_core::types::GroupId;
 
@@ -19,7 +19,7 @@ use crate::api::{
     error_text, event_bytes, token_base,
 };
 use crate::config::KeyHash;
-use crate::format::Packer;
+use crate::format::{Packer, packed};
 use crate::operations::{self, endpoints, groups};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
@@ -215,8 +215,9 @@ fn restore_events(
             |one: &Prepared| one.event.fields.as_ref().is_some_and(|fields| fields.origin.is_some());
         if events.iter().any(has_origin) {
             // A replica that lags would make the command drop the origins.
-            let ask =
-                |cx: &mut Context<'_>| topics::stores_fields(cx, partition.group, Freshness::Linearizable);
+            let ask = |cx: &mut Context<'_>| {
+                Ok(topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
+            };
             with_newest_schema(cx, progress, partition.group, &ask)?;
         }
         let events = keep_ready(cx, &partition, events)?;
@@ -309,13 +310,13 @@ fn accept(
 }
 
 fn send(cx: &mut Context<'_>, partition: &Partition, prepared: &[Prepared]) -> Step<Vec<Published>> {
-    let form = topics::form_for(cx, partition.group, prepared.iter().map(|one| &one.event))?;
+    topics::form_for(cx, partition.group, prepared.iter().map(|one| &one.event))?;
     if prepared.iter().any(|one| one.seq.is_some()) {
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| one.placed(packer)).collect();
-            LogCommand::Restore { log: topics::log_id(partition), events, end: 0 }.body()
+            LogCommand::Restore { log: topics::log_id(partition), events, end: 0 }
         };
-        return match topics::execute_log(cx, std::slice::from_ref(partition), &|| form.body(encode))? {
+        return match topics::execute_log(cx, std::slice::from_ref(partition), &|form| packed(form, encode))? {
             LogAnswer::Restored(results) => Ok(results),
             other => Err(Refused::unexpected(&other).into()),
         };
@@ -323,15 +324,15 @@ fn send(cx: &mut Context<'_>, partition: &Partition, prepared: &[Prepared]) -> S
     let answer = if topics::decide_schema(cx, partition.group)? {
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| (one.restored(packer), one.statuses.clone())).collect();
-            ExtendedCommand::Restore { topic: partition.state_name(), events }.body()
+            ExtendedCommand::Restore { topic: partition.state_name(), events }
         };
-        topics::execute(cx, partition, || form.body(encode))?.1
+        topics::execute(cx, partition, |form| packed(form, encode))?.1
     } else {
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| one.restored(packer)).collect();
-            codec::encode(&EventsCommand::Restore { topic: partition.state_name(), events })
+            EventsCommand::Restore { topic: partition.state_name(), events }
         };
-        ExtendedAnswer::Base(topics::execute(cx, partition, || form.body(encode))?.1)
+        ExtendedAnswer::Base(topics::execute(cx, partition, |form| packed(form, encode))?.1)
     };
     match answer {
         ExtendedAnswer::Base(EventsAnswer::Published(results)) => Ok(results),

@@ -9,7 +9,7 @@ use chronon_core::catalog::access::{
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::node::Answer;
 use chronon_core::placement::Change;
-use chronon_core::types::{Blob, NodeId};
+use chronon_core::types::NodeId;
 
 use crate::access::{Viewer, refresh};
 use crate::api::{
@@ -26,7 +26,7 @@ pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token
     activate(cx)?;
     // No identity has the empty name, so this changes only the revision.
     let first = AccessCommand::DeleteIdentity { name: String::new() };
-    let executed = cx.execute::<AccessAnswer>(cx.placement().catalog, || Blob::from(first.body()))?;
+    let executed = cx.execute_in_catalog::<AccessAnswer>(|| first.body())?;
     let (first_op, _) = executed.map_err(|failure| refused(&failure))?;
     retry(cx, SETTING_UP, |cx| {
         let (statuses, catalog) = (cx.statuses()?, cx.placement().catalog);
@@ -206,7 +206,7 @@ fn retry(
 
 /// Executes a command, and lets this broker enforce it before the caller gets the answer.
 fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>> {
-    let executed = cx.execute::<AccessAnswer>(cx.placement().catalog, || Blob::from(command.body()))?;
+    let executed = cx.execute_in_catalog::<AccessAnswer>(|| command.body())?;
     let token = executed.map_err(|failure| refused(&failure))?.1.map_err(|error| match error {
         AccessError::UnknownIdentity => Refused::NotFound(error.to_string()),
         _ => Refused::Invalid(error.to_string()),

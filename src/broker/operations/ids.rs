@@ -18,6 +18,7 @@ use crate::api::{
     CallId, CancelEvents, GetScheduled, KnownTopic, Partition, Receipt, Refused, ReplaceEvent, Replaced,
     RescheduleEvents, Rescheduled, StoredEvent, error_text,
 };
+use crate::format::{Packer, packed};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::{self, Routed};
 use crate::units::u64_of;
@@ -262,10 +263,12 @@ impl Routed for Replacement<'_> {
         if !topics::decide_schema(cx, to.group)? {
             return topics::refuse_feature(cx, "replacing an event");
         }
-        let mut packer = topics::form_for(cx, to.group, [&self.event])?.packer();
-        let event = packer.pack(self.event.clone());
-        let replace = ExtendedCommand::Replace { topic: to.state_name(), event, rearms: self.rearms };
-        match topics::execute(cx, to, || packer.fields.seal(replace.body()))?.1 {
+        topics::form_for(cx, to.group, [&self.event])?;
+        let replace = |packer: &mut Packer| {
+            let event = packer.pack(self.event.clone());
+            ExtendedCommand::Replace { topic: to.state_name(), event, rearms: self.rearms }
+        };
+        match topics::execute(cx, to, |form| packed(form, replace))?.1 {
             ExtendedAnswer::Replaced { published, cancelled } => {
                 let is_judged = PublishOutcome::from(&published) != PublishOutcome::KeyMoved;
                 Ok(vec![is_judged.then(|| (to.clone(), published, cancelled.len()))])

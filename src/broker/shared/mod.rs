@@ -12,6 +12,8 @@ use std::time::Duration;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Delivery, Published};
+use chronon_core::kernel::Schema;
+use chronon_core::model::{Feature, Form};
 use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 
 use crate::api::{Acknowledgement, CallId, Partition, Refused};
@@ -47,8 +49,8 @@ pub(crate) struct Shared {
     pub publish_bytes: usize,
     /// The groups in which schema 2 is known to be active.
     pub tracking_fates: SortedSet<GroupId>,
-    /// The groups that are known to accept the optional fields of events.
-    pub storing_fields: SortedSet<GroupId>,
+    /// The groups that are known to accept [`Form::Tagged`].
+    pub tagged_groups: SortedSet<GroupId>,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: SortedMap<(i32, String), Nanos>,
     /// The topics and names of the endpoints that calls are changing.
@@ -101,7 +103,7 @@ impl Shared {
             zones: Zones::default(),
             publish_bytes: 0,
             tracking_fates: SortedSet::new(),
-            storing_fields: SortedSet::new(),
+            tagged_groups: SortedSet::new(),
             ack_timeouts: SortedMap::new(),
             changing_endpoints: SortedSet::new(),
             dev_clock: DevClock::default(),
@@ -114,6 +116,18 @@ impl Shared {
 
     pub(crate) fn now(&self) -> Duration {
         self.scheduler.now
+    }
+
+    /// Returns the newest form that a group is known to accept. It never falls.
+    pub(crate) fn form(&mut self, group: GroupId) -> Form {
+        if !self.tagged_groups.contains(&group) {
+            if !self.status.group(group).is_some_and(|report| Schema(report.schema).has(Feature::TaggedForm))
+            {
+                return Form::Folded;
+            }
+            self.tagged_groups.insert(group);
+        }
+        Form::Tagged
     }
 
     /// Charges a publish to the budget. One larger than the whole share is admitted if it is alone.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::codec::wire::Decode;
+use chronon_core::codec;
+use chronon_core::events::internal::FamilyAnswer;
+use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId};
 
@@ -34,7 +36,7 @@ impl Context<'_> {
         select: impl Fn(BuiltinView) -> Result<T, Refused>,
     ) -> Step<Arc<Vec<T>>> {
         self.in_rounds(items, Patience::Full, querying(query, Patience::Full), |answer| {
-            select(decoded_answer(answer).map_err(|failure| refused(&failure))?.1)
+            select(decoded_answer(answer, codec::decode).map_err(|failure| refused(&failure))?.1)
         })
     }
 
@@ -48,34 +50,40 @@ impl Context<'_> {
         select: impl Fn(BuiltinView) -> Result<T, Refused>,
     ) -> Step<Arc<Vec<Result<T, Refused>>>> {
         self.in_rounds(items, patience, querying(query, patience), |answer| {
-            Ok(decoded_answer(answer).map_err(|failure| refused(&failure)).and_then(|(_, view)| select(view)))
+            Ok(decoded_answer(answer, codec::decode)
+                .map_err(|failure| refused(&failure))
+                .and_then(|(_, view)| select(view)))
         })
     }
 
     /// Executes a command for each item, in any order. Returns each answer, or the application's
     /// refusal. After any other failure, further commands are not begun.
     #[track_caller]
-    pub(crate) fn execute_each<I, A: Decode<()> + Value>(
+    pub(crate) fn execute_each<I, A: FamilyAnswer + Value>(
         &mut self,
         items: &[I],
-        command: impl Fn(&I) -> (GroupId, Blob),
+        group: impl Fn(&I) -> GroupId,
+        body: impl Fn(&I, Form) -> Blob,
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
-        self.in_rounds(items, Patience::Full, executing(command), |answer| match decoded_answer(answer) {
-            Ok((_, answer)) => Ok(Ok(answer)),
-            Err(refusal @ Failure::Refused(_)) => Ok(Err(refusal)),
-            Err(failure) => Err(refused(&failure)),
+        self.in_rounds(items, Patience::Full, executing(group, body), |answer| {
+            match decoded_answer(answer, A::from_body) {
+                Ok((_, answer)) => Ok(Ok(answer)),
+                Err(refusal @ Failure::Refused(_)) => Ok(Err(refusal)),
+                Err(failure) => Err(refused(&failure)),
+            }
         })
     }
 
     /// Like [`Self::execute_each`], but it goes on after every failure.
     #[track_caller]
-    pub(crate) fn try_execute_each<I, A: Decode<()> + Value>(
+    pub(crate) fn try_execute_each<I, A: FamilyAnswer + Value>(
         &mut self,
         items: &[I],
-        command: impl Fn(&I) -> (GroupId, Blob),
+        group: impl Fn(&I) -> GroupId,
+        body: impl Fn(&I, Form) -> Blob,
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
-        self.in_rounds(items, Patience::Full, executing(command), |answer| {
-            Ok(decoded_answer(answer).map(|(_, answer)| answer))
+        self.in_rounds(items, Patience::Full, executing(group, body), |answer| {
+            Ok(decoded_answer(answer, A::from_body).map(|(_, answer)| answer))
         })
     }
 
@@ -128,9 +136,13 @@ fn querying<I>(
     }
 }
 
-fn executing<I>(command: impl Fn(&I) -> (GroupId, Blob)) -> impl Fn(&mut Shared, Waiter, &I) {
+fn executing<I>(
+    group: impl Fn(&I) -> GroupId,
+    body: impl Fn(&I, Form) -> Blob,
+) -> impl Fn(&mut Shared, Waiter, &I) {
     move |shared, waiter, item| {
-        let (group, body) = command(item);
+        let group = group(item);
+        let body = body(item, shared.form(group));
         shared.router.command(&mut shared.scheduler, waiter, group, body);
     }
 }

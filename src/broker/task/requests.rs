@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogError;
-use chronon_core::codec;
 use chronon_core::codec::wire::{Decode, Encode};
-use chronon_core::events::internal::EventData;
+use chronon_core::codec::{self, CodecError};
+use chronon_core::events::internal::{EventData, FamilyAnswer};
 use chronon_core::events::{EventsError, Stored};
+use chronon_core::model::Form;
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, Entry, GroupId, NodeId, Op, Timestamp};
 
@@ -66,19 +67,39 @@ impl Context<'_> {
         self.wait(|_, _| Some(at), |_, _| ())
     }
 
-    /// Executes a command. Returns its op and the application's answer.
+    /// Executes a command in the catalog. Returns its op and the application's answer.
     #[track_caller]
-    pub(crate) fn execute<A: Decode<()> + Value>(
+    pub(crate) fn execute_in_catalog<A: Decode<()> + Value>(
+        &mut self,
+        body: impl FnOnce() -> Vec<u8>,
+    ) -> Step<Result<(Op, A), Failure>> {
+        self.command(self.placement().catalog, |_| body().into(), codec::decode)
+    }
+
+    /// Executes a command in an events group. `body` gets the form that the group accepts.
+    #[track_caller]
+    pub(crate) fn execute<A: FamilyAnswer + Value>(
         &mut self,
         group: GroupId,
-        body: impl FnOnce() -> Blob,
+        body: impl FnOnce(Form) -> Blob,
+    ) -> Step<Result<(Op, A), Failure>> {
+        self.command(group, body, A::from_body)
+    }
+
+    #[track_caller]
+    fn command<A: Value>(
+        &mut self,
+        group: GroupId,
+        body: impl FnOnce(Form) -> Blob,
+        decode: Decoder<A>,
     ) -> Step<Result<(Op, A), Failure>> {
         self.wait(
             |shared, waiter| {
-                shared.router.command(&mut shared.scheduler, waiter, group, body());
+                let body = body(shared.form(group));
+                shared.router.command(&mut shared.scheduler, waiter, group, body);
                 None
             },
-            |_, outcome| decoded(outcome),
+            |_, outcome| decoded(outcome, decode),
         )
     }
 
@@ -97,7 +118,7 @@ impl Context<'_> {
                 None
             },
             |_, outcome| {
-                let (op, view) = decoded(outcome).map_err(|failure| refused(&failure))?;
+                let (op, view) = decoded(outcome, codec::decode).map_err(|failure| refused(&failure))?;
                 select(view).map(|selected| (op, selected))
             },
         )??)
@@ -333,7 +354,7 @@ impl Context<'_> {
     }
 }
 
-/// Encodes a command or query for an application.
+/// Encodes a query for an application.
 pub(crate) fn encoded(value: &impl Encode) -> Blob {
     Blob::from(codec::encode(value))
 }
@@ -361,14 +382,16 @@ pub(crate) fn refused(failure: &Failure) -> Refused {
     }
 }
 
-fn decoded<A: Decode<()>>(outcome: Outcome) -> Result<(Op, A), Failure> {
+pub(super) type Decoder<A> = fn(&[u8]) -> Result<A, CodecError>;
+
+fn decoded<A>(outcome: Outcome, decode: Decoder<A>) -> Result<(Op, A), Failure> {
     let Outcome::Answered(answer) = outcome else { unreachable!("{WRONG_OUTCOME}") };
-    decoded_answer(answer)
+    decoded_answer(answer, decode)
 }
 
-pub(super) fn decoded_answer<A: Decode<()>>(answer: Answered) -> Result<(Op, A), Failure> {
+pub(super) fn decoded_answer<A>(answer: Answered, decode: Decoder<A>) -> Result<(Op, A), Failure> {
     let (op, body) = answer?;
-    let value = codec::decode(body.as_slice()).map_err(|error| Failure::Unavailable(error.to_string()))?;
+    let value = decode(body.as_slice()).map_err(|error| Failure::Unavailable(error.to_string()))?;
     Ok((op, value))
 }
 

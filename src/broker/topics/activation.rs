@@ -8,18 +8,17 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{FateQuery, FateView};
 use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
+use chronon_core::model::{Feature, Form};
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
 use crate::api::Refused;
-use crate::format::Form;
 use crate::report::Report;
-use crate::task::{Context, Next, Step};
+use crate::task::{Context, Next, Patience, Step};
 
 /// Tries once to activate schema 2, unless it is active. Returns true if it is active now.
 pub(super) fn activate_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
@@ -126,35 +125,45 @@ pub(super) fn least_schema(cx: &mut Context<'_>, group: GroupId, freshness: Fres
 }
 
 /// Returns the form in which a group stores these events. Only optional fields make it ask the group.
+/// Every later command to the group has this form or a newer one.
 pub(crate) fn form_for<'a>(
     cx: &mut Context<'_>,
     group: GroupId,
     events: impl IntoIterator<Item = &'a EventData>,
 ) -> Step<Form> {
     if events.into_iter().any(|event| event.fields.is_some()) {
-        newest_form(cx, group)
-    } else {
-        Ok(Form::Tagged)
+        return ask_form(cx, group, Freshness::Stale);
     }
+    cx.once(|shared| shared.form(group))
 }
 
-/// Returns the newest form that a group is known to accept. A replica that lags gives an older one.
-pub(super) fn newest_form(cx: &mut Context<'_>, group: GroupId) -> Step<Form> {
-    Ok(if stores_fields(cx, group, Freshness::Stale)? { Form::Tagged } else { Form::Folded })
-}
-
-/// Returns true if a group has [`Feature::EventFields`]. From then on, [`form_for`] gives the tagged form.
-pub(crate) fn stores_fields(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<bool> {
-    if !cx.once(|shared| shared.storing_fields.contains(&group))? {
+/// Returns the newest form that a group accepts. A stale replica may give an older one.
+pub(crate) fn ask_form(cx: &mut Context<'_>, group: GroupId, freshness: Freshness) -> Step<Form> {
+    if cx.once(|shared| shared.form(group))? == Form::Folded {
         let query = || BuiltinQuery::fates(&FateQuery::Schema);
-        // A holder of version 0.2.0 does not know the query.
-        let (_, view) = cx.query((group, freshness), query, |view| Ok(view.fates()))?;
-        if !matches!(view, Some(FateView::Schema(number)) if Schema(number).has(Feature::EventFields)) {
-            return Ok(false);
+        let (_, form) = cx.query((group, freshness), query, |view| Ok(form_in(&view)))?;
+        if form == Form::Folded {
+            return Ok(form);
         }
-        cx.once(|shared| shared.storing_fields.insert(group))?;
+        cx.once(|shared| shared.tagged_groups.insert(group))?;
     }
-    Ok(true)
+    Ok(Form::Tagged)
+}
+
+/// Asks several groups for their forms at once. A group that does not answer keeps the folded form.
+pub(crate) fn learn_forms(cx: &mut Context<'_>, groups: &[GroupId]) -> Step<()> {
+    let query = |group: &GroupId| (*group, BuiltinQuery::fates(&FateQuery::Schema));
+    let forms = cx.try_query_each(groups, Patience::Short, query, |view| Ok(form_in(&view)))?;
+    let tagged = groups.iter().zip(forms.iter()).filter(|(_, form)| matches!(form, Ok(Form::Tagged)));
+    cx.once(|shared| shared.tagged_groups.extend(tagged.map(|(group, _)| *group)))
+}
+
+/// Reads the answer to [`FateQuery::Schema`]. A holder of version 0.2.0 does not know that query.
+fn form_in(view: &BuiltinView) -> Form {
+    match view.fates() {
+        Some(FateView::Schema(number)) if Schema(number).has(Feature::TaggedForm) => Form::Tagged,
+        _ => Form::Folded,
+    }
 }
 
 /// Asks the local replica of a group about fates. This works under both schemas.

@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::{
-    CatalogCommand, CatalogError, CatalogQuery, Layout, LayoutCommand, LayoutError, PARTITIONS_MAX, Topic,
-    TopicEntry,
+    CatalogCommand, CatalogError, CatalogQuery, ChangeAnswer, Layout, LayoutCommand, LayoutError,
+    PARTITIONS_MAX, Topic, TopicChange, TopicEntry,
 };
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
-use chronon_core::model::PartitionName;
+use chronon_core::model::{Form, PartitionName};
 use chronon_core::node::Freshness;
-use chronon_core::types::{Blob, GroupId, Op};
+use chronon_core::types::{GroupId, Op};
 
+use super::partition::group_of;
 use crate::api::{DeletedCounts, KnownTopic, Partition, Refused, error_text};
 use crate::scheduler::Failure;
 use crate::shared::Shared;
-use crate::task::{Catch, Context, Next, Step, encoded, refused};
+use crate::task::{Catch, Context, Next, Step, refused};
 use crate::units::{u32_of, usize_of};
 
 /// Topics by name.
@@ -133,11 +134,11 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
 
 /// Executes a catalog command, and returns the topic as it is afterwards.
 pub(crate) fn change(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
-    let (_, changed) = execute(cx, command)?;
+    let changed = execute(cx, name, command)?;
     after_change(cx, name, &changed)
 }
 
-/// Reads a topic again after a command, whose answer has no room for the layout.
+/// Reads a topic again after a command. The folded answer has no room for the layout.
 pub(super) fn after_change(cx: &mut Context<'_>, name: &str, changed: &Topic) -> Step<Arc<KnownTopic>> {
     let (op, found) = ask(cx, CatalogQuery::Topic(name.to_owned()), Freshness::Linearizable)?;
     cx.once(|shared| shared.catalog.note(op, name, found.first()))?;
@@ -151,12 +152,16 @@ pub(crate) fn change_layout(
     name: &str,
     command: &LayoutCommand,
 ) -> Step<Arc<KnownTopic>> {
-    let executed = cx.execute(cx.placement().catalog, || Blob::from(command.body()))?;
+    if catalog_form(cx)? == Form::Tagged {
+        let (op, answer) = submit(cx, &command.clone().into())?.map_err(|failure| refused(&failure))?;
+        return remember(cx, op, changed_entry(name, answer)?);
+    }
+    let executed = cx.execute_in_catalog::<Result<(Topic, Layout), LayoutError>>(|| command.body())?;
     let (op, answer) = executed.map_err(|failure| refused(&failure))?;
-    let (topic, layout) = laid_out(name, answer)?;
+    let (topic, layout) = answer.map_err(|error| layout_refusal(name, error))?;
     let token_base = match command {
         LayoutCommand::CreateDedicated { .. } | LayoutCommand::CreateWithSettings { .. } => 0,
-        // The answer has no room for the base.
+        // The folded answer has no room for the base.
         _ => token_base_of(cx, name, topic.number)?,
     };
     remember(cx, op, TopicEntry { name: name.to_owned(), topic, layout, token_base })
@@ -171,13 +176,12 @@ pub(crate) fn create_restored(
     token_base: u64,
 ) -> Step<bool> {
     let partitions = check_new(cx, name, partitions)?;
-    let command = LayoutCommand::CreateRestored { name: name.to_owned(), partitions, token_base };
-    let (op, answer) = match cx.execute(cx.placement().catalog, || Blob::from(command.body()))? {
+    let create = TopicChange::create_restored(name.to_owned(), partitions, token_base);
+    let (op, answer) = match submit(cx, &create)? {
         Err(failure) if is_malformed(&failure) => return Ok(false),
         executed => executed.map_err(|failure| refused(&failure))?,
     };
-    let (topic, layout) = laid_out(name, answer)?;
-    remember(cx, op, TopicEntry { name: name.to_owned(), topic, layout, token_base })?;
+    remember(cx, op, changed_entry(name, answer)?)?;
     Ok(true)
 }
 
@@ -187,13 +191,33 @@ pub(super) fn is_malformed(failure: &Failure) -> bool {
     matches!(codec::decode(error.as_slice()), Ok(BuiltinError::Catalog(CatalogError::Malformed)))
 }
 
-fn laid_out(name: &str, answer: Result<(Topic, Layout), LayoutError>) -> Result<(Topic, Layout), Refused> {
-    answer.map_err(|error| match error {
+pub(super) fn catalog_form(cx: &mut Context<'_>) -> Step<Form> {
+    cx.once(|shared| shared.form(shared.placement.catalog))
+}
+
+/// Executes a change in the tagged form.
+pub(super) fn submit(
+    cx: &mut Context<'_>,
+    change: &TopicChange,
+) -> Step<Result<(Op, ChangeAnswer), Failure>> {
+    cx.execute_in_catalog(|| change.body())
+}
+
+pub(super) fn changed_entry(name: &str, answer: ChangeAnswer) -> Result<TopicEntry, Refused> {
+    match answer {
+        ChangeAnswer::Changed(entry) => Ok(*entry),
+        ChangeAnswer::Refused(error) => Err(layout_refusal(name, error)),
+        other => Err(Refused::unexpected(&other)),
+    }
+}
+
+fn layout_refusal(name: &str, error: LayoutError) -> Refused {
+    match error {
         LayoutError::Catalog(CatalogError::UnknownTopic(_)) => Refused::no_topic(name),
         LayoutError::Catalog(error) => Refused::Invalid(error_text::of_catalog(&error)),
         LayoutError::Pending | LayoutError::OtherRevision => Refused::Unavailable(error.to_string()),
         other => Refused::Invalid(other.to_string()),
-    })
+    }
 }
 
 fn token_base_of(cx: &mut Context<'_>, name: &str, number: u32) -> Step<u64> {
@@ -212,16 +236,22 @@ fn remember(cx: &mut Context<'_>, op: Op, entry: TopicEntry) -> Step<Arc<KnownTo
     })
 }
 
-fn execute(cx: &mut Context<'_>, command: &CatalogCommand) -> Step<(Op, Topic)> {
-    Ok(cx.execute(cx.placement().catalog, || encoded(command))?.map_err(|failure| refused(&failure))?)
+fn execute(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Topic> {
+    if catalog_form(cx)? == Form::Folded {
+        return Ok(cx.execute_in_catalog(|| codec::encode(command))?.map_err(|failure| refused(&failure))?.1);
+    }
+    let (_, answer) = submit(cx, &command.clone().into())?.map_err(|failure| refused(&failure))?;
+    Ok(changed_entry(name, answer)?.topic)
 }
 
 /// Removes the partitions of a deleted topic, then frees its name. This is idempotent.
 pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
     let (name, id) = (&topic.name, topic.topic.number);
     let mut deleted = DeletedCounts::default();
-    let close = |of: &Partition| (of.group, encoded(&EventsCommand::Close { topic: of.state_name(), id }));
-    for closed in cx.execute_each(&cx.placement().planned_partitions(topic), close)?.iter() {
+    let close = |partition: &Partition, form: Form| {
+        form.encode(EventsCommand::Close { topic: partition.state_name(), id })
+    };
+    for closed in cx.execute_each(&cx.placement().planned_partitions(topic), group_of, close)?.iter() {
         match closed.as_ref().map_err(refused)? {
             EventsAnswer::Closed { scheduled, ready, dead } => {
                 deleted.scheduled += scheduled;
@@ -236,7 +266,7 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
     if cx.once(|shared| shared.status.nodes.len() > 1)? {
         cx.sleep(cx.config().timeouts.reconcile * 2)?;
     }
-    match execute(cx, &CatalogCommand::Remove { name: name.clone(), number: id }).catch()? {
+    match execute(cx, name, &CatalogCommand::Remove { name: name.clone(), number: id }).catch()? {
         // Another broker may have finished first.
         Ok(_) | Err(Refused::NotFound(_)) => Ok(deleted),
         Err(error) => Err(error.into()),

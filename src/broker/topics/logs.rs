@@ -9,6 +9,7 @@ use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::{
     EventsError, FateQuery, FateView, LogAnswer, LogCommand, LogId, LogPage, LogRead,
 };
+use chronon_core::model::Form;
 use chronon_core::types::{Blob, GroupId};
 
 use super::activation::activate_schema;
@@ -52,14 +53,14 @@ pub(crate) fn log_command(
     partitions: &[Partition],
     command: impl Fn() -> LogCommand,
 ) -> Step<LogAnswer> {
-    execute_log(cx, partitions, &|| Blob::from(command().body()))
+    execute_log(cx, partitions, &|form| form.encode(command()))
 }
 
 /// Like [`log_command`], for an encoded command.
 pub(crate) fn execute_log(
     cx: &mut Context<'_>,
     partitions: &[Partition],
-    body: &dyn Fn() -> Blob,
+    body: &dyn Fn(Form) -> Blob,
 ) -> Step<LogAnswer> {
     let group = partitions[0].group;
     require_logs(cx, group)?;

@@ -14,7 +14,8 @@ mod split;
 mod update;
 
 pub(crate) use activation::{
-    decide_schema, fates_as, form_for, refuse_feature, request_activation, request_schema, stores_fields,
+    ask_form, decide_schema, fates_as, form_for, learn_forms, refuse_feature, request_activation,
+    request_schema,
 };
 pub(crate) use catalog::{
     change, change_layout, check_new, check_partitions, create, create_restored, existing, find,

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::Topic;
 use chronon_core::codec;
-use chronon_core::codec::wire::Decode;
 use chronon_core::collections::sorted::SortedSet;
+use chronon_core::events::internal::FamilyAnswer;
 use chronon_core::events::{
     EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, GroupView, PartitionView,
 };
+use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
@@ -17,7 +18,7 @@ use super::activation::activate_schema;
 use super::catalog::existing;
 use crate::api::{KnownTopic, Partition, Refused};
 use crate::scheduler::Failure;
-use crate::task::{Context, Patience, Step, Value, encoded, refused};
+use crate::task::{Context, Patience, Step, Value, refused};
 use crate::units::{millis, nanos};
 
 /// Executes a command in a partition.
@@ -26,23 +27,23 @@ pub(crate) fn command(
     partition: &Partition,
     command: &EventsCommand,
 ) -> Step<(Op, EventsAnswer)> {
-    execute(cx, partition, || encoded(command))
+    execute(cx, partition, |form| form.encode(command.clone()))
 }
 
 /// Like [`command`], for any body and type of answer.
-pub(crate) fn execute<A: Decode<()> + Value>(
+pub(crate) fn execute<A: FamilyAnswer + Value>(
     cx: &mut Context<'_>,
     partition: &Partition,
-    body: impl Fn() -> Blob,
+    body: impl Fn(Form) -> Blob,
 ) -> Step<(Op, A)> {
     Ok(try_execute(cx, partition, body)?.map_err(|failure| refused(&failure))?)
 }
 
 /// Like [`execute`], but it returns the command's own failure as a value.
-pub(super) fn try_execute<A: Decode<()> + Value>(
+pub(super) fn try_execute<A: FamilyAnswer + Value>(
     cx: &mut Context<'_>,
     partition: &Partition,
-    body: impl Fn() -> Blob,
+    body: impl Fn(Form) -> Blob,
 ) -> Step<Result<(Op, A), Failure>> {
     let mut executed = cx.execute(partition.group, &body)?;
     if matches!(&executed, Err(Failure::Refused(error)) if is_unknown_topic(error)) {
@@ -60,8 +61,8 @@ pub(crate) fn try_commands(
     partitions: &[Partition],
     command: impl Fn(String) -> EventsCommand,
 ) -> Step<Vec<Result<EventsAnswer, Refused>>> {
-    let body = |partition: &Partition| (partition.group, encoded(&command(partition.state_name())));
-    let mut results = cx.execute_each(partitions, body)?.to_vec();
+    let body = |partition: &Partition, form: Form| form.encode(command(partition.state_name()));
+    let mut results = cx.execute_each(partitions, group_of, body)?.to_vec();
     let is_unopened =
         |index: &usize| matches!(&results[*index], Err(Failure::Refused(error)) if is_unknown_topic(error));
     let unopened: Vec<usize> = (0..partitions.len()).filter(is_unopened).collect();
@@ -70,7 +71,7 @@ pub(crate) fn try_commands(
         let renewed = |index: &usize| Partition { topic: Arc::clone(&topic), ..partitions[*index].clone() };
         let again: Vec<Partition> = unopened.iter().map(renewed).collect();
         open_all(cx, &again)?;
-        for (index, result) in unopened.into_iter().zip(cx.execute_each(&again, body)?.iter()) {
+        for (index, result) in unopened.into_iter().zip(cx.execute_each(&again, group_of, body)?.iter()) {
             results[index] = result.clone();
         }
     }
@@ -99,7 +100,7 @@ pub(super) fn current(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<Kno
 
 /// Like [`open`], for many partitions at a time.
 pub(crate) fn open_all(cx: &mut Context<'_>, partitions: &[Partition]) -> Step<()> {
-    let opened = cx.execute_each::<_, EventsAnswer>(partitions, |of| (of.group, open_command(of)))?;
+    let opened = cx.execute_each::<_, EventsAnswer>(partitions, group_of, open_command)?;
     if let Some(Err(failure)) = opened.iter().find(|result| result.is_err()) {
         return Err(refused(failure).into());
     }
@@ -128,13 +129,17 @@ pub(crate) fn log_time_ms(cx: &mut Context<'_>, partition: &Partition) -> Step<i
 }
 
 fn execute_open(cx: &mut Context<'_>, partition: &Partition) -> Step<Op> {
-    let opened = cx.execute::<EventsAnswer>(partition.group, || open_command(partition))?;
+    let opened = cx.execute::<EventsAnswer>(partition.group, |form| open_command(partition, form))?;
     Ok(opened.map_err(|failure| refused(&failure))?.0)
 }
 
-fn open_command(partition: &Partition) -> Blob {
+pub(super) fn group_of(partition: &Partition) -> GroupId {
+    partition.group
+}
+
+fn open_command(partition: &Partition, form: Form) -> Blob {
     let Topic { config, number, .. } = &partition.topic.topic;
-    encoded(&EventsCommand::Open { topic: partition.state_name(), config: config.clone(), id: *number })
+    form.encode(EventsCommand::Open { topic: partition.state_name(), config: config.clone(), id: *number })
 }
 
 /// Queries the local replica of a group. Also returns the op that the answer reflects.

@@ -3,22 +3,23 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
-use chronon_core::codec;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{Envelope, EventData};
 use chronon_core::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
     Published, PublishedEvents, RestoredEvent, SplitKey,
 };
-use chronon_core::model::PublishOutcome;
+use chronon_core::model::{Form, PublishOutcome};
+use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
-use super::activation::{form_for, newest_form};
+use super::activation::{ask_form, form_for};
 use super::partition::execute;
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::fates;
 use crate::api::{Partition, Receipt, Refused, event_bytes};
-use crate::format::{self, Form};
+use crate::format;
+use crate::shared::Shared;
 use crate::task::{Catch, Context, Step};
 use crate::trace_context::Traced;
 use crate::units::{u64_of, usize_of};
@@ -28,7 +29,7 @@ use crate::units::{u64_of, usize_of};
 pub(crate) struct PublishCommand {
     body: Blob,
     count: usize,
-    /// True if the body has [`Form::Tagged`] fields.
+    /// True if an event has optional fields. The body is then tagged, even if the group may not accept that.
     has_fields: bool,
     /// The events of sampled traces, by their index.
     traced: Vec<(usize, Traced)>,
@@ -36,30 +37,25 @@ pub(crate) struct PublishCommand {
 
 impl PublishCommand {
     /// Encodes events in their order, in as few commands as hold them.
-    pub(crate) fn of(partition: &Partition, events: Vec<EventData>) -> Vec<Self> {
-        split(events).into_iter().map(|events| Self::new(partition, events)).collect()
+    pub(crate) fn of(shared: &mut Shared, partition: &Partition, events: Vec<EventData>) -> Vec<Self> {
+        split(events).into_iter().map(|events| Self::new(shared, partition, events)).collect()
     }
 
-    fn new(partition: &Partition, events: Vec<EventData>) -> Self {
+    fn new(shared: &mut Shared, partition: &Partition, events: Vec<EventData>) -> Self {
         let traced = events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
-        let (traced, count) = (traced.collect(), events.len());
-        Self {
-            body: EventData::publish_body(&partition.state_name(), &events),
-            has_fields: events.iter().any(|event| event.fields.is_some()),
-            count,
-            traced,
-        }
+        let has_fields = events.iter().any(|event| event.fields.is_some());
+        let form = if has_fields { Form::Tagged } else { shared.form(partition.group) };
+        let body = EventData::publish_body(form, partition.name(), &events);
+        Self { body, count: events.len(), has_fields, traced: traced.collect() }
     }
 
     fn body(&self, partition: &Partition, form: Form) -> Blob {
-        match form {
-            Form::Tagged => self.body.clone(),
-            Form::Folded => {
-                let mut events: Vec<EventData> = self.events(0..self.count).collect();
-                events.iter_mut().for_each(format::fold);
-                EventData::publish_body(&partition.state_name(), &events)
-            }
+        if form == Form::Tagged || !self.has_fields {
+            return self.body.clone();
         }
+        let mut events: Vec<EventData> = self.events(0..self.count).collect();
+        events.iter_mut().for_each(format::fold);
+        EventData::publish_body(form, partition.name(), &events)
     }
 
     /// Decodes some of the events, once the iterator is used.
@@ -93,7 +89,9 @@ impl Routed for PublishCommand {
         subset: Option<&[usize]>,
     ) -> Step<Vec<Option<Receipt>>> {
         let part = subset
-            .map(|subset| cx.once(|_| Self::new(to, self.events(subset.iter().copied()).collect())))
+            .map(|subset| {
+                cx.once(|shared| Self::new(shared, to, self.events(subset.iter().copied()).collect()))
+            })
             .transpose()?;
         publish_one(cx, to, part.as_ref().unwrap_or(self))
     }
@@ -123,7 +121,7 @@ pub(crate) fn publish_all(
     partition: &Partition,
     events: Vec<EventData>,
 ) -> Step<Vec<Receipt>> {
-    let commands = cx.once(|_| Arc::new(PublishCommand::of(partition, events)))?;
+    let commands = cx.once(|shared| Arc::new(PublishCommand::of(shared, partition, events)))?;
     publish(cx, partition, &commands)
 }
 
@@ -133,18 +131,18 @@ pub(crate) fn publish_occurrences(
     partition: &Partition,
     events: Vec<EventData>,
 ) -> Step<Vec<Receipt>> {
-    let commands = cx.once(|_| Arc::new(PublishCommand::of(partition, events)))?;
+    let commands = cx.once(|shared| Arc::new(PublishCommand::of(shared, partition, events)))?;
     let receipts = cx.each(&commands, |cx, command| {
         let mut receipts = publish_one(cx, partition, command)?;
         for (index, receipt) in receipts.iter_mut().enumerate().filter(|(_, receipt)| receipt.is_none()) {
             let event = command.events(index..index + 1).next().expect("each receipt has an event");
-            let form = form_for(cx, partition.group, [&event])?;
+            form_for(cx, partition.group, [&event])?;
             // The fence does not apply to a restore.
-            let restore = || {
-                form.body(|packer| {
+            let restore = |form| {
+                format::packed(form, |packer| {
                     let events =
                         vec![RestoredEvent { event: packer.pack(event.clone()), endings: Vec::new() }];
-                    codec::encode(&EventsCommand::Restore { topic: partition.state_name(), events })
+                    EventsCommand::Restore { topic: partition.state_name(), events }
                 })
             };
             let published = match execute(cx, partition, restore)?.1 {
@@ -164,8 +162,10 @@ fn publish_one(
     partition: &Partition,
     command: &PublishCommand,
 ) -> Step<Vec<Option<Receipt>>> {
-    let form = if command.has_fields { newest_form(cx, partition.group)? } else { Form::Tagged };
-    let results = match execute(cx, partition, || command.body(partition, form))?.1 {
+    if command.has_fields {
+        ask_form(cx, partition.group, Freshness::Stale)?;
+    }
+    let results = match execute(cx, partition, |form| command.body(partition, form))?.1 {
         EventsAnswer::Published(results) if results.len() == command.count => results,
         other => return Err(Refused::unexpected(&other).into()),
     };
@@ -238,16 +238,17 @@ fn split(events: Vec<EventData>) -> Vec<Vec<EventData>> {
     runs
 }
 
-/// Returns the bytes that a node accepts in a command, less its kind, its topic and the count of its
-/// events.
+/// Returns the bytes that a node accepts in a command, less its envelope, its kind, its topic and the
+/// count of its events.
 fn events_bytes_max() -> usize {
-    (5 << 20) - (4 + 8 + usize_of(NAME_BYTES_MAX) + 8)
+    (5 << 20) - (Envelope::PUBLISH_BYTES_MAX + 4 + 8 + usize_of(NAME_BYTES_MAX) + 8)
 }
 
 #[cfg(test)]
 mod tests {
     use chronon_core::consensus::Limits;
     use chronon_core::events::{Due, EventName, Expires};
+    use chronon_core::model::{Form, PartitionName};
 
     use super::{EventData, NAME_BYTES_MAX, event_bytes, events_bytes_max, split, usize_of};
 
@@ -270,7 +271,8 @@ mod tests {
         let rest = events_bytes_max() - event_bytes(&expiring) - event_bytes(&event(0));
         assert_eq!(split(vec![expiring.clone(), event(rest + 1)]).len(), 2);
         let [events] = split(vec![expiring, event(rest)]).try_into().unwrap();
-        let body = EventData::publish_body(&"t".repeat(usize_of(NAME_BYTES_MAX)), &events);
+        let topic = &"t".repeat(usize_of(NAME_BYTES_MAX));
+        let body = EventData::publish_body(Form::Tagged, PartitionName { topic, position: Some(3) }, &events);
         assert_eq!(body.0.len(), usize_of(Limits::default().command_bytes_max));
     }
 

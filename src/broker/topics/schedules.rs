@@ -129,7 +129,8 @@ fn store(
     if !decide_schema(cx, partition.group)? {
         return Ok(Revised::Unsupported);
     }
-    let failure = match try_execute(cx, partition, || fields.seal(command.body()))? {
+    let failure = match try_execute(cx, partition, |form| form.encode_with(command.clone(), fields.clone()))?
+    {
         Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
             return Ok(Revised::Stored { revision, until_ms });
         }

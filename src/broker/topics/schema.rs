@@ -8,12 +8,11 @@ use chronon_core::events::{
 };
 use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
-use chronon_core::types::Blob;
 
 use super::activation::{decide_schema, fates_as, least_schema};
 use super::partition::execute;
 use crate::api::{Partition, Refused};
-use crate::task::{Context, Step, encoded};
+use crate::task::{Context, Step};
 
 /// Executes a command of schema 2. Returns `None` if the partition's group is still at schema 1.
 pub(crate) fn extended(
@@ -31,7 +30,7 @@ pub(crate) fn extended(
     if !is_active {
         return Ok(None);
     }
-    Ok(Some(execute(cx, partition, || Blob::from(command.body()))?.1))
+    Ok(Some(execute(cx, partition, |form| form.encode(command.clone()))?.1))
 }
 
 /// Executes a command of schema 2, or its counterpart if the group is still at schema 1.
@@ -44,7 +43,7 @@ pub(crate) fn extended_or(
     match extended(cx, partition, command)? {
         Some(ExtendedAnswer::Base(answer)) => Ok(answer),
         Some(other) => Err(Refused::unexpected(&other).into()),
-        None => Ok(execute(cx, partition, || encoded(&fallback()))?.1),
+        None => Ok(execute(cx, partition, |form| form.encode(fallback()))?.1),
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{LayoutCommand, Split};
 use chronon_core::events::{ExtendedAnswer, ExtendedCommand, GroupView, InheritedGroup};
-use chronon_core::types::Blob;
 
 use super::activation::activate_schema;
 use super::catalog::change_layout;
@@ -98,9 +97,11 @@ fn execute_all(
     command: impl Fn(usize, String) -> ExtendedCommand,
 ) -> Step<()> {
     let indexed: Vec<_> = partitions.iter().enumerate().collect();
-    let answers = cx.execute_each::<_, ExtendedAnswer>(&indexed, |(index, of)| {
-        (of.group, Blob::from(command(*index, of.state_name()).body()))
-    })?;
+    let answers = cx.execute_each::<_, ExtendedAnswer>(
+        &indexed,
+        |(_, partition)| partition.group,
+        |(index, partition), form| form.encode(command(*index, partition.state_name())),
+    )?;
     answers
         .iter()
         .find_map(|answer| answer.as_ref().err())

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{CatalogCommand, GuardedCommand, Topic};
-use chronon_core::types::Blob;
+use chronon_core::catalog::{CatalogCommand, ChangeAnswer, Topic, TopicChange};
+use chronon_core::model::Form;
 
 use super::activation::request_activation;
-use super::catalog::{after_change, change, existing, is_malformed};
+use super::catalog::{after_change, catalog_form, change, changed_entry, existing, is_malformed, submit};
 use crate::api::{KnownTopic, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Next, Step, Value, refused};
@@ -39,14 +39,18 @@ fn change_unless_changed(
     if !has_guards(cx, before)? {
         return change(cx, &before.name, &command).map(Some);
     }
-    let guarded = GuardedCommand::new(before.name.clone(), &before.topic, command);
-    let changed = execute(cx, &guarded)?.map_err(|failure| refused(&failure))?;
-    changed.map(|changed| after_change(cx, &before.name, &changed)).transpose()
+    let guarded = TopicChange::from(command).unless_changed(&before.topic);
+    let (_, answer) = submit(cx, &guarded)?.map_err(|failure| refused(&failure))?;
+    if answer == ChangeAnswer::Stale {
+        return Ok(None);
+    }
+    let entry = changed_entry(&before.name, answer)?;
+    after_change(cx, &before.name, &entry.topic).map(Some)
 }
 
 /// Returns true if the catalog accepts a guarded command.
 fn has_guards(cx: &mut Context<'_>, known: &KnownTopic) -> Step<bool> {
-    if cx.once(|shared| shared.placed.has_newest_schema)? {
+    if catalog_form(cx)? == Form::Tagged {
         return Ok(true);
     }
     // The controller of a new cluster may not have activated the schema yet. The trial below shows the result.
@@ -54,15 +58,10 @@ fn has_guards(cx: &mut Context<'_>, known: &KnownTopic) -> Step<bool> {
     // No topic has the empty name, so this changes nothing. The real command must not be the trial,
     // because an earlier version would not mask its secrets when it shows the log.
     let pause = CatalogCommand::Pause { name: String::new(), pauses: false };
-    match execute(cx, &GuardedCommand::new(String::new(), &known.topic, pause))? {
+    match submit(cx, &TopicChange::from(pause).unless_changed(&known.topic))? {
         Ok(_) => Ok(true),
         // On a full disk, an earlier version does not even admit a command that it does not know.
         Err(failure) if is_malformed(&failure) || matches!(failure, Failure::Overloaded(_)) => Ok(false),
         Err(failure) => Err(refused(&failure).into()),
     }
-}
-
-fn execute(cx: &mut Context<'_>, guarded: &GuardedCommand) -> Step<Result<Option<Topic>, Failure>> {
-    let executed = cx.execute(cx.placement().catalog, || Blob::from(guarded.body()))?;
-    Ok(executed.map(|(_, changed)| changed))
 }

@@ -10,10 +10,10 @@
 //! [`coordinator`].
 
 pub mod access;
+mod change;
 mod coordination;
 mod endpoint;
 mod format;
-mod guarded;
 mod layout;
 mod model;
 
@@ -37,12 +37,12 @@ use crate::model::Feature;
 use crate::placement::{Map, MapQuery, MapView};
 use crate::types::{GroupInit, Timestamp, u64_of};
 use access::{AccessPage, AccessQuery, AccessState};
+#[doc(hidden)]
+pub use change::{ChangeAnswer, TopicChange};
 use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{
     ENDPOINT_GROUP_PREFIX, Endpoint, HEADERS_BYTES_MAX, HEADERS_MAX, ORIGIN_SCHEME, TOPIC_SCHEME,
 };
-#[doc(hidden)]
-pub use guarded::GuardedCommand;
 #[doc(hidden)]
 pub use layout::TopicEntry;
 pub use layout::{Layout, LayoutCommand, LayoutError, Split};
@@ -216,8 +216,11 @@ enum Row {
     /// A topic with a layout other than the default.
     LaidOut(String, Topic, Layout),
     Coordinator(coordinator::Row),
-    /// A topic with a base for its fencing tokens, and its layout if that is stored.
-    Restored(String, Topic, Option<Layout>, u64),
+    /// A topic under schema 3.
+    Entry {
+        entry: Box<TopicEntry>,
+        stores_layout: bool,
+    },
 }
 
 /// The position of a snapshot row.
@@ -297,11 +300,13 @@ impl ChrApplication for Catalog {
         let first = after.is_none().then(|| (Key::Topic(String::new()), Row::LastNumber(state.last_number)));
         let topics = topics_from.into_iter().flat_map(|from| state.topics.range(from));
         let topics = topics.map(|(name, topic)| {
-            let layout = state.layouts.get(&topic.number).cloned();
-            let row = match (state.token_bases.get(&topic.number), layout) {
-                (Some(base), layout) => Row::Restored(name.clone(), topic.clone(), layout, *base),
-                (None, Some(layout)) => Row::LaidOut(name.clone(), topic.clone(), layout),
-                (None, None) => Row::Topic(name.clone(), topic.clone()),
+            let row = match state.layouts.get(&topic.number) {
+                layout if state.schema.has(Feature::TaggedForm) => {
+                    let entry = Box::new(state.entry(name.clone(), topic.clone()));
+                    Row::Entry { entry, stores_layout: layout.is_some() }
+                }
+                Some(layout) => Row::LaidOut(name.clone(), topic.clone(), layout.clone()),
+                None => Row::Topic(name.clone(), topic.clone()),
             };
             (Key::Topic(name.clone()), row)
         });
@@ -334,11 +339,14 @@ impl ChrApplication for Catalog {
                     state.layouts.insert(topic.number, layout);
                     state.topics.insert(name, topic);
                 }
-                Row::Restored(name, topic, layout, token_base) => {
-                    if let Some(layout) = layout {
+                Row::Entry { entry, stores_layout } => {
+                    let TopicEntry { name, topic, layout, token_base } = *entry;
+                    if stores_layout {
                         state.layouts.insert(topic.number, layout);
                     }
-                    state.token_bases.insert(topic.number, token_base);
+                    if token_base != 0 {
+                        state.token_bases.insert(topic.number, token_base);
+                    }
                     state.topics.insert(name, topic);
                 }
                 Row::Access(row) => state.access.insert(row),
@@ -381,7 +389,7 @@ impl CatalogState {
         }
         let answer = match command {
             Command::Topic(command) => codec::encode(&self.execute(command)?),
-            Command::Guarded(command) => codec::encode(&self.execute_guarded(command)?),
+            Command::Change(change) => codec::encode(&self.change_topic(change)?),
             Command::Access(command) => codec::encode(&self.access.execute(command, now)),
             Command::Layout(command) => codec::encode(&self.change_layout(command)),
             Command::Placement(command) => {

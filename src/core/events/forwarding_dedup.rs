@@ -13,7 +13,6 @@ use core::ops::Bound;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
 use crate::events::api::command::{GrantId, Source};
-use crate::events::api::error::Refusal;
 use crate::model::{PublishOutcome, Rejection};
 use crate::types::Op;
 
@@ -41,10 +40,10 @@ pub(in crate::events) struct Origin {
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Received {
     /// The op that granted it.
-    granted: Op,
+    pub granted: Op,
     /// The reason, if the event was refused. Earlier deliveries are then ignored, and a later one
     /// may be accepted.
-    refused: Option<Box<Refusal>>,
+    pub refused: Option<Box<Rejection>>,
 }
 
 impl ForwardDedup {
@@ -98,7 +97,7 @@ impl ForwardDedup {
         match self.received.get_mut(&grant.seq) {
             Some(Received { granted, refused: Some(why) }) => match grant.op.cmp(granted) {
                 Ordering::Less => Some(None),
-                Ordering::Equal => Some(Some(PublishOutcome::Refused(Rejection::from(&**why)))),
+                Ordering::Equal => Some(Some(PublishOutcome::Refused(Rejection::clone(why)))),
                 Ordering::Greater => None,
             },
             Some(last) => {
@@ -117,8 +116,7 @@ impl ForwardDedup {
 
     /// Records that a delivery's event was accepted or refused.
     pub(in crate::events) fn note(&mut self, grant: GrantId, refused: Option<Rejection>) {
-        let refused = refused.map(|rejection| Box::new(rejection.into()));
-        self.restore(grant.seq, Received { granted: grant.op, refused });
+        self.restore(grant.seq, Received { granted: grant.op, refused: refused.map(Box::new) });
     }
 
     pub(in crate::events) fn restore(&mut self, seq: u64, received: Received) {

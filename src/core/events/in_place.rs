@@ -3,6 +3,7 @@
 //! Publishing is the most frequent command, and a partition stores none of an event's strings or
 //! payload. These types therefore borrow from the log entry.
 
+use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{self, BorrowDecodeDerive as BorrowDecode};
@@ -42,7 +43,7 @@ impl<'a, C> wire::de::BorrowDecode<'a, C> for FieldBytes {
 #[derive(Debug, BorrowDecode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct PublishInPlace<'a> {
-    pub(in crate::events) topic: &'a str,
+    pub(in crate::events) topic: Cow<'a, str>,
     pub(in crate::events) events: Vec<EventInPlace<'a>>,
 }
 

@@ -62,10 +62,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::codec;
 use crate::collections::PersistentMap;
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
-use crate::model::Feature;
+use crate::model::{Feature, Form, PublishOutcome};
 use crate::types::{GroupInit, Nanos, Op, Timestamp, u64_of};
 use agenda::{Agenda, Alarm};
 pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled};
@@ -116,7 +115,8 @@ pub mod internal {
         CatchUp, Declaration, PlanCursor, Room, ScheduleOptions, ScheduleTerms, UnplannedPage,
     };
     pub use super::event::{EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts};
-    pub use super::model::Command;
+    pub use super::format::{Carriers, Envelope, Family, FamilyAnswer};
+    pub use super::model::{AppendOutcome, Command, CommandAnswer};
 }
 
 /// The former name of [`GrantId`].
@@ -158,7 +158,10 @@ impl ChrApplication for Events {
     ) -> Result<Bytes, EventsError> {
         let moment = Moment { now: ctx.timestamp(), op: ctx.op() };
         match event {
-            Event::Command(body) => state.apply(body, ctx.index(), moment).map(Bytes::from),
+            Event::Command(body) => match state.apply(body, ctx.index(), moment) {
+                Ok(answer) => Ok(Bytes::from(answer)),
+                Err(error) => Err(Form::of(body).refusal(error)),
+            },
             Event::Wakeup => {
                 state.run_alarms(moment);
                 Ok(Bytes::new())
@@ -221,7 +224,8 @@ impl EventsState {
     /// Executes a command body, and returns the encoded answer.
     fn apply(&mut self, body: &[u8], index: u32, moment: Moment) -> Result<Vec<u8>, EventsError> {
         let (command, fields) = Command::decode_with_fields(body).map_err(|_| EventsError::Malformed)?;
-        if !fields.0.is_empty() && !self.schema.has(Feature::EventFields) {
+        let form = Form::of(body);
+        if form == Form::Tagged && !self.schema.has(Feature::TaggedForm) {
             return Err(EventsError::Malformed);
         }
         if command.feature().is_some_and(|feature| !self.schema.has(feature)) {
@@ -229,18 +233,18 @@ impl EventsState {
         }
         Ok(match command {
             Command::Publish(PublishInPlace { topic, events }) => {
-                codec::encode(&self.publish(topic, &events, index, moment)?)
+                form.published(self.publish(&topic, &events, index, moment)?)
             }
             Command::Base(command) => {
                 if self.schema.has(Feature::ScheduleContinuity) {
                     self.protect_occurrences(&command, moment)?;
                 }
-                codec::encode(&self.execute(command, &fields, index, moment)?)
+                form.answer(self.execute(command, &fields, index, moment)?)
             }
             Command::Extended(command) => {
-                codec::encode(&self.execute_extended(command, &fields, index, moment)?)
+                form.answer(self.execute_extended(command, &fields, index, moment)?)
             }
-            Command::Log(command) => codec::encode(&self.execute_log(command, &fields, index, moment)?),
+            Command::Log(command) => form.answer(self.execute_log(command, &fields, index, moment)?),
         })
     }
 
@@ -258,7 +262,8 @@ impl EventsState {
             EventsCommand::Publish { topic, events } => {
                 let events: Vec<EventInPlace<'_>> =
                     (0..).zip(&events).map(|(item, event)| fields.in_place(event, item)).collect();
-                self.publish(&topic, &events, index, moment)
+                let outcomes = self.publish(&topic, &events, index, moment)?;
+                Ok(EventsAnswer::Published(outcomes.into_iter().map(Published::from).collect()))
             }
             EventsCommand::Forward { topic, source, settled, events } => {
                 check_range("events", u64_of(events.len()), 1, BATCH_MAX)?;
@@ -473,7 +478,7 @@ impl EventsState {
         events: &[EventInPlace<'_>],
         index: u32,
         moment: Moment,
-    ) -> Result<EventsAnswer, EventsError> {
+    ) -> Result<Vec<PublishOutcome>, EventsError> {
         check_range("events", u64_of(events.len()), 1, BATCH_MAX)?;
         let (partition, agenda) = self.partition(topic)?;
         let names: Vec<NameHash> = events.iter().map(EventInPlace::name).collect();
@@ -484,10 +489,10 @@ impl EventsState {
                 partition.prefetch(&events[next.clone()], &names[next], moment);
             }
             let stored = Stored { op: moment.op, index, item };
-            results.push(partition.publish_routed((event, name), stored, moment, agenda).into());
+            results.push(partition.publish_routed((event, name), stored, moment, agenda));
         }
         partition.grant(None, moment, agenda);
-        Ok(EventsAnswer::Published(results))
+        Ok(results)
     }
 
     fn restore(

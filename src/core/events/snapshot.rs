@@ -10,7 +10,8 @@
 //! ```
 //!
 //! Schema 2 adds a first row that marks it, rows for transactions after the deleted topics, and rows
-//! for splits, the log state and fates before a partition's names.
+//! for splits, the log state and fates before a partition's names. Schema 3 writes the tagged form of
+//! a partition's header and of received events.
 //! A row belongs to the last partition, and to the last source or group, before it. Restoring
 //! rebuilds the agenda from the rows.
 
@@ -23,8 +24,9 @@ use core::ops::Bound;
 use super::EventsState;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Alarm;
-use crate::events::api::error::EventsError;
+use crate::events::api::error::{EventsError, Refusal};
 use crate::events::backlog::Ready;
+use crate::events::format::{Carriers, Envelope};
 use crate::events::forwarding_dedup::{ForwardDedup, Origin, Received};
 use crate::events::group::{self, Group, GroupRow, GroupRowKey};
 use crate::events::ids::{Named, OlderNames};
@@ -36,14 +38,14 @@ use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
 use crate::events::topic::TopicConfig;
 use crate::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
-use crate::model::Feature;
+use crate::model::{Feature, Rejection};
 use crate::types::{Op, Timestamp};
 
 /// A snapshot row. Rows are numerous and often moved, so large, rare variants are boxed.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 enum Row {
-    Partition(Box<Head>),
+    FoldedPartition(Box<Head>),
     Name(NameHash, Named),
     Scheduled(Record),
     Expires(u64, i64),
@@ -53,7 +55,7 @@ enum Row {
     Of(GroupRow),
     Closed(u32, Op),
     Source(u32, Box<Origin>),
-    Received(u64, Received),
+    FoldedReceived(u64, Op, Option<Box<Refusal>>),
     TracksFates,
     Duplicate(NameTag, Named),
     Keyed(NameTag, Slot),
@@ -61,6 +63,8 @@ enum Row {
     Splits(Box<(Splits, OlderNames)>),
     Log(Box<LogRow>),
     Transaction(Box<ParticipantRow>),
+    Partition(Box<(Head, Envelope)>),
+    Received(u64, Received),
 }
 
 /// The fields of a partition other than its collections.
@@ -75,6 +79,20 @@ struct Head {
     retain_at: Option<Timestamp>,
     id: u32,
     closes: Option<Timestamp>,
+}
+
+impl Head {
+    fn carriers(&mut self) -> Carriers<'_> {
+        Carriers { names: vec![&mut self.name], config: Some(&mut self.config) }
+    }
+
+    fn into_row(mut self, schema: Schema) -> Row {
+        if !schema.has(Feature::TaggedForm) {
+            return Row::FoldedPartition(Box::new(self));
+        }
+        let envelope = Envelope::lift(self.carriers());
+        Row::Partition(Box::new((self, envelope)))
+    }
 }
 
 /// The key of a row within its partition. Rows are written in this order.
@@ -143,7 +161,7 @@ fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item
 
 fn all_sections_of(partition: &Partition) -> Vec<Section<'_>> {
     let Partition { number, name, id, closes, config, next_offset, backlog, retain_at, .. } = partition;
-    let head = Row::Partition(Box::new(Head {
+    let head = Head {
         number: *number,
         name: name.clone(),
         config: config.clone(),
@@ -152,7 +170,8 @@ fn all_sections_of(partition: &Partition) -> Vec<Section<'_>> {
         retain_at: *retain_at,
         id: *id,
         closes: *closes,
-    }));
+    };
+    let head = head.into_row(partition.schema);
     let mut sections = sections_of(partition, RowKey::Head);
     sections.insert(0, Box::new(core::iter::once(((*number, RowKey::Head), head))));
     sections
@@ -247,12 +266,20 @@ fn rows_of_sources(partition: &Partition, after: RowKey) -> impl Iterator<Item =
     partition.sources.range(first..).flat_map(move |(source, known)| {
         let is_begun = *source == first;
         let head = (RowKey::Source(*source, None), Row::Source(*source, Box::new(known.from.clone())));
-        let arrived = known
-            .saved(place.filter(|_| is_begun))
-            .map(move |(seq, received)| (RowKey::Source(*source, Some(seq)), Row::Received(seq, received)));
+        let arrived = known.saved(place.filter(|_| is_begun)).map(move |(seq, received)| {
+            (RowKey::Source(*source, Some(seq)), received_row(partition.schema, seq, received))
+        });
         let rows = (!is_begun).then_some(head).into_iter().chain(arrived);
         rows.map(move |(place, row)| ((number, place), row))
     })
+}
+
+fn received_row(schema: Schema, seq: u64, received: Received) -> Row {
+    if schema.has(Feature::TaggedForm) {
+        return Row::Received(seq, received);
+    }
+    let refusal = received.refused.map(|rejection| Box::new(Refusal::from(*rejection)));
+    Row::FoldedReceived(seq, received.granted, refusal)
 }
 
 fn rows_of_group(
@@ -278,30 +305,25 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         state.transactions.restore(*row);
         return Some(());
     }
-    if let Row::Partition(head) = row {
-        let Head { number, name, config, next_offset, next_seq, retain_at, id, closes } = *head;
-        match closes {
-            None => {
-                state.numbers.insert(name.clone(), number);
-            }
-            Some(at) => state.agenda.set(at, Alarm::Close { topic: number }),
-        }
-        let mut partition = Partition::new(number, (name, id), config, state.schema);
-        partition.closes = closes;
-        partition.next_offset = next_offset;
-        partition.backlog.restore_next(next_seq);
-        partition.retain_at = retain_at;
-        if let Some(at) = retain_at {
-            state.agenda.set(at, Alarm::Retain { topic: number });
-        }
-        state.partitions.insert(number, partition);
+    if let Row::FoldedPartition(head) = row {
+        take_partition(state, *head);
+        return Some(());
+    }
+    if let Row::Partition(tagged) = row {
+        let (mut head, envelope) = *tagged;
+        envelope.fold(head.carriers()).ok()?;
+        take_partition(state, head);
         return Some(());
     }
     let (last, _) = state.partitions.last()?;
     let last = *last;
     let (partition, agenda) = (state.partitions.get_mut(&last)?, &mut state.agenda);
     match row {
-        Row::Partition(_) | Row::Closed(..) | Row::TracksFates | Row::Transaction(_) => {}
+        Row::FoldedPartition(_)
+        | Row::Partition(_)
+        | Row::Closed(..)
+        | Row::TracksFates
+        | Row::Transaction(_) => {}
         Row::Log(row) => {
             if let LogRow::Staged(_, event) = &*row {
                 partition.references.add(event.record.stored.op);
@@ -336,6 +358,10 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
             partition.sources.insert(number, ForwardDedup::restored(*from));
         }
         Row::Received(seq, received) => partition.sources.last_entry()?.get_mut().restore(seq, received),
+        Row::FoldedReceived(seq, granted, refusal) => {
+            let refused = refusal.map(|refusal| Box::new(Rejection::from(&*refusal)));
+            partition.sources.last_entry()?.get_mut().restore(seq, Received { granted, refused });
+        }
         Row::Group(number, head) => {
             if let Some(at) = head.deferred_at {
                 agenda.set(at, Alarm::Grant { topic: last, group: number });
@@ -351,6 +377,25 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         }
     }
     Some(())
+}
+
+fn take_partition(state: &mut EventsState, head: Head) {
+    let Head { number, name, config, next_offset, next_seq, retain_at, id, closes } = head;
+    match closes {
+        None => {
+            state.numbers.insert(name.clone(), number);
+        }
+        Some(at) => state.agenda.set(at, Alarm::Close { topic: number }),
+    }
+    let mut partition = Partition::new(number, (name, id), config, state.schema);
+    partition.closes = closes;
+    partition.next_offset = next_offset;
+    partition.backlog.restore_next(next_seq);
+    partition.retain_at = retain_at;
+    if let Some(at) = retain_at {
+        state.agenda.set(at, Alarm::Retain { topic: number });
+    }
+    state.partitions.insert(number, partition);
 }
 
 /// The partition number of rows that belong to none. Partitions count from 1.

@@ -66,6 +66,30 @@ impl<'a> EndpointSecrets<'a> {
     }
 }
 
+/// Removes the position from a partition's name, and returns it. [`fold_position`] restores the same text.
+pub(crate) fn lift_position(name: &mut String) -> Option<u32> {
+    let decoded = PartitionName::decode(name);
+    let position = decoded.position.filter(|_| decoded.encode() == *name)?;
+    let topic_bytes = decoded.topic.len();
+    name.truncate(topic_bytes);
+    Some(position)
+}
+
+pub(crate) fn fold_position(topic: &mut String, position: u32) {
+    *topic = PartitionName { topic, position: Some(position) }.encode();
+}
+
+/// Removes the headers from the end of an endpoint's `secrets`, and returns them in their order.
+pub(crate) fn lift_headers(entries: &mut Vec<String>) -> Vec<(String, String)> {
+    let mut headers = Vec::new();
+    while let Some((name, value)) = entries.last().and_then(|entry| decode_header(entry)) {
+        headers.push((name.into(), value.into()));
+        entries.pop();
+    }
+    headers.reverse();
+    headers
+}
+
 pub(crate) fn encode_header(name: &str, value: &str) -> String {
     format!("{HEADER_PREFIX}{name}:{value}")
 }

@@ -17,11 +17,12 @@ impl Feature {
             | Self::EndpointHeaders
             | Self::Layouts
             | Self::Placement => 2,
-            Self::FairRetries | Self::StaleSettlements | Self::GuardedChanges => 3,
-            Self::ScheduleContinuity | Self::EventFields | Self::AnnouncedAccess | Self::TimedProducerIds => {
-                3
-            }
-            Self::TokenBases => 3,
+            Self::FairRetries
+            | Self::StaleSettlements
+            | Self::ScheduleContinuity
+            | Self::TaggedForm
+            | Self::AnnouncedAccess
+            | Self::TimedProducerIds => 3,
         }
     }
 }

@@ -9,14 +9,14 @@
 pub(crate) const PUBLISH: u32 = 1;
 pub(crate) const EXTENDED: u32 = 2 << 16;
 pub(crate) const LOG: u32 = 3 << 16;
-/// The optional fields of events, followed by the command that has those events.
-pub(crate) const WITH_FIELDS: u32 = 4 << 16;
+/// A command in an envelope of tagged fields, or the answer to one.
+pub(crate) const TAGGED: u32 = 4 << 16;
 
 // Commands of the catalog.
 pub(crate) const ACCESS: u32 = 2 << 16;
 pub(crate) const LAYOUT: u32 = 5 << 16;
 pub(crate) const COORDINATOR: u32 = 6 << 16;
-pub(crate) const GUARDED: u32 = 7 << 16;
+pub(crate) const TOPIC_CHANGE: u32 = 7 << 16;
 pub(crate) const PLACEMENT: u32 = 0x50 << 16;
 
 // Queries of the catalog. An access query has no tag, and starts with 0 or 1.

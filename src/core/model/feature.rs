@@ -14,8 +14,8 @@ pub enum Feature {
     ResumedRetention,
     /// No command loses an occurrence of a recurring schedule.
     ScheduleContinuity,
-    /// Commands carry the optional fields of their events.
-    EventFields,
+    /// Commands may have [`Form::Tagged`](super::Form), and snapshots have it.
+    TaggedForm,
     /// Events that keep failing take turns with new events.
     FairRetries,
     /// A consumer group records when a consumer last settled too late.
@@ -30,12 +30,8 @@ pub enum Feature {
     TimedProducerIds,
     /// Endpoints have custom headers.
     EndpointHeaders,
-    /// A change of a topic can require that the topic is as its sender has read it.
-    GuardedChanges,
     /// Topics have splits, settings and groups of their own.
     Layouts,
     /// The catalog assigns consensus groups to nodes.
     Placement,
-    /// The fencing tokens of a restored topic count from a base.
-    TokenBases,
 }

@@ -1,16 +1,18 @@
 //! Unstable types for the other crates of Chronon. They may change in any release.
 //!
-//! These types say what a value means, and have no encoding. The `format` modules convert them to
-//! stored bytes, and the `released` modules to the public types of earlier versions.
+//! These types say what a value means. The `format` modules convert them to stored bytes, and the
+//! `released` modules to the public types of earlier versions.
 
 mod endpoint_secrets;
 mod feature;
+mod form;
 mod partition_name;
 mod publish;
 mod retention;
 
 pub use endpoint_secrets::EndpointSecrets;
 pub use feature::Feature;
+pub use form::Form;
 pub use partition_name::PartitionName;
 pub use publish::{PublishOutcome, Rejection};
 pub use retention::Retention;

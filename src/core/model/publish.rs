@@ -2,8 +2,11 @@
 
 use alloc::string::String;
 
-/// The result of publishing, forwarding or staging one event.
-#[derive(Clone, Debug, Eq, PartialEq)]
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+
+/// The result of publishing, forwarding or staging one event. Schema 3 stores it, so a new variant goes last.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 pub enum PublishOutcome {
     /// The partition has taken the event.
     Accepted {
@@ -24,7 +27,9 @@ pub enum PublishOutcome {
 }
 
 /// The reason that a partition refused an event. Each number is the limit that the event exceeds.
-#[derive(Clone, Debug, Eq, PartialEq)]
+/// Schema 3 stores it, so a new variant goes last.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
 #[non_exhaustive]
 pub enum Rejection {
     /// The message id is empty.

@@ -6,7 +6,6 @@ mod plan;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::codec;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::engine::Overlong;
 use chronon_core::events::internal::EventData;
@@ -17,6 +16,7 @@ use chronon_core::node::{Freshness, PinnedArchive};
 use chronon_core::types::{GroupId, Op, Timestamp};
 
 use crate::api::{Refused, event_bytes, topic_of};
+use crate::format::Packer;
 use crate::report::{CompactionReason as Reason, Report};
 use crate::task::{Context, Next, Step};
 use crate::topics;
@@ -151,7 +151,7 @@ fn relocate(
             Move::Append { event, .. } => Some(event),
             Move::Drop { .. } => None,
         });
-        let mut packer = topics::form_for(cx, group, appended)?.packer();
+        let mut packer = Packer::new(topics::form_for(cx, group, appended)?);
         let mut events = Vec::new();
         let mut ended = Vec::new();
         for one in moves.iter() {
@@ -164,7 +164,9 @@ fn relocate(
         }
         (done.events, done.ended) = (done.events + events.len(), done.ended + ended.len());
         let carry = EventsCommand::Carry { topic: topic.clone(), id: *id, events, ended };
-        topics::execute::<EventsAnswer>(cx, &partition, || packer.fields.seal(codec::encode(&carry)))?;
+        topics::execute::<EventsAnswer>(cx, &partition, |form| {
+            form.encode_with(carry.clone(), packer.fields.clone())
+        })?;
     }
     Ok(moves.len())
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::codec;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{
     Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, MovedEvent,
@@ -18,6 +17,7 @@ use chronon_core::model::{PublishOutcome, Rejection};
 
 use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes};
 use crate::batches::Batches;
+use crate::format::packed;
 use crate::io::PostId;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
@@ -179,9 +179,9 @@ impl Routed for Command {
         to: &Partition,
         subset: Option<&[usize]>,
     ) -> Step<Vec<Option<Self::Result>>> {
-        let form = topics::form_for(cx, to.group, self.events.iter().map(|(_, event)| event))?;
-        let body = || {
-            form.body(|packer| {
+        topics::form_for(cx, to.group, self.events.iter().map(|(_, event)| event))?;
+        let body = |form| {
+            packed(form, |packer| {
                 let pack = |(grant, event): &(GrantId, EventData)| Forwarded {
                     grant: *grant,
                     event: packer.pack(event.clone()),
@@ -190,12 +190,12 @@ impl Routed for Command {
                     Some(subset) => subset.iter().map(|index| &self.events[*index]).map(pack).collect(),
                     None => self.events.iter().map(pack).collect(),
                 };
-                codec::encode(&EventsCommand::Forward {
+                EventsCommand::Forward {
                     topic: to.state_name(),
                     source: self.source.clone(),
                     settled: self.settled,
                     events,
-                })
+                }
             })
         };
         match topics::execute(cx, to, body)?.1 {

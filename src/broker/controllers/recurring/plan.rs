@@ -2,16 +2,16 @@
 //!
 //! All times are milliseconds since the Unix epoch.
 
-use chronon_core::codec;
 use chronon_core::events::internal::{EventData, Room};
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, RecurringView};
+use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
 use super::attendance::Attendance;
 use super::catch_up::{self, Plan};
 use super::drift::AT_ONCE;
 use crate::api::{CatchUp, topic_of};
-use crate::format::Form;
+use crate::format::packed;
 use crate::recurrence::occurrence;
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Context, Step};
@@ -93,15 +93,13 @@ fn start_of_count(schedule: &Definition) -> Result<Option<i64>, String> {
 pub(super) fn command(schedule: &RecurringView, template: &EventData, plan: &Plan, form: Form) -> Blob {
     let event =
         |&(at, due_ms): &(i64, i64)| EventData { due: Due::At(due_ms), ..occurrence(schedule, template, at) };
-    form.body(|packer| {
-        codec::encode(&EventsCommand::Occur {
-            topic: schedule.topic.clone(),
-            schedule: schedule.name.clone(),
-            revision: schedule.revision,
-            after_ms: schedule.until_ms,
-            until_ms: plan.until_ms.unwrap_or(i64::MAX),
-            events: plan.dues.iter().map(|due| packer.pack(event(due))).collect(),
-        })
+    packed(form, |packer| EventsCommand::Occur {
+        topic: schedule.topic.clone(),
+        schedule: schedule.name.clone(),
+        revision: schedule.revision,
+        after_ms: schedule.until_ms,
+        until_ms: plan.until_ms.unwrap_or(i64::MAX),
+        events: plan.dues.iter().map(|due| packer.pack(event(due))).collect(),
     })
 }
 

@@ -15,6 +15,7 @@ use super::catch_up::Plan;
 use super::drift::{self, AT_ONCE, Exception, Verdict};
 use super::plan::{self, notify};
 use crate::api::{Partition, Refused, topic_of};
+use crate::format::Packer;
 use crate::recurrence::{self, Terms, Timetable, instant_of};
 use crate::report::ScheduleNotice;
 use crate::task::{Catch, Context, Next, Step};
@@ -121,8 +122,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         return Ok(None);
     }
 
-    let form = topics::form_for(cx, group, [event])?;
-    let mut packer = form.packer();
+    let mut packer = Packer::new(topics::form_for(cx, group, [event])?);
     // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
     let declaration = Declaration {
         topic: partition.state_name(),
@@ -146,7 +146,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     let dues = dues.into_iter().map(jittered).collect();
     let plan = Plan { dues, until_ms: instants.last().copied(), skipped: None };
     let schedule = RecurringView { revision, until_ms, ..seen.clone() };
-    let (_, answer) = topics::execute(cx, &partition, || plan::command(&schedule, event, &plan, form))?;
+    let (_, answer) = topics::execute(cx, &partition, |form| plan::command(&schedule, event, &plan, form))?;
     plan::report_losses(cx, &schedule, &plan, &answer)?;
     notify(cx, seen, ScheduleNotice::PlanReplaced)?;
     Ok(Some(revision))

@@ -125,10 +125,12 @@ fn log_time_ms(cx: &mut Context<'_>, rows: &[Row]) -> Step<i64> {
 }
 
 fn commit(cx: &mut Context<'_>, group: GroupId, plans: &[Planned]) -> Step<()> {
-    let form = topics::form_for(cx, group, plans.iter().map(|(schedule, _)| &schedule.template))?;
-    let answers = cx.try_execute_each::<_, EventsAnswer>(plans, |(schedule, plan)| {
-        (group, plan::command(&schedule.view, &schedule.template, plan, form))
-    })?;
+    topics::form_for(cx, group, plans.iter().map(|(schedule, _)| &schedule.template))?;
+    let answers = cx.try_execute_each::<_, EventsAnswer>(
+        plans,
+        |_| group,
+        |(schedule, plan), form| plan::command(&schedule.view, &schedule.template, plan, form),
+    )?;
     for ((schedule, plan), answer) in plans.iter().zip(answers.iter()) {
         match answer {
             Ok(answer) => plan::report_losses(cx, &schedule.view, plan, answer)?,

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use chronon_core::codec;
 use chronon_core::events::internal::{Declaration, EventData, FieldTable};
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, Rule};
 
 use super::stored::{await_planner, describe, existing};
 use crate::api::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
+use crate::format::Packer;
 use crate::recurrence::{self, Terms, occurrence};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::{self, Definition, Revised};
@@ -62,7 +62,7 @@ impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, after_ms: Option<i64>) -> Step<Declared> {
         let Some(event) = self.template(cx)? else { return Ok(Declared::Stored) };
         let has_terms = Terms::of(&event) != Ok(Terms::default());
-        let mut packer = topics::form_for(cx, self.partition.group, [&event])?.packer();
+        let mut packer = Packer::new(topics::form_for(cx, self.partition.group, [&event])?);
         let mut declaration = Declaration {
             topic: self.partition.state_name(),
             schedule: self.request.name.clone(),
@@ -185,7 +185,9 @@ impl Edit<'_> {
         // The command of schema 1 ends a pause.
         let pause = EventsCommand::Pause { topic: topic.clone(), schedule: schedule.clone(), pauses: true };
         let recur = EventsCommand::Recur { topic, schedule, rule, event };
-        topics::execute::<EventsAnswer>(cx, self.partition, || fields.seal(codec::encode(&recur)))?;
+        topics::execute::<EventsAnswer>(cx, self.partition, |form| {
+            form.encode_with(recur.clone(), fields.clone())
+        })?;
         if self.before.as_ref().is_some_and(|before| before.view.is_paused)
             && let Err(error) = topics::command(cx, self.partition, &pause).catch()?
         {

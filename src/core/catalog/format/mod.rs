@@ -1,11 +1,15 @@
 //! The log form of the catalog's commands.
 
+mod tagged;
+#[cfg(test)]
+mod tests;
+
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::access::AccessCommand;
+use super::change::TopicChange;
 use super::endpoint::Endpoint;
-use super::guarded::GuardedCommand;
 use super::layout::LayoutCommand;
 use super::model::Command;
 use crate::codec::{self, CodecError};
@@ -20,7 +24,7 @@ impl Command {
         match tags::split(body) {
             Some((tags::ACCESS, rest)) => codec::decode(rest).map(Self::Access),
             Some((tags::COORDINATOR, rest)) => codec::decode(rest).map(Self::Coordinator),
-            Some((tags::GUARDED, rest)) => codec::decode(rest).map(Self::Guarded),
+            Some((tags::TOPIC_CHANGE, rest)) => TopicChange::decode(rest).map(Self::Change),
             Some((tags::LAYOUT, rest)) => codec::decode(rest).map(Self::Layout),
             Some((tags::PLACEMENT, rest)) => codec::decode(rest).map(Self::Placement),
             _ => codec::decode(body).map(Self::Topic),
@@ -39,18 +43,6 @@ impl CoordinatorCommand {
     /// Encodes the command for the log.
     pub fn body(&self) -> Vec<u8> {
         codec::encode(&(tags::COORDINATOR, self))
-    }
-}
-
-impl GuardedCommand {
-    /// Encodes the command for the log.
-    pub fn body(&self) -> Vec<u8> {
-        codec::encode(&(tags::GUARDED, self))
-    }
-
-    /// Decodes the body of a command, if it is a guarded one.
-    pub fn from_body(body: &[u8]) -> Option<Self> {
-        codec::decode(tags::strip(body, tags::GUARDED)?).ok()
     }
 }
 

@@ -72,17 +72,6 @@ pub enum LayoutCommand {
         /// The new settings.
         settings: BTreeMap<String, String>,
     },
-    /// Creates a topic for a restore. An existing topic is an error. The command is malformed until
-    /// schema 3 is active.
-    #[doc(hidden)]
-    CreateRestored {
-        /// Its name.
-        name: String,
-        /// The number of partitions.
-        partitions: u32,
-        /// The number from which its fencing tokens count.
-        token_base: u64,
-    },
 }
 
 /// The reason that the catalog refused a [`LayoutCommand`]. The state is unchanged.
@@ -156,12 +145,6 @@ impl CatalogState {
             }
             LayoutCommand::CreateWithSettings { name, partitions, config, settings } => {
                 return self.create_new(name, partitions, config, settings);
-            }
-            LayoutCommand::CreateRestored { name, partitions, token_base } => {
-                let (topic, layout) =
-                    self.create_new(name, partitions, TopicConfig::default(), BTreeMap::new())?;
-                self.token_bases.insert(topic.number, token_base);
-                return Ok((topic, layout));
             }
             LayoutCommand::Configure { name, number, config, settings } => {
                 let (topic, layout) = self.laid_out(&name, number)?;

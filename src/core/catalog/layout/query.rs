@@ -5,11 +5,9 @@ use alloc::vec::Vec;
 
 use super::Layout;
 use crate::catalog::{CatalogState, Topic};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
-/// Unstable: all that the catalog holds about a topic.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+/// Unstable: all that the catalog holds about a topic. It is encoded with tagged fields, so it can grow.
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub struct TopicEntry {
     /// Its name.
     pub name: String,
@@ -23,27 +21,25 @@ pub struct TopicEntry {
 }
 
 impl CatalogState {
-    /// Like [`Self::with_layouts`], with the bases of their fencing tokens.
-    pub(crate) fn entries(&self, topics: Vec<(String, Topic)>) -> Vec<TopicEntry> {
-        let entry = |(name, topic, layout): (String, Topic, Layout)| {
-            let token_base = self.token_bases.get(&topic.number).copied().unwrap_or(0);
-            TopicEntry { name, topic, layout, token_base }
-        };
-        self.with_layouts(topics).into_iter().map(entry).collect()
+    pub(in crate::catalog) fn entry(&self, name: String, topic: Topic) -> TopicEntry {
+        let layout = self.layout(topic.number);
+        let token_base = self.token_bases.get(&topic.number).copied().unwrap_or(0);
+        TopicEntry { name, topic, layout, token_base }
     }
 
-    /// Adds their layouts to as many topics of a page as one answer holds.
-    pub(crate) fn with_layouts(&self, topics: Vec<(String, Topic)>) -> Vec<(String, Topic, Layout)> {
+    /// Returns the entries of as many topics of a page as one answer holds.
+    pub(crate) fn entries(&self, topics: Vec<(String, Topic)>) -> Vec<TopicEntry> {
         let mut partitions = 0;
         let page = topics.into_iter().take_while(|(_, topic)| {
             partitions += topic.partitions;
             partitions <= PAGE_PARTITIONS_MAX
         });
-        page.map(|(name, topic)| {
-            let layout = self.layout(topic.number);
-            (name, topic, layout)
-        })
-        .collect()
+        page.map(|(name, topic)| self.entry(name, topic)).collect()
+    }
+
+    /// Like [`Self::entries`], with the parts that version 0.2.0 knows.
+    pub(crate) fn with_layouts(&self, topics: Vec<(String, Topic)>) -> Vec<(String, Topic, Layout)> {
+        self.entries(topics).into_iter().map(|entry| (entry.name, entry.topic, entry.layout)).collect()
     }
 }
 

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 
 use super::{Layout, LayoutCommand, LayoutError};
-use crate::catalog::{Catalog, CatalogCommand, CatalogError, CatalogState, Topic};
+use crate::catalog::{Catalog, CatalogCommand, CatalogError, CatalogState, ChangeAnswer, Topic, TopicChange};
 use crate::events::{Due, EventName, NewEvent, SplitKey, TopicConfig};
 use crate::kernel::{ChrApplication, Cursor, Schema};
 use crate::placement::{Change, Members, NodeReport, PlacementCommand, PlacementError};
@@ -176,13 +176,14 @@ fn dedicated_groups_are_founded_with_their_partitions_and_retired_with_their_top
 #[test]
 fn a_token_base_needs_schema_3_and_lasts_as_long_as_its_topic() {
     let name = || "t".to_string();
-    let create = LayoutCommand::CreateRestored { name: name(), partitions: 1, token_base: 77 };
+    let create = TopicChange::create_restored(name(), 1, 77);
     let mut state = CatalogState { schema: Schema(2), ..CatalogState::default() };
     assert_eq!(state.apply(&create.body(), Timestamp::default()), Err(CatalogError::Malformed));
     state.schema = Schema(3);
-    let (topic, _) = state.change_layout(create.clone()).expect("a new topic");
-    assert_eq!(state.entries(vec![(name(), topic)])[0].token_base, 77);
-    assert_eq!(state.change_layout(create), Err(CatalogError::Exists { name: name(), partitions: 1 }.into()));
+    let Ok(ChangeAnswer::Changed(entry)) = state.change_topic(create.clone()) else { panic!("a new topic") };
+    assert_eq!(entry.token_base, 77);
+    let exists = CatalogError::Exists { name: name(), partitions: 1 };
+    assert_eq!(state.change_topic(create), Ok(ChangeAnswer::Refused(exists.into())));
 
     let mut slice = Vec::new();
     assert!(Catalog.snapshot(&state, Cursor::START, &mut slice).is_none());

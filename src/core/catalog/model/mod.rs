@@ -2,7 +2,7 @@
 
 use super::CatalogCommand;
 use super::access::AccessCommand;
-use super::guarded::GuardedCommand;
+use super::change::{Edit, TopicChange};
 use super::layout::LayoutCommand;
 use crate::coordinator::CoordinatorCommand;
 use crate::model::Feature;
@@ -11,7 +11,7 @@ use crate::placement::PlacementCommand;
 /// A decoded command.
 pub(super) enum Command {
     Topic(CatalogCommand),
-    Guarded(GuardedCommand),
+    Change(TopicChange),
     Access(AccessCommand),
     Coordinator(CoordinatorCommand),
     Layout(LayoutCommand),
@@ -23,10 +23,9 @@ impl Command {
     pub(super) fn feature(&self) -> Option<Feature> {
         match self {
             Self::Topic(_) => None,
-            Self::Guarded(_) => Some(Feature::GuardedChanges),
+            Self::Change(_) => Some(Feature::TaggedForm),
             Self::Access(_) => Some(Feature::AccessControl),
             Self::Coordinator(_) => Some(Feature::Coordinator),
-            Self::Layout(LayoutCommand::CreateRestored { .. }) => Some(Feature::TokenBases),
             Self::Layout(_) => Some(Feature::Layouts),
             Self::Placement(_) => Some(Feature::Placement),
         }
@@ -35,11 +34,13 @@ impl Command {
     /// Returns true if the command is accepted while a quorum's disks are full.
     pub(super) fn is_urgent(&self) -> bool {
         match self {
-            Self::Topic(command) | Self::Guarded(GuardedCommand { command, .. }) => {
+            Self::Topic(command) | Self::Change(TopicChange { edit: Edit::Topic(command), .. }) => {
                 !matches!(command, CatalogCommand::Create { .. } | CatalogCommand::SetEndpoint { .. })
             }
             Self::Access(command) => command.is_urgent(),
-            Self::Layout(command) => matches!(command, LayoutCommand::Configure { .. }),
+            Self::Layout(command) | Self::Change(TopicChange { edit: Edit::Layout(command), .. }) => {
+                matches!(command, LayoutCommand::Configure { .. })
+            }
             Self::Coordinator(_) | Self::Placement(_) => true,
         }
     }

@@ -1,11 +1,9 @@
-//! The optional fields of events in the log, from schema 3 on.
+//! The optional fields of events, which are one field of a command's envelope.
 //!
 //! ```text
-//! body   WITH_FIELDS u32 | row count u64 | row ... | any command that carries events
+//! table  row count u64 | row ...
 //! row    item u32 | length u64 | tagged field ...
 //! ```
-//!
-//! A command whose events have no optional fields has no such prefix.
 
 use alloc::boxed::Box;
 use alloc::string::ToString;
@@ -16,7 +14,6 @@ use crate::codec::wire::error::{DecodeError, EncodeError};
 use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::codec::{self, CodecError};
 use crate::events::event::{FieldRow, FieldTable, OptionalFields};
-use crate::format::tags;
 use crate::types::{Blob, u64_of};
 
 // The tags are even, because a build that skipped one of these fields would mishandle the event.
@@ -96,39 +93,31 @@ impl FieldTable {
         self.0.push(FieldRow::new(item, fields, stored_bytes));
     }
 
-    /// Returns the body for the log, given the encoded command that has the events.
-    pub fn seal(&self, command: Vec<u8>) -> Blob {
-        if self.0.is_empty() {
-            return command.into();
-        }
-        let mut body = codec::encode(&(tags::WITH_FIELDS, u64_of(self.0.len())));
-        for row in &self.0 {
-            codec::encode_to(&(row.item, &row.fields), &mut body);
-        }
-        body.extend_from_slice(&command);
-        body.into()
-    }
-
-    /// Reverses [`Self::seal`].
-    ///
-    /// # Errors
-    /// [`CodecError`] if the body has a table that is malformed, or that needs a later version.
-    pub fn open(body: &[u8]) -> Result<(Self, &[u8]), CodecError> {
-        let Some(mut rest) = tags::strip(body, tags::WITH_FIELDS) else { return Ok((Self::default(), body)) };
-        let count: u64 = codec::take_in_place(&mut rest)?;
+    pub(super) fn from_bytes(mut bytes: &[u8]) -> Result<Self, CodecError> {
+        let count: u64 = codec::take_in_place(&mut bytes)?;
         if !(1..=ROWS_MAX).contains(&count) {
             return Err(CodecError::Malformed(alloc::format!("optional fields for {count} events")));
         }
         let mut rows = Vec::<FieldRow>::new();
         for _ in 0..count {
-            let (item, bytes): (u32, &[u8]) = codec::take_in_place(&mut rest)?;
+            let (item, row): (u32, &[u8]) = codec::take_in_place(&mut bytes)?;
             if rows.last().is_some_and(|last| last.item >= item) {
                 return Err(CodecError::Malformed("optional fields are out of order".into()));
             }
-            let fields = Box::new(OptionalFields::from_bytes(bytes)?);
-            rows.push(FieldRow::new(item, fields, bytes.len()));
+            let fields = Box::new(OptionalFields::from_bytes(row)?);
+            rows.push(FieldRow::new(item, fields, row.len()));
         }
-        Ok((Self(rows), rest))
+        if !bytes.is_empty() {
+            return Err(CodecError::LeftOver { left: bytes.len() });
+        }
+        Ok(Self(rows))
+    }
+}
+
+impl Encode for FieldTable {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        u64_of(self.0.len()).encode(encoder)?;
+        self.0.iter().try_for_each(|row| (row.item, &row.fields).encode(encoder))
     }
 }
 

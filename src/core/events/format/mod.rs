@@ -1,8 +1,12 @@
 //! The log form of the event database's commands.
 
+mod answers;
+mod envelope;
+mod families;
 mod fields;
 mod published;
 
+use alloc::vec;
 use alloc::vec::Vec;
 
 use crate::codec::{self, CodecError};
@@ -14,6 +18,9 @@ use crate::events::model::Command;
 use crate::events::released::{RECORD_META_BYTES_MAX, RECORD_META_KEY};
 use crate::format::tags;
 use crate::types::usize_of;
+pub use answers::FamilyAnswer;
+pub use envelope::{Carriers, Envelope};
+pub use families::Family;
 pub use published::PublishedEvents;
 
 impl<'a> Command<'a> {
@@ -30,8 +37,12 @@ impl<'a> Command<'a> {
     /// # Errors
     /// [`CodecError`] if the body is malformed.
     pub fn decode_with_fields(body: &'a [u8]) -> Result<(Self, FieldTable), CodecError> {
-        let (fields, body) = FieldTable::open(body)?;
+        let (envelope, body) = Envelope::open(body)?;
         let mut command = Self::decode_positional(body)?;
+        if envelope.has_lifted_values() {
+            envelope.fold(command.carriers())?;
+        }
+        let fields = envelope.events;
         let Some(last) = fields.0.last() else { return Ok((command, fields)) };
         let no_event = || CodecError::Malformed("optional fields belong to no event".into());
         if let Self::Publish(publish) = &mut command {
@@ -54,9 +65,22 @@ impl<'a> Command<'a> {
         }
     }
 
-    /// Decodes a valid [`Command::Log`] without optional fields, and spends no work on any other body.
+    /// Decodes a valid [`Command::Log`] whose events have no optional fields. It decodes no other command.
     pub fn decode_log(body: &[u8]) -> Option<LogCommand> {
-        codec::decode(tags::strip(body, tags::LOG)?).ok()
+        let (envelope, body) =
+            Envelope::open(body).ok().filter(|(envelope, _)| envelope.events.0.is_empty())?;
+        let mut command: LogCommand = codec::decode(tags::strip(body, tags::LOG)?).ok()?;
+        envelope.fold(command.carriers()).ok()?;
+        Some(command)
+    }
+
+    fn carriers(&mut self) -> Carriers<'_> {
+        match self {
+            Self::Publish(publish) => families::named(vec![publish.topic.to_mut()]),
+            Self::Base(command) => command.carriers(),
+            Self::Extended(command) => command.carriers(),
+            Self::Log(command) => command.carriers(),
+        }
     }
 }
 

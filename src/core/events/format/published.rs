@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::envelope::Envelope;
 use crate::codec;
 use crate::codec::wire::error::EncodeError;
 use crate::codec::wire::{Encode, Encoder};
@@ -13,6 +14,7 @@ use crate::events::event::{EventData, FieldTable};
 use crate::events::in_place::EventInPlace;
 use crate::events::name::EventName;
 use crate::format::tags;
+use crate::model::{Form, PartitionName};
 use crate::types::Blob;
 
 /// An index of the events in an encoded `Publish` command. It stores only the start of each event.
@@ -39,22 +41,30 @@ impl Encode for Positional<'_> {
 }
 
 impl EventData {
-    /// Returns the body of a command that publishes events. It needs schema 3 if one has optional fields.
-    pub fn publish_body(topic: &str, events: &[Self]) -> Blob {
-        let mut table = FieldTable::default();
+    /// Returns the body of a command that publishes events.
+    ///
+    /// # Panics
+    /// If an event has optional fields, and the form is not [`Form::Tagged`].
+    pub fn publish_body(form: Form, partition: PartitionName<'_>, events: &[Self]) -> Blob {
+        let mut envelope = Envelope::default();
         for (item, event) in (0..).zip(events) {
             if let Some(fields) = &event.fields {
-                table.push(item, fields.clone());
+                envelope.events.push(item, fields.clone());
             }
         }
-        table.seal(codec::encode(&(tags::PUBLISH, topic, Positional(events))))
+        if form == Form::Folded {
+            assert!(envelope.events.0.is_empty(), "only the tagged form has optional fields");
+            return codec::encode(&(tags::PUBLISH, partition.encode(), Positional(events))).into();
+        }
+        envelope.positions.extend(partition.position.map(Some));
+        codec::encode(&(tags::TAGGED, &envelope, tags::PUBLISH, partition.topic, Positional(events))).into()
     }
 }
 
 impl PublishedEvents {
     /// Indexes a command body. Returns `None` unless it is a valid `Publish`.
     pub fn of(body: &Bytes) -> Option<Self> {
-        let (fields, command) = FieldTable::open(body).ok()?;
+        let (Envelope { events: fields, .. }, command) = Envelope::open(body).ok()?;
         let mut rest = tags::strip(command, tags::PUBLISH)?;
         let (_topic, count): (&str, u64) = codec::take_in_place(&mut rest).ok()?;
         let start = |_| {

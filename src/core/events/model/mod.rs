@@ -1,5 +1,7 @@
 //! Every command of the event database, as one type.
 
+mod answer;
+
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -8,6 +10,7 @@ use crate::events::api::log_command::LogCommand;
 use crate::events::fates::ExtendedCommand;
 use crate::events::in_place::PublishInPlace;
 use crate::model::Feature;
+pub use answer::{AppendOutcome, CommandAnswer};
 
 /// A decoded command.
 #[non_exhaustive]

@@ -8,12 +8,13 @@ use alloc::vec::Vec;
 use super::{Fixture, event};
 use crate::codec;
 use crate::events::event::{EventOrigin, FIELDS_BYTES_MAX, FieldTable, OptionalFields};
+use crate::events::format::{Envelope, FamilyAnswer};
 use crate::events::{
     Due, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, Forwarded, GrantId, LogCommand, LogId,
     Published, Refusal, RestoredEvent, Source, StagedPart, TopicConfig,
 };
 use crate::kernel::Schema;
-use crate::types::Timestamp;
+use crate::types::{Blob, Timestamp};
 
 /// Returns commands that each accept one event.
 fn commands() -> [Vec<u8>; 5] {
@@ -44,12 +45,18 @@ fn table(item: u32, value_bytes: usize) -> FieldTable {
     table
 }
 
+fn sealed(table: &FieldTable, command: &[u8]) -> Blob {
+    let mut envelope = Envelope::default();
+    envelope.events = table.clone();
+    envelope.seal(command)
+}
+
 /// Returns the answer of a new partition, and the bytes that it then retains.
 fn apply(schema: u32, table: &FieldTable, command: &[u8]) -> Result<(Vec<u8>, u64), EventsError> {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.state.activate(Schema(schema));
     let moment = fixture.moment();
-    let answer = fixture.state.apply(table.seal(command.to_vec()).as_slice(), 0, moment)?;
+    let answer = fixture.state.apply(sealed(table, command).as_slice(), 0, moment)?;
     Ok((answer, fixture.state.partition_of("t").unwrap().backlog.bytes()))
 }
 
@@ -67,7 +74,7 @@ fn fields_need_schema_3_and_an_event_and_count_towards_retention() {
 fn fields_above_their_limit_are_refused() {
     let (answer, _) = apply(3, &table(0, 768 << 10), &commands()[0]).unwrap();
     let refusal = Published::Refused(Refusal::MetaTooLong { max: FIELDS_BYTES_MAX });
-    assert_eq!(codec::decode(&answer), Ok(EventsAnswer::Published(vec![refusal])));
+    assert_eq!(EventsAnswer::from_body(&answer), Ok(EventsAnswer::Published(vec![refusal])));
 }
 
 #[test]
@@ -78,7 +85,7 @@ fn an_origin_is_stored_and_does_not_count_towards_retention() {
     let mut table = FieldTable::default();
     table.push(0, fields.clone());
     let restore = &commands()[1];
-    let body = table.seal(restore.clone());
-    assert_eq!(FieldTable::open(body.as_slice()).unwrap().0.get(0), Some(fields));
+    let body = sealed(&table, restore);
+    assert_eq!(Envelope::open(body.as_slice()).unwrap().0.events.get(0), Some(fields));
     assert_eq!(apply(3, &table, restore), apply(3, &FieldTable::default(), restore));
 }

@@ -2,6 +2,7 @@
 
 mod administration;
 mod fields;
+mod forms;
 mod forwarding;
 mod late;
 mod limits;

@@ -1,0 +1,159 @@
+//! The command by which schema 3 creates and changes topics. It grows by optional fields.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+
+use super::layout::{LayoutCommand, LayoutError, TopicEntry};
+use super::{CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
+use crate::codec;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::types::Hash;
+
+/// Unstable: a change of one topic. Its answer is a [`ChangeAnswer`].
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct TopicChange {
+    pub(super) edit: Edit,
+    /// The hash of the topic that the sender has read.
+    pub(super) expected: Option<Hash>,
+    pub(super) token_base: Option<u64>,
+}
+
+/// The positional part of a change.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) enum Edit {
+    Topic(CatalogCommand),
+    Layout(LayoutCommand),
+}
+
+/// Unstable: the result of a [`TopicChange`].
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum ChangeAnswer {
+    /// The topic after the change.
+    Changed(Box<TopicEntry>),
+    /// The topic is no longer as the sender has read it. The state is unchanged.
+    Stale,
+    /// The catalog has refused a [`LayoutCommand`].
+    Refused(LayoutError),
+}
+
+impl From<CatalogCommand> for TopicChange {
+    fn from(command: CatalogCommand) -> Self {
+        Self { edit: Edit::Topic(command), expected: None, token_base: None }
+    }
+}
+
+impl From<LayoutCommand> for TopicChange {
+    fn from(command: LayoutCommand) -> Self {
+        Self { edit: Edit::Layout(command), expected: None, token_base: None }
+    }
+}
+
+impl TopicChange {
+    /// Creates a topic for a restore, with the number from which its fencing tokens count. An existing
+    /// topic is an error.
+    pub fn create_restored(name: String, partitions: u32, token_base: u64) -> Self {
+        let create = LayoutCommand::CreateWithSettings {
+            name,
+            partitions,
+            config: Default::default(),
+            settings: Default::default(),
+        };
+        Self { token_base: Some(token_base), ..create.into() }
+    }
+
+    /// Makes the change conditional on the topic being as it was read. A broker changes one setting by
+    /// replacing the whole configuration or endpoint, so two brokers would otherwise undo each other's change.
+    pub fn unless_changed(self, read: &Topic) -> Self {
+        Self { expected: Some(hash_of(read)), ..self }
+    }
+
+    /// Returns the endpoint that the change sets, if any.
+    pub fn endpoint_mut(&mut self) -> Option<&mut Endpoint> {
+        match &mut self.edit {
+            Edit::Topic(CatalogCommand::SetEndpoint { endpoint, .. }) => Some(endpoint),
+            Edit::Topic(_) | Edit::Layout(_) => None,
+        }
+    }
+
+    fn name(&self) -> &String {
+        match &self.edit {
+            Edit::Topic(
+                CatalogCommand::Create { name, .. }
+                | CatalogCommand::Alter { name, .. }
+                | CatalogCommand::SetEndpoint { topic: name, .. }
+                | CatalogCommand::RemoveEndpoint { topic: name, .. }
+                | CatalogCommand::Pause { name, .. }
+                | CatalogCommand::Delete { name }
+                | CatalogCommand::Remove { name, .. },
+            )
+            | Edit::Layout(
+                LayoutCommand::CreateDedicated { name, .. }
+                | LayoutCommand::BeginSplit { name, .. }
+                | LayoutCommand::EndSplit { name, .. }
+                | LayoutCommand::CreateWithSettings { name, .. }
+                | LayoutCommand::Configure { name, .. },
+            ) => name,
+        }
+    }
+}
+
+impl CatalogState {
+    pub(super) fn change_topic(&mut self, change: TopicChange) -> Result<ChangeAnswer, CatalogError> {
+        let name = change.name().clone();
+        let TopicChange { edit, expected, token_base } = change;
+        // A base never changes, so only a command that refuses an existing topic may have one.
+        if token_base.is_some() && !matches!(edit, Edit::Layout(LayoutCommand::CreateWithSettings { .. })) {
+            return Err(CatalogError::Malformed);
+        }
+        if expected.is_some() && self.topics.get(&name).map(hash_of) != expected {
+            return Ok(ChangeAnswer::Stale);
+        }
+        let topic = match edit {
+            Edit::Topic(command) => self.execute(command)?,
+            Edit::Layout(command) => match self.change_layout(command) {
+                Ok((topic, _)) => topic,
+                Err(error) => return Ok(ChangeAnswer::Refused(error)),
+            },
+        };
+        if let Some(token_base @ 1..) = token_base {
+            self.token_bases.insert(topic.number, token_base);
+        }
+        Ok(ChangeAnswer::Changed(Box::new(self.entry(name, topic))))
+    }
+}
+
+fn hash_of(topic: &Topic) -> Hash {
+    Hash::of(&codec::encode(topic))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CatalogCommand, CatalogError, CatalogState, ChangeAnswer, TopicChange, codec};
+    use crate::events::TopicConfig;
+    use crate::kernel::Schema;
+    use crate::model::Feature;
+    use crate::types::Timestamp;
+
+    #[test]
+    fn the_second_of_two_changes_from_one_read_is_not_applied() {
+        let mut state = CatalogState::default();
+        let read = state.create("a".into(), 1, TopicConfig::default()).expect("a new topic");
+        let alter = |state: &mut CatalogState, pending_max| {
+            let config = TopicConfig { pending_max, ..read.config.clone() };
+            let change = TopicChange::from(CatalogCommand::Alter { name: "a".into(), config });
+            let answer = state.apply(&change.unless_changed(&read).body(), Timestamp::default())?;
+            Ok(match codec::decode(&answer).expect("an answer") {
+                ChangeAnswer::Changed(entry) => Some(entry.topic.config.pending_max),
+                _ => None,
+            })
+        };
+        assert_eq!(alter(&mut state, 7), Err(CatalogError::Malformed), "an earlier build refuses it too");
+        state.schema = Schema::introducing(Feature::TaggedForm);
+        assert_eq!(alter(&mut state, 7), Ok(Some(7)));
+        assert_eq!(alter(&mut state, 8), Ok(None));
+        assert_eq!(state.topic("a".into()).map(|topic| topic.config.pending_max), Ok(7));
+    }
+}

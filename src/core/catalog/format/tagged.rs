@@ -1,0 +1,161 @@
+//! The tagged form of topics, in commands, answers and snapshots.
+//!
+//! ```text
+//! change   TOPIC_CHANGE u32 | length u64 | tagged field ... | positional command
+//! entry    length u64 | tagged field ... | name | positional topic | layout
+//! ```
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::slice;
+
+use crate::catalog::change::{Edit, TopicChange};
+use crate::catalog::layout::{LayoutCommand, TopicEntry};
+use crate::catalog::{CatalogCommand, Endpoint, Topic};
+use crate::codec::fields::{Fields, put};
+use crate::codec::wire::error::{DecodeError, EncodeError};
+use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
+use crate::codec::{self, CodecError};
+use crate::events::TopicConfig;
+use crate::format::fields::{encode_header, lift_headers};
+use crate::format::tags;
+use crate::model::Retention;
+use crate::types::Blob;
+
+// The tags are even, because a build that skipped one of these fields would mishandle the topic.
+const LOG_RETENTION: u8 = 2;
+const HEADERS: u8 = 4;
+const TOKEN_BASE: u8 = 6;
+const EXPECTED: u8 = 8;
+
+/// The custom headers of each endpoint.
+type Headers = Vec<Vec<(String, String)>>;
+
+/// The values into which the folded form puts a topic's tagged fields.
+#[derive(Default)]
+struct Carriers<'a> {
+    config: Option<&'a mut TopicConfig>,
+    endpoints: &'a mut [Endpoint],
+}
+
+impl Carriers<'_> {
+    /// Takes the folded values out, and returns them as fields.
+    fn lift(self) -> Vec<u8> {
+        let mut fields = Vec::new();
+        if self.config.is_some_and(TopicConfig::lift_log_retention) {
+            put(&mut fields, LOG_RETENTION, &());
+        }
+        let headers: Headers =
+            self.endpoints.iter_mut().map(|endpoint| lift_headers(&mut endpoint.secrets)).collect();
+        if headers.iter().any(|pairs| !pairs.is_empty()) {
+            put(&mut fields, HEADERS, &headers);
+        }
+        fields
+    }
+
+    /// Reverses [`Self::lift`].
+    fn fold(self, fields: &mut Fields<'_>) -> Result<(), CodecError> {
+        if fields.take::<()>(LOG_RETENTION)?.is_some() {
+            let no_config = || CodecError::Malformed("a retention belongs to no configuration".into());
+            self.config.ok_or_else(no_config)?.set_retention(Retention::Log);
+        }
+        let Some(headers) = fields.take::<Headers>(HEADERS)? else { return Ok(()) };
+        if headers.len() != self.endpoints.len() {
+            return Err(CodecError::Malformed("the headers do not match the endpoints".into()));
+        }
+        for (endpoint, pairs) in self.endpoints.iter_mut().zip(headers) {
+            endpoint.secrets.extend(pairs.iter().map(|(name, value)| encode_header(name, value)));
+        }
+        Ok(())
+    }
+}
+
+fn carriers_of_edit(edit: &mut Edit) -> Carriers<'_> {
+    match edit {
+        Edit::Topic(CatalogCommand::Create { config, .. } | CatalogCommand::Alter { config, .. })
+        | Edit::Layout(
+            LayoutCommand::CreateDedicated { config, .. }
+            | LayoutCommand::CreateWithSettings { config, .. }
+            | LayoutCommand::Configure { config, .. },
+        ) => Carriers { config: Some(config), endpoints: &mut [] },
+        Edit::Topic(CatalogCommand::SetEndpoint { endpoint, .. }) => {
+            Carriers { config: None, endpoints: slice::from_mut(endpoint) }
+        }
+        Edit::Topic(
+            CatalogCommand::RemoveEndpoint { .. }
+            | CatalogCommand::Pause { .. }
+            | CatalogCommand::Delete { .. }
+            | CatalogCommand::Remove { .. },
+        )
+        | Edit::Layout(LayoutCommand::BeginSplit { .. } | LayoutCommand::EndSplit { .. }) => {
+            Carriers::default()
+        }
+    }
+}
+
+fn carriers_of_topic(topic: &mut Topic) -> Carriers<'_> {
+    Carriers { config: Some(&mut topic.config), endpoints: &mut topic.endpoints }
+}
+
+impl TopicChange {
+    /// Encodes the command for the log.
+    pub fn body(&self) -> Vec<u8> {
+        let Self { mut edit, expected, token_base } = self.clone();
+        let mut fields = carriers_of_edit(&mut edit).lift();
+        if let Some(token_base) = token_base {
+            put(&mut fields, TOKEN_BASE, &token_base);
+        }
+        if let Some(expected) = expected {
+            put(&mut fields, EXPECTED, &expected);
+        }
+        codec::encode(&(tags::TOPIC_CHANGE, fields.as_slice(), edit))
+    }
+
+    /// Decodes the body of a command. Returns `None` for a body of another family.
+    pub fn from_body(body: &[u8]) -> Option<Result<Self, CodecError>> {
+        tags::strip(body, tags::TOPIC_CHANGE).map(Self::decode)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let (fields, mut edit): (Blob, Edit) = codec::decode(bytes)?;
+        let mut fields = Fields::new(fields.as_slice());
+        carriers_of_edit(&mut edit).fold(&mut fields)?;
+        let token_base = fields.take(TOKEN_BASE)?;
+        let expected = fields.take(EXPECTED)?;
+        fields.finish()?;
+        Ok(Self { edit, expected, token_base })
+    }
+}
+
+impl TopicEntry {
+    fn take_fields(&mut self, bytes: &[u8]) -> Result<(), CodecError> {
+        let mut fields = Fields::new(bytes);
+        carriers_of_topic(&mut self.topic).fold(&mut fields)?;
+        self.token_base = fields.take(TOKEN_BASE)?.unwrap_or(0);
+        fields.finish()
+    }
+}
+
+impl Encode for TopicEntry {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let Self { name, topic, layout, token_base } = self;
+        let mut topic = topic.clone();
+        let mut fields = carriers_of_topic(&mut topic).lift();
+        if *token_base != 0 {
+            put(&mut fields, TOKEN_BASE, token_base);
+        }
+        (fields.as_slice(), name, topic, layout).encode(encoder)
+    }
+}
+
+impl<C> Decode<C> for TopicEntry {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let fields = Blob::decode(decoder)?;
+        let (name, topic, layout) = Decode::decode(decoder)?;
+        let mut entry = Self { name, topic, layout, token_base: 0 };
+        entry.take_fields(fields.as_slice()).map_err(|error| DecodeError::OtherString(error.to_string()))?;
+        Ok(entry)
+    }
+}
+
+wire::impl_borrow_decode!(TopicEntry);

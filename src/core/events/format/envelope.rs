@@ -1,0 +1,155 @@
+//! The tagged fields that precede a command, or follow the head of a partition in a snapshot.
+//!
+//! ```text
+//! body   TAGGED u32 | length u64 | tagged field ... | positional command
+//! ```
+//!
+//! The positional part then holds nothing that the folded form would hide in it.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use crate::codec::fields::{Fields, put};
+use crate::codec::wire::error::{DecodeError, EncodeError};
+use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
+use crate::codec::{self, CodecError};
+use crate::events::event::FieldTable;
+use crate::events::topic::TopicConfig;
+use crate::format::fields::{fold_position, lift_position};
+use crate::format::tags;
+use crate::model::{Form, Retention};
+use crate::types::Blob;
+
+// The tags are even, because a build that skipped one of these fields would misread the command.
+const POSITIONS: u8 = 2;
+const LOG_RETENTION: u8 = 4;
+const EVENT_FIELDS: u8 = 6;
+
+/// The tagged fields of a command.
+#[derive(Clone, Debug, Default)]
+pub struct Envelope {
+    /// The position of each partition that the command names. It is empty if none has one.
+    pub(super) positions: Vec<Option<u32>>,
+    /// True if the command's configuration has [`Retention::Log`].
+    pub(super) is_log: bool,
+    /// The optional fields of the command's events.
+    pub events: FieldTable,
+}
+
+/// The values of a command into which the folded form puts the fields of an [`Envelope`].
+#[derive(Default)]
+pub struct Carriers<'a> {
+    pub(in crate::events) names: Vec<&'a mut String>,
+    pub(in crate::events) config: Option<&'a mut TopicConfig>,
+}
+
+impl Envelope {
+    /// The size of the envelope of a publish, without its events' optional fields.
+    pub const PUBLISH_BYTES_MAX: usize = 4 + 8 + (5 + 8 + 5);
+
+    /// Splits a body into its envelope, which is empty in the folded form, and its positional command.
+    ///
+    /// # Errors
+    /// [`CodecError`] if the envelope is malformed, or needs a later version.
+    pub fn open(body: &[u8]) -> Result<(Self, &[u8]), CodecError> {
+        let Some(mut rest) = tags::strip(body, tags::TAGGED) else { return Ok((Self::default(), body)) };
+        let fields: &[u8] = codec::take_in_place(&mut rest)?;
+        Ok((Self::from_bytes(fields)?, rest))
+    }
+
+    /// Reverses [`Self::open`] for the tagged form.
+    pub fn seal(&self, positional: &[u8]) -> Blob {
+        let mut body = codec::encode(&(tags::TAGGED, self));
+        body.extend_from_slice(positional);
+        body.into()
+    }
+
+    /// Takes the folded values out of their carriers.
+    pub(in crate::events) fn lift(carriers: Carriers<'_>) -> Self {
+        let mut positions: Vec<Option<u32>> = carriers.names.into_iter().map(lift_position).collect();
+        if positions.iter().all(Option::is_none) {
+            positions.clear();
+        }
+        let is_log = carriers.config.is_some_and(TopicConfig::lift_log_retention);
+        Self { positions, is_log, events: FieldTable::default() }
+    }
+
+    /// Reverses [`Self::lift`].
+    pub(in crate::events) fn fold(&self, carriers: Carriers<'_>) -> Result<(), CodecError> {
+        if !self.positions.is_empty() && self.positions.len() != carriers.names.len() {
+            return Err(CodecError::Malformed("the positions do not match the partitions".into()));
+        }
+        for (name, position) in carriers.names.into_iter().zip(&self.positions) {
+            if let Some(position) = position {
+                fold_position(name, *position);
+            }
+        }
+        if self.is_log {
+            let no_config = || CodecError::Malformed("a retention belongs to no configuration".into());
+            carriers.config.ok_or_else(no_config)?.set_retention(Retention::Log);
+        }
+        Ok(())
+    }
+
+    /// Returns true if [`Self::fold`] has anything to do.
+    pub(super) fn has_lifted_values(&self) -> bool {
+        self.is_log || !self.positions.is_empty()
+    }
+
+    fn to_bytes(&self) -> Vec<u8> {
+        let Self { positions, is_log, events } = self;
+        let mut bytes = Vec::new();
+        if !positions.is_empty() {
+            put(&mut bytes, POSITIONS, positions);
+        }
+        if *is_log {
+            put(&mut bytes, LOG_RETENTION, &());
+        }
+        if !events.0.is_empty() {
+            put(&mut bytes, EVENT_FIELDS, events);
+        }
+        bytes
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+        let mut reader = Fields::new(bytes);
+        let positions = reader.take(POSITIONS)?.unwrap_or_default();
+        let is_log = reader.take::<()>(LOG_RETENTION)?.is_some();
+        let events = reader.take_bytes(EVENT_FIELDS)?.map(FieldTable::from_bytes).transpose()?;
+        reader.finish()?;
+        Ok(Self { positions, is_log, events: events.unwrap_or_default() })
+    }
+}
+
+impl Encode for Envelope {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.to_bytes().as_slice().encode(encoder)
+    }
+}
+
+impl<C> Decode<C> for Envelope {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let bytes = Blob::decode(decoder)?;
+        Self::from_bytes(bytes.as_slice()).map_err(|error| DecodeError::OtherString(error.to_string()))
+    }
+}
+
+wire::impl_borrow_decode!(Envelope);
+
+impl Form {
+    /// Returns the form of a command's body.
+    pub fn of(body: &[u8]) -> Self {
+        if tags::strip(body, tags::TAGGED).is_some() { Self::Tagged } else { Self::Folded }
+    }
+}
+
+impl TopicConfig {
+    /// Returns true if this configures a Kafka log, and then clears the field that says so.
+    pub(crate) fn lift_log_retention(&mut self) -> bool {
+        let is_log = self.retention() == Retention::Log;
+        if is_log {
+            self.set_retention(Retention::Queue(0));
+        }
+        is_log
+    }
+}

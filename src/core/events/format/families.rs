@@ -1,0 +1,127 @@
+//! Encodes the three families of commands in either form.
+
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::envelope::{Carriers, Envelope};
+use crate::codec::{self, wire};
+use crate::events::api::command::EventsCommand;
+use crate::events::api::log_command::LogCommand;
+use crate::events::event::FieldTable;
+use crate::events::fates::ExtendedCommand;
+use crate::format::tags;
+use crate::model::Form;
+use crate::types::Blob;
+
+/// A family of positional commands.
+pub trait Family: wire::Encode {
+    /// The bytes that precede a command of the family.
+    const PREFIX: Self::Prefix;
+    /// The type of [`Self::PREFIX`].
+    type Prefix: wire::Encode;
+
+    /// Returns the command's names of partitions, and its configuration.
+    fn carriers(&mut self) -> Carriers<'_>;
+}
+
+impl Form {
+    /// Returns the body of a command whose events have no optional fields.
+    pub fn encode(self, command: impl Family) -> Blob {
+        self.encode_with(command, FieldTable::default())
+    }
+
+    /// Returns the body of a command, with the optional fields of its events.
+    ///
+    /// # Panics
+    /// If there are such fields, and the form is not [`Form::Tagged`].
+    pub fn encode_with<F: Family>(self, mut command: F, events: FieldTable) -> Blob {
+        match self {
+            Self::Folded => {
+                assert!(events.0.is_empty(), "only the tagged form has optional fields");
+                codec::encode(&(F::PREFIX, &command)).into()
+            }
+            Self::Tagged => {
+                let envelope = Envelope { events, ..Envelope::lift(command.carriers()) };
+                codec::encode(&(tags::TAGGED, &envelope, F::PREFIX, &command)).into()
+            }
+        }
+    }
+}
+
+impl Family for EventsCommand {
+    const PREFIX: () = ();
+    type Prefix = ();
+
+    fn carriers(&mut self) -> Carriers<'_> {
+        match self {
+            Self::Open { topic, config, .. } => Carriers { names: vec![topic], config: Some(config) },
+            Self::Publish { topic, .. }
+            | Self::Cancel { topic, .. }
+            | Self::Reschedule { topic, .. }
+            | Self::Recur { topic, .. }
+            | Self::Occur { topic, .. }
+            | Self::Pause { topic, .. }
+            | Self::Forget { topic, .. }
+            | Self::MakeGroup { topic, .. }
+            | Self::Attach { topic, .. }
+            | Self::Claim { topic, .. }
+            | Self::Settle { topic, .. }
+            | Self::Detach { topic, .. }
+            | Self::Redrive { topic, .. }
+            | Self::Retain { topic, .. }
+            | Self::Discard { topic, .. }
+            | Self::PauseGroup { topic, .. }
+            | Self::Seek { topic, .. }
+            | Self::AlterGroup { topic, .. }
+            | Self::DeleteGroup { topic, .. }
+            | Self::Close { topic, .. }
+            | Self::Restore { topic, .. }
+            | Self::Forward { topic, .. }
+            | Self::Remember { topic, .. }
+            | Self::Carry { topic, .. } => named(vec![topic]),
+        }
+    }
+}
+
+impl Family for ExtendedCommand {
+    const PREFIX: u32 = tags::EXTENDED;
+    type Prefix = u32;
+
+    fn carriers(&mut self) -> Carriers<'_> {
+        match self {
+            Self::Settle { topic, .. }
+            | Self::Cancel { topic, .. }
+            | Self::Reschedule { topic, .. }
+            | Self::Replace { topic, .. }
+            | Self::Recur { topic, .. }
+            | Self::Restore { topic, .. }
+            | Self::Remember { topic, .. }
+            | Self::Inherit { topic, .. }
+            | Self::Fence { topic, .. }
+            | Self::NoteStale { topic, .. } => named(vec![topic]),
+            Self::Declare(declaration) => named(vec![&mut declaration.topic]),
+        }
+    }
+}
+
+impl Family for LogCommand {
+    const PREFIX: u32 = tags::LOG;
+    type Prefix = u32;
+
+    fn carriers(&mut self) -> Carriers<'_> {
+        match self {
+            Self::Append { log, .. }
+            | Self::Truncate { log, .. }
+            | Self::Compact { log, .. }
+            | Self::Cleaned { log, .. }
+            | Self::Restore { log, .. } => named(vec![&mut log.topic]),
+            Self::Stage { parts, .. } => named(parts.iter_mut().map(|part| &mut part.log.topic).collect()),
+            Self::Seal(_) | Self::Resolve { .. } => Carriers::default(),
+        }
+    }
+}
+
+pub(super) fn named(names: Vec<&mut String>) -> Carriers<'_> {
+    Carriers { names, config: None }
+}
