@@ -7,6 +7,7 @@ pub mod internal;
 pub mod limits;
 pub mod proto;
 pub mod protocol;
+mod released;
 pub mod tls;
 
 pub use chronon_status as status;

@@ -12,6 +12,7 @@ use tonic::{Status, Streaming};
 use super::error::EventsError;
 use super::event::millis;
 use super::exchange::{Exchange, Requester};
+use chronon_wire::internal::cronos_db as internal;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
@@ -20,6 +21,7 @@ use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 #[derive(Debug)]
 pub struct Delivered {
     delivery: pb::Delivery,
+    delivery_key: String,
     receipt: Receipt,
     /// Tells the renewal task, if there is one, that the delivery was settled or dropped.
     settled: Option<watch::Sender<()>>,
@@ -34,9 +36,10 @@ pub(super) struct Receipt {
 }
 
 impl Delivered {
-    pub(super) fn new(delivery: pb::Delivery, acks: Requester<Acks>) -> Self {
+    pub(super) fn new(mut delivery: internal::Delivery, acks: Requester<Acks>) -> Self {
+        let delivery_key = std::mem::take(&mut delivery.delivery_key);
         let receipt = Receipt { id: delivery.delivery_id.clone(), acks };
-        Self { delivery, receipt, settled: None, liveness: Arc::default() }
+        Self { delivery: delivery.into(), delivery_key, receipt, settled: None, liveness: Arc::default() }
     }
 
     /// Returns a reference that dies when the delivery is dropped.
@@ -72,6 +75,12 @@ impl Delivered {
     /// Returns the event's payload.
     pub fn payload(&self) -> &[u8] {
         self.delivery.event.as_ref().map_or(&[], |event| &event.payload)
+    }
+
+    /// Returns the text that names the event in all its attempts, also after a restore. Deduplicate by it.
+    /// Nodes before version 0.3.0 send none.
+    pub fn delivery_key(&self) -> Option<&str> {
+        Some(self.delivery_key.as_str()).filter(|key| !key.is_empty())
     }
 
     /// Returns the attempt number, from 1.

@@ -22,10 +22,10 @@ use super::exchange::Requester;
 use super::held::Held;
 use super::login::Relogin;
 use super::renewal::{Buffered, Renewal};
+use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::internal::ext::multi_topic_service_client::MultiTopicServiceClient;
 use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::proto::ext::SubscribeTopicsRequest;
-use chronon_wire::proto::ext::multi_topic_service_client::MultiTopicServiceClient;
 
 /// A builder for a subscription. The consumer group is created if it does not exist.
 #[derive(Clone, Debug)]
