@@ -222,7 +222,7 @@ pub(super) fn settle(
         EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }
     };
     if statuses.is_empty() && !marked.iter().any(|(_, is_filtered)| *is_filtered) {
-        return Ok(topics::execute(cx, &partition, |form| form.encode(plain()))?.1);
+        return Ok(topics::execute(cx, &partition, |encoding| encoding.encode(plain()))?.1);
     }
     let (topic, group, settlements) = (topic.clone(), group.clone(), marked.to_vec());
     topics::extended_or(

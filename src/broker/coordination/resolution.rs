@@ -41,8 +41,8 @@ fn resolve(cx: &mut Context<'_>, Decisions { floor, groups, .. }: &Decisions) ->
     let results = cx.try_execute_each::<_, LogAnswer>(
         &groups,
         |(group, _)| **group,
-        |(_, decisions), form| {
-            form.encode(LogCommand::Resolve { decisions: decisions.to_vec(), floor: *floor })
+        |(_, decisions), encoding| {
+            encoding.encode(LogCommand::Resolve { decisions: decisions.to_vec(), floor: *floor })
         },
     )?;
     let applied = groups.iter().zip(results.iter()).filter(|(_, result)| result.is_ok());

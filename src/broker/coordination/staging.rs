@@ -139,7 +139,7 @@ fn send(
         let parts = shares.iter().map(|share| share.part(work, packer)).collect();
         LogCommand::Stage { transaction, parts }
     };
-    match topics::execute_log(cx, &partitions, &|form| packed(form, encode))? {
+    match topics::execute_log(cx, &partitions, &|encoding| packed(encoding, encode))? {
         LogAnswer::Staged(results) => {
             let of_share = |(partition, (events, acks)): (&Partition, (Vec<Published>, _))| {
                 let receipt = |published: Published| match PublishOutcome::from(&published) {

@@ -98,7 +98,7 @@ fn seal(cx: &mut Context<'_>, number: u64, groups: &BTreeSet<GroupId>) -> Step<b
     let answers = cx.execute_each(
         &Vec::from_iter(groups),
         |group| **group,
-        |_, form| form.encode(LogCommand::Seal(number)),
+        |_, encoding| encoding.encode(LogCommand::Seal(number)),
     )?;
     let answers = answers
         .iter()

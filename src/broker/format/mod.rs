@@ -8,7 +8,7 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
-use chronon_core::events::internal::{EventData, Family, FieldTable, OptionalFields};
+use chronon_core::events::internal::{Encoding, EventData, Family, FieldTable, OptionalFields};
 use chronon_core::events::{EventName, NewEvent};
 use chronon_core::model::Form;
 use chronon_core::types::Blob;
@@ -25,10 +25,10 @@ pub(crate) struct Packer {
 }
 
 /// Returns the body of the command that `make` builds from packed events.
-pub(crate) fn packed<F: Family>(form: Form, make: impl FnOnce(&mut Packer) -> F) -> Blob {
-    let mut packer = Packer::new(form);
+pub(crate) fn packed<F: Family>(encoding: Encoding, make: impl FnOnce(&mut Packer) -> F) -> Blob {
+    let mut packer = Packer::new(encoding.form);
     let command = make(&mut packer);
-    form.encode_with(command, packer.fields)
+    encoding.encode_with(command, packer.fields)
 }
 
 impl Packer {

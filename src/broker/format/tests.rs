@@ -40,7 +40,7 @@ fn event(bits: u8) -> EventData {
 }
 
 fn staged(form: Form, events: &[EventData]) -> Vec<u8> {
-    let body = packed(form, |packer| {
+    let body = packed(form.into(), |packer| {
         let part = |events: &[EventData]| StagedPart {
             log: LogId { topic: "t".to_owned(), id: 1 },
             events: events.iter().map(|event| packer.pack(event.clone())).collect(),
@@ -52,7 +52,7 @@ fn staged(form: Form, events: &[EventData]) -> Vec<u8> {
 }
 
 fn published(form: Form, events: &[EventData]) -> Vec<u8> {
-    EventData::publish_body(form, PartitionName { topic: "t", position: None }, events).0.to_vec()
+    EventData::publish_body(form.into(), PartitionName { topic: "t", position: None }, events).0.to_vec()
 }
 
 fn read(body: &[u8]) -> Option<Vec<EventData>> {

@@ -316,7 +316,9 @@ fn send(cx: &mut Context<'_>, partition: &Partition, prepared: &[Prepared]) -> S
             let events = prepared.iter().map(|one| one.placed(packer)).collect();
             LogCommand::Restore { log: topics::log_id(partition), events, end: 0 }
         };
-        return match topics::execute_log(cx, std::slice::from_ref(partition), &|form| packed(form, encode))? {
+        return match topics::execute_log(cx, std::slice::from_ref(partition), &|encoding| {
+            packed(encoding, encode)
+        })? {
             LogAnswer::Restored(results) => Ok(results),
             other => Err(Refused::unexpected(&other).into()),
         };
@@ -326,13 +328,13 @@ fn send(cx: &mut Context<'_>, partition: &Partition, prepared: &[Prepared]) -> S
             let events = prepared.iter().map(|one| (one.restored(packer), one.statuses.clone())).collect();
             ExtendedCommand::Restore { topic: partition.state_name(), events }
         };
-        topics::execute(cx, partition, |form| packed(form, encode))?.1
+        topics::execute(cx, partition, |encoding| packed(encoding, encode))?.1
     } else {
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| one.restored(packer)).collect();
             EventsCommand::Restore { topic: partition.state_name(), events }
         };
-        ExtendedAnswer::Base(topics::execute(cx, partition, |form| packed(form, encode))?.1)
+        ExtendedAnswer::Base(topics::execute(cx, partition, |encoding| packed(encoding, encode))?.1)
     };
     match answer {
         ExtendedAnswer::Base(EventsAnswer::Published(results)) => Ok(results),

@@ -268,7 +268,7 @@ impl Routed for Replacement<'_> {
             let event = packer.pack(self.event.clone());
             ExtendedCommand::Replace { topic: to.state_name(), event, rearms: self.rearms }
         };
-        match topics::execute(cx, to, |form| packed(form, replace))?.1 {
+        match topics::execute(cx, to, |encoding| packed(encoding, replace))?.1 {
             ExtendedAnswer::Replaced { published, cancelled } => {
                 let is_judged = PublishOutcome::from(&published) != PublishOutcome::KeyMoved;
                 Ok(vec![is_judged.then(|| (to.clone(), published, cancelled.len()))])

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::events::internal::FamilyAnswer;
-use chronon_core::model::Form;
+use chronon_core::events::internal::{Encoding, FamilyAnswer};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId};
 
@@ -63,7 +62,7 @@ impl Context<'_> {
         &mut self,
         items: &[I],
         group: impl Fn(&I) -> GroupId,
-        body: impl Fn(&I, Form) -> Blob,
+        body: impl Fn(&I, Encoding) -> Blob,
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
         self.in_rounds(items, Patience::Full, executing(group, body), |answer| {
             match decoded_answer(answer, A::from_body) {
@@ -80,7 +79,7 @@ impl Context<'_> {
         &mut self,
         items: &[I],
         group: impl Fn(&I) -> GroupId,
-        body: impl Fn(&I, Form) -> Blob,
+        body: impl Fn(&I, Encoding) -> Blob,
     ) -> Step<Arc<Vec<Result<A, Failure>>>> {
         self.in_rounds(items, Patience::Full, executing(group, body), |answer| {
             Ok(decoded_answer(answer, A::from_body).map(|(_, answer)| answer))
@@ -138,11 +137,11 @@ fn querying<I>(
 
 fn executing<I>(
     group: impl Fn(&I) -> GroupId,
-    body: impl Fn(&I, Form) -> Blob,
+    body: impl Fn(&I, Encoding) -> Blob,
 ) -> impl Fn(&mut Shared, Waiter, &I) {
     move |shared, waiter, item| {
         let group = group(item);
-        let body = body(item, shared.form(group));
+        let body = body(item, shared.form(group).into());
         shared.router.command(&mut shared.scheduler, waiter, group, body);
     }
 }

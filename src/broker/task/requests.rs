@@ -7,9 +7,8 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogError;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::codec::{self, CodecError};
-use chronon_core::events::internal::{EventData, FamilyAnswer};
+use chronon_core::events::internal::{Encoding, EventData, FamilyAnswer};
 use chronon_core::events::{EventsError, Stored};
-use chronon_core::model::Form;
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, Entry, GroupId, NodeId, Op, Timestamp};
 
@@ -76,12 +75,12 @@ impl Context<'_> {
         self.command(self.placement().catalog, |_| body().into(), codec::decode)
     }
 
-    /// Executes a command in an events group. `body` gets the form that the group accepts.
+    /// Executes a command in an events group. `body` gets the encoding that the group accepts.
     #[track_caller]
     pub(crate) fn execute<A: FamilyAnswer + Value>(
         &mut self,
         group: GroupId,
-        body: impl FnOnce(Form) -> Blob,
+        body: impl FnOnce(Encoding) -> Blob,
     ) -> Step<Result<(Op, A), Failure>> {
         self.command(group, body, A::from_body)
     }
@@ -90,12 +89,12 @@ impl Context<'_> {
     fn command<A: Value>(
         &mut self,
         group: GroupId,
-        body: impl FnOnce(Form) -> Blob,
+        body: impl FnOnce(Encoding) -> Blob,
         decode: Decoder<A>,
     ) -> Step<Result<(Op, A), Failure>> {
         self.wait(
             |shared, waiter| {
-                let body = body(shared.form(group));
+                let body = body(shared.form(group).into());
                 shared.router.command(&mut shared.scheduler, waiter, group, body);
                 None
             },

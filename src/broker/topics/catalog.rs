@@ -9,6 +9,7 @@ use chronon_core::catalog::{
 };
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::Encoding;
 use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
 use chronon_core::model::{Form, PartitionName};
 use chronon_core::node::Freshness;
@@ -248,8 +249,8 @@ fn execute(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<T
 pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
     let (name, id) = (&topic.name, topic.topic.number);
     let mut deleted = DeletedCounts::default();
-    let close = |partition: &Partition, form: Form| {
-        form.encode(EventsCommand::Close { topic: partition.state_name(), id })
+    let close = |partition: &Partition, encoding: Encoding| {
+        encoding.encode(EventsCommand::Close { topic: partition.state_name(), id })
     };
     for closed in cx.execute_each(&cx.placement().planned_partitions(topic), group_of, close)?.iter() {
         match closed.as_ref().map_err(refused)? {
@@ -261,8 +262,8 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
             other => return Err(Refused::unexpected(other).into()),
         }
     }
-    // A publish names its topic, and a new topic of this name has other partitions. So the other
-    // brokers get time to drop this one from their caches.
+    // A folded publish only names its topic, and a new topic of this name has other partitions. So the
+    // other brokers get time to drop this one from their caches.
     if cx.once(|shared| shared.status.nodes.len() > 1)? {
         cx.sleep(cx.config().timeouts.reconcile * 2)?;
     }

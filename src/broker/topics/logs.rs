@@ -6,10 +6,10 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::TopicPartition;
+use chronon_core::events::internal::Encoding;
 use chronon_core::events::{
     EventsError, FateQuery, FateView, LogAnswer, LogCommand, LogId, LogPage, LogRead,
 };
-use chronon_core::model::Form;
 use chronon_core::types::{Blob, GroupId};
 
 use super::activation::activate_schema;
@@ -53,14 +53,14 @@ pub(crate) fn log_command(
     partitions: &[Partition],
     command: impl Fn() -> LogCommand,
 ) -> Step<LogAnswer> {
-    execute_log(cx, partitions, &|form| form.encode(command()))
+    execute_log(cx, partitions, &|encoding| encoding.encode(command()))
 }
 
 /// Like [`log_command`], for an encoded command.
 pub(crate) fn execute_log(
     cx: &mut Context<'_>,
     partitions: &[Partition],
-    body: &dyn Fn(Form) -> Blob,
+    body: &dyn Fn(Encoding) -> Blob,
 ) -> Step<LogAnswer> {
     let group = partitions[0].group;
     require_logs(cx, group)?;

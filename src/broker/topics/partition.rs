@@ -6,11 +6,10 @@ use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::Topic;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::FamilyAnswer;
+use chronon_core::events::internal::{Encoding, FamilyAnswer};
 use chronon_core::events::{
     EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, GroupView, PartitionView,
 };
-use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
@@ -27,14 +26,14 @@ pub(crate) fn command(
     partition: &Partition,
     command: &EventsCommand,
 ) -> Step<(Op, EventsAnswer)> {
-    execute(cx, partition, |form| form.encode(command.clone()))
+    execute(cx, partition, |encoding| encoding.encode(command.clone()))
 }
 
 /// Like [`command`], for any body and type of answer.
 pub(crate) fn execute<A: FamilyAnswer + Value>(
     cx: &mut Context<'_>,
     partition: &Partition,
-    body: impl Fn(Form) -> Blob,
+    body: impl Fn(Encoding) -> Blob,
 ) -> Step<(Op, A)> {
     Ok(try_execute(cx, partition, body)?.map_err(|failure| refused(&failure))?)
 }
@@ -43,13 +42,14 @@ pub(crate) fn execute<A: FamilyAnswer + Value>(
 pub(super) fn try_execute<A: FamilyAnswer + Value>(
     cx: &mut Context<'_>,
     partition: &Partition,
-    body: impl Fn(Form) -> Blob,
+    body: impl Fn(Encoding) -> Blob,
 ) -> Step<Result<(Op, A), Failure>> {
-    let mut executed = cx.execute(partition.group, &body)?;
-    if matches!(&executed, Err(Failure::Refused(error)) if is_unknown_topic(error)) {
+    let body = |encoding| body(addressed_to(partition, encoding));
+    let mut executed = cx.execute(partition.group, body)?;
+    if matches!(&executed, Err(Failure::Refused(error)) if lacks_partition(error)) {
         let current = current(cx, &partition.topic)?;
         open(cx, &Partition { topic: current, ..partition.clone() })?;
-        executed = cx.execute(partition.group, &body)?;
+        executed = cx.execute(partition.group, body)?;
     }
     Ok(executed)
 }
@@ -61,10 +61,12 @@ pub(crate) fn try_commands(
     partitions: &[Partition],
     command: impl Fn(String) -> EventsCommand,
 ) -> Step<Vec<Result<EventsAnswer, Refused>>> {
-    let body = |partition: &Partition, form: Form| form.encode(command(partition.state_name()));
+    let body = |partition: &Partition, encoding: Encoding| {
+        addressed_to(partition, encoding).encode(command(partition.state_name()))
+    };
     let mut results = cx.execute_each(partitions, group_of, body)?.to_vec();
     let is_unopened =
-        |index: &usize| matches!(&results[*index], Err(Failure::Refused(error)) if is_unknown_topic(error));
+        |index: &usize| matches!(&results[*index], Err(Failure::Refused(error)) if lacks_partition(error));
     let unopened: Vec<usize> = (0..partitions.len()).filter(is_unopened).collect();
     if !unopened.is_empty() {
         let topic = current(cx, &partitions[0].topic)?;
@@ -129,17 +131,26 @@ pub(crate) fn log_time_ms(cx: &mut Context<'_>, partition: &Partition) -> Step<i
 }
 
 fn execute_open(cx: &mut Context<'_>, partition: &Partition) -> Step<Op> {
-    let opened = cx.execute::<EventsAnswer>(partition.group, |form| open_command(partition, form))?;
+    let opened = cx.execute::<EventsAnswer>(partition.group, |encoding| open_command(partition, encoding))?;
     Ok(opened.map_err(|failure| refused(&failure))?.0)
+}
+
+/// Makes the group refuse a command if it holds a later topic of the same name.
+pub(super) fn addressed_to(partition: &Partition, encoding: Encoding) -> Encoding {
+    Encoding { topic_id: Some(partition.topic.topic.number), ..encoding }
 }
 
 pub(super) fn group_of(partition: &Partition) -> GroupId {
     partition.group
 }
 
-fn open_command(partition: &Partition, form: Form) -> Blob {
+fn open_command(partition: &Partition, encoding: Encoding) -> Blob {
     let Topic { config, number, .. } = &partition.topic.topic;
-    form.encode(EventsCommand::Open { topic: partition.state_name(), config: config.clone(), id: *number })
+    encoding.encode(EventsCommand::Open {
+        topic: partition.state_name(),
+        config: config.clone(),
+        id: *number,
+    })
 }
 
 /// Queries the local replica of a group. Also returns the op that the answer reflects.
@@ -244,6 +255,10 @@ pub(crate) fn group_view(
     }
 }
 
-fn is_unknown_topic(error: &Blob) -> bool {
-    matches!(codec::decode(error.as_slice()), Ok(BuiltinError::Events(EventsError::UnknownTopic(_))))
+/// Returns true if a partition was never opened, or belongs to a topic that is gone.
+fn lacks_partition(error: &Blob) -> bool {
+    matches!(
+        codec::decode(error.as_slice()),
+        Ok(BuiltinError::Events(EventsError::UnknownTopic(_) | EventsError::OtherTopic { .. }))
+    )
 }

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{Envelope, EventData};
+use chronon_core::events::internal::{Encoding, Envelope, EventData};
 use chronon_core::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
     Published, PublishedEvents, RestoredEvent, SplitKey,
@@ -14,7 +14,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
 use super::activation::{ask_form, form_for};
-use super::partition::execute;
+use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::fates;
 use crate::api::{Partition, Receipt, Refused, event_bytes};
@@ -45,17 +45,17 @@ impl PublishCommand {
         let traced = events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
         let has_fields = events.iter().any(|event| event.fields.is_some());
         let form = if has_fields { Form::Tagged } else { shared.form(partition.group) };
-        let body = EventData::publish_body(form, partition.name(), &events);
+        let body = EventData::publish_body(addressed_to(partition, form.into()), partition.name(), &events);
         Self { body, count: events.len(), has_fields, traced: traced.collect() }
     }
 
-    fn body(&self, partition: &Partition, form: Form) -> Blob {
-        if form == Form::Tagged || !self.has_fields {
+    fn body(&self, partition: &Partition, encoding: Encoding) -> Blob {
+        if encoding.form == Form::Tagged || !self.has_fields {
             return self.body.clone();
         }
         let mut events: Vec<EventData> = self.events(0..self.count).collect();
         events.iter_mut().for_each(format::fold);
-        EventData::publish_body(form, partition.name(), &events)
+        EventData::publish_body(encoding, partition.name(), &events)
     }
 
     /// Decodes some of the events, once the iterator is used.
@@ -138,8 +138,8 @@ pub(crate) fn publish_occurrences(
             let event = command.events(index..index + 1).next().expect("each receipt has an event");
             form_for(cx, partition.group, [&event])?;
             // The fence does not apply to a restore.
-            let restore = |form| {
-                format::packed(form, |packer| {
+            let restore = |encoding| {
+                format::packed(encoding, |packer| {
                     let events =
                         vec![RestoredEvent { event: packer.pack(event.clone()), endings: Vec::new() }];
                     EventsCommand::Restore { topic: partition.state_name(), events }
@@ -165,7 +165,7 @@ fn publish_one(
     if command.has_fields {
         ask_form(cx, partition.group, Freshness::Stale)?;
     }
-    let results = match execute(cx, partition, |form| command.body(partition, form))?.1 {
+    let results = match execute(cx, partition, |encoding| command.body(partition, encoding))?.1 {
         EventsAnswer::Published(results) if results.len() == command.count => results,
         other => return Err(Refused::unexpected(&other).into()),
     };
@@ -250,7 +250,7 @@ mod tests {
     use chronon_core::events::{Due, EventName, Expires};
     use chronon_core::model::{Form, PartitionName};
 
-    use super::{EventData, NAME_BYTES_MAX, event_bytes, events_bytes_max, split, usize_of};
+    use super::{Encoding, EventData, NAME_BYTES_MAX, event_bytes, events_bytes_max, split, usize_of};
 
     fn event(payload: usize) -> EventData {
         EventData {
@@ -272,7 +272,8 @@ mod tests {
         assert_eq!(split(vec![expiring.clone(), event(rest + 1)]).len(), 2);
         let [events] = split(vec![expiring, event(rest)]).try_into().unwrap();
         let topic = &"t".repeat(usize_of(NAME_BYTES_MAX));
-        let body = EventData::publish_body(Form::Tagged, PartitionName { topic, position: Some(3) }, &events);
+        let encoding = Encoding { form: Form::Tagged, topic_id: Some(1) };
+        let body = EventData::publish_body(encoding, PartitionName { topic, position: Some(3) }, &events);
         assert_eq!(body.0.len(), usize_of(Limits::default().command_bytes_max));
     }
 

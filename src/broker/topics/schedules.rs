@@ -129,14 +129,14 @@ fn store(
     if !decide_schema(cx, partition.group)? {
         return Ok(Revised::Unsupported);
     }
-    let failure = match try_execute(cx, partition, |form| form.encode_with(command.clone(), fields.clone()))?
-    {
-        Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
-            return Ok(Revised::Stored { revision, until_ms });
-        }
-        Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
-        Err(failure) => failure,
-    };
+    let failure =
+        match try_execute(cx, partition, |encoding| encoding.encode_with(command.clone(), fields.clone()))? {
+            Ok((_, ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. }))) => {
+                return Ok(Revised::Stored { revision, until_ms });
+            }
+            Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
+            Err(failure) => failure,
+        };
     let Failure::Refused(error) = &failure else { return Err(refused(&failure).into()) };
     match codec::decode(error.as_slice()) {
         Ok(BuiltinError::Events(EventsError::StalePlan(_))) => Ok(Revised::Overtaken),

@@ -30,7 +30,7 @@ pub(crate) fn extended(
     if !is_active {
         return Ok(None);
     }
-    Ok(Some(execute(cx, partition, |form| form.encode(command.clone()))?.1))
+    Ok(Some(execute(cx, partition, |encoding| encoding.encode(command.clone()))?.1))
 }
 
 /// Executes a command of schema 2, or its counterpart if the group is still at schema 1.
@@ -43,7 +43,7 @@ pub(crate) fn extended_or(
     match extended(cx, partition, command)? {
         Some(ExtendedAnswer::Base(answer)) => Ok(answer),
         Some(other) => Err(Refused::unexpected(&other).into()),
-        None => Ok(execute(cx, partition, |form| form.encode(fallback()))?.1),
+        None => Ok(execute(cx, partition, |encoding| encoding.encode(fallback()))?.1),
     }
 }
 

@@ -100,7 +100,7 @@ fn execute_all(
     let answers = cx.execute_each::<_, ExtendedAnswer>(
         &indexed,
         |(_, partition)| partition.group,
-        |(index, partition), form| form.encode(command(*index, partition.state_name())),
+        |(index, partition), encoding| encoding.encode(command(*index, partition.state_name())),
     )?;
     answers
         .iter()

@@ -115,7 +115,7 @@ pub mod internal {
         CatchUp, Declaration, PlanCursor, Room, ScheduleOptions, ScheduleTerms, UnplannedPage,
     };
     pub use super::event::{EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts};
-    pub use super::format::{Carriers, Envelope, Family, FamilyAnswer};
+    pub use super::format::{Carriers, Encoding, Envelope, Family, FamilyAnswer};
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
 }
 
@@ -223,7 +223,8 @@ impl ChrApplication for Events {
 impl EventsState {
     /// Executes a command body, and returns the encoded answer.
     fn apply(&mut self, body: &[u8], index: u32, moment: Moment) -> Result<Vec<u8>, EventsError> {
-        let (command, fields) = Command::decode_with_fields(body).map_err(|_| EventsError::Malformed)?;
+        let (mut command, envelope) =
+            Command::decode_with_envelope(body).map_err(|_| EventsError::Malformed)?;
         let form = Form::of(body);
         if form == Form::Tagged && !self.schema.has(Feature::TaggedForm) {
             return Err(EventsError::Malformed);
@@ -231,6 +232,10 @@ impl EventsState {
         if command.feature().is_some_and(|feature| !self.schema.has(feature)) {
             return Err(EventsError::Malformed);
         }
+        if let Some(id) = envelope.topic_id {
+            self.require_topic_id(command.partition_name().ok_or(EventsError::Malformed)?, id)?;
+        }
+        let fields = envelope.events;
         Ok(match command {
             Command::Publish(PublishInPlace { topic, events }) => {
                 form.published(self.publish(&topic, &events, index, moment)?)
@@ -592,6 +597,16 @@ impl EventsState {
         let partition = self.partitions.get_mut(&number).ok_or_else(unknown)?;
         assert!(partition.closes.is_none(), "no command reaches a deleted partition");
         Ok((partition, &mut self.agenda))
+    }
+
+    /// Refuses the command of a broker that has missed the deletion of a topic and the creation of another.
+    fn require_topic_id(&self, name: &String, id: u32) -> Result<(), EventsError> {
+        match self.numbers.get(name).and_then(|number| self.partitions.get(number)) {
+            Some(other) if other.id != id => {
+                Err(EventsError::OtherTopic { topic: name.clone(), id: other.id })
+            }
+            _ => Ok(()),
+        }
     }
 
     fn number_of(&self, topic: &str) -> Option<u32> {

@@ -164,8 +164,8 @@ fn relocate(
         }
         (done.events, done.ended) = (done.events + events.len(), done.ended + ended.len());
         let carry = EventsCommand::Carry { topic: topic.clone(), id: *id, events, ended };
-        topics::execute::<EventsAnswer>(cx, &partition, |form| {
-            form.encode_with(carry.clone(), packer.fields.clone())
+        topics::execute::<EventsAnswer>(cx, &partition, |encoding| {
+            encoding.encode_with(carry.clone(), packer.fields.clone())
         })?;
     }
     Ok(moves.len())

@@ -180,8 +180,8 @@ impl Routed for Command {
         subset: Option<&[usize]>,
     ) -> Step<Vec<Option<Self::Result>>> {
         topics::form_for(cx, to.group, self.events.iter().map(|(_, event)| event))?;
-        let body = |form| {
-            packed(form, |packer| {
+        let body = |encoding| {
+            packed(encoding, |packer| {
                 let pack = |(grant, event): &(GrantId, EventData)| Forwarded {
                     grant: *grant,
                     event: packer.pack(event.clone()),

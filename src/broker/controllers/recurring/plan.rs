@@ -2,9 +2,8 @@
 //!
 //! All times are milliseconds since the Unix epoch.
 
-use chronon_core::events::internal::{EventData, Room};
+use chronon_core::events::internal::{Encoding, EventData, Room};
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, RecurringView};
-use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
 use super::attendance::Attendance;
@@ -90,10 +89,15 @@ fn start_of_count(schedule: &Definition) -> Result<Option<i64>, String> {
     }
 }
 
-pub(super) fn command(schedule: &RecurringView, template: &EventData, plan: &Plan, form: Form) -> Blob {
+pub(super) fn command(
+    schedule: &RecurringView,
+    template: &EventData,
+    plan: &Plan,
+    encoding: Encoding,
+) -> Blob {
     let event =
         |&(at, due_ms): &(i64, i64)| EventData { due: Due::At(due_ms), ..occurrence(schedule, template, at) };
-    packed(form, |packer| EventsCommand::Occur {
+    packed(encoding, |packer| EventsCommand::Occur {
         topic: schedule.topic.clone(),
         schedule: schedule.name.clone(),
         revision: schedule.revision,

@@ -146,7 +146,8 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     let dues = dues.into_iter().map(jittered).collect();
     let plan = Plan { dues, until_ms: instants.last().copied(), skipped: None };
     let schedule = RecurringView { revision, until_ms, ..seen.clone() };
-    let (_, answer) = topics::execute(cx, &partition, |form| plan::command(&schedule, event, &plan, form))?;
+    let (_, answer) =
+        topics::execute(cx, &partition, |encoding| plan::command(&schedule, event, &plan, encoding))?;
     plan::report_losses(cx, &schedule, &plan, &answer)?;
     notify(cx, seen, ScheduleNotice::PlanReplaced)?;
     Ok(Some(revision))

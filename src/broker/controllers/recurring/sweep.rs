@@ -129,7 +129,7 @@ fn commit(cx: &mut Context<'_>, group: GroupId, plans: &[Planned]) -> Step<()> {
     let answers = cx.try_execute_each::<_, EventsAnswer>(
         plans,
         |_| group,
-        |(schedule, plan), form| plan::command(&schedule.view, &schedule.template, plan, form),
+        |(schedule, plan), encoding| plan::command(&schedule.view, &schedule.template, plan, encoding),
     )?;
     for ((schedule, plan), answer) in plans.iter().zip(answers.iter()) {
         match answer {

@@ -185,8 +185,8 @@ impl Edit<'_> {
         // The command of schema 1 ends a pause.
         let pause = EventsCommand::Pause { topic: topic.clone(), schedule: schedule.clone(), pauses: true };
         let recur = EventsCommand::Recur { topic, schedule, rule, event };
-        topics::execute::<EventsAnswer>(cx, self.partition, |form| {
-            form.encode_with(recur.clone(), fields.clone())
+        topics::execute::<EventsAnswer>(cx, self.partition, |encoding| {
+            encoding.encode_with(recur.clone(), fields.clone())
         })?;
         if self.before.as_ref().is_some_and(|before| before.view.is_paused)
             && let Err(error) = topics::command(cx, self.partition, &pause).catch()?

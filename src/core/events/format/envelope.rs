@@ -24,6 +24,7 @@ use crate::types::Blob;
 const POSITIONS: u8 = 2;
 const LOG_RETENTION: u8 = 4;
 const EVENT_FIELDS: u8 = 6;
+const TOPIC_ID: u8 = 8;
 
 /// The tagged fields of a command.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,8 @@ pub struct Envelope {
     pub(super) is_log: bool,
     /// The optional fields of the command's events.
     pub events: FieldTable,
+    /// The id that the command's topic must have. A later topic of the same name routes keys differently.
+    pub(in crate::events) topic_id: Option<u32>,
 }
 
 /// The values of a command into which the folded form puts the fields of an [`Envelope`].
@@ -45,7 +48,7 @@ pub struct Carriers<'a> {
 
 impl Envelope {
     /// The size of the envelope of a publish, without its events' optional fields.
-    pub const PUBLISH_BYTES_MAX: usize = 4 + 8 + (5 + 8 + 5);
+    pub const PUBLISH_BYTES_MAX: usize = 4 + 8 + (5 + 8 + 5) + (5 + 4);
 
     /// Splits a body into its envelope, which is empty in the folded form, and its positional command.
     ///
@@ -71,7 +74,7 @@ impl Envelope {
             positions.clear();
         }
         let is_log = carriers.config.is_some_and(TopicConfig::lift_log_retention);
-        Self { positions, is_log, events: FieldTable::default() }
+        Self { positions, is_log, ..Self::default() }
     }
 
     /// Reverses [`Self::lift`].
@@ -97,7 +100,7 @@ impl Envelope {
     }
 
     fn to_bytes(&self) -> Vec<u8> {
-        let Self { positions, is_log, events } = self;
+        let Self { positions, is_log, events, topic_id } = self;
         let mut bytes = Vec::new();
         if !positions.is_empty() {
             put(&mut bytes, POSITIONS, positions);
@@ -108,6 +111,9 @@ impl Envelope {
         if !events.0.is_empty() {
             put(&mut bytes, EVENT_FIELDS, events);
         }
+        if let Some(id) = topic_id {
+            put(&mut bytes, TOPIC_ID, id);
+        }
         bytes
     }
 
@@ -116,8 +122,9 @@ impl Envelope {
         let positions = reader.take(POSITIONS)?.unwrap_or_default();
         let is_log = reader.take::<()>(LOG_RETENTION)?.is_some();
         let events = reader.take_bytes(EVENT_FIELDS)?.map(FieldTable::from_bytes).transpose()?;
+        let topic_id = reader.take(TOPIC_ID)?;
         reader.finish()?;
-        Ok(Self { positions, is_log, events: events.unwrap_or_default() })
+        Ok(Self { positions, is_log, events: events.unwrap_or_default(), topic_id })
     }
 }
 

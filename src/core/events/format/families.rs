@@ -25,7 +25,22 @@ pub trait Family: wire::Encode {
     fn carriers(&mut self) -> Carriers<'_>;
 }
 
-impl Form {
+/// The way in which a command is encoded for one group.
+#[derive(Clone, Copy, Debug)]
+pub struct Encoding {
+    /// The form that the group accepts.
+    pub form: Form,
+    /// The id of the topic that the sender means. Only the tagged form has room for it.
+    pub topic_id: Option<u32>,
+}
+
+impl From<Form> for Encoding {
+    fn from(form: Form) -> Self {
+        Self { form, topic_id: None }
+    }
+}
+
+impl Encoding {
     /// Returns the body of a command whose events have no optional fields.
     pub fn encode(self, command: impl Family) -> Blob {
         self.encode_with(command, FieldTable::default())
@@ -36,13 +51,14 @@ impl Form {
     /// # Panics
     /// If there are such fields, and the form is not [`Form::Tagged`].
     pub fn encode_with<F: Family>(self, mut command: F, events: FieldTable) -> Blob {
-        match self {
-            Self::Folded => {
+        match self.form {
+            Form::Folded => {
                 assert!(events.0.is_empty(), "only the tagged form has optional fields");
                 codec::encode(&(F::PREFIX, &command)).into()
             }
-            Self::Tagged => {
-                let envelope = Envelope { events, ..Envelope::lift(command.carriers()) };
+            Form::Tagged => {
+                let envelope =
+                    Envelope { events, topic_id: self.topic_id, ..Envelope::lift(command.carriers()) };
                 codec::encode(&(tags::TAGGED, &envelope, F::PREFIX, &command)).into()
             }
         }

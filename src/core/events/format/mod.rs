@@ -20,7 +20,7 @@ use crate::format::tags;
 use crate::types::usize_of;
 pub use answers::FamilyAnswer;
 pub use envelope::{Carriers, Envelope};
-pub use families::Family;
+pub use families::{Encoding, Family};
 pub use published::PublishedEvents;
 
 impl<'a> Command<'a> {
@@ -37,13 +37,18 @@ impl<'a> Command<'a> {
     /// # Errors
     /// [`CodecError`] if the body is malformed.
     pub fn decode_with_fields(body: &'a [u8]) -> Result<(Self, FieldTable), CodecError> {
+        let (command, envelope) = Self::decode_with_envelope(body)?;
+        Ok((command, envelope.events))
+    }
+
+    pub(super) fn decode_with_envelope(body: &'a [u8]) -> Result<(Self, Envelope), CodecError> {
         let (envelope, body) = Envelope::open(body)?;
         let mut command = Self::decode_positional(body)?;
         if envelope.has_lifted_values() {
             envelope.fold(command.carriers())?;
         }
-        let fields = envelope.events;
-        let Some(last) = fields.0.last() else { return Ok((command, fields)) };
+        let fields = &envelope.events;
+        let Some(last) = fields.0.last() else { return Ok((command, envelope)) };
         let no_event = || CodecError::Malformed("optional fields belong to no event".into());
         if let Self::Publish(publish) = &mut command {
             for row in &fields.0 {
@@ -53,7 +58,7 @@ impl<'a> Command<'a> {
         } else if usize_of(u64::from(last.item)) >= command.owned_events().len() {
             return Err(no_event());
         }
-        Ok((command, fields))
+        Ok((command, envelope))
     }
 
     fn decode_positional(body: &'a [u8]) -> Result<Self, CodecError> {
@@ -72,6 +77,11 @@ impl<'a> Command<'a> {
         let mut command: LogCommand = codec::decode(tags::strip(body, tags::LOG)?).ok()?;
         envelope.fold(command.carriers()).ok()?;
         Some(command)
+    }
+
+    /// Returns the name of the first partition that the command concerns.
+    pub(super) fn partition_name(&mut self) -> Option<&String> {
+        self.carriers().names.into_iter().next().map(|name| &*name)
     }
 
     fn carriers(&mut self) -> Carriers<'_> {

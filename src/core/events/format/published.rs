@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::envelope::Envelope;
+use super::families::Encoding;
 use crate::codec;
 use crate::codec::wire::error::EncodeError;
 use crate::codec::wire::{Encode, Encoder};
@@ -45,14 +46,14 @@ impl EventData {
     ///
     /// # Panics
     /// If an event has optional fields, and the form is not [`Form::Tagged`].
-    pub fn publish_body(form: Form, partition: PartitionName<'_>, events: &[Self]) -> Blob {
-        let mut envelope = Envelope::default();
+    pub fn publish_body(encoding: Encoding, partition: PartitionName<'_>, events: &[Self]) -> Blob {
+        let mut envelope = Envelope { topic_id: encoding.topic_id, ..Envelope::default() };
         for (item, event) in (0..).zip(events) {
             if let Some(fields) = &event.fields {
                 envelope.events.push(item, fields.clone());
             }
         }
-        if form == Form::Folded {
+        if encoding.form == Form::Folded {
             assert!(envelope.events.0.is_empty(), "only the tagged form has optional fields");
             return codec::encode(&(tags::PUBLISH, partition.encode(), Positional(events))).into();
         }
