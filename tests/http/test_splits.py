@@ -2,7 +2,9 @@
 
 import itertools
 import json
+import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from nodes import Node, Receiver, SharedNodeTest, chronon, until
 
@@ -37,6 +39,33 @@ class Splits(SharedNodeTest):
         for event in old["events"] + new["events"]:
             self.api.delete(f"{self.topic}/events/{event['id']}")
         self.assertEqual(self.api.get(self.topic)["counters"]["scheduled"], 0)
+
+    def claim_latest(self, group, **fields):
+        request = {"options": {"from": "latest"}, "count": 100, **fields}
+        return {of["id"] for of in self.api.post(f"{self.topic}/groups/{group}/claim", request)["deliveries"]}
+
+    def test_a_group_at_latest_gets_every_later_event_although_it_began_during_a_split(self):
+        def begin(number):
+            time.sleep(number * 0.002)
+            self.claim_latest(number)
+
+        with ThreadPoolExecutor(21) as pool:
+            calls = [pool.submit(self.split), *(pool.submit(begin, number) for number in range(20))]
+        for call in calls:
+            call.result()
+        self.send(batch("later"))
+        for number in range(20):
+            received = set()
+            while len(received) < 16 and (more := self.claim_latest(number, wait="5s")):
+                received |= more
+            self.assertEqual(len(received), 16, number)
+
+    def test_workers_that_begin_together_at_latest_get_no_earlier_event_of_a_child(self):
+        self.split()
+        self.send(batch("earlier"))
+        with ThreadPoolExecutor(8) as pool:
+            self.assertEqual(set().union(*pool.map(self.claim_latest, ["g"] * 8)), set())
+        self.assertEqual(self.claim_latest("g"), set())
 
     def test_keys_move_only_on_request_and_schedules_never(self):
         def keyed(prefix):

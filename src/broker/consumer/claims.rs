@@ -18,7 +18,7 @@ use chronon_core::types::Nanos;
 
 use super::growth::added_joins;
 use super::handover::{Leased, hand_over};
-use super::joining::{Join, member_id, resolve_options};
+use super::joining::{Join, member_id, whole_topic_joins};
 use super::settler::{settle, settlement};
 use super::topic_set;
 use crate::api::{
@@ -80,10 +80,8 @@ pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step
     check(request)?;
     let deadline = cx.now()? + request.wait;
     let topic = topics::get(cx, &request.topic)?;
-    let options = resolve_options(cx, &topic, &request.group, &request.options)?;
     let member = member_id(cx, &request.worker)?;
-    let join = |partition| Join::new(partition, request.group.clone(), member, options.clone());
-    let joins = cx.placement().partitions(&topic).into_iter().map(join).collect();
+    let joins = whole_topic_joins(cx, &topic, (&request.group, &request.options), member)?;
     claim_until(cx, call, (request, joins), deadline)
 }
 
@@ -263,7 +261,9 @@ fn worth_claiming(
     let Some(group) = joins.first().map(|join| &join.membership.group) else { return Ok(Arc::default()) };
     let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
     let is_wide = joins.len() > cx.placement().groups.len();
-    if is_wide && buffered.contains(&EventsView::Unknown) {
+    // A claim may end before it has visited every partition, and a later start would miss events.
+    let starts_now = joins[0].options.start == Start::Latest;
+    if (is_wide || starts_now) && buffered.contains(&EventsView::Unknown) {
         make_missing(cx, joins, &buffered)?;
         buffered =
             topics::views(cx, &partitions, |_, topic| EventsQuery::Buffered { topic, group: group.clone() })?;
@@ -295,11 +295,14 @@ fn make_missing(cx: &mut Context<'_>, joins: &[Join], views: &[EventsView]) -> S
     let missing = joins.iter().zip(views).filter(|(_, view)| **view == EventsView::Unknown);
     let mut missing: Vec<&Join> = missing.map(|(join, _)| join).collect();
     missing.order_by_key(|join| join.partition.id);
-    let by_topic: Vec<_> =
-        missing.chunk_by(|one, next| one.partition.topic.name == next.partition.topic.name).collect();
-    cx.each(&by_topic, |cx, joins| {
+    let is_alike = |one: &&Join, next: &&Join| {
+        one.partition.topic.name == next.partition.topic.name && one.options == next.options
+    };
+    let alike: Vec<_> = missing.chunk_by(is_alike).collect();
+    cx.each(&alike, |cx, joins| {
         let partitions: Vec<_> = joins.iter().map(|join| join.partition.clone()).collect();
-        let (group, options) = (&joins[0].membership.group, &joins[0].options);
+        let group = &joins[0].membership.group;
+        let options = &joins[0].options;
         let make = |topic| EventsCommand::MakeGroup { topic, group: group.clone(), options: options.clone() };
         topics::try_commands(cx, &partitions, make).map(drop)
     })?;

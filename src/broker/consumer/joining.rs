@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use chronon_core::events::{
-    Delivery, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId, GroupOptions, MemberId, Stored,
+    Delivery, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId, GroupOptions, MemberId, Start,
+    Stored,
 };
 use chronon_core::types::{Hash, Nanos, Op};
 
@@ -11,6 +12,7 @@ use crate::api::{GroupRequest, KnownTopic, Membership, Partition, Refused};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Step};
 use crate::topics;
+use crate::units::usize_of;
 
 /// A member of a consumer group in one partition, and the options with which it joins.
 #[derive(Clone, Debug)]
@@ -106,20 +108,79 @@ pub(crate) fn resolve_options(
     group: &str,
     wanted: &GroupRequest,
 ) -> Step<GroupOptions> {
+    let existing = existing_group(cx, topic, group, wanted)?;
+    Ok(wanted.resolve(existing.as_ref().map(|(_, options)| options)))
+}
+
+/// Returns a member of a consumer group in every partition of a topic.
+///
+/// A group at `latest` must not begin anew in the child of a split that its creator did not know of. So the
+/// creator makes it in the known children first. Once an original partition has the group, a child
+/// without it is younger than the group, and begins at its first event.
+pub(super) fn whole_topic_joins(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+    (group, wanted): (&str, &GroupRequest),
+    member: MemberId,
+) -> Step<Vec<Join>> {
+    let existing = existing_group(cx, topic, group, wanted)?;
+    let options = wanted.resolve(existing.as_ref().map(|(_, options)| options));
+    let partitions = cx.placement().partitions(topic);
+    let original_count = topic.layout.original_count(topic.topic.partitions);
+    let (originals, children) = partitions.split_at(usize_of(original_count));
+    let mut child_options = options.clone();
+    if options.start == Start::Latest && !children.is_empty() {
+        let is_in_original = match existing {
+            None => false,
+            Some((position, _)) if position < original_count => true,
+            // An original partition may only have been slow to answer.
+            Some(_) => {
+                let query = |_: &Partition, topic| EventsQuery::Buffered { topic, group: group.to_owned() };
+                topics::views(cx, originals, query)?.iter().any(|view| *view != EventsView::Unknown)
+            }
+        };
+        if is_in_original {
+            child_options.start = Start::Earliest;
+        } else {
+            let make =
+                |topic| EventsCommand::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
+            // If a child refuses the options, joining it gives the reason.
+            topics::try_commands(cx, children, make)?;
+        }
+    }
+    let join = |partition: &Partition, options: &GroupOptions| {
+        Join::new(partition.clone(), group.to_owned(), member, options.clone())
+    };
+    let originals = originals.iter().map(|partition| join(partition, &options));
+    Ok(originals.chain(children.iter().map(|partition| join(partition, &child_options))).collect())
+}
+
+/// Returns the position of a partition that has the group, and the group's options there. It asks
+/// only if those can matter.
+fn existing_group(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+    group: &str,
+    wanted: &GroupRequest,
+) -> Step<Option<(u32, GroupOptions)>> {
     // The child of a split lacks a group that a consumer created at the same time.
     if wanted.constrains() || !topic.layout.splits.is_empty() {
         // Most groups are in every partition, so the first usually answers.
         let partitions = cx.placement().partitions(topic);
-        let resolve = |view: &EventsView| {
+        let find = |partition: &Partition, view: &EventsView| {
             let EventsView::Partition(state) = view else { return None };
             let existing = state.groups.iter().find(|existing| existing.name == group)?;
-            Some(wanted.resolve(Some(&existing.options)))
+            Some((partition.position(), existing.options.clone()))
         };
         let mut silent = Vec::new();
         for some in [&partitions[..1], &partitions[1..]] {
             let views = topics::prompt_views(cx, some, |topic| EventsQuery::Partition { topic })?;
-            if let Some(options) = views.iter().flatten().find_map(resolve) {
-                return Ok(options);
+            let found = some
+                .iter()
+                .zip(views.iter())
+                .find_map(|(partition, view)| find(partition, view.as_ref().ok()?));
+            if found.is_some() {
+                return Ok(found);
             }
             let failed = some.iter().zip(views.iter()).filter(|(_, view)| view.is_err());
             silent.extend(failed.map(|(partition, _)| partition.clone()));
@@ -128,12 +189,10 @@ pub(crate) fn resolve_options(
         // waits for the silent partitions only if no other one can tell.
         if silent.len() == partitions.len() || !topic.layout.splits.is_empty() {
             let views = topics::views(cx, &silent, |_, topic| EventsQuery::Partition { topic })?;
-            if let Some(options) = views.iter().find_map(resolve) {
-                return Ok(options);
-            }
+            return Ok(silent.iter().zip(views.iter()).find_map(|(partition, view)| find(partition, view)));
         }
     }
-    Ok(wanted.resolve(None))
+    Ok(None)
 }
 
 /// Returns the member id for a name that a client has chosen, or a new one if that is empty.

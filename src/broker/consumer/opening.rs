@@ -3,7 +3,7 @@
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{CREDITS_MAX, MemberId, Start};
 
-use super::joining::{Join, member_id, resolve_options};
+use super::joining::{Join, member_id, resolve_options, whole_topic_joins};
 use super::topic_set;
 use crate::api::{GroupRequest, Refused, Subscribe, SubscribeTopics};
 use crate::report::Report;
@@ -21,8 +21,11 @@ pub(super) fn resolve(cx: &mut Context<'_>, request: &Subscribe) -> Step<Vec<Joi
         topic = topics::existing(cx, &topic.name)?;
     }
     let partitions = topics::some_partitions(cx, &topic, request.partition_id)?;
-    let options = resolve_options(cx, &topic, group, &request.options)?;
     let member = member_id(cx, &request.subscription_id)?;
+    if topics::means_all(cx.config(), request.partition_id) {
+        return whole_topic_joins(cx, &topic, (group, &request.options), member);
+    }
+    let options = resolve_options(cx, &topic, group, &request.options)?;
     Ok(partitions
         .into_iter()
         .map(|partition| Join::new(partition, group.clone(), member, options.clone()))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{MemberId, NAME_BYTES_MAX};
 
-use super::joining::{Join, resolve_options};
+use super::joining::{Join, whole_topic_joins};
 use crate::api::{GroupRequest, KnownTopic, Refused};
 use crate::task::{Context, Step};
 use crate::topics;
@@ -33,12 +33,7 @@ pub(super) fn joins(
     (group, wanted): (&str, &GroupRequest),
     member: MemberId,
 ) -> Step<Vec<Join>> {
-    let options = cx.each(topics, |cx, topic| resolve_options(cx, topic, group, wanted))?;
-    let joins = topics.iter().zip(options.iter()).flat_map(|(topic, options)| {
-        let partitions = cx.placement().partitions(topic).into_iter();
-        partitions.map(move |partition| Join::new(partition, group.to_owned(), member, options.clone()))
-    });
-    Ok(joins.collect())
+    Ok(cx.each(topics, |cx, topic| whole_topic_joins(cx, topic, (group, wanted), member))?.concat())
 }
 
 pub(super) fn has_pattern(set: &[String]) -> bool {
