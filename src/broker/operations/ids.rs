@@ -110,12 +110,16 @@ pub(super) fn replace_in(
     event.allow_duplicate = true;
     let (partition, published, mut count) =
         topics::route(cx, &partition, &Replacement { event, rearms, named: &named })?.swap_remove(0);
-    let is_accepted = matches!(published, Published::Accepted { .. });
-    for other in with_scheduled.iter().filter(|other| is_accepted && other.id != partition.id) {
+    let has_replaced = match published {
+        Published::Accepted { .. } => true,
+        // An earlier attempt may have stored the new event, and failed before it cancelled the old ones.
+        Published::Duplicate { offset } => named.is_newer_than_scheduled(&partition, offset),
+        Published::Refused(_) => false,
+    };
+    for other in with_scheduled.iter().filter(|other| has_replaced && other.id != partition.id) {
         let cancelled = cancel_in(cx, other, name).catch()?.map_err(|error| {
             Refused::Unavailable(format!(
-                "the new event is stored, but the event that it replaces may still be scheduled; retry, and cancel \
-                 the id if the answer is a duplicate: {error}"
+                "the new event is stored, but the event that it replaces may still be scheduled; retry: {error}"
             ))
         })?;
         count += cancelled.len();
@@ -285,6 +289,18 @@ impl Named {
         partitions.order_by_key(|partition| partition.id);
         partitions.dedup_by_key(|partition| partition.id);
         partitions
+    }
+
+    /// Returns true if the event at this offset was accepted after every scheduled event of another partition.
+    fn is_newer_than_scheduled(&self, partition: &Partition, offset: u64) -> bool {
+        let is_here = |holder: &Partition| holder.id == partition.id;
+        let found =
+            self.events.iter().find(|(holder, report)| is_here(holder) && report.view.offset == offset);
+        // The lookup has missed an event that an earlier attempt has stored since.
+        let Some((_, newest)) = found else { return true };
+        let mut scheduled =
+            self.events.iter().filter(|(holder, report)| !is_here(holder) && is_scheduled(report));
+        scheduled.all(|(_, report)| report.view.accepted_at <= newest.view.accepted_at)
     }
 
     fn not_scheduled(&self) -> Refused {
