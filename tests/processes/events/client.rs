@@ -155,6 +155,7 @@ fn the_library_returns_typed_results_and_errors() {
         first.nack("not yet", Some(Duration::from_millis(10))).await.unwrap();
         let second = deliveries.next().await.unwrap().unwrap();
         assert_eq!(second.attempt(), 2);
+        assert_eq!(second.delivery_key(), Some(first.delivery_key().unwrap()));
         assert!(
             matches!(first.ack().await, Err(EventsError::Refused { .. })),
             "an answer to an earlier attempt"

@@ -6,6 +6,7 @@ mod families;
 mod fields;
 mod published;
 
+use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
