@@ -3,7 +3,7 @@
 //! ```text
 //! assembly                        wires a node's runtime to its broker
 //! grpc    http    udp    raft     none imports another; `chronon-kafka` is a fifth
-//! format                          the bytes of backups
+//! format                          backups as protobuf messages
 //! shared                          authentication, budgets, delivery ids, fates, TLS
 //! ```
 //!

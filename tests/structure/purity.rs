@@ -28,7 +28,7 @@ const ALLOWED: &[&str] = &[
     // These cache the results of pure functions.
     "cell::LazyCell",
     "sync::OnceLock",
-    // Decompressors read from slices.
+    // Decompressors read from slices, and the reader of a backup file from what its driver passes.
     "io::Error",
     "io::ErrorKind",
     "io::Read",

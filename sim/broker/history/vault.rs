@@ -23,6 +23,8 @@ pub(super) struct Vault {
     /// The events when the current read began.
     start: SortedMap<String, Kept>,
     listed: Vec<StoredEvent>,
+    /// The latest backup, as the broker has sent it.
+    taken: Vec<BackupRecord>,
     /// The backup that was restored.
     restored: Option<Vec<BackupRecord>>,
     /// The times of the entries that were committed during the last restore.
@@ -124,13 +126,17 @@ impl Vault {
             }
             (Request::Restore(call), Ok(_)) => {
                 self.is_restoring = false;
-                self.restored = Some(call.records.iter().map(without_progress).collect());
+                self.check_file(&call.records, findings);
+                self.restored = Some(self.taken.iter().map(without_progress).collect());
             }
             (Request::Backup(_), Ok(_)) => {
-                let records = items.iter().filter_map(|item| match item {
-                    Item::Record(record) => Some(self.with_original_due(without_progress(record))),
+                let taken = items.iter().filter_map(|item| match item {
+                    Item::Record(record) => Some((**record).clone()),
                     _ => None,
                 });
+                self.taken = taken.collect();
+                let records =
+                    self.taken.iter().map(|record| self.with_original_due(without_progress(record)));
                 self.check_backup(&records.collect::<Vec<_>>(), findings);
             }
             (Request::Replay(_), Ok(_)) => self.check_replay(items, findings),
@@ -161,6 +167,20 @@ impl Vault {
             after.due_ms = before.due_ms;
         }
         record
+    }
+
+    /// Checks the records of a file, also in the fields that a second backup need not repeat.
+    fn check_file(&self, records: &[BackupRecord], findings: &mut Findings) {
+        let mut indexes = 0..self.taken.len().max(records.len());
+        let difference = indexes.find(|index| self.taken.get(*index) != records.get(*index));
+        findings.check("RestoreEqualsBackup", difference.is_none(), || {
+            let index = difference.unwrap_or_default();
+            format!(
+                "expected the file of a backup to have {:?}, but it has {:?}",
+                self.taken.get(index),
+                records.get(index)
+            )
+        });
     }
 
     fn check_backup(&mut self, records: &[BackupRecord], findings: &mut Findings) {

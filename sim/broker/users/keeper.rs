@@ -1,15 +1,17 @@
 //! The two users of [`VAULT`]. The writer publishes, moves, replaces, cancels and settles events, while the
 //! reader takes backups, replays and listings. After the fault phase the reader deletes the topic,
-//! restores the records as they came, claims some events, and backs the topic up again.
+//! restores it from the bytes of its backup file, claims some events, and backs the topic up again.
 
 use std::collections::VecDeque;
+use std::error::Error;
 use std::time::Duration;
 
 use chronon_broker::api::{
-    Backup, CancelEvents, Claim, Claimed, DeleteTopic, GroupRequest, Item, ListScheduled, PauseTopic,
-    Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response, Restore, RestoreProgress,
-    Settle, WhenFull,
+    Backup, BackupRecord, CancelEvents, Claim, Claimed, DeleteTopic, GroupRequest, Item, ListScheduled,
+    PauseTopic, Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response, Restore,
+    RestoreProgress, Settle, WhenFull,
 };
+use chronon_broker::format::backup::{FileReader, FileWriter, Format, decode, encode};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Disposition, Due, Expires, KeptFrom, Settlement};
 
@@ -117,15 +119,16 @@ impl Keeper {
                 self.reader.calls_at = Some(turn.now);
             }
             (Request::Backup(_), Ok(_)) if self.stage == Stage::Closing => {
-                let records = items.into_iter().filter_map(|item| match item {
-                    Item::Record(record) => Some(*record),
-                    _ => None,
-                });
-                let restore = Restore {
-                    progress: RestoreProgress::default(),
-                    records: records.collect(),
-                    is_last: true,
+                let records = match read_file(&write_file(&items)) {
+                    Ok(records) => records,
+                    Err(error) => {
+                        self.stage = Stage::Done;
+                        return turn.history.findings.check("RestoreEqualsBackup", false, || {
+                            format!("expected the file of a backup to be readable, but {error}")
+                        });
+                    }
                 };
+                let restore = Restore { progress: RestoreProgress::default(), records, is_last: true };
                 duties.extend([delete(), restore.into(), claim()]);
                 duties.extend(self.cancelled.take().map(Request::from));
                 duties.push_back(backup());
@@ -238,6 +241,27 @@ impl Lane {
         };
         self.calls_at = Some(turn.in_about(pause_ns));
     }
+}
+
+fn write_file(items: &[Item]) -> Vec<u8> {
+    let mut file = Vec::new();
+    let mut writer = FileWriter::start(Format::Second, &mut file);
+    for item in items {
+        if let Item::Record(record) = item {
+            writer.record(&encode(record), &mut file);
+        }
+    }
+    writer.finish(items.len() as u64, &mut file);
+    file
+}
+
+fn read_file(file: &[u8]) -> Result<Vec<BackupRecord>, Box<dyn Error>> {
+    let mut reader = FileReader::open(file)?;
+    let mut records = Vec::new();
+    while let Some(encoded) = reader.next_record()? {
+        records.push(decode(&encoded)?);
+    }
+    Ok(records)
 }
 
 fn backup() -> Request {

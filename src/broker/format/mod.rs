@@ -1,8 +1,9 @@
-//! Unstable: the stored forms of an event's optional fields.
+//! Unstable: the stored forms of an event's optional fields, and the bytes of backups.
 //!
 //! Every schema accepts the folded form within its limit of the meta, and a group's schema never falls. A
 //! command is therefore valid even if a later schema activates between its encoding and its execution.
 
+pub mod backup;
 mod meta;
 mod secrets;
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Unstable: the bytes of backups, for gRPC, HTTP and the command line. The broker decides what a backup holds
-//! and what a restore keeps.
+//! Unstable: backups as `BackupRecord` messages, for gRPC, HTTP and the command line.
 //!
-//! Both formats are sequences of `BackupRecord` messages. Format 2 begins with a header, and has a field for
-//! everything. Format 1 has only the fields of version 0.1.0, so `first` hides the rest in those.
+//! The broker decides what a backup holds, encodes the records of format 2, and frames the files. A message of
+//! format 2 only carries such a record. Format 1 has only the protobuf fields of version 0.1.0, so `first` and
+//! `statuses` hide the rest in those.
 
 mod file;
 mod first;
@@ -13,28 +13,9 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-use chronon_broker::api::Refused;
-
-pub use file::{Decoder, Encoder, FileError, decode};
-pub(crate) use records::read_into;
-pub use restoring::{Latest, Restoring};
+pub use chronon_broker::format::backup::FileError;
+pub(crate) use chronon_broker::format::backup::Format;
+pub use file::{Decoder, Encoder};
+pub(crate) use records::{read_encoded, read_into};
+pub use restoring::{Latest, Restoring, is_event};
 pub(crate) use stream::RecordStream;
-
-/// A backup format.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Format {
-    First = 1,
-    Second = 2,
-}
-
-impl Format {
-    pub(crate) fn numbered(number: u32) -> Result<Self, Refused> {
-        match number {
-            1 => Ok(Self::First),
-            2 => Ok(Self::Second),
-            _ => Err(Refused::Invalid(format!(
-                "this version has the backup formats 1 and 2, and not {number}; use one of those, or a newer version"
-            ))),
-        }
-    }
-}

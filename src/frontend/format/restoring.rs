@@ -1,6 +1,7 @@
 //! Applies the broker's selection to the records of a file, which stay in their format.
 
-use chronon_broker::api::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
+use chronon_broker::api::{self, LatestRecords, PauseTopic, RecordChoice, RecordOutline, RecordSelection};
+use chronon_broker::format::backup;
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
 
@@ -34,7 +35,13 @@ impl Restoring {
         match self.0.choose(outline(&record)) {
             RecordChoice::Keep => vec![record],
             RecordChoice::KeepAndPause(topic) => {
-                vec![record, What::PausedTopic(PauseTopicRequest { topic }).into()]
+                let pause = if matches!(record.what, Some(What::Encoded(_))) {
+                    let pause = api::BackupRecord::PausedTopic(PauseTopic { topic, pauses: true });
+                    What::Encoded(backup::encode(&pause).into())
+                } else {
+                    What::PausedTopic(PauseTopicRequest { topic })
+                };
+                vec![record, pause.into()]
             }
             RecordChoice::SupersededBy(_) => Vec::new(),
             RecordChoice::End { records } => vec![What::End(BackupEnd { records }).into()],
@@ -42,10 +49,16 @@ impl Restoring {
     }
 }
 
+/// Returns true if the message holds an event.
+pub fn is_event(record: &BackupRecord) -> bool {
+    matches!(outline(record), RecordOutline::Event { .. })
+}
+
 fn outline(record: &BackupRecord) -> RecordOutline<'_> {
     match &record.what {
         Some(What::Topic(topic)) => RecordOutline::Topic(&topic.topic),
-        Some(What::WholeTopic(topic)) => RecordOutline::Topic(&topic.topic),
+        // A record without an outline is passed on, and the node refuses it with the reason.
+        Some(What::Encoded(encoded)) => backup::outline(encoded).unwrap_or(RecordOutline::Other),
         Some(What::Event(BackedUpEvent { event: Some(event), .. })) => {
             RecordOutline::Event { partition_id: event.partition_id, offset: event.offset.cast_unsigned() }
         }

@@ -1,7 +1,8 @@
 //! Encodes the items of a backup call, and adds the header and the last record, which counts the others.
 
-use super::{Format, records};
+use super::records;
 use chronon_broker::api::{Item, Refused};
+use chronon_broker::format::backup::{self, Format};
 use chronon_server::broker::Items;
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackupEnd, BackupHeader, BackupRecord};
@@ -10,6 +11,7 @@ pub(crate) struct RecordStream {
     /// `None` after the last record or an error.
     items: Option<Items>,
     format: Format,
+    /// The records so far, without the header.
     count: u64,
     /// The broker's first record, while the header goes before it.
     held: Option<What>,
@@ -21,20 +23,17 @@ impl RecordStream {
     }
 
     pub(crate) async fn next(&mut self) -> Option<Result<BackupRecord, Refused>> {
-        let mut what = match self.held.take() {
-            Some(held) => held,
-            None => match self.next_of_broker().await? {
-                Ok(what) => what,
-                Err(error) => return Some(Err(error)),
-            },
+        if let Some(held) = self.held.take() {
+            return Some(Ok(held.into()));
+        }
+        let mut what = match self.next_of_broker().await? {
+            Ok(what) => what,
+            Err(error) => return Some(Err(error)),
         };
         // The header waits for the broker's first record, so that a refused backup yields only its error.
         if self.count == 0 && self.format == Format::Second {
             self.held = Some(what);
-            what = What::Header(BackupHeader { format: self.format as u32 });
-        }
-        if let What::End(end) = &mut what {
-            end.records = self.count;
+            what = What::Header(BackupHeader { format: self.format.number() });
         }
         self.count += 1;
         Some(Ok(what.into()))
@@ -47,9 +46,13 @@ impl RecordStream {
                 Some(Ok(Item::Record(record))) => record,
                 Some(Ok(_)) => return Some(Err(Refused::Unavailable(WRONG_ITEM.to_owned()))),
                 Some(Err(error)) => return Some(Err(error)),
-                None => return Some(Ok(What::End(BackupEnd::default()))),
+                None => return Some(Ok(What::End(BackupEnd { records: self.count }))),
             };
-            if let Some(what) = records::write(*record, self.format) {
+            let what = match self.format {
+                Format::First => records::write_first(*record),
+                Format::Second => Some(What::Encoded(backup::encode(&record).into())),
+            };
+            if let Some(what) = what {
                 self.items = Some(items);
                 return Some(Ok(what));
             }

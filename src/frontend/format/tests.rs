@@ -1,19 +1,20 @@
-//! Tests that both formats give back the broker's records, and that only format 1 disguises any.
+//! Tests that both formats give back the broker's records, also through a file.
 
 use chronon_core::coordinator::CommittedOffset;
 use chronon_core::events::internal::{EventData, EventOrigin, ScheduleTerms};
 use chronon_core::events::{DeadLetter, Due, Ending, EventName, EventStatus, NameHash, PastEnd, PastName};
 use prost::Message as _;
 
-use super::{Encoder, Format, read_into, records};
+use super::{Decoder, Encoder, Latest, Restoring, read_into, records};
 use crate::shared::convert::at_ms;
 use chronon_broker::api::{
-    BackedUpEvent, BackupRecord, Header, KafkaRecord, Refused, RestoreBatch, RestoreProgress,
+    BackedUpEvent, BackupRecord, Header, KafkaRecord, PauseTopic, Refused, RestoreBatch, RestoreProgress,
     ScheduleOptions, SetEndpoint, SetSchedule, TokenMark,
 };
 use chronon_broker::config::KeyHash;
+use chronon_broker::format::backup;
 use chronon_wire::internal::ext::backup_record::What;
-use chronon_wire::internal::ext::{self, BackupHeader};
+use chronon_wire::internal::ext::{self, BackupEnd, BackupHeader};
 use chronon_wire::proto;
 
 fn event() -> EventData {
@@ -106,8 +107,13 @@ fn disguised() -> Vec<BackupRecord> {
     ]
 }
 
-fn write(all: &[BackupRecord], format: Format) -> Vec<What> {
-    all.iter().filter_map(|record| records::write(record.clone(), format)).collect()
+fn write_first(all: &[BackupRecord]) -> Vec<What> {
+    all.iter().cloned().filter_map(records::write_first).collect()
+}
+
+fn write_second(all: &[BackupRecord]) -> Vec<What> {
+    let encoded = all.iter().map(|record| What::Encoded(backup::encode(record).into()));
+    [What::Header(BackupHeader { format: 2 })].into_iter().chain(encoded).collect()
 }
 
 fn read(messages: impl IntoIterator<Item = What>) -> Result<Vec<BackupRecord>, Refused> {
@@ -123,11 +129,11 @@ fn format_1_survives_the_structs_of_a_released_program() {
         let relayed = proto::ext::BackupRecord::decode(&sent[..]).unwrap().encode_to_vec();
         ext::BackupRecord::decode(&relayed[..]).unwrap().what.unwrap()
     };
-    assert_eq!(read(write(&disguised(), Format::First).into_iter().map(relay)).unwrap(), disguised());
+    assert_eq!(read(write_first(&disguised()).into_iter().map(relay)).unwrap(), disguised());
 }
 
 #[test]
-fn format_2_has_every_record_and_no_disguise() {
+fn format_2_has_every_record() {
     let mut restored = event();
     restored.fields_mut().origin = Some(EventOrigin { partition_id: 5000, offset: 1, accepted_at: at_ms(3) });
     let tokens = Some(TokenMark { highest: 8, at_ms: 9 });
@@ -137,40 +143,54 @@ fn format_2_has_every_record_and_no_disguise() {
         BackupRecord::Topic { topic: "u".to_owned(), partitions: 1, key_hash: KeyHash::Blake3, tokens },
         BackupRecord::SchedulePosition { topic: "t".to_owned(), name: "a".to_owned(), after_ms: 6 },
     ]);
-    let messages = write(&all, Format::Second);
-    for what in &messages {
-        match what {
-            What::Topic(_) | What::Endpoint(_) | What::Recurring(_) | What::PausedGroup(_) => {
-                panic!("{what:?}")
-            }
-            What::Event(record) => {
-                assert_eq!(record.event.as_ref().unwrap().meta.len(), 1);
-                assert!(record.endings.iter().all(|ending| ending.attempts > 0 || ending.why.is_empty()));
-            }
-            What::Names(ids) => {
-                assert!(ids.names.iter().all(|id| ext::BackedUpEnd::try_from(id.end).is_ok()))
-            }
-            _ => {}
-        }
+    assert_eq!(read(write_second(&all)).unwrap(), all);
+}
+
+#[test]
+fn a_file_of_either_format_gives_back_its_messages() {
+    let all = disguised();
+    for mut messages in [write_first(&all), write_second(&all)] {
+        messages.push(What::End(BackupEnd { records: all.len() as u64 }));
+        let messages: Vec<_> = messages.into_iter().map(ext::BackupRecord::from).collect();
+        let mut encoder = Encoder::default();
+        let file: Vec<u8> = messages.iter().flat_map(|message| encoder.encode(message).unwrap()).collect();
+        let mut decoder = Decoder::open(&file[..]).unwrap();
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| decoder.next_message().unwrap())), messages);
     }
-    assert_eq!(read(messages).unwrap(), all);
+}
+
+#[test]
+fn a_file_never_leaves_out_a_message() {
+    for what in [None, Some(What::Encoded(Vec::new().into())), write_first(&disguised()).pop()] {
+        let mut encoder = Encoder::default();
+        encoder.encode(&What::Header(BackupHeader { format: 2 }).into()).unwrap();
+        assert!(encoder.encode(&ext::BackupRecord { what }).is_err());
+    }
+}
+
+#[test]
+fn a_paused_restore_of_format_2_pauses_each_topic() {
+    let topic = disguised().remove(0);
+    let mut restoring = Restoring::new(Latest::default(), true);
+    let messages = write_second(std::slice::from_ref(&topic)).into_iter();
+    let kept = messages.flat_map(|what| restoring.records(what.into())).filter_map(|message| message.what);
+    let pause = BackupRecord::PausedTopic(PauseTopic { topic: "t".to_owned(), pauses: true });
+    assert_eq!(read(kept).unwrap(), [topic, pause]);
 }
 
 #[test]
 fn a_released_program_cannot_mistake_format_2_for_format_1() {
-    let header = ext::BackupRecord::from(What::Header(BackupHeader { format: 2 }));
-    assert!(Encoder::default().encode(&header).starts_with(b"chronon backup 2\n"));
-    assert_eq!(proto::ext::BackupRecord::decode(&header.encode_to_vec()[..]).unwrap().what, None);
+    for what in write_second(&disguised()) {
+        let sent = ext::BackupRecord::from(what).encode_to_vec();
+        assert_eq!(proto::ext::BackupRecord::decode(&sent[..]).unwrap().what, None);
+    }
 }
 
 #[test]
-fn a_later_format_and_an_unknown_required_field_are_refused() {
+fn a_later_format_and_an_invalid_target_are_refused() {
     let error = read([What::Header(BackupHeader { format: 3 })]).unwrap_err().to_string();
     assert!(error.contains("formats 1 and 2, and not 3"), "{error}");
-    let with_tag = |tag: u8| {
-        let Some(What::Event(record)) = records::write(backed_up(event()), Format::Second) else { panic!() };
-        read([What::Event(ext::BackedUpEvent { optional_fields: vec![tag, 0, 0, 0, 0].into(), ..record })])
-    };
-    assert!(with_tag(101).is_ok());
-    assert!(with_tag(100).unwrap_err().to_string().contains("a field that this version cannot read"));
+    let endpoint = SetEndpoint { target: "https://example.com/a/../b".to_owned(), ..SetEndpoint::default() };
+    let error = read(write_second(&[BackupRecord::Endpoint(endpoint)])).unwrap_err().to_string();
+    assert!(error.contains("invalid target"), "{error}");
 }

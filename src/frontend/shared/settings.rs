@@ -64,12 +64,7 @@ pub(crate) fn read_endpoint(
     SetEndpointRequest { endpoint, secrets }: SetEndpointRequest,
 ) -> Result<SetEndpoint, Refused> {
     let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
-    let target = match wanted.target.as_str() {
-        // An existing endpoint keeps its target.
-        "" => String::new(),
-        given => Allowed::endpoint_target(given)
-            .map_err(|reason| Refused::Invalid(format!("invalid target: {reason}")))?,
-    };
+    let target = read_target(&wanted.target)?;
     Ok(SetEndpoint {
         topic: wanted.topic,
         name: wanted.name,
@@ -85,6 +80,15 @@ pub(crate) fn read_endpoint(
         breaker_failures: wanted.breaker_failures,
         headers: None,
     })
+}
+
+/// Checks the target of an endpoint, and returns the form to store.
+pub(crate) fn read_target(target: &str) -> Result<String, Refused> {
+    // An existing endpoint keeps its target.
+    if target.is_empty() {
+        return Ok(String::new());
+    }
+    Allowed::endpoint_target(target).map_err(|reason| Refused::Invalid(format!("invalid target: {reason}")))
 }
 
 /// Encodes an endpoint without its secrets.

@@ -10,6 +10,8 @@ $CHRONON_OLD, or else is built once from the git history and kept in target/rele
 also the client throughout. The run fails if an acknowledged event, cancellation or register write
 is lost, if an event arrives early, or if a node exits, halts or diverges. It also fails if a group
 takes the newest schema while an old node remains, or does not take it afterwards.
+
+Without --consensus and --placed, it first checks that the release refuses a backup of format 2.
 """
 
 import argparse
@@ -23,6 +25,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
 
 import suite
+from backup_formats import check_backup_formats
 from children import scratch
 from load import TOPIC, under_load
 from nodes import WAIT_SECONDS_MAX, Cluster, Failure, wait_until
@@ -61,6 +64,8 @@ def run(new: Path, revision: str, consensus: str, is_placed: bool) -> None:
     given = os.environ.get("CHRONON_OLD")
     old = Path(given).resolve(strict=True) if given else build_release(revision)
     print("upgrading from", subprocess.check_output([old, "-V"], text=True).strip())
+    if consensus == "vsr" and not is_placed:
+        check_backup_formats(old, new, has_http_restore=revision != RELEASES[0])
     size = PLACED_NODES if is_placed else REPLICAS
     with scratch() as folder, Cluster(old, folder, size, {}) as cluster:
         flags = [f"--voters={','.join(map(str, cluster.nodes))}"]

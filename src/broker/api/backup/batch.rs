@@ -31,11 +31,6 @@ impl RestoreBatch {
         self.total += 1;
     }
 
-    /// Counts a record that only describes the format.
-    pub fn skip(&mut self) {
-        self.total += 1;
-    }
-
     pub fn total(&self) -> u64 {
         self.total
     }

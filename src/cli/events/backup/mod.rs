@@ -16,7 +16,7 @@ use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::output::Answer;
 use crate::output::{counted, progress};
 use chronon_client::events::Events;
-use chronon_frontend::format::{Decoder, Encoder, FileError, Latest, Restoring, decode};
+use chronon_frontend::format::{Decoder, Encoder, FileError, Latest, Restoring, is_event};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::cluster_service_client::ClusterServiceClient;
 use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
@@ -120,7 +120,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
             let mut restoring = Restoring::new(latest, paused);
             read(&path, key.as_ref(), |record| {
                 for record in restoring.records(record) {
-                    progress.inc(matches!(record.what, Some(What::Event(_))).into());
+                    progress.inc(is_event(&record).into());
                     // The send fails only if the call has ended, and then the call returns the error.
                     let _is_taken = sender.blocking_send(record);
                 }
@@ -170,12 +170,13 @@ impl BackupWriter {
         Ok(Self { file, encoder: Encoder::default(), encrypting })
     }
 
-    fn record(&mut self, record: &BackupRecord) -> std::io::Result<()> {
-        let bytes = self.encoder.encode(record);
+    fn record(&mut self, record: &BackupRecord) -> anyhow::Result<()> {
+        let bytes = self.encoder.encode(record)?;
         match &mut self.encrypting {
-            Some(encrypting) => encrypting.write(&bytes, &mut self.file),
-            None => self.file.write_all(&bytes),
+            Some(encrypting) => encrypting.write(&bytes, &mut self.file)?,
+            None => self.file.write_all(&bytes)?,
         }
+        Ok(())
     }
 
     /// Syncs the file after its last record.
@@ -207,8 +208,8 @@ fn open(path: &Path, key: Option<&Key>) -> anyhow::Result<Box<dyn Read>> {
 /// Passes each record of a backup file to `take`, then verifies the checksum.
 fn read(path: &Path, key: Option<&Key>, mut take: impl FnMut(BackupRecord)) -> anyhow::Result<()> {
     let mut decoder = Decoder::open(open(path, key)?)?;
-    while let Some(record) = decoder.next_encoded()? {
-        take(decode(&record)?);
+    while let Some(record) = decoder.next_message()? {
+        take(record);
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use crate::format::{
-    Decoder, Encoder, FileError, Format, Latest, RecordStream, Restoring, decode, read_into,
+    Decoder, Encoder, FileError, Format, Latest, RecordStream, Restoring, read_encoded, read_into,
 };
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
@@ -17,6 +17,7 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::{self, Json, Reply, Schemas};
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::{Backup, Refused, RestoreBatch, RestoreProgress};
+use chronon_wire::internal::ext::backup_record::What;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -79,8 +80,8 @@ async fn restore(cx: Context, query: RestoreQuery, file: Vec<u8>) -> Result<Json
     let mut progress = cx.call(batch.take(RestoreProgress::default(), false)).await?;
     let mut restoring = Restoring::new(verify(&cx, &file)?, query.paused.unwrap_or(false));
     let mut decoder = Decoder::open(&file[..])?;
-    while let Some(encoded) = decoder.next_encoded()? {
-        for what in restoring.records(decode(&encoded)?).into_iter().filter_map(|record| record.what) {
+    while let Some(message) = decoder.next_message()? {
+        for what in restoring.records(message).into_iter().filter_map(|record| record.what) {
             read_into(&mut batch, what)?;
         }
         if batch.is_full() {
@@ -95,23 +96,29 @@ async fn restore(cx: Context, query: RestoreQuery, file: Vec<u8>) -> Result<Json
 
 /// Checks the whole file. Each record must keep to the limits of a gRPC restore before it is decoded.
 fn verify(cx: &Context, file: &[u8]) -> Result<Latest, Problem> {
-    let (mut decoder, mut latest) = (Decoder::open(file)?, Latest::default());
-    while let Some(encoded) = decoder.next_encoded()? {
-        let counted = cx.gateway().schema.count_request(RESTORE_METHOD, &encoded);
-        counted.map_err(|status| FileError::Corrupt(status.message().to_owned()))?;
-        let record = decode(&encoded)?;
-        if record.what.is_none() {
-            return Err(Problem::new(Code::Invalid, UNKNOWN_RECORD));
-        }
-        latest.note(&record);
+    let check_counts = |encoded: &[u8]| {
+        let counted = cx.gateway().schema.count_request(RESTORE_METHOD, encoded);
+        counted.map(drop).map_err(|status| FileError::Corrupt(status.message().to_owned()))
+    };
+    let mut decoder = Decoder::open(file)?;
+    let mut latest = Latest::default();
+    // A damaged record looks like one of a newer version, so the checksum is judged first.
+    let mut refusal = None;
+    while let Some(message) = decoder.next_checked(&check_counts)? {
+        latest.note(&message);
+        refusal = refusal.or_else(|| match &message.what {
+            Some(What::Encoded(encoded)) => read_encoded(encoded).err().map(Problem::from),
+            Some(_) => None,
+            None => Some(Problem::new(Code::Invalid, UNKNOWN_RECORD)),
+        });
     }
-    Ok(latest)
+    refusal.map_or(Ok(latest), Err)
 }
 
 impl BackupStream {
     async fn next(&mut self) -> Option<Result<Vec<u8>, Refused>> {
         let record = self.records.next().await?;
-        Some(record.map(|record| self.encoder.encode(&record)))
+        Some(record.and_then(|record| self.encoder.encode(&record)))
     }
 }
 
