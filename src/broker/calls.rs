@@ -103,6 +103,8 @@ impl Calls {
         match span {
             Span::Watcher => self.watchers -= 1,
             Span::LogReader => {
+                // A backup that fails or is cancelled cannot release its names itself.
+                shared.backup_names.release(call);
                 self.log_readers -= 1;
                 if self.log_readers == 0 {
                     shared.set_reading_logs(false);

@@ -12,6 +12,7 @@
 //! after the first pass is left out, unless it replaces one that has no record.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -250,7 +251,7 @@ impl Reading<'_> {
         let tally = self.write_scheduled(cx, tally)?;
         let tally = self.write_changed(cx, began, tally)?;
         self.write_ready(cx, next_seq, Some(&tally))?;
-        Ok(())
+        cx.once(|shared| shared.backup_names.release(self.call))
     }
 
     /// Writes the ready events from a position of the ready sequence, and returns the next position. With a
@@ -288,6 +289,10 @@ impl Reading<'_> {
 
     fn write_scheduled(&self, cx: &mut Context<'_>, tally: Tally) -> Step<Tally> {
         let (tally, _) = cx.repeat((tally, None), |cx, (tally, after)| {
+            if !cx.once(|shared| shared.backup_names.admit(self.call, tally.recorded.len()))? {
+                cx.sleep(NAMES_PAUSE)?;
+                return Ok(Next::Again);
+            }
             let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
             let view = topics::view(cx, self.partition, query)?;
             let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
@@ -429,3 +434,5 @@ fn item(record: BackupRecord) -> Item {
 
 /// The assumed size of a record or an ending, without its event.
 const RECORD_BYTES: usize = 256;
+/// The time after which a backup asks again for room for its names.
+const NAMES_PAUSE: Duration = Duration::from_millis(100);

@@ -1,6 +1,7 @@
 //! The state that all parts of the broker use: the router, the caches and the memory budget.
 
 mod access;
+mod backup_names;
 mod catalog;
 mod map;
 mod payloads;
@@ -22,6 +23,7 @@ use crate::router::Router;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 use crate::trace_context::Traced;
 pub(crate) use access::{AccessCopy, AccessUse};
+use backup_names::BackupNames;
 pub(crate) use catalog::{Catalog, Placement};
 use map::MapCopy;
 pub(crate) use payloads::{CachedEntry, PayloadCache};
@@ -42,6 +44,7 @@ pub(crate) struct Shared {
     pub survey: (u64, Arc<Vec<GroupSurvey>>),
     pub payloads: PayloadCache,
     pub responses: Responses,
+    pub backup_names: BackupNames,
     pub zones: Zones,
     /// The bytes of published events that are not committed yet.
     pub publish_bytes: usize,
@@ -98,6 +101,7 @@ impl Shared {
             survey: Default::default(),
             payloads: PayloadCache::new(config.buffers.cache),
             responses: Responses::new(&config),
+            backup_names: BackupNames::default(),
             zones: Zones::default(),
             publish_bytes: 0,
             tracking_fates: SortedSet::new(),
