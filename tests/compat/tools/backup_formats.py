@@ -20,7 +20,7 @@ def check_backup_formats(old: Path, new: Path, has_http_restore: bool) -> None:
     with scratch() as folder:
         first = folder / "format-1"
         second = folder / "format-2"
-        with single_node(new) as source:
+        with single_node(new, {}) as source:
             source.ask("topic", "create", TOPIC)
             source.retry("publish", TOPIC, "payload", "--id=kept", "--in=1h")
             source.ask("cluster", "backup", str(first), "--backup-format=1")
@@ -28,7 +28,7 @@ def check_backup_formats(old: Path, new: Path, has_http_restore: bool) -> None:
         if not second.read_bytes().startswith(b"chronon backup 2\n"):
             raise Failure("the new build has not written format 2")
 
-        with single_node(old) as target:
+        with single_node(old, {"CHRONON_HTTP_API": "true"} if has_http_restore else {}) as target:
             topics = target.retry("topic", "list")
             expect_error("the old command line", restore_error(target, old, second), FILE_ERRORS)
             expect_error("the old node over gRPC", restore_error(target, new, second), STREAM_ERRORS)
@@ -44,8 +44,8 @@ def check_backup_formats(old: Path, new: Path, has_http_restore: bool) -> None:
 
 
 @contextmanager
-def single_node(program: Path) -> Iterator[Cluster]:
-    with scratch() as folder, Cluster(program, folder, 1, {}) as cluster:
+def single_node(program: Path, env: dict[str, str]) -> Iterator[Cluster]:
+    with scratch() as folder, Cluster(program, folder, 1, env) as cluster:
         cluster.format("--voters=1")
         cluster.start_all()
         yield cluster

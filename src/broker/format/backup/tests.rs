@@ -257,7 +257,7 @@ fn the_bytes_of_format_2_stay_as_they_are() {
     let records: Vec<_> =
         (0..20).flat_map(|seed| Draw::new(seed).records()).map(|one| encode(&one)).collect();
     let file = file_of(Format::Second, &records, records.len());
-    assert_eq!(u64::from_le_bytes(*file.last_chunk().unwrap()), 0);
+    assert_eq!(u64::from_le_bytes(*file.last_chunk().unwrap()), 3_550_823_778_634_803_362, "the checksum");
 }
 
 #[test]
