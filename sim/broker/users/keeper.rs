@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::error::Error;
 use std::time::Duration;
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Backup, BackupRecord, CancelEvents, Claim, Claimed, DeleteTopic, GroupRequest, Item, ListScheduled,
     PauseTopic, Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response, Restore,
     RestoreProgress, Settle, WhenFull,

@@ -11,7 +11,7 @@ use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
-use crate::api::{Membership, Refused};
+use crate::api::internal::{Membership, Refused};
 use crate::batches::Batches;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;

@@ -8,7 +8,7 @@ use chronon_core::coordinator::{
 use chronon_core::node::Freshness;
 
 use crate::access::Viewer;
-use crate::api::{Refused, Verdict};
+use crate::api::internal::{Refused, Verdict};
 use crate::operations::access::activate_for;
 use crate::task::{Catch, Context, Step, refused};
 

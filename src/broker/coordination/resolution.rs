@@ -7,7 +7,7 @@ use chronon_core::events::{LogAnswer, LogCommand};
 use chronon_core::node::Freshness;
 
 use super::client::{ask, execute};
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::task::{Catch, Context, Step, refused};
 
 /// Completes a transaction, if it is decided.

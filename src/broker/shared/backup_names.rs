@@ -4,7 +4,7 @@
 //! held its names the longest therefore always goes on, and the others wait while all together are beyond the
 //! limit. A node thus holds the names of one partition, the limit, and a page for each further backup.
 
-use crate::api::CallId;
+use crate::api::internal::CallId;
 
 /// The number of names of each backup that is reading a partition, in the order in which they began.
 #[derive(Clone, Debug, Default)]

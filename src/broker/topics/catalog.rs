@@ -16,7 +16,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
 use super::partition::group_of;
-use crate::api::{DeletedCounts, KnownTopic, Partition, Refused, error_text};
+use crate::api::internal::{DeletedCounts, KnownTopic, Partition, Refused, error_text};
 use crate::scheduler::Failure;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, refused};
@@ -130,7 +130,7 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
     } else {
         return Ok(());
     };
-    Err(Refused::Invalid(why).into())
+    Err(Refused::invalid(why).into())
 }
 
 /// Executes a catalog command, and returns the topic as it is afterwards.
@@ -215,9 +215,9 @@ pub(super) fn changed_entry(name: &str, answer: ChangeAnswer) -> Result<TopicEnt
 fn layout_refusal(name: &str, error: LayoutError) -> Refused {
     match error {
         LayoutError::Catalog(CatalogError::UnknownTopic(_)) => Refused::no_topic(name),
-        LayoutError::Catalog(error) => Refused::Invalid(error_text::of_catalog(&error)),
+        LayoutError::Catalog(error) => Refused::invalid(error_text::of_catalog(&error)),
         LayoutError::Pending | LayoutError::OtherRevision => Refused::Unavailable(error.to_string()),
-        other => Refused::Invalid(other.to_string()),
+        other => Refused::invalid(other.to_string()),
     }
 }
 
@@ -308,10 +308,10 @@ fn ask(cx: &mut Context<'_>, query: CatalogQuery, freshness: Freshness) -> Step<
 
 fn check_name(name: &str) -> Result<(), Refused> {
     if name.is_empty() {
-        return Err(Refused::Invalid("topic is required".to_owned()));
+        return Err(Refused::invalid("topic is required".to_owned()));
     }
     if name.len() > usize_of(NAME_BYTES_MAX) {
-        return Err(Refused::Invalid(format!("topic exceeds {NAME_BYTES_MAX} characters")));
+        return Err(Refused::invalid(format!("topic exceeds {NAME_BYTES_MAX} characters")));
     }
     Ok(())
 }

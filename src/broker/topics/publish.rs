@@ -17,7 +17,7 @@ use super::activation::{ask_form, form_for};
 use super::partition::{addressed_to, execute};
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::fates;
-use crate::api::{Partition, Receipt, Refused, event_bytes};
+use crate::api::internal::{Partition, Receipt, Refused, event_bytes};
 use crate::format;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Step};

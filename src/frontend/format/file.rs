@@ -5,7 +5,7 @@
 
 use std::io::Read;
 
-use chronon_broker::api::Refused;
+use chronon_broker::api::internal::Refused;
 use chronon_broker::format::backup::{FileError, FileReader, FileWriter, Format};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackupEnd, BackupHeader, BackupRecord};
@@ -53,7 +53,7 @@ impl Encoder {
                 file.record(encoded, &mut bytes);
             }
             (Format::Second, Some(What::End(_))) => {}
-            _ => return Err(Refused::Invalid(UNKNOWN_MESSAGE.to_owned())),
+            _ => return Err(Refused::invalid(UNKNOWN_MESSAGE.to_owned())),
         }
         match &record.what {
             Some(What::End(end)) => file.finish(end.records, &mut bytes),

@@ -8,7 +8,7 @@ use super::first;
 use super::statuses::{read_ending, read_name, write_ending, write_name};
 use crate::shared::convert::{self, signed, span_ms};
 use crate::shared::settings;
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, PauseGroup, PauseSchedule, PauseTopic, Refused,
     RestoreBatch, SetSchedule,
 };
@@ -85,7 +85,7 @@ pub(crate) fn read_into(batch: &mut RestoreBatch, what: What) -> Result<(), Refu
 
 /// Decodes a record of format 2. The rules for an endpoint's URL belong to the server, so they apply here.
 pub(crate) fn read_encoded(encoded: &[u8]) -> Result<BackupRecord, Refused> {
-    let mut record = backup::decode(encoded).map_err(|error| Refused::Invalid(error.to_string()))?;
+    let mut record = backup::decode(encoded).map_err(|error| Refused::invalid(error.to_string()))?;
     if let BackupRecord::Endpoint(endpoint) = &mut record {
         endpoint.target = settings::read_target(&endpoint.target)?;
     }
@@ -165,7 +165,7 @@ fn write_event(record: BackedUpEvent) -> ext::BackedUpEvent {
 
 fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
     let ext::BackedUpEvent { event, allow_duplicate, planned_by, endings } = record;
-    let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
+    let mut event = event.ok_or_else(|| Refused::invalid("event is required".to_owned()))?;
     let mut record = BackedUpEvent {
         topic: std::mem::take(&mut event.topic),
         partition_id: event.partition_id,

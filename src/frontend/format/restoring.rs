@@ -1,6 +1,8 @@
 //! Applies the broker's selection to the records of a file, which stay in their format.
 
-use chronon_broker::api::{self, LatestRecords, PauseTopic, RecordChoice, RecordOutline, RecordSelection};
+use chronon_broker::api::internal::{
+    self as api, LatestRecords, PauseTopic, RecordChoice, RecordOutline, RecordSelection,
+};
 use chronon_broker::format::backup;
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};

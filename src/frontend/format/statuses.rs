@@ -8,7 +8,7 @@ use chronon_core::events::{DeadLetter, Ending, EventStatus, NameHash, PastEnd, P
 
 use crate::shared::convert::{at_ms, millis};
 use crate::shared::fates::read_status;
-use chronon_broker::api::Refused;
+use chronon_broker::api::internal::Refused;
 use chronon_wire::internal::ext::{BackedUpEnd, BackedUpEnding, BackedUpName};
 
 pub(super) fn write_ending(Ending { group, dead }: Ending, status: EventStatus) -> BackedUpEnding {
@@ -74,7 +74,7 @@ fn read_past_name(told: &BackedUpName) -> Result<PastName, Refused> {
         BackedUpEnd::LetGo => PastEnd::Expired,
     };
     let hash = <[u8; 16]>::try_from(hash.as_ref()).map_err(|_| {
-        Refused::Invalid(format!("a message id hash in the backup has {} bytes; it must have 16", hash.len()))
+        Refused::invalid(format!("a message id hash in the backup has {} bytes; it must have 16", hash.len()))
     })?;
     Ok(PastName { name: NameHash::from_bytes(hash), accepted_at: at_ms(*accepted_ts), end })
 }

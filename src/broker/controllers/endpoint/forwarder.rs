@@ -15,7 +15,7 @@ use chronon_core::events::{
 };
 use chronon_core::model::{PublishOutcome, Rejection};
 
-use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes};
+use crate::api::internal::{KnownTopic, Membership, Partition, Refused, event_bytes};
 use crate::batches::Batches;
 use crate::format::packed;
 use crate::io::PostId;

@@ -12,7 +12,7 @@ use std::io::{ErrorKind, Read};
 
 use chronon_core::types::Hasher;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::units::{u32_of, u64_of, usize_of};
 
 /// A backup format. It is exhaustive, so that no front end can overlook a new one.
@@ -55,7 +55,7 @@ pub enum FileError {
 impl Format {
     pub fn numbered(number: u32) -> Result<Self, Refused> {
         Self::ALL.into_iter().find(|format| format.number() == number).ok_or_else(|| {
-            Refused::Invalid(format!(
+            Refused::invalid(format!(
                 "this version has the backup formats 1 and 2, and not {number}; use one of those, or a newer version"
             ))
         })

@@ -10,7 +10,7 @@ use chronon_core::events::internal::{EventData, OptionalFields};
 use chronon_core::events::{DeadLetter, Ending, EventName};
 
 use super::values::{Value, put_fields, tagged, take, text_of};
-use crate::api::{
+use crate::api::internal::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord, PauseGroup,
     PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule, TokenMark,
 };

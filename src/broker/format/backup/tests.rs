@@ -13,7 +13,7 @@ use chronon_core::types::{Hasher, Nanos, Prng, Timestamp};
 use super::file::RECORD_BYTES_MAX;
 use super::values::ELEMENTS_MAX;
 use super::{FileError, FileReader, FileWriter, Format, RecordError, decode, encode, outline};
-use crate::api::{
+use crate::api::internal::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord, PauseGroup,
     PauseSchedule, PauseTopic, RecordOutline, ScheduleOptions, SetEndpoint, SetSchedule, TokenMark,
 };
