@@ -42,6 +42,10 @@ pub enum Refused {
 }
 
 impl Refused {
+    pub fn invalid(why: String) -> Self {
+        Self::Invalid(why)
+    }
+
     /// The error for an answer of the wrong kind.
     pub(crate) fn unexpected(answer: &impl Debug) -> Self {
         Self::Unavailable(format!("a partition gave an unexpected answer: {answer:?}"))

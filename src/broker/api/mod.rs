@@ -47,6 +47,12 @@ pub use topics::*;
 pub use transactions::*;
 pub use webhooks::*;
 
+/// Unstable: the working API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::*;
+}
+
 /// The driver's id for a call. It must not be reused within a broker's life.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Hash, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]

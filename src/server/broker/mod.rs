@@ -38,6 +38,12 @@ use handle::{Message, Sink};
 use nodes::Nodes;
 use reports::Reports;
 
+/// Unstable: the handle that takes the broker's working API.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::handle::{BrokerHandle, Caller, Connection, Held, Items, Pending};
+}
+
 /// The layout of a cluster, as a broker needs it.
 #[derive(Clone, Debug)]
 pub struct ClusterMap {
