@@ -140,7 +140,7 @@ impl Broker {
         let result = match (self.drain.state().rejection(request.class()), request) {
             (Some(why), _) => Err(Refused::Unavailable(why)),
             (None, request) if let Err(error) = request.check_meta() => {
-                Err(Refused::invalid(error.to_string()))
+                Err(Refused::invalid_event(&error, error.to_string()))
             }
             (None, Request::SetCredits(request)) => self.subscriptions.set_credits(shared, &request),
             (None, Request::Authorize(_)) => Ok(Response::Authorize(())),

@@ -49,6 +49,36 @@ class Errors(SharedNodeTest):
         self.assertEqual(self.api.post(f"{self.topic}/groups/g/claim", {"wait": "61s"}, 400)["field"], "wait")
         self.api.get(self.topic, 404)
 
+    def test_a_field_that_the_broker_refuses_is_named(self):
+        group, hourly = f"{self.topic}/groups/g", {"every": "1h"}
+        endpoint, schedule = f"{self.topic}/endpoints/e", f"{self.topic}/schedules/s"
+        target = {"target": "topic:other"}
+        secret = "whsec_" + "A" * 32
+        for path, body, field in [
+            (self.topic, {"max_dedup_ids": 0}, "max_dedup_ids"),
+            (self.topic, {"partitions": 100_000}, "partitions"),
+            (group, {"lease": "1ms"}, "lease"),
+            (group, {"filter": {"a": "b" * 5000}}, "filter"),
+            (endpoint, {}, "target"),
+            (endpoint + "e" * 64, target, "name"),
+            (endpoint, target | {"headers": {"Host": "a"}}, "headers"),
+            (endpoint, target | {"secrets": ["a"]}, "secrets"),
+            (endpoint, target | {"secrets": [secret] * 5}, "secrets"),
+            (endpoint, target | {"concurrency": 100_000}, "concurrency"),
+            (endpoint, target | {"timeout": "1ms"}, "timeout"),
+            (endpoint, target | {"rate": 2**31}, "rate"),
+            (endpoint, target | {"breaker_failures": 2**31}, "breaker_failures"),
+            (schedule, {"cron": "0 0 30 2 *"}, "cron"),
+            (schedule, {"every": "1ms"}, "every"),
+            (schedule, hourly | {"jitter": "2h"}, "jitter"),
+            (schedule, hourly | {"grace": "1m"}, "grace"),
+            (schedule, hourly | {"payload": "a" * 200_000}, "payload"),
+        ]:
+            with self.subTest(field):
+                problem = self.api.put(path, body, 400)
+                self.assertEqual((problem.get("field"), problem["retry"]), (field, "never"), problem)
+        self.assertEqual(self.api.get(f"{self.topic}/events?page=x", 400)["field"], "page")
+
     def test_every_error_is_a_problem_document(self):
         for body in [b"{", b"hello", b"[]", b'{"payload": "\xff"}']:
             self.assertEqual(self.api.post(f"{self.topic}/events", body, 400)["code"], "malformed_json")

@@ -7,6 +7,7 @@ mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod events;
+mod released_broker;
 mod storage;
 mod support;
 mod tls;

@@ -1,7 +1,8 @@
 //! Checks the customer's webhooks, their recorded attempts, and its schedules with options.
 
 use chronon_broker::api::internal::{
-    CatchUp, Delivered, Fate, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, WebhookTiming,
+    CatchUp, Delivered, Fate, Fault, Refused, Request, Response, ScheduleOptions, ScheduleWebhook,
+    WebhookTiming,
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::codec;
@@ -170,7 +171,7 @@ impl Customer {
                     Ok(Response::SetSchedule(set)) => {
                         schedule.first_ms = Some(set.next_ms.first().copied().unwrap_or(i64::MAX))
                     }
-                    Err(Refused::Invalid(why)) => {
+                    Err(Refused::Invalid(Fault { why, .. })) => {
                         schedule.is_refused = true;
                         findings.check(
                             "ValidAccepted",

@@ -4,7 +4,7 @@
 //! [`VAULT`]: super::super::names::VAULT
 
 use chronon_broker::api::internal::{
-    BackedUpEvent, BackupRecord, Item, Refused, Request, Response, StoredEvent,
+    BackedUpEvent, BackupRecord, Fault, Item, Refused, Request, Response, StoredEvent,
 };
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::EventData;
@@ -111,7 +111,9 @@ impl Vault {
         match (request, result) {
             (Request::ReplaceEvent(call), Ok(_)) => self.kept(&call.event.name.message_id).is_changed = true,
             (Request::Publish(call), Ok(_)) => self.kept(&call.event.name.message_id).is_accepted = true,
-            (Request::RescheduleEvents(call), Err(Refused::Invalid(why))) if why.contains("expires_ts") => {
+            (Request::RescheduleEvents(call), Err(Refused::Invalid(Fault { why, .. })))
+                if why.contains("expires_ts") =>
+            {
                 findings.check("ValidAccepted", !self.moves_expiries, || {
                     format!("expected a time to live to move with its event, but got: {why}")
                 });

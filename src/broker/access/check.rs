@@ -166,7 +166,7 @@ pub(super) fn authorize(
 fn topic_of<'a>(shared: &'a Shared, target: Target<'a>) -> Result<Option<Cow<'a, str>>, Refused> {
     let id = match target {
         Target::Topic(name) => return Ok(Some(name.into())),
-        Target::Webhook(url) => return WebhookUrl::parse(url).map(|url| Some(url.topic.into())),
+        Target::Webhook(url) => return WebhookUrl::read(url).map(|url| Some(url.topic.into())),
         Target::All => return Ok(None),
         Target::Partition(id) => id,
     };

@@ -9,7 +9,7 @@ use chronon_core::model::EndpointSecrets;
 use chronon_core::types::Nanos;
 use chronon_status::EndpointReport;
 
-use super::Header;
+use super::headers::Header;
 
 /// Creates or changes an endpoint. A setting that is not given keeps its value or gets the default.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]

@@ -98,7 +98,7 @@ mod tests {
     use chronon_core::events::{EventsError, Refusal};
 
     use super::of_refusal;
-    use crate::api::internal::Refused;
+    use crate::api::internal::{ErrorCode, Field, Refused, Retry};
     use crate::scheduler::Failure;
     use crate::task::{encoded, refused};
 
@@ -110,7 +110,7 @@ mod tests {
     fn a_reworded_error_keeps_its_kind_and_its_values() {
         let exists = as_seen(CatalogError::Exists { name: "orders".to_owned(), partitions: 3 });
         assert!(
-            matches!(&exists, Refused::Invalid(why) if why.starts_with("topic orders already exists with a partition count of 3")),
+            matches!(&exists, Refused::Invalid(fault) if fault.why.starts_with("topic orders already exists with a partition count of 3")),
             "{exists:?}"
         );
         let unknown = as_seen(EventsError::UnknownEvent("e1".to_owned()));
@@ -119,6 +119,17 @@ mod tests {
             "{unknown:?}"
         );
         assert!(of_refusal(&Refusal::TooManyPending { max: 7 }).contains("limit of 7 events"));
+    }
+
+    #[test]
+    fn a_rejected_command_gets_a_code_a_field_and_a_retry_class() {
+        let traits = |refused: Refused| (refused.code(), refused.field(), refused.retry());
+        let late = as_seen(EventsError::NotScheduled("ready".to_owned()));
+        assert_eq!(traits(late), (ErrorCode::NotScheduled, None, Retry::Never));
+        let wide = as_seen(CatalogError::BadPartitions);
+        assert_eq!(traits(wide), (ErrorCode::Invalid, Some(Field::Partitions), Retry::Never));
+        let silent = refused(&Failure::Unavailable(String::new()));
+        assert_eq!(traits(silent), (ErrorCode::Unavailable, None, Retry::OutcomeUnknown));
     }
 
     #[test]

@@ -6,7 +6,8 @@ use std::fmt;
 use chronon_core::catalog::{HEADERS_BYTES_MAX, HEADERS_MAX};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
-use super::Refused;
+use super::error::Refused;
+use crate::validate::Field;
 
 /// A custom header. `Debug` hides its value.
 #[derive(Clone, Eq, PartialEq, Encode, Decode)]
@@ -24,7 +25,7 @@ impl Header {
     /// Validates the headers of one request. An error quotes no value, and no invalid name, which
     /// may be a misplaced value.
     pub(crate) fn check_all(headers: &[Self]) -> Result<(), Refused> {
-        let refuse = |why: String| Err(Refused::invalid(why));
+        let refuse = |why: String| Err(Refused::invalid_field(Field::Headers, why));
         if headers.len() > HEADERS_MAX {
             return refuse(format!("there are {} headers; the limit is {HEADERS_MAX}", headers.len()));
         }

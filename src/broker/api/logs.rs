@@ -9,7 +9,7 @@ use chronon_core::coordinator::{CoordinatorError, TopicPartition};
 use chronon_core::events::AppendError;
 use chronon_core::types::{Blob, NodeId};
 
-use super::Refused;
+use super::error::Refused;
 use super::topics::KnownTopic;
 use crate::records::{BatchError, ProducedBatch};
 

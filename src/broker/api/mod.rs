@@ -2,6 +2,9 @@
 //!
 //! Each call is a struct, and its row in `table` gives the type of its reply. A streaming call
 //! also yields [`Item`]s before its reply.
+//!
+//! This module has the names of version 0.2.0, which a `BrokerHandle` promises. Chronon's own code uses
+//! `internal`, which may grow. The two share a type until it changes; `released` then gets its old shape.
 
 mod access;
 mod backup;
@@ -17,6 +20,7 @@ mod kafka_groups;
 mod log_settings;
 mod logs;
 mod placement;
+mod released;
 mod schedules;
 mod search;
 mod table;
@@ -26,57 +30,89 @@ mod webhooks;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
-pub use access::*;
-pub use backup::*;
-pub use clock::*;
-pub use cluster::*;
-pub use consumers::*;
-pub use endpoints::*;
-pub use error::Refused;
-pub use events::*;
-pub use headers::Header;
-pub use kafka_groups::*;
-pub use log_settings::*;
-pub use logs::*;
-pub use placement::*;
-pub use schedules::*;
-pub use search::*;
-pub(crate) use table::{Budget, Need, OVERVIEW, Span, Target};
-pub use table::{Call, Request, Response};
-pub use topics::*;
-pub use transactions::*;
-pub use webhooks::*;
+pub use internal::{
+    AccessDescription, Acknowledgement, AddToTransaction, Administer, AdvanceClock, AdvertiseKafka,
+    AlterGroup, AlterTopic, Authorize, Backfill, Backfilled, Backup, BeginTransaction, CancelEvents, CatchUp,
+    ChangeNodes, ChangePlacement, Claim, ClaimTopics, Claims, ClusterState, ClusterStatus, ClusterTime,
+    CommitOffsets, ConfigureLog, ConnectionId, CreateGroup, CreateLog, CreateToken, CreateTopic, CreatedLog,
+    Credential, Dedicated, DeleteGroup, DeleteIdentity, DeleteKafkaGroup, DeleteSchedule, DeleteTopic,
+    DeletedCounts, DeletedGroup, DescribeAccess, DescribeEvents, DescribeKafkaGroup, DescribeLogs,
+    DescribePartitions, DescribePlacement, DescribeTopics, Described, DisableAccess, EnableAccess,
+    EndKafkaTransaction, EndTransaction, EndpointState, Fate, Fetch, FetchFrom, Fetched, FindEvents,
+    GetClock, GetDead, GetJwtIssuer, GetScheduled, GetScramKeys, GroupRequest, GrowLog, Handshake, Header,
+    IfKnown, InitProducer, InspectEvent, JoinKafkaGroup, KafkaGroupState, KafkaHeartbeat, KafkaRecord,
+    KnownTopic, LeaveKafkaGroup, LetterId, ListDead, ListDue, ListEndpoints, ListEvents, ListIdentities,
+    ListKafkaGroups, ListOffset, ListPrepared, ListScheduled, ListSchedules, ListTokens, ListTopics,
+    LogRoutes, LogSetting, LogSettings, Membership, MembershipStep, NodeChange, Obstacle, Page, Partition,
+    PartitionState, PauseGroup, PauseSchedule, PauseTopic, Produce, Receipt, RedriveMatching,
+    RedriveProgress, RemoveEndpoint, Replaced, Replay, RescheduleEvents, Rescheduled, Resolution,
+    ResolveDead, RestoreProgress, Retained, RevokeToken, RunRetention, Schedule, ScheduleOptions,
+    ScheduleWebhook, ScheduledWebhook, SeekGroup, SelectPartition, Selected, SelectedState, SetCredits,
+    SetEndpoint, SetIdentity, SetJwtIssuer, SetScramKeys, SettingType, Settle, Sought, SoughtOffset,
+    SplitTopic, StageOffsets, Staged, Subscribe, SubscribeTopics, SyncKafkaGroup, SyncPartition,
+    TRANSACT_BYTES_MAX, Tail, TopicSplit, TopicState, TransactionEnd, TransferLeader, TriggerSchedule,
+    TruncateLog, Verdict, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WORKER_LEASE_MAX,
+    WatchCredential, WatchEvent, WebhookOutcome, WebhookTiming, WebhookUrl, WhenFull, signing_key, topic_of,
+};
+pub use released::{
+    BackedUpEvent, BackupRecord, Call, Delivered, Inspected, Item, Letter, ListedEvent, LogDirectory,
+    LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request, Response, Restore, SetSchedule,
+    Settlements, Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
+};
 
 /// Unstable: the working API.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::*;
+    use super::Encode;
+
+    pub use super::access::*;
+    pub use super::backup::*;
+    pub use super::clock::*;
+    pub use super::cluster::*;
+    pub use super::consumers::*;
+    pub use super::endpoints::*;
+    pub use super::error::{ErrorCode, Fault, Refused, Retry};
+    pub use super::events::*;
+    pub use super::headers::Header;
+    pub use super::kafka_groups::*;
+    pub use super::log_settings::*;
+    pub use super::logs::*;
+    pub use super::placement::*;
+    pub use super::schedules::*;
+    pub use super::search::*;
+    pub(crate) use super::table::{Budget, Need, OVERVIEW, Span, Target};
+    pub use super::table::{Call, Request, Response};
+    pub use super::topics::*;
+    pub use super::transactions::*;
+    pub use super::webhooks::*;
+    pub use super::{CallId, error_text};
+    pub use crate::validate::Field;
+
+    /// An item of a streaming call.
+    #[derive(Clone, Debug, Encode)]
+    #[bincode(crate = "chronon_core::codec::wire")]
+    pub enum Item {
+        /// The request is valid. It is the first item of [`Subscribe`], [`WatchEvent`], [`Replay`],
+        /// [`Tail`], [`SyncPartition`] and [`Administer`].
+        Opened,
+        /// Deliveries of a [`Subscribe`] or a [`SubscribeTopics`].
+        Deliveries(Vec<Delivered>),
+        /// The fate of a watched event, or `None` once the event is forgotten.
+        Fate(Option<Box<Fate>>),
+        /// Events of a [`Replay`] or a [`Tail`], each with its position in the ready sequence.
+        Replayed(Vec<(u64, StoredEvent)>),
+        /// A page of a [`SyncPartition`], and the position at which the next one starts.
+        Synced { events: Vec<StoredEvent>, next_seq: u64 },
+        /// The progress of a [`RedriveMatching`].
+        Redriven(RedriveProgress),
+        /// The progress of a [`ChangeNodes`].
+        MembershipStep(MembershipStep),
+        /// A record of a [`Backup`].
+        Record(Box<BackupRecord>),
+    }
 }
 
 /// The driver's id for a call. It must not be reused within a broker's life.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Hash, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct CallId(pub u64);
-
-/// An item of a streaming call.
-#[derive(Clone, Debug, Encode)]
-#[bincode(crate = "chronon_core::codec::wire")]
-pub enum Item {
-    /// The request is valid. It is the first item of [`Subscribe`], [`WatchEvent`], [`Replay`],
-    /// [`Tail`], [`SyncPartition`] and [`Administer`].
-    Opened,
-    /// Deliveries of a [`Subscribe`] or a [`SubscribeTopics`].
-    Deliveries(Vec<Delivered>),
-    /// The fate of a watched event, or `None` once the event is forgotten.
-    Fate(Option<Box<Fate>>),
-    /// Events of a [`Replay`] or a [`Tail`], each with its position in the ready sequence.
-    Replayed(Vec<(u64, StoredEvent)>),
-    /// A page of a [`SyncPartition`], and the position at which the next one starts.
-    Synced { events: Vec<StoredEvent>, next_seq: u64 },
-    /// The progress of a [`RedriveMatching`].
-    Redriven(RedriveProgress),
-    /// The progress of a [`ChangeNodes`].
-    MembershipStep(MembershipStep),
-    /// A record of a [`Backup`].
-    Record(Box<BackupRecord>),
-}

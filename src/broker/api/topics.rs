@@ -10,7 +10,8 @@ use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Nanos, Op, Protocol, Timestamp};
 use chronon_status::GroupReport;
 
-use super::Refused;
+use super::error::Refused;
+use crate::validate::Field;
 
 /// A topic's name and its catalog record.
 #[derive(Debug, Eq, PartialEq, Encode)]
@@ -267,13 +268,20 @@ impl AlterTopic {
     ///
     /// # Errors
     /// [`Refused::Invalid`] for a limit outside its range.
-    pub fn apply(&self, config: &TopicConfig) -> Result<TopicConfig, Refused> {
+    #[doc(hidden)]
+    pub fn applied_to(&self, config: &TopicConfig) -> Result<TopicConfig, Refused> {
         let most = TopicConfig::default().payload_bytes_max;
         if let Some(max) = self.payload_bytes_max.filter(|max| !(1..=most).contains(max)) {
-            return Err(Refused::invalid(format!("payload_bytes_max is {max}: it must be 1 to {most}")));
+            return Err(Refused::invalid_field(
+                Field::PayloadBytesMax,
+                format!("payload_bytes_max is {max}: it must be 1 to {most}"),
+            ));
         }
         if self.dedup_ids_max == Some(0) {
-            return Err(Refused::invalid("dedup_ids_max is 0: it must be 1 or more".to_owned()));
+            return Err(Refused::invalid_field(
+                Field::DedupIdsMax,
+                "dedup_ids_max is 0: it must be 1 or more".to_owned(),
+            ));
         }
         Ok(TopicConfig {
             payload_bytes_max: self.payload_bytes_max.unwrap_or(config.payload_bytes_max),

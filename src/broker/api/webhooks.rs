@@ -5,7 +5,7 @@ use chronon_core::events::{Due, Expires, NAME_BYTES_MAX};
 use chronon_core::types::Blob;
 use http::Uri;
 
-use super::{Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
+use super::internal::{Field, Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};
 
 /// Schedules a POST to a URL, once or repeatedly. It becomes an event or a schedule of the topic of
 /// the URL's origin, which is created with its endpoint on first use.
@@ -114,7 +114,7 @@ impl WebhookUrl {
     pub(crate) fn origin_of_topic(topic: &str) -> Option<String> {
         let (scheme, authority) = topic.strip_prefix(WEBHOOK_TOPIC_PREFIX)?.split_once('.')?;
         let (host, port) = authority.rsplit_once('.')?;
-        let url = Self::parse(&format!("{scheme}://{host}:{port}")).ok()?;
+        let url = Self::read(&format!("{scheme}://{host}:{port}")).ok()?;
         (url.topic == topic).then_some(url.origin)
     }
 
@@ -122,8 +122,9 @@ impl WebhookUrl {
     ///
     /// # Errors
     /// [`Refused::Invalid`].
-    pub fn parse(url: &str) -> Result<Self, Refused> {
-        let invalid = |why: &str| Refused::invalid(format!("invalid url: {why}"));
+    #[doc(hidden)]
+    pub fn read(url: &str) -> Result<Self, Refused> {
+        let invalid = |why: &str| Refused::invalid_field(Field::Url, format!("invalid url: {why}"));
         if url.len() > URL_BYTES_MAX {
             return Err(invalid(&format!("it has {} bytes; the limit is {URL_BYTES_MAX}", url.len())));
         }
@@ -189,21 +190,21 @@ mod tests {
     #[test]
     fn the_spellings_of_an_origin_share_a_topic() {
         for url in ["HTTPS://Example.test?a=B", "https://example.test:443/?a=B"] {
-            let WebhookUrl { origin, topic, text } = WebhookUrl::parse(url).unwrap();
+            let WebhookUrl { origin, topic, text } = WebhookUrl::read(url).unwrap();
             assert_eq!(origin, "https://example.test:443");
             assert_eq!(topic, "webhook.https.example.test.443");
             assert_eq!(text, "https://example.test/?a=B");
         }
-        assert_eq!(WebhookUrl::parse("http://[::1]:8/in").unwrap().text, "http://[::1]:8/in");
-        assert_eq!(WebhookUrl::parse("http://[::1]").unwrap().origin, "http://[::1]:80");
+        assert_eq!(WebhookUrl::read("http://[::1]:8/in").unwrap().text, "http://[::1]:8/in");
+        assert_eq!(WebhookUrl::read("http://[::1]").unwrap().origin, "http://[::1]:80");
     }
 
     #[test]
     fn the_path_and_the_query_stay_as_written() {
         for url in ["http://a/?", "http://a//B/../%zz?c=?@", "http://a_b.:443/{\"c\"}|^[]"] {
-            assert_eq!(WebhookUrl::parse(url).unwrap().text, url);
+            assert_eq!(WebhookUrl::read(url).unwrap().text, url);
         }
-        assert_eq!(WebhookUrl::parse("http://a:+080").unwrap().text, "http://a/");
+        assert_eq!(WebhookUrl::read("http://a:+080").unwrap().text, "http://a/");
     }
 
     #[test]
@@ -213,7 +214,7 @@ mod tests {
         for _ in 0..4 {
             urls = urls.iter().flat_map(|url| pieces.map(|piece| format!("{url}{piece}"))).collect();
         }
-        let accepted: Vec<_> = urls.iter().filter_map(|url| WebhookUrl::parse(url).ok()).collect();
+        let accepted: Vec<_> = urls.iter().filter_map(|url| WebhookUrl::read(url).ok()).collect();
         assert!(accepted.len() > 100, "{}", accepted.len());
         for url in accepted {
             let uri: Uri = url.text.parse().unwrap();
@@ -221,7 +222,7 @@ mod tests {
                 format!("http://{}:{}", uri.host().unwrap(), uri.port_u16().unwrap_or(80)),
                 url.origin
             );
-            assert_eq!(WebhookUrl::parse(&url.text).unwrap(), url);
+            assert_eq!(WebhookUrl::read(&url.text).unwrap(), url);
         }
     }
 
@@ -234,7 +235,7 @@ mod tests {
         for url in
             hosts.map(|host| format!("http://{host}/")).iter().map(String::as_str).chain(["a", "ftp://a/"])
         {
-            assert!(WebhookUrl::parse(url).is_err(), "{url}");
+            assert!(WebhookUrl::read(url).is_err(), "{url}");
         }
     }
 }

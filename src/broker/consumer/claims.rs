@@ -22,7 +22,8 @@ use super::joining::{Join, member_id, resolve_options};
 use super::settler::{settle, settlement};
 use super::topic_set;
 use crate::api::internal::{
-    CallId, Claim, ClaimTopics, Claimed, Delivered, Membership, Refused, WORKER_LEASE_MAX, delivery_bytes,
+    CallId, Claim, ClaimTopics, Claimed, Delivered, Field, Membership, Refused, WORKER_LEASE_MAX,
+    delivery_bytes,
 };
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
@@ -433,18 +434,21 @@ fn buffered(join: &Join) -> EventsQuery {
 }
 
 fn check(claim: &Claim) -> Result<(), Refused> {
-    let why = if claim.group.is_empty() {
-        "consumer_group is required".to_owned()
+    let (field, why) = if claim.group.is_empty() {
+        (Field::Group, "consumer_group is required".to_owned())
     } else if claim.worker.is_empty() {
-        "worker is required".to_owned()
+        (Field::Worker, "worker is required".to_owned())
     } else if claim.count > CLAIM_MAX {
-        format!("count is {}: it must be 1 to {CLAIM_MAX}, or 0 for 1", claim.count)
+        (Field::Count, format!("count is {}: it must be 1 to {CLAIM_MAX}, or 0 for 1", claim.count))
     } else if claim.wait > WAIT_MAX {
-        format!("wait_ms is {}: it must be 0 to {}", claim.wait.as_millis(), WAIT_MAX.as_millis())
+        (
+            Field::Wait,
+            format!("wait_ms is {}: it must be 0 to {}", claim.wait.as_millis(), WAIT_MAX.as_millis()),
+        )
     } else {
         return Ok(());
     };
-    Err(Refused::invalid(why))
+    Err(Refused::invalid_field(field, why))
 }
 
 /// Returns a worker's membership lease: somewhat longer than the ack timeout, and at most an hour.

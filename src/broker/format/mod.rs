@@ -1,8 +1,9 @@
-//! Unstable: the stored forms of an event's optional fields.
+//! Unstable: the stored forms of an event's optional fields, and of the field that an error blames.
 //!
 //! Every schema accepts the folded form within its limit of the meta, and a group's schema never falls. A
 //! command is therefore valid even if a later schema activates between its encoding and its execution.
 
+mod errors;
 mod meta;
 mod secrets;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use chronon_core::events::internal::{EventData, FieldTable, OptionalFields};
 use chronon_core::events::{EventName, NewEvent};
 use chronon_core::types::Blob;
 
+pub(crate) use errors::blamed_field;
 pub use meta::{fold, unfold};
 pub(crate) use meta::{remove_unreadable_terms, unreadable_terms};
 pub use secrets::hide_headers_in;

@@ -59,6 +59,12 @@ pub(crate) fn restore(
             BackupRecord::Group(group) => groups::create(cx, group)?,
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
             BackupRecord::Endpoint(endpoint) => drop(endpoints::store(cx, endpoint)?),
+            BackupRecord::Schedule(schedule) if progress.starts_schedules_at_once => {
+                operations::schedules::restore(cx, schedule, None)?;
+            }
+            BackupRecord::PausedSchedule(pause) if progress.starts_schedules_at_once => {
+                operations::schedules::pause(cx, pause)?;
+            }
             BackupRecord::Schedule(schedule) => restored_schedules::hold(progress, schedule),
             BackupRecord::PausedSchedule(pause) => {
                 restored_schedules::held(progress, &pause.topic, &pause.name)?.is_paused = pause.pauses;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronon_core::coordinator::Link;
 
-use crate::api::internal::Refused;
+use crate::api::internal::{ErrorCode, Refused, Retry};
 
 /// The state that all calls of one connection share.
 #[derive(Clone)]
@@ -39,12 +39,12 @@ impl ConnectionState {
 
     /// Takes the refusal of a call whose earlier pauses add up to `waited`.
     pub fn react(&mut self, refused: &Refused, waited: Duration) -> Reaction {
-        match refused {
-            Refused::OverQuota { retry_after, .. } if waited < THROTTLE_MAX => {
-                Reaction::RetryAfter(PAUSE_MIN.max(*retry_after).min(THROTTLE_MAX - waited))
+        match (refused.retry(), refused.code()) {
+            (Retry::After(pause), _) if waited < THROTTLE_MAX => {
+                Reaction::RetryAfter(PAUSE_MIN.max(pause).min(THROTTLE_MAX - waited))
             }
             // A call with an unknown outcome may still run, and a later call could overtake it.
-            Refused::Unavailable(_) | Refused::Unauthenticated(_) => {
+            (Retry::OutcomeUnknown, _) | (_, ErrorCode::Unauthenticated) => {
                 self.closing.get_or_insert_with(|| refused.to_string());
                 Reaction::AnswerAndClose
             }

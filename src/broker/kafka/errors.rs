@@ -10,7 +10,7 @@ use chronon_core::events::{AppendError, Refusal};
 use chronon_core::model::Rejection;
 
 use super::codes::Code;
-use crate::api::internal::{LogError, Refused, error_text};
+use crate::api::internal::{ErrorCode, LogError, Refused, Retry, error_text};
 use crate::records::BatchError;
 
 /// An error in a response.
@@ -112,16 +112,21 @@ impl Family {
     }
 
     fn of_refused(self, refused: &Refused) -> Code {
-        match (refused, self) {
-            (Refused::Unavailable(_), Self::Produce) => Code::RequestTimedOut,
-            (Refused::Unavailable(_) | Refused::Overloaded(_) | Refused::OverQuota { .. }, _) => self.retry(),
+        if self == Self::Produce && refused.retry() == Retry::OutcomeUnknown {
+            return Code::RequestTimedOut;
+        }
+        match (refused.code(), self) {
+            (ErrorCode::Unavailable | ErrorCode::Overloaded | ErrorCode::OverQuota, _) => self.retry(),
             // The connection closes, and the client may have a new credential for the next one.
-            (Refused::Unauthenticated(_), _) => self.retry(),
-            (Refused::NotFound(_), _) => Code::UnknownTopicOrPartition,
-            (Refused::Denied(_), Self::Group) => Code::GroupAuthorizationFailed,
-            (Refused::Denied(_), Self::Transaction) => Code::TransactionalIdAuthorizationFailed,
-            (Refused::Denied(_), _) => Code::TopicAuthorizationFailed,
-            (Refused::Invalid(_) | Refused::NotAMember | Refused::Replaced, _) => Code::InvalidRequest,
+            (ErrorCode::Unauthenticated, _) => self.retry(),
+            (ErrorCode::NotFound, _) => Code::UnknownTopicOrPartition,
+            (ErrorCode::Denied, Self::Group) => Code::GroupAuthorizationFailed,
+            (ErrorCode::Denied, Self::Transaction) => Code::TransactionalIdAuthorizationFailed,
+            (ErrorCode::Denied, _) => Code::TopicAuthorizationFailed,
+            (
+                ErrorCode::Invalid | ErrorCode::NotScheduled | ErrorCode::NotAMember | ErrorCode::Replaced,
+                _,
+            ) => Code::InvalidRequest,
         }
     }
 

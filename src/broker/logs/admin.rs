@@ -120,7 +120,7 @@ fn check_count(cx: &mut Context<'_>, name: &str, count: Option<u32>) -> Step<Res
     }
     let count = count.unwrap_or(0);
     match prepare_partitions(cx, name, count).and_then(|()| topics::check_new(cx, name, count)).catch()? {
-        Err(Refused::Invalid(why)) => Ok(Err(LogError::BadPartitions(why))),
+        Err(Refused::Invalid(fault)) => Ok(Err(LogError::BadPartitions(fault.why))),
         other => Ok(Ok(other?)),
     }
 }

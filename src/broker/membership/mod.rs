@@ -49,7 +49,7 @@ impl From<PlanError> for Refused {
             PlanError::AlreadyGone(_)
             | PlanError::NotAMember(_)
             | PlanError::Placement(PlacementError::UnknownNode(_)) => Self::NotFound(error.to_string()),
-            _ => Self::Invalid(error.to_string()),
+            _ => Self::invalid(error.to_string()),
         }
     }
 }

@@ -8,8 +8,8 @@ use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEM
 use super::{access, groups};
 use crate::access::Viewer;
 use crate::api::internal::{
-    EndpointState, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WEBHOOK_ENDPOINT, WebhookUrl,
-    signing_key,
+    EndpointState, Field, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WEBHOOK_ENDPOINT,
+    WebhookUrl, signing_key,
 };
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
@@ -63,7 +63,7 @@ fn check(request: &SetEndpoint) -> Result<(), Refused> {
     if !request.secrets.iter().all(|secret| is_secret(secret)) {
         // Do not quote the secret: the error may be logged.
         let why = "invalid secret: it must be `whsec_` followed by the base64 of 24 to 64 bytes";
-        return Err(Refused::invalid(why.to_owned()));
+        return Err(Refused::invalid_field(Field::Secrets, why.to_owned()));
     }
     Header::check_all(request.headers.as_deref().unwrap_or_default())?;
     check_origin(request)
@@ -159,18 +159,21 @@ fn resolve_target(request: &SetEndpoint, before: Option<&Endpoint>) -> Result<St
             "topic {topic} has no endpoint {name}, and a new one needs a target; give a URL or topic:NAME"
         ),
     };
-    Err(Refused::invalid(why))
+    Err(Refused::invalid_field(Field::Target, why))
 }
 
 /// Refuses an endpoint that lets events choose their URL, except in the topic of its origin.
 fn check_origin(SetEndpoint { topic, target, .. }: &SetEndpoint) -> Result<(), Refused> {
     let Some(origin) = target.strip_prefix(ORIGIN_SCHEME) else { return Ok(()) };
-    if WebhookUrl::parse(origin).is_ok_and(|url| url.origin == origin && url.topic == *topic) {
+    if WebhookUrl::read(origin).is_ok_and(|url| url.origin == origin && url.topic == *topic) {
         return Ok(());
     }
-    Err(Refused::invalid(format!(
-        "only the topic of a scheduled webhook has a target that begins with {ORIGIN_SCHEME}; give a URL"
-    )))
+    Err(Refused::invalid_field(
+        Field::Target,
+        format!(
+            "only the topic of a scheduled webhook has a target that begins with {ORIGIN_SCHEME}; give a URL"
+        ),
+    ))
 }
 
 /// Refuses headers for a target that cannot have them, and stored ones for another receiver.
@@ -184,7 +187,7 @@ fn check_headers_fit(request: &SetEndpoint, before: Option<&Endpoint>) -> Result
     } else {
         return Ok(());
     };
-    Err(Refused::invalid(why.to_owned()))
+    Err(Refused::invalid_field(Field::Headers, why.to_owned()))
 }
 
 fn is_secret(secret: &str) -> bool {

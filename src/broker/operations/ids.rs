@@ -62,10 +62,10 @@ pub(crate) fn reschedule(cx: &mut Context<'_>, request: &RescheduleEvents) -> St
     for (partition, report) in named.events.iter().filter(|(_, report)| is_scheduled(report)) {
         match cx.scope(|cx| reschedule_one(cx, (partition, report), event, *due)).catch()? {
             Ok(one) => moved.push(one),
-            Err(Refused::Invalid(why)) if !moved.is_empty() => {
+            Err(error @ Refused::Invalid(_)) if !moved.is_empty() => {
                 let count = moved.len();
                 let why = format!(
-                    "{count} of the events with this message id were rescheduled, and another was not: {why}"
+                    "{count} of the events with this message id were rescheduled, and another was not: {error}"
                 );
                 return Err(Refused::invalid(why).into());
             }
@@ -293,7 +293,7 @@ impl Named {
             // It changed between the lookup and the command.
             Some(EventState::Scheduled) | None => "ready or cancelled by now",
         };
-        Refused::invalid(EventsError::NotScheduled(state.to_owned()).to_string())
+        Refused::not_scheduled(EventsError::NotScheduled(state.to_owned()).to_string())
     }
 }
 

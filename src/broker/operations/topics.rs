@@ -6,7 +6,7 @@ use chronon_core::catalog::{CatalogCommand, LayoutCommand};
 
 use crate::access::Viewer;
 use crate::api::internal::{
-    AlterTopic, CreateTopic, Dedicated, DeleteTopic, DeletedCounts, DescribeTopics, KnownTopic,
+    AlterTopic, CreateTopic, Dedicated, DeleteTopic, DeletedCounts, DescribeTopics, Field, KnownTopic,
     PartitionState, PauseTopic, Refused, TopicState,
 };
 use crate::task::{Context, Step};
@@ -38,7 +38,7 @@ pub(crate) fn prepare_partitions(cx: &mut Context<'_>, name: &str, count: u32) -
         let why = format!(
             "cannot create {count} partitions: with ChronosDB's partition ids, a topic has at most the node's {groups}"
         );
-        return Err(Refused::invalid(why).into());
+        return Err(Refused::invalid_field(Field::Partitions, why).into());
     }
     // The limit on a group's partitions is judged by the cached topics.
     topics::list(cx)?;
@@ -73,7 +73,7 @@ pub(crate) fn describe(
 
 pub(crate) fn alter(cx: &mut Context<'_>, request: &AlterTopic) -> Step<Arc<KnownTopic>> {
     let (topic, ()) = topics::update(cx, &request.topic, |_, before| {
-        let config = request.apply(&before.config)?;
+        let config = request.applied_to(&before.config)?;
         Ok((CatalogCommand::Alter { name: request.topic.clone(), config }, ()))
     })?;
     configure_partitions(cx, topic)

@@ -11,7 +11,7 @@ use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX};
 
 use super::{access, endpoints, ids, schedules};
 use crate::api::internal::{
-    Header, IfKnown, KnownTopic, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
+    Field, Header, IfKnown, KnownTopic, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
     SetSchedule, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WebhookOutcome, WebhookTiming,
     WebhookUrl,
 };
@@ -21,7 +21,7 @@ use crate::trace_context::{self, TRACEPARENT, TRACESTATE};
 use crate::units::usize_of;
 
 pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<ScheduledWebhook> {
-    let url = WebhookUrl::parse(&request.url)?;
+    let url = WebhookUrl::read(&request.url)?;
     let mut headers = request.headers.clone();
     let trace = take_trace_context(&mut headers)?;
     Header::check_all(&headers)?;
@@ -78,7 +78,10 @@ fn take_trace_context(headers: &mut Vec<Header>) -> Result<Vec<(String, String)>
         match given.as_slice() {
             [] => Ok(None),
             [header] if is_valid(&header.value) => Ok(Some((name.to_owned(), header.value.clone()))),
-            _ => Err(Refused::invalid(format!("header {name} must be given once, as {form}"))),
+            _ => Err(Refused::invalid_field(
+                Field::Headers,
+                format!("header {name} must be given once, as {form}"),
+            )),
         }
     };
     let example = "in 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -89,7 +92,8 @@ fn take_trace_context(headers: &mut Vec<Header>) -> Result<Vec<(String, String)>
     };
     let state = take(TRACESTATE, is_state, "at most 512 bytes of printable ASCII")?;
     if parent.is_none() && state.is_some() {
-        return Err(Refused::invalid(
+        return Err(Refused::invalid_field(
+            Field::Headers,
             "header tracestate needs a traceparent; give both or neither".to_owned(),
         ));
     }
@@ -98,24 +102,27 @@ fn take_trace_context(headers: &mut Vec<Header>) -> Result<Vec<(String, String)>
 
 fn check(request: &ScheduleWebhook, url: &WebhookUrl) -> Result<(), Refused> {
     let bytes = request.body.as_slice().len();
-    let why = if !request.is_allowed {
-        format!(
-            "this node may not post to that URL of {}: its key `webhooks` must list a prefix of the URL, and the path must have no dot segment or encoded slash",
-            url.origin
+    let (field, why) = if !request.is_allowed {
+        (
+            Field::Url,
+            format!(
+                "this node may not post to that URL of {}: its key `webhooks` must list a prefix of the URL, and the path must have no dot segment or encoded slash",
+                url.origin
+            ),
         )
     } else if request.id.len() > usize_of(MESSAGE_ID_BYTES_MAX) {
-        format!("id has {} bytes; the limit is {MESSAGE_ID_BYTES_MAX}", request.id.len())
+        (Field::WebhookId, format!("id has {} bytes; the limit is {MESSAGE_ID_BYTES_MAX}", request.id.len()))
     } else if request.if_known != IfKnown::Duplicate && request.id.is_empty() {
-        "a replacement needs the id of the webhook that it replaces".to_owned()
+        (Field::WebhookId, "a replacement needs the id of the webhook that it replaces".to_owned())
     } else if request.if_known != IfKnown::Duplicate && !matches!(request.timing, WebhookTiming::Once(_)) {
-        "only a single webhook can replace or debounce; a recurring one always replaces the schedule of its id"
-            .to_owned()
+        (Field::Replace, "only a single webhook can replace or debounce; a recurring one always replaces the schedule of its id"
+            .to_owned())
     } else if bytes > BODY_BYTES_MAX {
-        format!("the body has {bytes} bytes; the limit is {BODY_BYTES_MAX}")
+        (Field::Body, format!("the body has {bytes} bytes; the limit is {BODY_BYTES_MAX}"))
     } else {
         return Ok(());
     };
-    Err(Refused::invalid(why))
+    Err(Refused::invalid_field(field, why))
 }
 
 /// Returns the topic of an origin, and creates it or its endpoint if necessary.

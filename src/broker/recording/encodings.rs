@@ -128,10 +128,22 @@ impl Encode for RestoreProgress {
             schedules,
             schedules_from_now,
             has_old_schema,
+            starts_schedules_at_once,
         } = self;
         let schedules = Vec::from_iter(schedules.iter());
         let (repartitioned, origins) = (Vec::from_iter(repartitioned.iter()), Vec::from_iter(origins.iter()));
-        (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now, has_old_schema)
+        (
+            topics,
+            events,
+            expired,
+            ids,
+            repartitioned,
+            origins,
+            schedules,
+            schedules_from_now,
+            has_old_schema,
+            starts_schedules_at_once,
+        )
             .encode(encoder)
     }
 }
@@ -148,6 +160,7 @@ impl<C> Decode<C> for RestoreProgress {
             schedules,
             schedules_from_now,
             has_old_schema,
+            starts_schedules_at_once,
         ) = Decode::decode(decoder)?;
         let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
         Ok(Self {
@@ -160,6 +173,7 @@ impl<C> Decode<C> for RestoreProgress {
             schedules: map_of(schedules),
             schedules_from_now,
             has_old_schema,
+            starts_schedules_at_once,
         })
     }
 }

@@ -8,7 +8,7 @@ use chronon_core::events::internal::{EventData, ScheduleTerms};
 use chronon_core::types::Hash;
 
 use super::{instants, label};
-use crate::api::internal::{CatchUp, ScheduleOptions};
+use crate::api::internal::{CatchUp, Field, Refused, ScheduleOptions};
 use crate::format;
 use crate::io::Zone;
 use crate::report::Skipped;
@@ -39,40 +39,60 @@ impl Terms {
         rule: &Rule,
         zone: &Zone,
         now_ms: i64,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Refused> {
+        let refuse = |field, why| Err(Refused::invalid_field(field, why));
         let ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms } = options;
         if options == ScheduleOptions::default() {
             return Ok(Self::default());
         }
         if let Some(at) = start_ms.into_iter().chain(end_ms).find(|at| !(1..=TIME_MS_MAX).contains(at)) {
-            return Err(format!(
-                "a schedule's start and end must lie between 1970 and 2500, but one is {at} ms"
-            ));
+            let field = if start_ms == Some(at) { Field::Start } else { Field::End };
+            return refuse(
+                field,
+                format!("a schedule's start and end must lie between 1970 and 2500, but one is {at} ms"),
+            );
         }
         if let Some(count) = count.filter(|count| !(1..=COUNT_MAX).contains(count)) {
-            return Err(format!("count is {count}: it must be 1 to {COUNT_MAX}; give an end for more"));
+            return refuse(
+                Field::Count,
+                format!("count is {count}: it must be 1 to {COUNT_MAX}; give an end for more"),
+            );
         }
         if grace_ms.is_some() && catch_up == CatchUp::All {
-            return Err("a grace period needs the catch-up policy latest or skip".to_owned());
+            return refuse(
+                Field::Grace,
+                "a grace period needs the catch-up policy latest or skip".to_owned(),
+            );
         }
         if let Some(ms) = grace_ms.filter(|ms| !(GRACE_MS_MIN..=SPAN_MS_MAX).contains(ms)) {
-            return Err(format!("the grace period is {ms} ms: it must be 1 second to 365 days"));
+            return refuse(
+                Field::Grace,
+                format!("the grace period is {ms} ms: it must be 1 second to 365 days"),
+            );
         }
         let after_ms = start_ms.map_or(now_ms, |at| now_ms.max(at - 1));
         let counted = count.map_or(0, usize_of);
-        let ahead = instants(rule, zone, after_ms, GAPS_COMPARED.max(counted + 1))?;
+        let ahead =
+            instants(rule, zone, after_ms, GAPS_COMPARED.max(counted + 1)).map_err(Refused::invalid)?;
         if ahead.first().is_none_or(|first| end_ms.is_some_and(|end| *first > end)) {
-            return Err(format!(
-                "the schedule never fires: its rule names no time after {} and up to its end",
-                label(after_ms)
-            ));
+            let field = if end_ms.is_some() { Field::End } else { Field::Start };
+            return refuse(
+                field,
+                format!(
+                    "the schedule never fires: its rule names no time after {} and up to its end",
+                    label(after_ms)
+                ),
+            );
         }
         let gaps = ahead.windows(2).map(|pair| pair[1].abs_diff(pair[0]));
         let gap_ms = gaps.min().unwrap_or(SPAN_MS_MAX).min(SPAN_MS_MAX);
         if jitter_ms >= gap_ms {
-            return Err(format!(
-                "the jitter is {jitter_ms} ms: it must be less than {gap_ms} ms, so that the occurrences keep their order"
-            ));
+            return refuse(
+                Field::Jitter,
+                format!(
+                    "the jitter is {jitter_ms} ms: it must be less than {gap_ms} ms, so that the occurrences keep their order"
+                ),
+            );
         }
         // The period ends between two instants, so that a new zone table does not change the count.
         let counted_to =

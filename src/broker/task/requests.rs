@@ -14,6 +14,7 @@ use chronon_core::types::{Blob, Entry, GroupId, NodeId, Op, Timestamp};
 
 use super::journal::{Catch, Context, Next, Step, Value};
 use crate::api::internal::{CallId, Item, Refused, error_text};
+use crate::format::blamed_field;
 use crate::io::{NodeReply, NodeRequest, Zone};
 use crate::report::Report;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
@@ -352,7 +353,10 @@ pub(crate) fn refused(failure: &Failure) -> Refused {
                     | EventsError::UnknownEvent(_),
                 )),
             ) => Refused::NotFound(error_text::of_error(&error)),
-            Ok(error) => Refused::invalid(error_text::of_error(&error)),
+            Ok(error @ BuiltinError::Events(EventsError::NotScheduled(_))) => {
+                Refused::not_scheduled(error_text::of_error(&error))
+            }
+            Ok(error) => Refused::blaming(blamed_field(&error), error_text::of_error(&error)),
             Err(error) => Refused::Unavailable(error.to_string()),
         },
         Failure::TooLong(why) => Refused::invalid(why.clone()),

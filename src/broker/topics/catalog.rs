@@ -14,7 +14,8 @@ use chronon_core::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
-use crate::api::internal::{DeletedCounts, KnownTopic, Partition, Refused, error_text};
+use crate::api::internal::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
+use crate::format::blamed_field;
 use crate::scheduler::Failure;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, encoded, refused};
@@ -112,23 +113,29 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
     let wanted = usize_of(count).div_ceil(groups);
     // The catalog limits the topics, which suffices while each has one partition in a group.
     let is_full = held + wanted > GROUP_PARTITIONS_MAX.max(topics + 1);
-    let why = if count > PARTITIONS_MAX {
-        format!("cannot create {count} partitions: a topic has at most {PARTITIONS_MAX}")
+    let (field, why) = if count > PARTITIONS_MAX {
+        (Field::Partitions, format!("cannot create {count} partitions: a topic has at most {PARTITIONS_MAX}"))
     } else if let Some(reserved) = PartitionName::reserved_in(name) {
-        format!("a topic's name must not contain {reserved:?}")
+        (Field::Topic, format!("a topic's name must not contain {reserved:?}"))
     } else if usize_of(count) > formatted && name.len() > name_bytes_max {
-        format!(
-            "a topic with more than {formatted} partitions has a name of at most {name_bytes_max} bytes; use a shorter one"
+        (
+            Field::Topic,
+            format!(
+                "a topic with more than {formatted} partitions has a name of at most {name_bytes_max} bytes; use a shorter one"
+            ),
         )
     } else if is_full {
-        format!(
-            "cannot create {count} partitions: each of the {groups} groups of kind `events` holds at most \
+        (
+            Field::Partitions,
+            format!(
+                "cannot create {count} partitions: each of the {groups} groups of kind `events` holds at most \
              {GROUP_PARTITIONS_MAX}, and up to {held} are in use; ask for fewer, or delete a topic"
+            ),
         )
     } else {
         return Ok(());
     };
-    Err(Refused::invalid(why).into())
+    Err(Refused::invalid_field(field, why).into())
 }
 
 /// Executes a catalog command, and returns the topic as it is afterwards.
@@ -190,7 +197,10 @@ pub(super) fn is_malformed(failure: &Failure) -> bool {
 fn laid_out(name: &str, answer: Result<(Topic, Layout), LayoutError>) -> Result<(Topic, Layout), Refused> {
     answer.map_err(|error| match error {
         LayoutError::Catalog(CatalogError::UnknownTopic(_)) => Refused::no_topic(name),
-        LayoutError::Catalog(error) => Refused::invalid(error_text::of_catalog(&error)),
+        LayoutError::Catalog(error) => {
+            let why = error_text::of_catalog(&error);
+            Refused::blaming(blamed_field(&error.into()), why)
+        }
         LayoutError::Pending | LayoutError::OtherRevision => Refused::Unavailable(error.to_string()),
         other => Refused::invalid(other.to_string()),
     })
@@ -277,10 +287,13 @@ fn ask(cx: &mut Context<'_>, query: CatalogQuery, freshness: Freshness) -> Step<
 
 fn check_name(name: &str) -> Result<(), Refused> {
     if name.is_empty() {
-        return Err(Refused::invalid("topic is required".to_owned()));
+        return Err(Refused::invalid_field(Field::Topic, "topic is required".to_owned()));
     }
     if name.len() > usize_of(NAME_BYTES_MAX) {
-        return Err(Refused::invalid(format!("topic exceeds {NAME_BYTES_MAX} characters")));
+        return Err(Refused::invalid_field(
+            Field::Topic,
+            format!("topic exceeds {NAME_BYTES_MAX} characters"),
+        ));
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! A front end reads its own syntax, calls these checks, and names the [`Field`] of an error in its own
 //! words. The partition then applies the limits of its topic and the limit of the meta.
 
+mod field;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::events::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX};
 
 use crate::units::usize_of;
+pub use field::Field;
 
 /// The parts of an event that have rules.
 #[derive(Clone, Copy, Debug)]
@@ -49,20 +51,6 @@ pub enum Code {
     TooLong,
     Reserved,
     WrongUnit,
-}
-
-/// A part of an event.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub enum Field {
-    MessageId,
-    OrderingKey,
-    PartitionKey,
-    Payload,
-    Meta,
-    /// The payload and the meta together.
-    Content,
-    Time,
 }
 
 impl<'a> Draft<'a> {
@@ -109,20 +97,6 @@ impl<'a> Draft<'a> {
         self.check(Origin::User)?;
         let bytes = self.meta.iter().map(|(key, value)| key.len() + value.len()).sum();
         check_length(Field::Meta, bytes, usize_of(META_BYTES_MAX))
-    }
-}
-
-impl Field {
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::MessageId => "message_id",
-            Self::OrderingKey => "ordering_key",
-            Self::PartitionKey => "partition_key",
-            Self::Payload => "payload",
-            Self::Meta => "meta",
-            Self::Content => "payload and meta",
-            Self::Time => "the time",
-        }
     }
 }
 

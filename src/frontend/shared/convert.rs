@@ -22,7 +22,7 @@ pub(crate) fn published(
     now_ms: i64,
 ) -> Result<(String, EventData), Refused> {
     let mut event = event.ok_or_else(|| Refused::invalid("event is required".to_owned()))?;
-    check_event(&event, now_ms).map_err(Refused::invalid)?;
+    check_event(&event, now_ms)?;
     Ok((std::mem::take(&mut event.topic), read_event(event, allow_duplicate, Origin::User)?))
 }
 
@@ -36,16 +36,18 @@ pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) ->
         payload: &event.payload,
         meta: &meta,
     };
-    draft.check(origin).map_err(|error| Refused::invalid(error_text_of(&error, &draft)))?;
+    draft.check(origin).map_err(|error| Refused::invalid_event(&error, error_text_of(&error, &draft)))?;
 
-    let invalid = |why: &str| Err(Refused::invalid(why.to_owned()));
+    let invalid = |field: &'static str, cause: &str| {
+        Err(Refused::invalid_field(Field::Named(field), format!("{field} {cause}")))
+    };
     let due = match (event.delay_ms, event.schedule_ts) {
-        (None, 0) => return invalid("schedule_ts is required"),
+        (None, 0) => return invalid("schedule_ts", "is required"),
         // A client that sets a time may also send an explicit delay of 0.
         (None | Some(0), at @ (..=-1 | 1..)) => Due::At(at),
         (Some(delay), _) => match u64::try_from(delay) {
             Ok(delay) => Due::In(delay),
-            Err(_) => return invalid("delay_ms must not be negative"),
+            Err(_) => return invalid("delay_ms", "must not be negative"),
         },
     };
     let expires = match (event.ttl_ms, event.expires_ts) {
@@ -53,7 +55,7 @@ pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) ->
         (0, at) => Some(Expires::At(at)),
         (useful, _) => match u64::try_from(useful) {
             Ok(useful) => Some(Expires::After(useful)),
-            Err(_) => return invalid("ttl_ms must not be negative"),
+            Err(_) => return invalid("ttl_ms", "must not be negative"),
         },
     };
     let partition_key = meta.iter().find(|(key, _)| key == "partition_key");

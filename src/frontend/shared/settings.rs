@@ -6,7 +6,7 @@ use chronon_core::types::Nanos;
 
 use super::convert::{self, Wanted, given_span, span, span_ms};
 use chronon_broker::api::internal::{
-    AlterTopic, CreateGroup, Refused, ScheduleOptions, SetEndpoint, SetSchedule,
+    AlterTopic, CreateGroup, Field, Refused, ScheduleOptions, SetEndpoint, SetSchedule,
 };
 use chronon_broker::validate::Origin;
 use chronon_server::allowed::Allowed;
@@ -16,7 +16,10 @@ use chronon_wire::internal::ext::{self, AlterTopicRequest, SetEndpointRequest, S
 pub(crate) fn read_limits(wanted: AlterTopicRequest) -> Result<AlterTopic, Refused> {
     let dedup_window = |ms: i64| match u64::try_from(ms) {
         Ok(ms @ 1..=DEDUP_WINDOW_MS_MAX) => Ok(span(ms)),
-        _ => Err(Refused::invalid(format!("dedup_window_ms is {ms}: it must be 1 to {DEDUP_WINDOW_MS_MAX}"))),
+        _ => Err(Refused::invalid_field(
+            Field::Named("dedup_window_ms"),
+            format!("dedup_window_ms is {ms}: it must be 1 to {DEDUP_WINDOW_MS_MAX}"),
+        )),
     };
     Ok(AlterTopic {
         topic: wanted.topic,
@@ -37,7 +40,10 @@ pub(crate) fn retain_age(ms: i64) -> Result<Option<Nanos>, Refused> {
     match u64::try_from(ms) {
         Ok(0) => Ok(None),
         Ok(ms) => Ok(Some(span(ms))),
-        Err(_) => Err(Refused::invalid(format!("retain_age_ms is {ms}: it must not be negative"))),
+        Err(_) => Err(Refused::invalid_field(
+            Field::Named("retain_age_ms"),
+            format!("retain_age_ms is {ms}: it must not be negative"),
+        )),
     }
 }
 
@@ -70,7 +76,7 @@ pub(crate) fn read_endpoint(
         // An existing endpoint keeps its target.
         "" => String::new(),
         given => Allowed::endpoint_target(given)
-            .map_err(|reason| Refused::invalid(format!("invalid target: {reason}")))?,
+            .map_err(|reason| Refused::invalid_field(Field::Target, format!("invalid target: {reason}")))?,
     };
     Ok(SetEndpoint {
         topic: wanted.topic,
@@ -112,7 +118,7 @@ pub(crate) fn read_schedule(wanted: SetRecurringRequest, origin: Origin) -> Resu
     let SetRecurringRequest { event, name, cron, zone, every_ms } = wanted;
     let mut event = event.ok_or_else(|| Refused::invalid("event is required".to_owned()))?;
     if name.is_empty() {
-        return Err(Refused::invalid("name is required".to_owned()));
+        return Err(Refused::invalid_field(Field::Name, "name is required".to_owned()));
     }
     let topic = std::mem::take(&mut event.topic);
     // Placeholders: each occurrence gets its own message id and time.

@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::budget::Budget;
 use super::transport::Schema;
-use chronon_broker::api::internal::{Refused, WebhookUrl};
+use chronon_broker::api::internal::{Field, Refused, WebhookUrl};
 use chronon_broker::config::Config;
 use chronon_server::broker::internal::BrokerHandle;
 use chronon_server::disk::usage::DiskUsage;
@@ -53,12 +53,12 @@ impl Gateway {
     /// Returns a function that gives the refusal of a webhook its exact cause, if the allow-list
     /// forbids `url`. The broker knows only that it does. A caller without the right learns nothing.
     pub(crate) fn webhook_refusal(&self, url: &str) -> impl FnOnce(Refused) -> Refused + use<> {
-        let explanation = WebhookUrl::parse(url).ok().and_then(|url| {
+        let explanation = WebhookUrl::read(url).ok().and_then(|url| {
             let objection = self.poster.objection(&url.text)?;
             Some(format!("this node may not post to that URL of {}: {objection}", url.origin))
         });
         move |refusal| match (refusal, explanation) {
-            (Refused::Invalid(_), Some(explanation)) => Refused::invalid(explanation),
+            (Refused::Invalid(_), Some(explanation)) => Refused::invalid_field(Field::Url, explanation),
             (refusal, _) => refusal,
         }
     }

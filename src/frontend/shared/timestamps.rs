@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use chronon_broker::api::internal::{Field, Refused};
 use chronon_broker::validate;
 use chronon_wire::internal::cronos_db::Event;
 
@@ -15,12 +16,13 @@ pub(crate) fn unix_ms(at: SystemTime) -> i64 {
 }
 
 /// Refuses a time in another unit, and names its field.
-pub(crate) fn check_millis(field: &str, value: i64, now_ms: i64) -> Result<(), String> {
-    validate::check_millis(value, now_ms).map_err(|error| format!("{field} {}", error.cause))
+pub(crate) fn check_millis(field: &'static str, value: i64, now_ms: i64) -> Result<(), Refused> {
+    validate::check_millis(value, now_ms)
+        .map_err(|error| Refused::invalid_field(Field::Named(field), format!("{field} {}", error.cause)))
 }
 
 /// Checks the absolute times of an event that take effect, which excludes one that a span replaces.
-pub(crate) fn check_event(event: &Event, now_ms: i64) -> Result<(), String> {
+pub(crate) fn check_event(event: &Event, now_ms: i64) -> Result<(), Refused> {
     if event.delay_ms.unwrap_or_default() == 0 {
         check_millis("schedule_ts", event.schedule_ts, now_ms)?;
     }
@@ -32,7 +34,7 @@ pub(crate) fn check_event(event: &Event, now_ms: i64) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Event, check_event, check_millis};
+    use super::{Event, Field, check_event, check_millis};
 
     const NOW: i64 = 1_800_000_000_000;
     const TEN_YEARS: i64 = 3653 * 24 * 3_600_000;
@@ -43,7 +45,7 @@ mod tests {
             let values =
                 [("seconds", ms / 1000), ("microseconds", ms * 1000), ("nanoseconds", ms * 1_000_000)];
             for (unit, value) in values {
-                let error = check_millis("at", value, NOW).unwrap_err();
+                let error = check_millis("at", value, NOW).unwrap_err().to_string();
                 assert!(error.starts_with(&format!("at is {value}, which looks like {unit} ")), "{error}");
             }
             assert_eq!(check_millis("at", ms, NOW), Ok(()));
@@ -69,9 +71,9 @@ mod tests {
         let seconds = NOW / 1000;
         let event =
             Event { schedule_ts: seconds, expires_ts: seconds, delay_ms: Some(0), ..Event::default() };
-        assert!(check_event(&event, NOW).unwrap_err().starts_with("schedule_ts"));
+        assert_eq!(check_event(&event, NOW).unwrap_err().field(), Some(Field::Named("schedule_ts")));
         let event = Event { delay_ms: Some(5), ..event };
-        assert!(check_event(&event, NOW).unwrap_err().starts_with("expires_ts"));
+        assert_eq!(check_event(&event, NOW).unwrap_err().field(), Some(Field::Named("expires_ts")));
         assert_eq!(check_event(&Event { ttl_ms: 5, ..event }, NOW), Ok(()));
     }
 }

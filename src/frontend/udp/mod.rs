@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::shared::{Gateway, Serving};
-use chronon_broker::api::internal::{Publish, Receipt, Refused, WhenFull};
+use chronon_broker::api::internal::{ErrorCode, Publish, Receipt, Refused, WhenFull};
 use chronon_broker::drain::CallClass;
 use chronon_server::metrics::{DatagramDrop, UdpMetrics};
 use datagram::{DATAGRAM_BYTES_MAX, Datagram, Tag};
@@ -143,14 +143,16 @@ impl Listener {
 }
 
 fn reason(refused: &Refused) -> DatagramDrop {
-    match refused {
-        Refused::Unavailable(_) => DatagramDrop::Unavailable,
-        Refused::Overloaded(_) => DatagramDrop::Overloaded,
-        Refused::NotFound(_) => DatagramDrop::UnknownTopic,
-        Refused::Unauthenticated(_) => DatagramDrop::Unauthenticated,
-        Refused::Denied(_) => DatagramDrop::Denied,
-        Refused::OverQuota { .. } => DatagramDrop::OverQuota,
-        Refused::Invalid(_) | Refused::NotAMember | Refused::Replaced => DatagramDrop::Refused,
+    match refused.code() {
+        ErrorCode::Unavailable => DatagramDrop::Unavailable,
+        ErrorCode::Overloaded => DatagramDrop::Overloaded,
+        ErrorCode::NotFound => DatagramDrop::UnknownTopic,
+        ErrorCode::Unauthenticated => DatagramDrop::Unauthenticated,
+        ErrorCode::Denied => DatagramDrop::Denied,
+        ErrorCode::OverQuota => DatagramDrop::OverQuota,
+        ErrorCode::Invalid | ErrorCode::NotScheduled | ErrorCode::NotAMember | ErrorCode::Replaced => {
+            DatagramDrop::Refused
+        }
     }
 }
 

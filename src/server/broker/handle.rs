@@ -103,18 +103,32 @@ impl BrokerHandle {
 
     /// Sends a call. The broker takes calls in the order in which they were sent.
     pub fn begin<C: Call>(&self, credential: Credential, caller: Option<Caller>, call: C) -> Pending<C> {
+        self.begin_request(credential, caller, call.into())
+    }
+
+    pub(super) fn begin_request<C>(
+        &self,
+        credential: Credential,
+        caller: Option<Caller>,
+        request: Request,
+    ) -> Pending<C> {
         let (sink, end) = oneshot::channel();
-        Pending {
-            open: self.send(credential, caller, call.into(), Sink::Unary(sink)),
-            end,
-            call: PhantomData,
-        }
+        Pending { open: self.send(credential, caller, request, Sink::Unary(sink)), end, call: PhantomData }
     }
 
     /// Sends a streaming call.
     pub fn stream(&self, credential: Credential, caller: Option<Caller>, call: impl Call) -> Items {
+        self.stream_request(credential, caller, call.into())
+    }
+
+    pub(super) fn stream_request(
+        &self,
+        credential: Credential,
+        caller: Option<Caller>,
+        request: Request,
+    ) -> Items {
         let (sink, outputs) = mpsc::unbounded_channel();
-        Items { open: self.send(credential, caller, call.into(), Sink::Stream(sink)), outputs }
+        Items { open: self.send(credential, caller, request, Sink::Stream(sink)), outputs }
     }
 
     /// Returns true if the broker knows that access control is off. It checks each call in any case.
@@ -219,11 +233,17 @@ impl<C: Call> Pending<C> {
     ///
     /// # Errors
     /// The broker has refused the call, or has stopped.
-    pub async fn reply(mut self) -> Result<C::Reply, Refused> {
+    pub async fn reply(self) -> Result<C::Reply, Refused> {
+        Ok(C::reply(self.response().await?).expect("the broker answers a call with the response of its name"))
+    }
+}
+
+impl<C> Pending<C> {
+    pub(super) async fn response(mut self) -> Result<Response, Refused> {
         let (result, held) = (&mut self.end).await.map_err(|_| stopped())?;
         self.open.driver = None;
         self.open.keep(held);
-        Ok(C::reply(result?).expect("the broker answers a call with the response of its name"))
+        result
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod handle;
 mod nodes;
+mod released;
 mod reports;
 mod sample;
 mod signature;
@@ -33,9 +34,10 @@ use crate::poster::{self, Posted, Poster};
 use crate::recorder::Track;
 use crate::status_cell::StatusCell;
 pub use chronon_broker::hide_headers_in;
-pub use handle::{BrokerHandle, Caller, Connection, Held, Items, Pending};
+pub use handle::{Caller, Connection, Held};
 use handle::{Message, Sink};
 use nodes::Nodes;
+pub use released::{BrokerHandle, Items, Pending};
 use reports::Reports;
 
 /// Unstable: the handle that takes the broker's working API.
@@ -106,7 +108,7 @@ impl Driver {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (serving, drained) = (watch::Sender::default(), watch::Sender::default());
         let is_unrestricted = Arc::default();
-        let handle = BrokerHandle::new(
+        let handle = handle::BrokerHandle::new(
             outbox.clone(),
             Arc::clone(&is_unrestricted),
             serving.subscribe(),
@@ -131,7 +133,7 @@ impl Driver {
             zone_table: None,
             effects: Vec::new(),
         };
-        Ok((driver, handle))
+        Ok((driver, BrokerHandle(handle)))
     }
 
     /// Runs the broker until this future is dropped.
@@ -182,7 +184,7 @@ impl Driver {
             Message::Call { call, credential, mut request, sink, hangup } => {
                 if let Request::ScheduleWebhook(webhook) = &mut request {
                     webhook.is_allowed =
-                        WebhookUrl::parse(&webhook.url).is_ok_and(|url| self.poster.allows(&url.text));
+                        WebhookUrl::read(&webhook.url).is_ok_and(|url| self.poster.allows(&url.text));
                 }
                 self.calls.insert(call, (sink, hangup));
                 Input::Call { call, credential, request }

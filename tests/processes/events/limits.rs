@@ -98,6 +98,22 @@ fn claim(count: u32) -> ext::ClaimRequest {
 }
 
 #[test]
+fn the_status_of_an_invalid_request_names_its_field() {
+    with_nodes("limits-field", 1, async |channel, _| {
+        let named = |status: Status| (status.code(), status.metadata().get("chronon-field").cloned());
+        let invalid = |field: &str| (Code::InvalidArgument, Some(field.parse().unwrap()));
+        let limits =
+            ext::AlterTopicRequest { topic: "t".to_owned(), dedup_ids_max: Some(0), ..Default::default() };
+        let altered = TopicServiceClient::new(channel.clone()).alter_topic(limits).await;
+        assert_eq!(named(altered.unwrap_err()), invalid("dedup_ids_max"));
+        let listing =
+            ext::ListScheduledRequest { topic: "t".to_owned(), page: "x".to_owned(), ..Default::default() };
+        let listed = ScheduleServiceClient::new(channel).list_scheduled(listing).await;
+        assert_eq!(named(listed.unwrap_err()), invalid("page"));
+    });
+}
+
+#[test]
 fn a_large_batch_is_accepted_and_claimed_in_parts_without_using_attempts() {
     with_nodes("limits-claim", 1, async |channel, _| {
         let events = (0..9).map(|id| event(id, MIB)).chain([event("largest", CONTENT_BYTES_MAX)]);

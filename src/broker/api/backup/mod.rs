@@ -140,6 +140,8 @@ pub struct RestoreProgress {
     pub schedules_from_now: u64,
     /// True if a consensus group lacked schema 3, without which tokens and delivery keys start anew.
     pub has_old_schema: bool,
+    /// True if each schedule starts at its record and from now, without waiting for the end of the restore.
+    pub(crate) starts_schedules_at_once: bool,
     /// The schedules that wait for the end of the restore, by topic and name.
     pub(crate) schedules: PersistentMap<(String, String), HeldSchedule>,
     /// The topics whose partition count or key hash differs from the backup's.

@@ -21,7 +21,7 @@ use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as En
 use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, PreparedTransaction, ProducerEpoch};
 use chronon_core::events::internal::EventData;
 
-use super::Refused;
+use super::error::Refused;
 use super::{
     access::*, backup::*, clock::*, cluster::*, consumers::*, endpoints::*, events::*, kafka_groups::*,
     logs::*, placement::*, schedules::*, search::*, topics::*, transactions::*, webhooks::*,

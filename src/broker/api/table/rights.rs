@@ -180,7 +180,7 @@ impl fmt::Display for Target<'_> {
         match self {
             Self::Topic(name) => write!(f, "topic {name:.255}"),
             Self::Partition(id) => write!(f, "partition {id}"),
-            Self::Webhook(url) => match WebhookUrl::parse(url) {
+            Self::Webhook(url) => match WebhookUrl::read(url) {
                 Ok(url) => write!(f, "topic {}", url.topic),
                 Err(_) => f.write_str("the topic of an invalid URL"),
             },

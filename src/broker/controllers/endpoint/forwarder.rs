@@ -219,7 +219,7 @@ fn arrivals(
     let error = match answer {
         Ok(results) => return ids.into_iter().zip(results.into_iter().map(Ok)).collect(),
         // The error concerns the whole batch, so retry instead of dead-lettering each event.
-        Err(Refused::Invalid(why)) if ids.len() > 1 => Refused::Unavailable(why),
+        Err(Refused::Invalid(fault)) if ids.len() > 1 => Refused::Unavailable(fault.why),
         Err(error) => error,
     };
     ids.into_iter().map(|id| (id, Err(error.clone()))).collect()
@@ -241,7 +241,7 @@ pub(super) fn disposition(endpoint: &Endpoint, attempt: u32, arrival: Arrival) -
         Ok(Some(PublishOutcome::Refused(rejection))) => {
             Disposition::Term { why: Refusal::from(rejection).to_string() }
         }
-        Err(Refused::Invalid(why)) => Disposition::Term { why },
+        Err(Refused::Invalid(fault)) => Disposition::Term { why: fault.why },
         Err(Refused::NotFound(why)) if is_last => Disposition::Term { why },
         Err(other) => Disposition::Nack { rest: None, why: other.to_string() },
     }

@@ -139,7 +139,7 @@ pub(super) fn health(status: Option<u16>, sent: &Sent) -> Health {
 /// publisher can write any meta.
 fn take_url(event: &mut EventData, origin: &str) -> Result<String, String> {
     let url = event.meta.extract_if(.., |(key, _)| key == WEBHOOK_URL_KEY).last();
-    let url = url.and_then(|(_, url)| WebhookUrl::parse(&url).ok()).filter(|url| url.origin == origin);
+    let url = url.and_then(|(_, url)| WebhookUrl::read(&url).ok()).filter(|url| url.origin == origin);
     url.map(|url| url.text)
         .ok_or_else(|| format!("the event's meta {WEBHOOK_URL_KEY} is not a URL of {origin}"))
 }

@@ -108,7 +108,7 @@ impl Edit<'_> {
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
         let start_ms = counted_after.unwrap_or(cx.wall_ms()?);
         let terms = cx.once(|_| Terms::resolve(*options, &self.rule, &zone, start_ms))?;
-        Ok(Some(terms.map_err(Refused::invalid)?.stored_in(event)))
+        Ok(Some(terms?.stored_in(event)))
     }
 
     /// Provides for the past instants of the stored schedule, which the new one may not name.

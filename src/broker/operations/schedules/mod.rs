@@ -7,12 +7,14 @@ mod stored;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    Due, EventsCommand, EventsQuery, EventsView, META_BYTES_MAX, Published, RecurringView, Refusal, Rule,
+    Due, EventsCommand, EventsQuery, EventsView, META_BYTES_MAX, NAME_BYTES_MAX, Published, RecurringView,
+    Refusal, Rule,
 };
 
 use crate::api::internal::{
-    Backfill, Backfilled, DeleteSchedule, GetSchedule, ListSchedules, Partition, PauseSchedule, Receipt,
-    Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
+    Backfill, Backfilled, DeleteSchedule, Field, GetSchedule, ListSchedules, Partition, PauseSchedule,
+    Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX,
+    error_text,
 };
 use crate::recurrence::{self, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
@@ -69,7 +71,10 @@ fn check(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Rule> {
                 let notice = ScheduleNotice::RuleKept(why);
                 cx.report(Report::Schedule { topic: topic.clone(), schedule: name.clone(), notice })?;
             }
-            Ok(_) | Err(Refused::NotFound(_)) => return Err(Refused::invalid(why).into()),
+            Ok(_) | Err(Refused::NotFound(_)) => {
+                let field = if zone.is_err() { Field::Zone } else { Field::Cron };
+                return Err(Refused::invalid_field(field, why).into());
+            }
             Err(error) => return Err(error.into()),
         }
     }
@@ -198,21 +203,23 @@ fn check_fits(cx: &mut Context<'_>, topic: &str, event: &EventData) -> Step<()> 
     // The cached topic may have older limits.
     let max = topics::existing(cx, topic)?.topic.config.payload_bytes_max;
     let meta: usize = event.meta.iter().map(|(key, value)| key.len() + value.len()).sum();
-    let refusal = if event.payload.as_slice().len() > usize_of(max) {
-        Refusal::PayloadTooLong { max }
+    let (field, refusal) = if event.payload.as_slice().len() > usize_of(max) {
+        (Field::Payload, Refusal::PayloadTooLong { max })
     } else if meta > usize_of(META_BYTES_MAX) {
-        Refusal::MetaTooLong { max: META_BYTES_MAX }
+        (Field::Meta, Refusal::MetaTooLong { max: META_BYTES_MAX })
     } else {
         return Ok(());
     };
-    Err(Refused::invalid(refusal.to_string()).into())
+    Err(Refused::invalid_field(field, refusal.to_string()).into())
 }
 
 fn rule_of(SetSchedule { name, cron, zone, every_ms, .. }: &SetSchedule) -> Result<Rule, Refused> {
     if name.is_empty() {
-        return Err(Refused::invalid("name is required".to_owned()));
+        return Err(Refused::invalid_field(Field::Name, "name is required".to_owned()));
     }
-    recurrence::rule(cron, zone, *every_ms).map_err(Refused::invalid)
+    // A zone by itself can only be too long.
+    let field = if zone.len() > usize_of(NAME_BYTES_MAX) { Field::Zone } else { Field::Cron };
+    recurrence::rule(cron, zone, *every_ms).map_err(|why| Refused::invalid_field(field, why))
 }
 
 const BACKFILLED_AT_ONCE: usize = 64;

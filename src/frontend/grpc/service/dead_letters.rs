@@ -71,7 +71,7 @@ impl Api {
 
 fn redrive_call(wanted: RedriveRequest) -> Result<RedriveMatching, Refused> {
     for (field, at) in [("died_from_ts", wanted.died_from_ts), ("died_before_ts", wanted.died_before_ts)] {
-        check_millis(field, at.unwrap_or_default(), now_ms()).map_err(Refused::invalid)?;
+        check_millis(field, at.unwrap_or_default(), now_ms())?;
     }
     Ok(RedriveMatching {
         letters: wanted.letters.iter().map(id).collect::<Result<_, _>>()?,

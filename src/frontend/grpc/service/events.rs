@@ -33,7 +33,7 @@ impl Api {
         async move {
             match async { pending?.reply().await }.await {
                 Ok(receipt) => Ok(convert::response(receipt)),
-                Err(Refused::Invalid(why)) => Ok(convert::invalid(why)),
+                Err(Refused::Invalid(fault)) => Ok(convert::invalid(fault.why)),
                 Err(other) => Err(status(&other)),
             }
         }

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 use super::{Api, given, status};
 use crate::shared::convert::signed;
 use crate::shared::settings::{group_mode, read_group};
-use chronon_broker::api::internal::{DescribeTopics, PartitionState, Refused};
+use chronon_broker::api::internal::{DescribeTopics, Fault, PartitionState, Refused};
 use chronon_wire::internal::cronos_db::consumer_group_service_server::ConsumerGroupService;
 use chronon_wire::internal::cronos_db::{
     ConsumerGroupMetadata, CreateConsumerGroupRequest, CreateConsumerGroupResponse, GetConsumerGroupRequest,
@@ -26,7 +26,7 @@ impl ConsumerGroupService for Api {
     ) -> Result<Response<CreateConsumerGroupResponse>, Status> {
         match self.call(read_group(request.into_inner())).await {
             Ok(()) => Ok(Response::new(CreateConsumerGroupResponse { success: true, error: String::new() })),
-            Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
+            Err(Refused::Invalid(Fault { why: error, .. }) | Refused::NotFound(error)) => {
                 Ok(Response::new(CreateConsumerGroupResponse { success: false, error }))
             }
             Err(other) => Err(status(&other)),

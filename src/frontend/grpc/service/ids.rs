@@ -36,7 +36,7 @@ impl EventIdService for Api {
         };
         let (result, replaced) = match replaced.await {
             Ok(replaced) => (convert::response(replaced.receipt), replaced.count),
-            Err(Refused::Invalid(why)) => (convert::invalid(why), 0),
+            Err(Refused::Invalid(fault)) => (convert::invalid(fault.why), 0),
             Err(other) => return Err(status(&other)),
         };
         self.0.metrics.published(status_word(result.status()), 1, asked_at.elapsed());

@@ -24,13 +24,14 @@ mod webhooks;
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use tonic::metadata::MetadataValue;
 use tonic::service::Routes;
 use tonic::{Response, Status};
 
 use crate::shared::Gateway;
 use crate::shared::access::credential;
 use crate::shared::transport::caller;
-use chronon_broker::api::internal::{Call, Credential, Item, Refused, WatchCredential};
+use chronon_broker::api::internal::{Call, Credential, ErrorCode, Item, Refused, Retry, WatchCredential};
 use chronon_server::broker::internal::{Items, Pending};
 use chronon_wire::internal::cronos_db::consumer_group_service_server::ConsumerGroupServiceServer;
 use chronon_wire::internal::cronos_db::event_service_server::EventServiceServer;
@@ -173,27 +174,31 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
 pub(super) fn status(refused: &Refused) -> Status {
     let mut why = refused.to_string();
     shorten(&mut why, STATUS_BYTES_MAX);
-    match refused {
-        Refused::Unavailable(_) => Status::unavailable(why),
-        Refused::Overloaded(_) => Status::resource_exhausted(why),
-        Refused::Invalid(_) => Status::invalid_argument(why),
-        Refused::NotFound(_) => Status::not_found(why),
-        Refused::NotAMember => Status::failed_precondition(why),
-        Refused::Replaced => Status::already_exists(why),
-        Refused::Unauthenticated(_) => Status::unauthenticated(why),
-        Refused::Denied(_) => Status::permission_denied(why),
-        Refused::OverQuota { retry_after, .. } => {
-            let mut status = Status::resource_exhausted(why);
-            status
-                .metadata_mut()
-                .insert(RETRY_AFTER, u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX).into());
-            status
-        }
+    let mut status = match refused.code() {
+        ErrorCode::Unavailable => Status::unavailable(why),
+        ErrorCode::Overloaded | ErrorCode::OverQuota => Status::resource_exhausted(why),
+        ErrorCode::Invalid | ErrorCode::NotScheduled => Status::invalid_argument(why),
+        ErrorCode::NotFound => Status::not_found(why),
+        ErrorCode::NotAMember => Status::failed_precondition(why),
+        ErrorCode::Replaced => Status::already_exists(why),
+        ErrorCode::Unauthenticated => Status::unauthenticated(why),
+        ErrorCode::Denied => Status::permission_denied(why),
+    };
+    if let Retry::After(pause) = refused.retry() {
+        status
+            .metadata_mut()
+            .insert(RETRY_AFTER, u64::try_from(pause.as_millis()).unwrap_or(u64::MAX).into());
     }
+    if let Some(field) = refused.field() {
+        status.metadata_mut().insert(FIELD, MetadataValue::from_static(field.name()));
+    }
+    status
 }
 
 /// The metadata key with which a server tells gRPC clients when to retry, in milliseconds.
 const RETRY_AFTER: &str = "grpc-retry-pushback-ms";
+/// The metadata key of the field that makes a request invalid.
+const FIELD: &str = "chronon-field";
 /// Room for the largest key set or identity.
 const ACCESS_REQUEST_BYTES_MAX: usize = 128 << 10;
 /// An error may quote a request, and travels in a header. Clients accept 8 KiB of headers by

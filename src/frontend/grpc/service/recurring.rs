@@ -22,11 +22,7 @@ impl Api {
         wanted: SetRecurringRequest,
         options: ScheduleOptions,
     ) -> Result<Schedule, Refused> {
-        wanted
-            .event
-            .as_ref()
-            .map_or(Ok(()), |event| check_event(event, now_ms()))
-            .map_err(Refused::invalid)?;
+        wanted.event.as_ref().map_or(Ok(()), |event| check_event(event, now_ms()))?;
         self.call(SetSchedule { options, ..read_schedule(wanted, Origin::User)? }).await
     }
 }
@@ -60,7 +56,7 @@ pub(super) fn read_options(options: Option<ext::ScheduleOptions>) -> Result<Sche
     let ext::ScheduleOptions { start_ts, end_ts, count, jitter_ms, catch_up, grace_ms } =
         options.unwrap_or_default();
     for (field, at) in [("start_ts", start_ts), ("end_ts", end_ts)] {
-        at.map_or(Ok(()), |at| check_millis(field, at, now_ms())).map_err(Refused::invalid)?;
+        at.map_or(Ok(()), |at| check_millis(field, at, now_ms()))?;
     }
     let policy = if catch_up.is_empty() { Some(CatchUp::All) } else { CatchUp::of_word(&catch_up) };
     let unknown = || Refused::invalid(format!("catch_up is {catch_up:?}: it must be all, latest or skip"));

@@ -46,8 +46,8 @@ fn decode(wanted: ReplayRequest, now_ms: i64) -> Result<Replay, Refused> {
             return invalid(format!("{what} is {value}: it must not be negative"));
         }
     }
-    check_millis("start_ts", start_ts, now_ms).map_err(Refused::invalid)?;
-    check_millis("end_ts", end_ts, now_ms).map_err(Refused::invalid)?;
+    check_millis("start_ts", start_ts, now_ms)?;
+    check_millis("end_ts", end_ts, now_ms)?;
     if start_ts > 0 && start_offset > 0 {
         return invalid("set either start_ts or start_offset, not both".to_owned());
     }

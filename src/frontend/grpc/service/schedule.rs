@@ -10,7 +10,7 @@ use super::{Api, respond, status};
 use crate::shared::convert::{self, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::internal::{
-    Backfill, CancelEvents, DeleteSchedule, GetScheduled, ListScheduled, ListSchedules, PauseSchedule,
+    Backfill, CancelEvents, DeleteSchedule, Fault, GetScheduled, ListScheduled, ListSchedules, PauseSchedule,
     Refused, RescheduleEvents, Rescheduled, ScheduleOptions, TriggerSchedule,
 };
 use chronon_wire::internal::cronos_db::{Event, PublishResponse};
@@ -86,8 +86,8 @@ impl ScheduleService for Api {
         request: Request<BackfillRequest>,
     ) -> Result<Response<BackfillResponse>, Status> {
         let BackfillRequest { topic, name, from_ts: from_ms, to_ts: to_ms } = request.into_inner();
-        check_millis("from_ts", from_ms, now_ms()).map_err(Status::invalid_argument)?;
-        check_millis("to_ts", to_ms, now_ms()).map_err(Status::invalid_argument)?;
+        check_millis("from_ts", from_ms, now_ms()).map_err(|error| status(&error))?;
+        check_millis("to_ts", to_ms, now_ms()).map_err(|error| status(&error))?;
         let done = self.ask(Backfill { topic, name, from_ms, to_ms }).await?;
         Ok(Response::new(BackfillResponse {
             published_count: done.published.cast_signed(),
@@ -120,7 +120,7 @@ impl ScheduleService for Api {
             Err(_) => return change(Err(Refused::invalid("delay_ms must not be negative".to_owned()))),
         };
         if let Due::At(at) = due {
-            check_millis("schedule_ts", at, now_ms()).map_err(Status::invalid_argument)?;
+            check_millis("schedule_ts", at, now_ms()).map_err(|error| status(&error))?;
         }
         let event = EventName { partition_key: wanted.partition_key, message_id: wanted.message_id };
         change(self.call(RescheduleEvents { topic: wanted.topic, event, due }).await)
@@ -141,7 +141,7 @@ fn change(changed: Result<Rescheduled, Refused>) -> Result<Response<ChangeRespon
             offset: signed(offset),
             schedule_ts,
         })),
-        Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
+        Err(Refused::Invalid(Fault { why: error, .. }) | Refused::NotFound(error)) => {
             Ok(Response::new(ChangeResponse { error, ..ChangeResponse::default() }))
         }
         Err(other) => Err(status(&other)),

@@ -71,7 +71,7 @@ fn read(request: ext::ScheduleWebhookRequest) -> Result<ScheduleWebhook, Refused
         None => WebhookTiming::default(),
         Some(Timing::DelayMs(delay)) => WebhookTiming::Once(Due::In(delay)),
         Some(Timing::ScheduleTs(at)) => {
-            check_millis("schedule_ts", at, now_ms()).map_err(Refused::invalid)?;
+            check_millis("schedule_ts", at, now_ms())?;
             WebhookTiming::Once(Due::At(at.max(1)))
         }
         Some(Timing::Recurrence(ext::WebhookRecurrence { cron, zone, every_ms, options })) => {

@@ -1,14 +1,12 @@
 //! Errors as problem documents (RFC 9457).
 
-use std::time::Duration;
-
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use chronon_broker::api::internal::Refused;
+use chronon_broker::api::internal::{self as api, ErrorCode, Field, Refused};
 use chronon_wire::limits::shorten;
 
 /// An error (RFC 9457).
@@ -164,27 +162,54 @@ impl Problem {
         }
         response
     }
-
-    fn after(self, wait: Duration) -> Self {
-        let ms = u32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
-        Self { retry_after_ms: Some(ms), ..self }
-    }
 }
 
 impl From<Refused> for Problem {
     fn from(refused: Refused) -> Self {
-        let problem = |code| Self::new(code, refused.to_string());
-        match &refused {
-            Refused::Unavailable(_) => problem(Code::Unavailable),
-            Refused::Overloaded(_) => problem(Code::Overloaded),
-            Refused::Invalid(_) => problem(Code::Invalid),
-            Refused::NotFound(_) => problem(Code::NotFound),
-            Refused::NotAMember => problem(Code::LeaseLost),
-            Refused::Replaced => problem(Code::Conflict),
-            Refused::Unauthenticated(_) => problem(Code::Unauthenticated),
-            Refused::Denied(_) => problem(Code::Denied),
-            Refused::OverQuota { retry_after, .. } => problem(Code::OverQuota).after(*retry_after),
-        }
+        let code = match refused.code() {
+            ErrorCode::Unavailable => Code::Unavailable,
+            ErrorCode::Overloaded => Code::Overloaded,
+            ErrorCode::Invalid => Code::Invalid,
+            ErrorCode::NotScheduled => Code::NotScheduled,
+            ErrorCode::NotFound => Code::NotFound,
+            ErrorCode::NotAMember => Code::LeaseLost,
+            ErrorCode::Replaced => Code::Conflict,
+            ErrorCode::Unauthenticated => Code::Unauthenticated,
+            ErrorCode::Denied => Code::Denied,
+            ErrorCode::OverQuota => Code::OverQuota,
+        };
+        let (retry, retry_after_ms) = match refused.retry() {
+            api::Retry::Never => (Retry::Never, None),
+            api::Retry::Safe | api::Retry::OutcomeUnknown => (Retry::Elsewhere, Some(RETRY_AFTER_MS)),
+            api::Retry::After(pause) => {
+                (Retry::Later, Some(u32::try_from(pause.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)))
+            }
+        };
+        let field = refused.field().map(|field| field_name(field).into());
+        Self { retry, retry_after_ms, field, ..Self::new(code, refused.to_string()) }
+    }
+}
+
+/// Returns the name that requests of this API have for a field.
+pub(super) fn field_name(field: Field) -> &'static str {
+    match field {
+        Field::MessageId => "id",
+        Field::OrderingKey => "key",
+        Field::PartitionKey => "meta.partition_key",
+        Field::PayloadBytesMax => "max_payload_bytes",
+        Field::DedupIdsMax => "max_dedup_ids",
+        Field::Group => "group",
+        Field::AckTimeout => "lease",
+        Field::Credits => "credits",
+        Field::Wait => "wait",
+        Field::Timeout => "timeout",
+        Field::Rate => "rate",
+        Field::Every => "every",
+        Field::Start => "start",
+        Field::End => "end",
+        Field::Jitter => "jitter",
+        Field::Grace => "grace",
+        same => same.name(),
     }
 }
 

@@ -8,7 +8,9 @@ use futures_util::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::grpc::service::{Answers, Api, results, status, wrong_item};
-use chronon_broker::api::internal::{ChangeNodes, ClusterStatus, Item, NodeChange, Refused, TransferLeader};
+use chronon_broker::api::internal::{
+    ChangeNodes, ClusterStatus, Fault, Item, NodeChange, Refused, TransferLeader,
+};
 use chronon_wire::internal::ext::cluster_service_server::ClusterService;
 use chronon_wire::internal::ext::{
     AddNodeRequest, BackupRecord, BackupRequest, ClusterStatusRequest, ClusterStatusResponse, ConsensusGroup,
@@ -42,7 +44,7 @@ impl ClusterService for Api {
         let answer =
             match self.call(TransferLeader { group: GroupId::new(group), to: NodeId::new(node) }).await {
                 Ok(()) => TransferLeaderResponse { success: true, error: String::new() },
-                Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
+                Err(Refused::Invalid(Fault { why: error, .. }) | Refused::NotFound(error)) => {
                     TransferLeaderResponse { success: false, error }
                 }
                 Err(other) => return Err(status(&other)),
@@ -116,7 +118,7 @@ impl Api {
                 waits_for: step.waits_for.unwrap_or_default(),
             }),
             Ok(_) => Err(wrong_item()),
-            Err(Refused::Invalid(why)) => Err(Status::failed_precondition(why)),
+            Err(Refused::Invalid(fault)) => Err(Status::failed_precondition(fault.why)),
             Err(other) => Err(status(&other)),
         });
         steps.boxed()

@@ -137,7 +137,7 @@ fn place(to: Option<To>) -> Result<Start, Refused> {
         Some(To::Beginning(true)) => Ok(Start::Earliest),
         Some(To::End(true)) => Ok(Start::Latest),
         Some(To::ReadyTs(ms)) if ms >= 0 => {
-            check_millis("ready_ts", ms, now_ms()).map_err(Refused::invalid)?;
+            check_millis("ready_ts", ms, now_ms())?;
             Ok(Start::Since(at_ms(ms)))
         }
         Some(To::ReadySeq(seq)) if seq >= 0 => Ok(Start::At(u64::try_from(seq).unwrap_or_default())),

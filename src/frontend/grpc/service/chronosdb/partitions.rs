@@ -110,7 +110,7 @@ impl PartitionService for Api {
         let error = match split_call(&wanted, &state) {
             Ok(call) => match self.call(call).await {
                 Ok(_) => String::new(),
-                Err(Refused::Invalid(why)) => why,
+                Err(Refused::Invalid(fault)) => fault.why,
                 Err(error) => return Err(status(&error)),
             },
             Err(why) => why,

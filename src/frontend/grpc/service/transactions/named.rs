@@ -13,7 +13,7 @@ use crate::shared::timestamps::now_ms;
 use crate::shared::transactions::metadata::{checked_id, timeout};
 use crate::shared::transactions::parts::{acknowledgement, decode_all};
 use chronon_broker::api::internal::{
-    Acknowledgement, BeginTransaction, EndTransaction, Refused, Stage, Transact, TransactionEnd,
+    Acknowledgement, BeginTransaction, EndTransaction, Fault, Refused, Stage, Transact, TransactionEnd,
 };
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::cronos_db::transaction_service_server::TransactionService;
@@ -114,7 +114,7 @@ fn ack_response((request, settled): (pb::AckRequest, Settled)) -> pb::AckRespons
 fn outcome(result: Result<(), Refused>) -> Result<(bool, String), Status> {
     match result {
         Ok(()) => Ok((true, String::new())),
-        Err(Refused::Invalid(why) | Refused::NotFound(why)) => Ok((false, why)),
+        Err(Refused::Invalid(Fault { why, .. }) | Refused::NotFound(why)) => Ok((false, why)),
         Err(other) => Err(status(&other)),
     }
 }

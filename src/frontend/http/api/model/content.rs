@@ -16,7 +16,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use utoipa::ToSchema;
 
 use crate::http::api::decode::json;
-use crate::http::api::problem::{Code, Problem};
+use crate::http::api::problem::{Code, Problem, field_name};
 use chronon_broker::api::internal::UpdateSchedule;
 use chronon_broker::validate::{self, Draft, Field, InvalidEvent, Origin};
 
@@ -97,14 +97,10 @@ impl Content {
 
 impl From<InvalidEvent> for Problem {
     fn from(error: InvalidEvent) -> Self {
-        let field = match error.field {
-            Field::Content => return Self::new(Code::TooLarge, error.to_string()),
-            Field::MessageId => "id",
-            Field::OrderingKey => "key",
-            Field::PartitionKey => "meta.partition_key",
-            other => other.name(),
-        };
-        Self::invalid(field, format_args!("it {}", error.cause))
+        if error.field == Field::Content {
+            return Self::new(Code::TooLarge, error.to_string());
+        }
+        Self::invalid(field_name(error.field), format_args!("it {}", error.cause))
     }
 }
 

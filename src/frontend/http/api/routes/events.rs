@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::{EventName, EventStatus, EventsError};
+use chronon_core::events::{EventName, EventStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -12,12 +12,12 @@ use crate::http::api::model::event::{Event, ListedEvent, State};
 use crate::http::api::model::fate::EventFate;
 use crate::http::api::model::paging::{PageQuery, limit, next_page};
 use crate::http::api::model::times::{Calendar, DateTime, Span, Time, Timing};
-use crate::http::api::problem::{Code, Problem};
+use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use chronon_broker::api::internal::{
-    CancelEvents, FindEvents, InspectEvent, ListDue, ListEvents, ListScheduled, Page, Refused,
-    RescheduleEvents, StoredEvent,
+    CancelEvents, FindEvents, InspectEvent, ListDue, ListEvents, ListScheduled, Page, RescheduleEvents,
+    StoredEvent,
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -228,12 +228,12 @@ async fn reschedule(cx: Context, query: IdQuery, input: MoveInput) -> Result<Jso
         event: query.name(&cx),
         due: Calendar::new(cx.now()).due(timing)?,
     };
-    let moved = cx.call(call).await.map_err(unchanged)?;
+    let moved = cx.call(call).await?;
     Ok(Json(ChangedEvent { topic: cx.topic(), id: cx.path("id"), due: Some(DateTime(moved.due_ms)) }))
 }
 
 async fn cancel(cx: Context, query: IdQuery, _: Nothing) -> Result<Json<ChangedEvent>, Problem> {
-    cx.call(CancelEvents { topic: cx.topic(), event: query.name(&cx) }).await.map_err(unchanged)?;
+    cx.call(CancelEvents { topic: cx.topic(), event: query.name(&cx) }).await?;
     Ok(Json(ChangedEvent { topic: cx.topic(), id: cx.path("id"), due: None }))
 }
 
@@ -247,14 +247,4 @@ fn scheduled(page: Page<StoredEvent>, encoding: Option<Encoding>) -> Json<EventP
     let events =
         page.rows.into_iter().map(|event| ListedEvent::of(event, None, encoding.unwrap_or_default()));
     Json(EventPage { events: events.collect(), next_page: next_page(page.next) })
-}
-
-/// Tells a change that has come too late from an invalid one. The broker has only a text for it.
-fn unchanged(refused: Refused) -> Problem {
-    match refused {
-        Refused::Invalid(why) if why.starts_with(&EventsError::NotScheduled(String::new()).to_string()) => {
-            Problem::new(Code::NotScheduled, why)
-        }
-        other => other.into(),
-    }
 }

@@ -178,7 +178,7 @@ async fn create(cx: Context, _: Nothing, input: TopicInput) -> Result<Json<Topic
     }
     let dedicated = input.dedicated()?;
     let wanted = input.change(cx.topic())?;
-    let config = wanted.apply(&TopicConfig::default())?;
+    let config = wanted.applied_to(&TopicConfig::default())?;
     let partitions = match input.partitions {
         Some(given) => given,
         None => match cx.call(DescribeTopics { topic: Some(cx.topic()) }).await {
@@ -189,7 +189,7 @@ async fn create(cx: Context, _: Nothing, input: TopicInput) -> Result<Json<Topic
         },
     };
     let known = cx.call(CreateTopic { topic: cx.topic(), partitions, config, dedicated }).await?;
-    if wanted.apply(&known.topic.config)? != known.topic.config {
+    if wanted.applied_to(&known.topic.config)? != known.topic.config {
         let why = format!("topic {} exists with other settings; change them with PATCH", known.name);
         return Err(Problem::new(Code::Conflict, why));
     }

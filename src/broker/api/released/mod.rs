@@ -1,0 +1,17 @@
+//! The calls, replies and errors whose working types differ from those of version 0.2.0.
+//!
+//! A call converts to the working one on its way in, and a reply or an item converts back on its way out.
+//! New calls, fields and items are left out.
+
+mod backup;
+mod errors;
+mod events;
+mod table;
+
+pub use backup::{BackedUpEvent, BackupRecord, Restore};
+pub use errors::{LogDirectory, LogError, Refused};
+pub use events::{
+    Delivered, Inspected, Letter, ListedEvent, Publish, PublishBatch, ReplaceEvent, SetSchedule, Settlements,
+    Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
+};
+pub use table::{Call, Item, Request, Response};
