@@ -50,6 +50,7 @@ fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
     let signed_by = |key: &Ed25519KeyPair, changes| {
         jwt(json!({ "alg": "EdDSA", "kid": "ed" }), changes, |text| key.sign(text).as_ref().to_vec())
     };
+    let with_header = |header| jwt(header, json!({}), |text| own.sign(text).as_ref().to_vec());
     let valid = signed_by(&own, json!({}));
     assert_refused(node.run(&valid, "auth status"), "accepts none");
     assert_refused(trust(&[json!({ "kty": "oct", "k": "c2VjcmV0" })]), "key 1 of the key set is not for");
@@ -69,6 +70,14 @@ fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
         (jwt(json!({ "alg": "none" }), json!({}), |_| Vec::new()), "no key"),
         (signed_by(&own, json!({ "iss": "other" })), "`iss`"),
         (signed_by(&own, json!({ "aud": "other" })), "`aud`"),
+        (signed_by(&own, json!({ "iss": ["login"] })), "`iss`"),
+        (signed_by(&own, json!({ "iss": null })), "`iss`"),
+        (signed_by(&own, json!({ "aud": 7 })), "`aud`"),
+        (signed_by(&own, json!({ "nbf": "99999999999" })), "not a time"),
+        (signed_by(&own, json!({ "exp": "99999999999" })), "must expire"),
+        (with_header(json!({ "alg": "EdDSA", "crit": ["b64"] })), "`crit`"),
+        (with_header(json!({ "alg": "EdDSA", "kid": "other" })), "no key"),
+        (with_header(json!({ "alg": "ES256" })), "no key"),
         (signed_by(&own, json!({ "exp": null })), "must expire"),
         (signed_by(&own, json!({ "exp": 1 })), "has expired"),
         (signed_by(&own, json!({ "nbf": 1e10 })), "not valid yet"),

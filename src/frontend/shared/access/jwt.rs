@@ -7,35 +7,72 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use chronon_core::catalog::access::{JwtAlgorithm, JwtIssuer, JwtKey};
 use chronon_core::types::Timestamp;
-use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
-};
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde_json::Value;
 
 use chronon_broker::api::internal::Claims;
 
 /// Returns the claims of a token that `trusted` has issued. An error quotes nothing of the token.
 pub(super) fn verify(token: &str, trusted: &JwtIssuer) -> Result<Claims, &'static str> {
-    let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
-    let (header, payload) = signed.split_once('.').ok_or(MALFORMED)?;
-    let (header, signature) = (json(header)?, decode(signature)?);
+    let header = header_of(token).ok_or(MALFORMED)?;
     if header.get("crit").is_some() {
         return Err("the JWT has a `crit` header, and no extension is supported");
     }
-    let is_named = |key: &&JwtKey| {
-        header["alg"] == name(&key.algorithm)
-            && (key.id.is_empty() || header.get("kid").is_none_or(|id| *id == key.id))
-    };
-    let key = trusted.keys.iter().filter(is_named).find(|key| has_signed(&key.algorithm, signed, &signature));
-    let key = key.ok_or("no key of the cluster's key set has signed the JWT")?;
-
-    let claims = json(payload)?;
-    if claims["iss"] != trusted.issuer {
-        return Err("the JWT's `iss` is not the issuer that the cluster trusts");
+    let wanted: Option<Algorithm> = header["alg"].as_str().and_then(|name| name.parse().ok());
+    for key in &trusted.keys {
+        let (algorithm, public_key) = verifier(&key.algorithm);
+        let is_named = key.id.is_empty() || header.get("kid").is_none_or(|id| *id == key.id);
+        if wanted != Some(algorithm) || !is_named {
+            continue;
+        }
+        let error = match jsonwebtoken::decode(token, &public_key, &validation(algorithm, trusted)) {
+            Ok(decoded) => return claims(&decoded.claims, key, trusted),
+            Err(error) => error,
+        };
+        // The library's own texts may quote the token.
+        return Err(match error.kind() {
+            ErrorKind::InvalidSignature => continue,
+            ErrorKind::InvalidIssuer => OTHER_ISSUER,
+            ErrorKind::InvalidAudience | ErrorKind::MissingRequiredClaim(_) => OTHER_AUDIENCE,
+            _ => MALFORMED,
+        });
     }
-    let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
-    if !audiences.iter().any(|audience| *audience == trusted.audience) {
-        return Err("the JWT's `aud` does not name this cluster's audience");
+    Err("no key of the cluster's key set has signed the JWT")
+}
+
+/// The library's header drops `crit`.
+fn header_of(token: &str) -> Option<Value> {
+    let (header, _) = token.split_once('.')?;
+    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(header).ok()?).ok()
+}
+
+fn verifier(key: &JwtAlgorithm) -> (Algorithm, DecodingKey) {
+    // Despite their names, the two `_der` functions take raw keys.
+    match key {
+        JwtAlgorithm::Rs256 { n, e } => (Algorithm::RS256, DecodingKey::from_rsa_raw_components(n, e)),
+        JwtAlgorithm::Es256 { x, y } => {
+            (Algorithm::ES256, DecodingKey::from_ec_der(&[&[UNCOMPRESSED_POINT][..], x, y].concat()))
+        }
+        JwtAlgorithm::EdDsa(point) => (Algorithm::EdDSA, DecodingKey::from_ed_der(point)),
+    }
+}
+
+fn validation(algorithm: Algorithm, trusted: &JwtIssuer) -> Validation {
+    let mut validation = Validation::new(algorithm);
+    // With either check, the library would read this machine's clock.
+    validation.validate_exp = false;
+    validation.validate_nbf = false;
+    validation.set_issuer(&[&trusted.issuer]);
+    validation.set_audience(&[&trusted.audience]);
+    validation.set_required_spec_claims(&["aud"]);
+    validation
+}
+
+/// The library skips a claim of the wrong type unless it is required, so each type is checked here.
+fn claims(claims: &Value, key: &JwtKey, trusted: &JwtIssuer) -> Result<Claims, &'static str> {
+    if !claims["iss"].is_string() {
+        return Err(OTHER_ISSUER);
     }
     Ok(Claims {
         subject: claims["sub"].as_str().ok_or("the JWT has no `sub`")?.to_owned(),
@@ -50,43 +87,13 @@ pub(super) fn verify(token: &str, trusted: &JwtIssuer) -> Result<Claims, &'stati
     })
 }
 
-/// Returns the algorithm's name in a header or a key set.
-pub(super) fn name(algorithm: &JwtAlgorithm) -> &'static str {
-    match algorithm {
-        JwtAlgorithm::Rs256 { .. } => "RS256",
-        JwtAlgorithm::Es256 { .. } => "ES256",
-        JwtAlgorithm::EdDsa(_) => "EdDSA",
-    }
-}
-
-fn has_signed(algorithm: &JwtAlgorithm, signed: &str, signature: &[u8]) -> bool {
-    let message = signed.as_bytes();
-    let verified = match algorithm {
-        JwtAlgorithm::Rs256 { n, e } => {
-            RsaPublicKeyComponents { n, e }.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature)
-        }
-        JwtAlgorithm::Es256 { x, y } => {
-            let point = [&[UNCOMPRESSED_POINT][..], x, y].concat();
-            UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signature)
-        }
-        JwtAlgorithm::EdDsa(key) => UnparsedPublicKey::new(&ED25519, key).verify(message, signature),
-    };
-    verified.is_ok()
-}
-
 /// Reads seconds since the Unix epoch. The cast saturates.
 fn time(claim: &Value) -> Option<Timestamp> {
     claim.as_f64().map(|seconds| Timestamp::from_nanos((seconds * 1e9) as u64))
 }
 
-fn json(part: &str) -> Result<Value, &'static str> {
-    serde_json::from_slice(&decode(part)?).map_err(|_| MALFORMED)
-}
-
-fn decode(part: &str) -> Result<Vec<u8>, &'static str> {
-    BASE64_URL_SAFE_NO_PAD.decode(part).map_err(|_| MALFORMED)
-}
-
 const MALFORMED: &str = "the token is neither an API token nor a signed JWT";
+const OTHER_ISSUER: &str = "the JWT's `iss` is not the issuer that the cluster trusts";
+const OTHER_AUDIENCE: &str = "the JWT's `aud` does not name this cluster's audience";
 /// The first byte of an elliptic-curve point in SEC 1.
 const UNCOMPRESSED_POINT: u8 = 4;

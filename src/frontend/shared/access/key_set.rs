@@ -3,9 +3,9 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use chronon_core::catalog::access::{JwtAlgorithm, JwtKey};
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm};
+use serde::Deserialize as _;
 use serde_json::Value;
-
-use super::jwt;
 
 /// The signature keys of a set.
 #[derive(Debug, Default)]
@@ -54,28 +54,37 @@ impl KeySet {
 }
 
 fn read_key(key: &Value) -> Result<JwtKey, String> {
-    let bytes = |name: &str| {
-        let decoded = key[name].as_str().and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
-        decoded.ok_or_else(|| format!("has no `{name}` in base64url"))
+    let key = Jwk::deserialize(key).map_err(|_| format!("{UNSUPPORTED}, or is malformed"))?;
+    let bytes = |name: &str, text: &str| {
+        BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| format!("has no `{name}` in base64url"))
     };
     // Some issuers write a sign byte, which the verifier does not take.
-    let number = |name| bytes(name).map(|bytes| bytes.into_iter().skip_while(|byte| *byte == 0).collect());
-    let coordinate =
-        |name| bytes(name)?.try_into().map_err(|_| format!("has an `{name}` that is not 32 bytes long"));
-    let algorithm = match (key["kty"].as_str(), key["crv"].as_str()) {
-        (Some("RSA"), _) => JwtAlgorithm::Rs256 { n: number("n")?, e: number("e")? },
-        (Some("EC"), Some("P-256")) => JwtAlgorithm::Es256 { x: coordinate("x")?, y: coordinate("y")? },
-        (Some("OKP"), Some("Ed25519")) => JwtAlgorithm::EdDsa(coordinate("x")?),
+    let number =
+        |name, text| bytes(name, text).map(|bytes| bytes.into_iter().skip_while(|byte| *byte == 0).collect());
+    let coordinate = |name, text| {
+        bytes(name, text)?.try_into().map_err(|_| format!("has an `{name}` that is not 32 bytes long"))
+    };
+    let (name, algorithm) = match &key.algorithm {
+        AlgorithmParameters::RSA(rsa) => {
+            (KeyAlgorithm::RS256, JwtAlgorithm::Rs256 { n: number("n", &rsa.n)?, e: number("e", &rsa.e)? })
+        }
+        AlgorithmParameters::EllipticCurve(point) if point.curve == EllipticCurve::P256 => (
+            KeyAlgorithm::ES256,
+            JwtAlgorithm::Es256 { x: coordinate("x", &point.x)?, y: coordinate("y", &point.y)? },
+        ),
+        AlgorithmParameters::OctetKeyPair(point) if point.curve == EllipticCurve::Ed25519 => {
+            (KeyAlgorithm::EdDSA, JwtAlgorithm::EdDsa(coordinate("x", &point.x)?))
+        }
         _ => return Err(UNSUPPORTED.to_owned()),
     };
-    if key.get("alg").is_some_and(|name| *name != jwt::name(&algorithm)) {
+    if key.common.key_algorithm.is_some_and(|declared| declared != name) {
         return Err(UNSUPPORTED.to_owned());
     }
     // The catalog would refuse the whole set.
     if matches!(&algorithm, JwtAlgorithm::Rs256 { n, .. } if !(256..=1024).contains(&n.len())) {
         return Err("does not have 2048 to 8192 bits".to_owned());
     }
-    Ok(JwtKey { id: key["kid"].as_str().unwrap_or_default().to_owned(), algorithm })
+    Ok(JwtKey { id: key.common.key_id.unwrap_or_default(), algorithm })
 }
 
 const UNSUPPORTED: &str = "is not for RS256, ES256 or EdDSA with Ed25519";
