@@ -1,9 +1,10 @@
-//! Unstable: the stored forms of an event's optional fields, and the bytes of backups.
+//! Unstable: the stored forms of an event's optional fields, of backups, and of the field that an error blames.
 //!
 //! Every schema accepts the folded form within its limit of the meta, and a group's schema never falls. A
 //! command is therefore valid even if a later schema activates between its encoding and its execution.
 
 pub mod backup;
+mod errors;
 mod meta;
 mod secrets;
 #[cfg(test)]
@@ -14,6 +15,7 @@ use chronon_core::events::{EventName, NewEvent};
 use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
+pub(crate) use errors::blamed_field;
 pub use meta::{fold, unfold};
 pub(crate) use meta::{remove_unreadable_terms, unreadable_terms};
 pub use secrets::hide_headers_in;
