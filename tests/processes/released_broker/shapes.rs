@@ -23,7 +23,7 @@ use chronon_core::events::{
 };
 use chronon_core::placement::Change;
 use chronon_core::types::{Blob, GroupId, Hash, MembershipChange, Nanos, NodeId, Protocol, Timestamp};
-use chronon_status::{EndpointReport, GroupReport};
+use chronon_wire::status::{EndpointReport, GroupReport};
 
 macro_rules! structs {
     ($($name:ident { $($field:tt: $type:ty),* })*) => {$(
