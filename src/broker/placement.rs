@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::node::Freshness;
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::codec;
+use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::placement::{Change, MapQuery, MapView, PlacementCommand, PlacementError};
-use chronon_core::types::{Blob, NodeId};
+use chronon_core::types::{Blob, GroupId, NodeId, Op};
 use chronon_status::StatusReport;
 use chronon_status::placement::PlacementReport;
 
 use crate::api::Refused;
+use crate::io::{NodeReply, NodeRequest};
 use crate::membership::{PlanError, map_command};
 use crate::scheduler::Statuses;
-use crate::task::{Context, Step, refused};
+use crate::shared::Shared;
+use crate::task::{Context, Step, encoded, refused};
 
 /// Reads the map linearizably, and updates the broker's copy.
 pub(crate) fn read(cx: &mut Context<'_>) -> Step<Arc<MapView>> {
@@ -23,6 +26,31 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Step<Arc<MapView>> {
     )?;
     cx.once(|shared| shared.note_map(op, view.map.clone()))?;
     Ok(view)
+}
+
+/// Asks one replica for a map after `version`. A group of any kind gives some answer.
+pub(crate) fn query(
+    cx: &mut Context<'_>,
+    node: NodeId,
+    (group, freshness): (GroupId, Freshness),
+    version: u64,
+) -> Step<(Op, Blob)> {
+    let body = encoded(&BuiltinQuery::placement(MapQuery::After(version)));
+    match cx
+        .ask(node, NodeRequest::Query(Query { number: 0, group, about: About::State, body, freshness }))?
+    {
+        NodeReply::Query(QueryAnswer::State { op, body }) => Ok((op, body)),
+        other => {
+            Err(Refused::Unavailable(format!("node {node} answered {other:?} for group {group}")).into())
+        }
+    }
+}
+
+/// Updates the broker's copy from the catalog's answer to a [`query`].
+pub(crate) fn note_answer(shared: &mut Shared, op: Op, body: &Blob) {
+    // A node of an earlier release has no map.
+    let view = codec::decode(body.as_slice()).ok().as_ref().and_then(BuiltinView::placement);
+    shared.note_map(op, view.unwrap_or_default().map);
 }
 
 pub(crate) fn execute(cx: &mut Context<'_>, command: &PlacementCommand) -> Step<()> {

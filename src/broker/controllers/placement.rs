@@ -4,19 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::codec;
-use chronon_core::node::{About, AdminOp, AdminRequest, Answer, Freshness, Query, QueryAnswer, Role};
-use chronon_core::placement::{Action, Controller, MapQuery, Observation, PlacementCommand};
-use chronon_core::types::{Blob, GroupId, Monotonic, NodeId, Op};
+use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness, Role};
+use chronon_core::placement::{Action, Controller, Observation, PlacementCommand};
+use chronon_core::types::{Monotonic, NodeId};
 use chronon_status::placement::observe;
 
 use crate::api::Refused;
 use crate::io::{NodeReply, NodeRequest};
-use crate::placement;
+use crate::placement::{self, query};
 use crate::report::Report;
 use crate::shared::Shared;
-use crate::task::{Context, Next, Step, encoded};
+use crate::task::{Context, Next, Step};
 use crate::units::nanos;
 
 /// Polls the catalog's replicas for a newer map. It asks them in turn, because any one may lag.
@@ -26,11 +24,7 @@ pub(super) fn follow(cx: &mut Context<'_>) -> Step<()> {
             cx.once(|shared| (source(shared, *turn, *failures), shared.placed.map.version))?;
         let read = cx.attempt("read the placement map", |cx| {
             let (op, body) = query(cx, node, (cx.placement().catalog, Freshness::Stale), version)?;
-            cx.once(|shared| {
-                // A node of an earlier release has no map.
-                let view = codec::decode(body.as_slice()).ok().as_ref().and_then(BuiltinView::placement);
-                shared.note_map(op, view.unwrap_or_default().map);
-            })
+            cx.once(|shared| placement::note_answer(shared, op, &body))
         })?;
         (*turn, *failures) = (*turn + 1, if read.is_some() { 0 } else { *failures + 1 });
         if *failures > 1 {
@@ -137,24 +131,6 @@ fn perform(cx: &mut Context<'_>, action: &Action, seen: &Observation) -> Step<()
                 NodeReply::Answer(Answer::NotYet { .. }) => Ok(()),
                 other => Err(Refused::Unavailable(format!("group {group} answered {other:?}")).into()),
             }
-        }
-    }
-}
-
-/// Asks one replica for a map after `version`. A group of any kind gives some answer.
-fn query(
-    cx: &mut Context<'_>,
-    node: NodeId,
-    (group, freshness): (GroupId, Freshness),
-    version: u64,
-) -> Step<(Op, Blob)> {
-    let body = encoded(&BuiltinQuery::placement(MapQuery::After(version)));
-    match cx
-        .ask(node, NodeRequest::Query(Query { number: 0, group, about: About::State, body, freshness }))?
-    {
-        NodeReply::Query(QueryAnswer::State { op, body }) => Ok((op, body)),
-        other => {
-            Err(Refused::Unavailable(format!("node {node} answered {other:?} for group {group}")).into())
         }
     }
 }

@@ -1,41 +1,96 @@
 //! Drives a plan of `membership`, one step at a time. Under placement it changes the map instead, and
 //! waits for the controller.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::node::Answer;
-use chronon_core::types::{GroupId, NodeId};
-use chronon_status::members;
+use chronon_core::node::{Answer, Freshness, Role};
+use chronon_core::types::{Blob, GroupId, NodeId, Op};
+use chronon_status::{GroupReport, members};
 
 use crate::api::{CallId, ChangeNodes, Item, MembershipStep, Refused};
 use crate::cluster::{PAUSE, latest_report};
+use crate::io::{NodeReply, NodeRequest};
 use crate::membership::{self, GroupChange, Progress, Setback};
 use crate::placement;
-use crate::task::{Context, Next, Step};
+use crate::scheduler::Statuses;
+use crate::task::{Catch, Context, Next, Step};
 
 pub(crate) fn change_nodes(cx: &mut Context<'_>, call: CallId, request: &ChangeNodes) -> Step<()> {
     if cx.once(|shared| shared.is_placed())? {
         return change_map(cx, request);
     }
-    let statuses = cx.statuses()?;
-    let reports = statuses.values().flatten().flat_map(|report| &report.groups);
-    let groups: SortedSet<GroupId> = reports.map(|report| GroupId::new(report.group)).collect();
-    if groups.is_empty() {
-        let why = "no node has reported its groups; check that the nodes are running";
-        return Err(Refused::Unavailable(why.to_owned()).into());
-    }
-    let reports =
-        groups.into_iter().map(|group| latest_report(&statuses, group)).collect::<Result<Vec<_>, _>>()?;
-    let steps = membership::plan(&request.change, &reports).map_err(Refused::from)?;
+    let Some(reports) = await_current_reports(cx, request.timeout)? else {
+        return change_map(cx, request);
+    };
+    let steps = membership::plan(&request.change, &Vec::from_iter(reports.iter())).map_err(Refused::from)?;
     cx.each(&steps, |cx, step| complete(cx, call, step, request.timeout))?;
     Ok(())
 }
 
+/// Repeats [`current_reports`] until every group has a primary that answers.
+fn await_current_reports(cx: &mut Context<'_>, timeout: Duration) -> Step<Option<Arc<Vec<GroupReport>>>> {
+    let deadline = cx.now()? + timeout;
+    cx.repeat(None, |cx, reports| match current_reports(cx).catch()? {
+        Ok(current) => {
+            *reports = current;
+            Ok(Next::Done)
+        }
+        Err(refusal) if cx.now()? >= deadline => Err(refusal.into()),
+        Err(_) => cx.sleep(PAUSE).map(|()| Next::Again),
+    })
+}
+
+/// Returns a report of each group that has every change committed before now, or `None` if the cluster
+/// turns out to use placement.
+fn current_reports(cx: &mut Context<'_>) -> Step<Option<Arc<Vec<GroupReport>>>> {
+    let statuses = cx.statuses()?;
+    // This node may have missed that placement was turned on.
+    let catalog = cx.placement().catalog;
+    let (_, op, body) = read_at_primary(cx, &statuses, catalog)?;
+    let is_placed = cx.once(|shared| {
+        placement::note_answer(shared, op, &body);
+        shared.is_placed() || shared.placed.map.settings.is_some()
+    })?;
+    if is_placed {
+        return Ok(None);
+    }
+    // A node that waits for a snapshot of a group does not report that group.
+    let reported = statuses.values().flatten().flat_map(|report| &report.groups);
+    let mut groups: SortedSet<GroupId> = reported.map(|report| GroupId::new(report.group)).collect();
+    groups.extend(cx.config().groups.iter().map(|init| init.group));
+    let reports = cx.each(&Vec::from_iter(groups), |cx, group| {
+        // The nodes that have answered may all lag, and their primary may be deposed.
+        let (primary, op, _) = read_at_primary(cx, &statuses, *group)?;
+        let report = report_of(cx, primary, *group)?.filter(|report| report.applied >= op.get());
+        Ok(report.ok_or_else(|| Refused::Unavailable(no_primary(*group)))?)
+    })?;
+    Ok(Some(reports))
+}
+
+/// Makes a linearizable read of the placement map, to which a group of any kind gives some answer.
+fn read_at_primary(cx: &mut Context<'_>, statuses: &Statuses, group: GroupId) -> Step<(NodeId, Op, Blob)> {
+    let primary = latest_report(statuses, group).ok().and_then(|report| report.primary);
+    let primary = NodeId::new(primary.ok_or_else(|| Refused::Unavailable(no_primary(group)))?);
+    let (op, body) = placement::query(cx, primary, (group, Freshness::Linearizable), 0)?;
+    Ok((primary, op, body))
+}
+
+/// Asks one node for its report of a group. Returns `None` if it gives none.
+fn report_of(cx: &mut Context<'_>, node: NodeId, group: GroupId) -> Step<Option<GroupReport>> {
+    Ok(match cx.ask(node, NodeRequest::Status).catch()? {
+        Ok(NodeReply::Status(status)) => status.groups.into_iter().find(|report| report.group == group.get()),
+        _ => None,
+    })
+}
+
 fn change_map(cx: &mut Context<'_>, request: &ChangeNodes) -> Step<()> {
     let before = placement::read(cx)?;
-    for change in membership::plan_map(&request.change, None, &before.map).map_err(Refused::from)? {
-        placement::change(cx, &change)?;
+    let changes = membership::plan_map(&request.change, None, &before.map).map_err(Refused::from)?;
+    membership::check_known(&request.change, &before.map).map_err(Refused::from)?;
+    for change in &changes {
+        placement::change(cx, change)?;
     }
     cx.repeat((0, Duration::ZERO), |cx, (version, deadline)| {
         let view = placement::read(cx)?;
@@ -78,20 +133,25 @@ fn complete(cx: &mut Context<'_>, call: CallId, step: &GroupChange, timeout: Dur
 
 /// Requests a change once. Returns `None` if it is done, or else the reason why it is pending.
 fn request(cx: &mut Context<'_>, step: &GroupChange, deadline: Duration) -> Step<Option<String>> {
-    let GroupChange { group, change } = step;
-    let mut statuses = cx.statuses()?;
-    let report = latest_report(&statuses, *group)?;
-    if members::is_done(report, change) {
+    let GroupChange { group, change, .. } = step;
+    let statuses = cx.statuses()?;
+    let mut report = latest_report(&statuses, *group).ok().filter(|report| step.is_recent(report)).cloned();
+    if report.as_ref().is_some_and(|report| members::is_done(report, change)) {
         return Ok(None);
     }
+    // A primary that only others name may not have entered the epoch, and would decline a valid step.
+    let primary = report.as_ref().filter(|report| report.is(Role::Primary)).and_then(|report| report.primary);
     let mut setback = Setback::Pending;
-    let reason = match report.primary.map(NodeId::new) {
-        None => format!("group {group} has no reachable primary"),
+    let reason = match primary.map(NodeId::new) {
+        None => no_primary(*group),
         Some(node) => match cx.admin(node, step.request())? {
             Ok(Answer::Committed { .. }) => return Ok(None),
             Ok(Answer::Declined { why }) => {
-                setback = Setback::Declined;
-                statuses = cx.statuses()?;
+                // It also declines a step that has just committed, which no other node need know yet.
+                report = report_of(cx, node, *group)?;
+                if report.as_ref().is_some_and(|report| report.is(Role::Primary) && step.is_recent(report)) {
+                    setback = Setback::Declined;
+                }
                 why
             }
             Ok(Answer::NotYet { why }) | Err(why) => why,
@@ -99,12 +159,16 @@ fn request(cx: &mut Context<'_>, step: &GroupChange, deadline: Duration) -> Step
             Ok(answer) => format!("node {node} answered {answer:?}"),
         },
     };
-    match step.progress(setback, latest_report(&statuses, *group).ok(), cx.now()? >= deadline) {
+    match step.progress(setback, report.as_ref(), cx.now()? >= deadline) {
         Progress::Done => Ok(None),
         Progress::Retry => Ok(Some(reason)),
         Progress::Declined => Err(Refused::Invalid(format!("group {group}, {change}: {reason}")).into()),
         Progress::TimedOut => Err(Refused::Unavailable(format!("group {group}, {change}: {reason}")).into()),
     }
+}
+
+fn no_primary(group: GroupId) -> String {
+    format!("group {group} has no reachable primary")
 }
 
 /// The assumed size of a progress report.

@@ -12,6 +12,8 @@ use crate::api::NodeChange;
 pub struct GroupChange {
     pub group: GroupId,
     pub change: MembershipChange,
+    /// The earliest epoch that can have all steps before this one.
+    epoch: u32,
 }
 
 /// The result of a request that was not reported as committed.
@@ -69,8 +71,8 @@ pub fn plan_forced(
         return Ok(None);
     }
     let survivor = voters(group).find(|voter| *voter != lost && answering.contains(voter));
-    let step =
-        GroupChange { group: GroupId::new(group.group), change: MembershipChange::Outlive { node: lost } };
+    let change = MembershipChange::Outlive { node: lost };
+    let step = GroupChange { group: GroupId::new(group.group), change, epoch: group.epoch };
     Ok(Some((survivor.ok_or(PlanError::NoSurvivor(group.group))?, step)))
 }
 
@@ -99,10 +101,16 @@ impl GroupChange {
         }
     }
 
+    /// Returns false for the report of a replica that lags. It says nothing about this step, but may
+    /// show a member that has left since, or lack one that has joined.
+    pub(crate) fn is_recent(&self, report: &GroupReport) -> bool {
+        report.epoch >= self.epoch
+    }
+
     /// Decides how to go on. After a decline, `report` must be newer than that answer.
     pub fn progress(&self, setback: Setback, report: Option<&GroupReport>, is_overdue: bool) -> Progress {
         // An earlier request may have committed although its reply was lost.
-        if report.is_some_and(|report| members::is_done(report, &self.change)) {
+        if report.is_some_and(|report| self.is_recent(report) && members::is_done(report, &self.change)) {
             return Progress::Done;
         }
         match setback {
@@ -120,7 +128,8 @@ fn steps(
     let mut steps = Vec::new();
     for report in groups {
         let group = GroupId::new(report.group);
-        steps.extend(changes(report).into_iter().map(|change| GroupChange { group, change }));
+        let changes = changes(report).into_iter().zip(report.epoch..);
+        steps.extend(changes.map(|(change, epoch)| GroupChange { group, change, epoch }));
     }
     steps
 }

@@ -28,6 +28,17 @@ pub fn plan_map(change: &NodeChange, zone: Option<String>, map: &Map) -> Result<
     }
 }
 
+/// Checks that the node to replace is in the map. The API answers "not found" otherwise, so it must not
+/// first add the new node, which would cancel a drain of that node.
+pub(crate) fn check_known(change: &NodeChange, map: &Map) -> Result<(), PlanError> {
+    match change {
+        NodeChange::Replace { node, .. } if !map.nodes.contains_key(node) => {
+            Err(PlacementError::UnknownNode(*node).into())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Returns true once the new node has confirmed an assignment, and the old node has left the map.
 pub(crate) fn has_taken_effect(change: &NodeChange, map: &Map) -> bool {
     let has_joined = |node| map.nodes.get(node).is_some_and(|entry| entry.confirmed > 0);

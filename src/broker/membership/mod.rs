@@ -13,8 +13,8 @@ use chronon_core::types::NodeId;
 
 use crate::api::Refused;
 pub use groups::{GroupChange, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced};
-pub(crate) use map::has_taken_effect;
 pub use map::{check_activation, map_command, plan_map};
+pub(crate) use map::{check_known, has_taken_effect};
 
 /// The reason why a change has no plan.
 #[derive(Debug, PartialEq, thiserror::Error)]

@@ -95,6 +95,14 @@ fn a_step_fails_only_if_it_has_not_taken_effect() {
 }
 
 #[test]
+fn a_report_from_before_the_plan_does_not_finish_a_step() {
+    let before_joining = group(0, &[STAYING], &[]);
+    let joined = GroupReport { epoch: 2, ..group(0, &[STAYING, NEW], &[]) };
+    let step = plan(&NodeChange::Leave { node: NEW }, &[&joined]).unwrap().remove(0);
+    assert_eq!(step.progress(Setback::Pending, Some(&before_joining), false), Progress::Retry);
+}
+
+#[test]
 fn the_map_takes_no_learner_and_no_replacement_for_an_unknown_node() {
     let map = Map::default();
     let join = |votes| NodeChange::Join { node: NEW, address: ADDRESS.to_owned(), votes };
