@@ -1,8 +1,8 @@
 //! The names of the topics, consumer groups and endpoints that simulated users create.
 
-use chronon_core::types::Hash;
+use chronon_core::types::{Hash, NodeId};
 
-use crate::config::BrokerSetup;
+use crate::config::{BrokerSetup, PlacementSetup};
 
 /// The topic of all publishers.
 pub(super) const ORDERS: &str = "orders";
@@ -100,6 +100,16 @@ pub(super) fn served_groups(
 /// Returns the name of the schedule with this index.
 pub(super) fn schedule(index: usize) -> String {
     format!("cron-{index}")
+}
+
+/// Returns the peer address that operators give for a node.
+pub(super) fn address(node: NodeId) -> String {
+    format!("node-{node}:1")
+}
+
+/// Returns the zone that the operator of placement gives a node.
+pub(super) fn zone(setup: &PlacementSetup, node: NodeId) -> String {
+    format!("zone-{}", setup.zone_of(node))
 }
 
 /// Returns the hash of the administrator's token.

@@ -13,7 +13,9 @@ use chronon_core::types::{
 };
 
 use super::history::Findings;
-use crate::config::PlacementSetup;
+use super::names;
+use crate::config::{NodeStep, PlacementSetup};
+use crate::time::WorldTime;
 
 /// The history of the brokers' groups and their replicas.
 #[derive(Clone)]
@@ -57,6 +59,10 @@ impl PlacementHistory {
             replicas: SortedMap::new(),
             founded: Vec::new(),
         }
+    }
+
+    pub(crate) fn map(&self) -> &Arc<Map> {
+        &self.map
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
@@ -153,6 +159,7 @@ impl PlacementHistory {
     pub(crate) fn owed(
         &self,
         setup: &PlacementSetup,
+        node_changes: &[(WorldTime, NodeStep)],
         disks: &SortedMap<NodeId, Stored>,
         findings: &mut Findings,
     ) {
@@ -172,9 +179,16 @@ impl PlacementHistory {
         }
         let load = |node| self.latest().filter(|(_, of)| of.is_member(node)).count();
         let loads: SortedMap<NodeId, usize> = map.active_nodes().map(|node| (node, load(node))).collect();
-        self.check_groups(setup, &loads, findings);
+        // A node change names no zone. `NodeChangeHolds` checks the one that a replacement inherits.
+        let zone_of = |node: NodeId| match map.nodes.get(&node) {
+            Some(entry) if node_changes.iter().any(|(_, step)| step.joining() == Some(node)) => {
+                entry.zone.clone()
+            }
+            _ => names::zone(setup, node),
+        };
+        self.check_groups(setup, &loads, &zone_of, findings);
         for (node, load) in &loads {
-            let mut mates = loads.iter().filter(|(other, _)| setup.zone_of(**other) == setup.zone_of(*node));
+            let mut mates = loads.iter().filter(|(other, _)| zone_of(**other) == zone_of(*node));
             findings.check("PlacementSettles", mates.all(|(_, other)| *load <= other + 1), || {
                 format!(
                     "expected the nodes of a zone to differ by one replica at most, but they hold {loads:?}"
@@ -211,6 +225,7 @@ impl PlacementHistory {
         &self,
         setup: &PlacementSetup,
         loads: &SortedMap<NodeId, usize>,
+        zone_of: &dyn Fn(NodeId) -> String,
         findings: &mut Findings,
     ) {
         let replicas = self.map.settings.unwrap_or_default().replicas as usize;
@@ -221,7 +236,7 @@ impl PlacementHistory {
             format!("expected at least {wanted} groups, but there are {count}")
         });
         let zones =
-            |nodes: &[NodeId]| nodes.iter().map(|node| setup.zone_of(*node)).collect::<SortedSet<_>>().len();
+            |nodes: &[NodeId]| nodes.iter().map(|node| zone_of(*node)).collect::<SortedSet<_>>().len();
         let least = replicas.min(zones(&with_room));
         for (group, Membership { voters, learners, .. }) in self.latest() {
             let is_placed = voters.len() == replicas && voters.iter().all(|voter| loads.contains_key(voter));

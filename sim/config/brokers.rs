@@ -6,7 +6,7 @@ use chronon_core::types::{Archiving, GroupId, GroupInit};
 
 use super::cron::{Cron, SimZone};
 use super::kafka::{KAFKA, KafkaUser};
-use super::{LONG_COMMAND_BYTES, PlacementSetup, RunConfig};
+use super::{LONG_COMMAND_BYTES, NODE_CHANGES, NodeStep, PlacementSetup, RunConfig};
 use crate::faults::plan::kind::FaultKind;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -65,6 +65,11 @@ pub struct BrokerSetup {
     pub outage_every_ns: u64,
     /// True to remove a node from the brokers' groups after the fault phase, if there are three.
     pub remove_node: bool,
+    /// The changes of nodes that an operator asks the brokers for, ordered by time. With any, a node that
+    /// is not a voter of the brokers' groups starts outside the cluster.
+    pub node_changes: Vec<(WorldTime, NodeStep)>,
+    /// The number of events that are at a limit of the validation, or one byte beyond it.
+    pub edge_events: u32,
     /// True to enable access control, and to add tenants whose tokens come and go.
     pub access: bool,
     /// True to add a user of scheduled webhooks, schedule options and a pattern.
@@ -93,7 +98,8 @@ impl BrokerSetup {
         // A broker expects a replica of each of its groups on its node.
         let has_fixed_members = world.groups.iter().all(|init| !world.changes_members_of(init.group));
         let is_kafka = KAFKA.contains(&world.seed);
-        if draw.coin() && !world.is_placed_seed() && !is_kafka || !has_fixed_members || world.beyond_budget {
+        let needs_brokers = world.is_placed_seed() || is_kafka || NODE_CHANGES.contains(&world.seed);
+        if draw.coin() && !needs_brokers || !has_fixed_members || world.beyond_budget {
             return None;
         }
         make_room(world);
@@ -128,6 +134,8 @@ impl BrokerSetup {
             drain_every_ns: *draw.pick(&[0, 0, 10 * SECOND]),
             outage_every_ns: *draw.pick(&[0, 5 * SECOND, 20 * SECOND]),
             remove_node,
+            node_changes: Vec::new(),
+            edge_events: 0,
             access: draw.below(6) == 0,
             // Nodes of an older build refuse the customer's features.
             customer: draw.below(4) == 0 && world.protocol == ProtocolVersion::LATEST,
@@ -183,7 +191,46 @@ impl BrokerSetup {
         let (groups, remove_node) =
             (own().map(|init| init.group).collect(), self.removes_one_of(world.nodes.len()));
         let placement = self.placement.as_ref().map(|placement| placement.within(world));
-        is_whole.then(|| Self { groups, placement, remove_node, ..self.clone() })
+        let mut node_changes = self.node_changes.clone();
+        node_changes.retain(|(_, step)| step.joining().is_none_or(|node| world.nodes.contains(&node)));
+        // Only placement and node changes give a node that does not vote the brokers' groups.
+        let has_replicas =
+            placement.is_some() || !node_changes.is_empty() || own().all(|init| init.voters == world.nodes);
+        (is_whole && has_replicas).then(|| Self {
+            groups,
+            placement,
+            remove_node,
+            node_changes,
+            ..self.clone()
+        })
+    }
+}
+
+impl RunConfig {
+    /// Leaves a run one idle client and a quarter of its fault phase, and draws its timed faults again.
+    pub(super) fn shorten_for_brokers(&mut self) {
+        self.groups.truncate(1);
+        "register".clone_into(&mut self.groups[0].kind);
+        ["post", "events"].iter().for_each(|kind| self.forget_unused(kind));
+        self.asking.truncate(1);
+        self.groups[0].voters.clone_from(&self.nodes);
+        self.faults_ns /= 4;
+        self.operations_min = 0;
+        self.clients.think_ns = 2 * SECOND;
+        self.changes.clear();
+        self.beyond_budget = false;
+        self.protocol = ProtocolVersion::LATEST;
+        self.plan = self.plan_of_branch(0);
+    }
+
+    /// Gives a quarter of the seeds with brokers an event on each side of every limit.
+    pub(super) fn draw_edge_events(&mut self) {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[EDGE_EVENTS]);
+        if let Some(broker) = self.broker.as_mut().filter(|broker| broker.kafka.is_empty())
+            && draw.below(4) == 0
+        {
+            broker.edge_events = 14;
+        }
     }
 }
 
@@ -243,6 +290,8 @@ fn draw_cron(draw: &mut Draw) -> Cron {
 
 /// Draw key for the brokers.
 const BROKERS: u64 = 0xb0;
+/// Draw key for the events at the limits.
+const EDGE_EVENTS: u64 = 0xb3;
 /// The most groups with client sessions in a seed that has brokers.
 const CLIENT_GROUPS_MAX: usize = 3;
 /// Leaves consumers the time to work off the events of the whole fault phase.

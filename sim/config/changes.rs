@@ -10,6 +10,9 @@ impl RunConfig {
     /// Returns the nodes that host a replica of the group, ascending: its initial voters and all
     /// nodes that join later.
     pub(crate) fn hosts(&self, init: &GroupInit) -> Vec<NodeId> {
+        if self.has_node_changes_in(init.group) {
+            return self.nodes.clone();
+        }
         let joining = self.changes_of(init.group).filter_map(|change| match change.what {
             Wanted::Members(MembershipChange::AddLearner { node, .. }) => Some(node),
             _ => None,

@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use chronon_core::codec::frame::ProtocolVersion;
-
 use super::RunConfig;
 use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::Draw;
@@ -80,15 +78,8 @@ impl RunConfig {
         if !KAFKA.contains(&self.seed) {
             return;
         }
-        self.groups.truncate(1);
-        "register".clone_into(&mut self.groups[0].kind);
-        ["post", "events"].iter().for_each(|kind| self.forget_unused(kind));
-        self.asking.truncate(1);
         self.nodes.truncate(NODES_MAX);
-        self.groups[0].voters.clone_from(&self.nodes);
-        (self.faults_ns, self.operations_min, self.clients.think_ns) = (self.faults_ns / 4, 0, 2 * SECOND);
-        (self.changes, self.beyond_budget, self.protocol) = (Vec::new(), false, ProtocolVersion::LATEST);
-        self.plan = self.plan_of_branch(0);
+        self.shorten_for_brokers();
         self.plan.retain(suits_kafka);
         // Under all faults a short run commits little, so odd seeds get a third of them.
         self.plan = self.plan.drain(..).step_by(if self.seed % 2 == 1 { 3 } else { 1 }).collect();

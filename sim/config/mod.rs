@@ -9,6 +9,7 @@ mod cron;
 mod forks;
 mod habits;
 mod kafka;
+mod node_changes;
 mod placed_seeds;
 mod placement;
 mod seed;
@@ -35,6 +36,8 @@ pub use forks::Ahead;
 pub use habits::{Habits, TopicModel};
 pub(crate) use kafka::KAFKA_TOPICS;
 pub use kafka::{KAFKA, KafkaUser};
+pub(crate) use node_changes::NODE_CHANGES;
+pub use node_changes::NodeStep;
 pub use placed_seeds::{LARGE, PLACED};
 pub use placement::{PlacementSetup, PlacementStep};
 

@@ -100,11 +100,7 @@ fn draw_settings(draw: &mut Draw, world: &RunConfig, founders: usize) -> Placeme
 
 /// Takes up to three nodes away, and leaves enough for every replication factor of the run.
 fn draw_departures(draw: &mut Draw, world: &RunConfig, placement: &mut PlacementSetup) {
-    let factors = placement
-        .steps
-        .iter()
-        .map(|(_, step)| if let PlacementStep::Replicas(count) = step { *count } else { 0 });
-    let spare = world.nodes.len() - factors.fold(placement.replicas, u32::max) as usize;
+    let spare = world.nodes.len() - placement.replicas_max() as usize;
     let earliest_ns = placement.users_at.as_nanos().max(world.faults_ns / 2);
     let mut nodes = world.nodes.clone();
     draw.shuffle(&mut nodes);

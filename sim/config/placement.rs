@@ -68,6 +68,15 @@ impl PlacementSetup {
         node.get() % u64::from(self.zones)
     }
 
+    /// Returns the highest replication factor of the run.
+    pub(super) fn replicas_max(&self) -> u32 {
+        let factors = self.steps.iter().filter_map(|(_, step)| match step {
+            PlacementStep::Replicas(count) => Some(*count),
+            _ => None,
+        });
+        factors.fold(self.replicas, u32::max)
+    }
+
     /// Returns true if every group keeps three voters and their disks, so that corruption is survivable.
     pub(crate) fn keeps_copies(&self) -> bool {
         let spends = |step| matches!(step, PlacementStep::Destroy(_) | PlacementStep::Replicas(..3));

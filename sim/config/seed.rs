@@ -67,6 +67,8 @@ impl RunConfig {
     pub(crate) fn draw_brokers(&mut self) {
         self.broker = BrokerSetup::draw(self);
         self.draw_placement();
+        self.draw_node_changes();
+        self.draw_edge_events();
     }
 
     /// Changes one group to `kind`, in one of [`RARE_KIND_EVERY`] seeds.

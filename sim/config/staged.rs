@@ -62,7 +62,7 @@ fn aimed(draw: &mut Draw, _world: &RunConfig, _left_ns: u64) -> FaultKind {
 }
 
 /// Some strikes are short, and some outlast a view change.
-fn aimed_at(moment: Moment, draw: &mut Draw) -> FaultKind {
+pub(super) fn aimed_at(moment: Moment, draw: &mut Draw) -> FaultKind {
     let (target, strike) = (draw.pick(Target::WORDS).0, draw.pick(Strike::WORDS).0);
     let most = *draw.pick(&[300 * MILLISECOND, 4 * SECOND, 4 * SECOND]);
     FaultKind::Aimed { moment, target, strike, for_ns: draw.between(most / 4, most) }

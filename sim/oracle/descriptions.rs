@@ -339,9 +339,15 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "users see a forwarded event at only one partition and offset of its target topic (ForwardedOnce \
          checks the log)",
     ),
+    ("EventLimits", "an event beyond a documented limit is refused, and never stored"),
     ("GonePauses", "a 410 stops the posts of an endpoint until an operator resumes it"),
     ("KeyPlacement", "the events of a key go to one partition, and a batch keeps its order there"),
+    (
+        "NodeChangeHolds",
+        "a confirmed change of nodes is in force in every group or in the placement map, and none happens unasked",
+    ),
     ("NodeLeaves", "a confirmed removal takes one node out of every group"),
+    ("NodeRefusalTrue", "a broker refuses a change of nodes only for a cause, and then changes nothing"),
     ("NotBeforeDue", "no user receives an event before the due time that its publisher gave"),
     ("OneWebhookKey", "all posts of an event have one idempotency key, which no other event has"),
     (

@@ -439,7 +439,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 82] = [
+pub(crate) const OF_THE_WORLD: [&str; 85] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "AcknowledgedRead",
@@ -463,6 +463,7 @@ pub(crate) const OF_THE_WORLD: [&str; 82] = [
     "EndpointLimits",
     "ErrorCodeTrue",
     "ErrorKeepsState",
+    "EventLimits",
     "FailureIsFinal",
     "FateTrue",
     "FetchFits",
@@ -478,7 +479,9 @@ pub(crate) const OF_THE_WORLD: [&str; 82] = [
     "LogStartJustified",
     "NeverPanics",
     "NoWriteCycle",
+    "NodeChangeHolds",
     "NodeLeaves",
+    "NodeRefusalTrue",
     "NotBeforeDue",
     "OffsetOnce",
     "OffsetsKept",

@@ -1,4 +1,5 @@
-//! Counts of coverage marks, which label rare code paths of the core.
+//! Counts of coverage marks, which label rare code paths of the core, and rare outcomes of the
+//! brokers' calls.
 //!
 //! Each process has one recorder. A run adds up its processes, and a swarm counts the runs that
 //! reach each mark. A mark that many seeds never reach points to a missing fault, workload or
@@ -11,9 +12,35 @@ use chronon_core::types::{Mark, Marks, RaftMark};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-const COUNT: usize = Mark::ALL.len() + RaftMark::ALL.len();
+const CORE_COUNT: usize = Mark::ALL.len() + RaftMark::ALL.len();
+const COUNT: usize = CORE_COUNT + BrokerMark::ALL.len();
 
-/// A [`Mark`] or a [`RaftMark`].
+/// A rare outcome of a call to a broker. The broker has no recorder, so the history notes these.
+#[derive(Clone, Copy)]
+pub(crate) enum BrokerMark {
+    NodeChangeResumed,
+    NodeChangeNeedless,
+    NodeChangeRefused,
+    ReplacedInGroups,
+    ReplacedInMap,
+    AtLimitStored,
+    BeyondLimitRefused,
+}
+
+impl BrokerMark {
+    /// The marks and their texts, in the order of the variants.
+    pub(crate) const ALL: [(Self, &'static str); 7] = [
+        (Self::NodeChangeResumed, "broker: interrupted node change completed"),
+        (Self::NodeChangeNeedless, "broker: node change needed no step"),
+        (Self::NodeChangeRefused, "broker: node change refused"),
+        (Self::ReplacedInGroups, "broker: node replaced in every group"),
+        (Self::ReplacedInMap, "broker: node replaced in the placement map"),
+        (Self::AtLimitStored, "broker: event at a limit stored"),
+        (Self::BeyondLimitRefused, "broker: event beyond a limit refused"),
+    ];
+}
+
+/// A [`Mark`], a [`RaftMark`] or a [`BrokerMark`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct AnyMark(usize);
 
@@ -27,10 +54,14 @@ impl AnyMark {
     }
 
     pub(crate) fn text(self) -> &'static str {
-        self.plain().map_or_else(|| RaftMark::ALL[self.0 - Mark::ALL.len()].text(), Mark::text)
+        match self.plain() {
+            Some(mark) => mark.text(),
+            None if self.0 < CORE_COUNT => RaftMark::ALL[self.0 - Mark::ALL.len()].text(),
+            None => BrokerMark::ALL[self.0 - CORE_COUNT].1,
+        }
     }
 
-    /// Returns the mark unless it is Raft's.
+    /// Returns the mark unless it is Raft's or the broker's.
     pub(crate) fn plain(self) -> Option<Mark> {
         Mark::ALL.get(self.0).copied()
     }
@@ -91,6 +122,10 @@ impl MarkCounts {
         self.0[Mark::ALL.len() + mark as usize]
     }
 
+    pub(crate) fn hit_broker(&mut self, mark: BrokerMark) {
+        self.0[CORE_COUNT + mark as usize] += 1;
+    }
+
     pub(crate) fn of_any(&self, mark: AnyMark) -> u64 {
         self.0[mark.0]
     }
@@ -102,7 +137,7 @@ impl MarkCounts {
         }
     }
 
-    /// Returns the marks that were hit, with their counts. Raft's marks are left out.
+    /// Returns the marks that were hit, with their counts. Raft's and the broker's are left out.
     pub fn reached(&self) -> impl Iterator<Item = (Mark, u64)> {
         Mark::ALL.iter().map(|mark| (*mark, self.of(*mark))).filter(|(_, count)| *count > 0)
     }
@@ -137,7 +172,7 @@ impl MarkTally {
         self.seeds.count_run(run);
     }
 
-    /// Returns the marks that no run reached. Raft's marks are left out.
+    /// Returns the marks that no run reached. Raft's and the broker's are left out.
     pub fn never_reached(&self) -> impl Iterator<Item = Mark> {
         self.unreached().filter_map(AnyMark::plain)
     }
@@ -188,7 +223,7 @@ fn entries(value: &Value) -> Result<Vec<(AnyMark, u64)>, String> {
 mod tests {
     use chronon_core::types::{Mark, Marks, RaftMark};
 
-    use super::{MarkCounts, MarkTally};
+    use super::{BrokerMark, MarkCounts, MarkTally};
 
     fn passed(marks: &[Mark]) -> MarkCounts {
         let mut counts = MarkCounts::default();
@@ -199,6 +234,7 @@ mod tests {
     #[test]
     fn a_mark_is_numbered_by_its_index() {
         assert!(Mark::ALL.iter().enumerate().all(|(index, mark)| *mark as usize == index));
+        assert!(BrokerMark::ALL.iter().enumerate().all(|(index, (mark, _))| *mark as usize == index));
     }
 
     #[test]

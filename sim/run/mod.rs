@@ -335,6 +335,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         if self.workload.has_brokers() {
             world.prepare_for_placement();
             world.prepare_for_kafka();
+            world.prepare_for_node_changes();
         }
         let mut setup = RunConfig::drawn(world);
         if self.workload.has_brokers() {

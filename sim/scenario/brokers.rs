@@ -3,11 +3,11 @@
 use std::fmt;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::types::GroupId;
+use chronon_core::types::{GroupId, NodeId};
 
 use super::error::Located;
 use super::value::{Ns, Number, Share, Spanned, Word};
-use crate::config::{BrokerSetup, Cron, KafkaUser, RunConfig, SimZone, TimedPublish};
+use crate::config::{BrokerSetup, Cron, KafkaUser, NodeStep, RunConfig, SimZone, TimedPublish};
 use crate::time::WorldTime;
 use crate::units::show_span;
 
@@ -47,6 +47,9 @@ pub(super) struct BrokerShape {
     #[serde(default)]
     remove_node: bool,
     #[serde(default)]
+    node_changes: Vec<NodeChangeShape>,
+    edge_events: Option<Number<0, 1000>>,
+    #[serde(default)]
     access: bool,
     #[serde(default)]
     customer: bool,
@@ -71,6 +74,19 @@ pub(super) struct ScheduleShape {
     zone: Option<Word<SimZone>>,
 }
 
+#[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct NodeChangeShape {
+    at: Spanned<Ns>,
+    add: Option<NodeNumber>,
+    add_learner: Option<NodeNumber>,
+    replace: Option<NodeNumber>,
+    by: Option<NodeNumber>,
+    remove: Option<NodeNumber>,
+}
+
+type NodeNumber = Number<1, 1000>;
 /// The number of users of one kind.
 type Users = Number<0, 100>;
 
@@ -93,6 +109,9 @@ impl BrokerShape {
             let zone = zone.map_or(SimZone::Utc, |zone| zone.0);
             Cron::parse(cron.get_ref(), zone).map_err(|what| Located::at(cron.span(), what))
         };
+        let mut node_changes =
+            self.node_changes.iter().map(|change| change.read(world)).collect::<Result<Vec<_>, _>>()?;
+        node_changes.order_by_key(|(at, _)| *at);
         let setup = BrokerSetup {
             placement: None,
             groups: self.groups(world, is_placed)?,
@@ -117,6 +136,8 @@ impl BrokerShape {
             drain_every_ns: span(self.drain_every),
             outage_every_ns: span(self.outage_every),
             remove_node: self.remove_node,
+            node_changes,
+            edge_events: self.edge_events.map_or(0, Number::get),
             access: self.access,
             customer: self.customer,
             kafka: self.kafka.iter().map(|user| user.0).collect(),
@@ -124,6 +145,10 @@ impl BrokerShape {
         };
         if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
             return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
+        }
+        if setup.remove_node && !setup.node_changes.is_empty() {
+            let what = "with `node_changes`, use a change with `remove` in place of `remove_node`";
+            return Err(Located::nowhere(what.to_owned()));
         }
         if setup.kafka.len() > 100 {
             return Err(Located::nowhere("`kafka` takes at most 100 users".to_owned()));
@@ -141,11 +166,12 @@ impl BrokerShape {
         let own: Vec<_> = world.groups.iter().filter(|init| ids.contains(&init.group.get())).collect();
         let catalogs = own.iter().filter(|init| init.kind == "catalog").count();
         let partitions = own.iter().filter(|init| init.kind == "events" && init.archive.is_some()).count();
+        let may_grow = is_placed || !self.node_changes.is_empty();
         let problem = if catalogs != 1 || partitions == 0 || catalogs + partitions != ids.len() {
             "list one `catalog` group, and one or more `events` groups that have an archive"
-        } else if is_placed && own.iter().any(|init| init.voters != own[0].voters) {
+        } else if may_grow && own.iter().any(|init| init.voters != own[0].voters) {
             "each must have the same voters"
-        } else if !is_placed && own.iter().any(|init| world.nodes != init.voters) {
+        } else if !may_grow && own.iter().any(|init| world.nodes != init.voters) {
             "every node must be a voter of each"
         } else if own.len() == world.groups.len() {
             "add a [[group]] for the clients, which do not use those of the brokers"
@@ -153,6 +179,47 @@ impl BrokerShape {
             return Ok(own.iter().map(|init| init.group).collect());
         };
         Err(Located::at(self.groups.span(), format!("groups {ids:?}: {problem}")))
+    }
+}
+
+impl NodeChangeShape {
+    fn read(&self, world: &RunConfig) -> Result<(WorldTime, NodeStep), Located> {
+        let refusal = |what: String| Err(Located::at(self.at.span(), what));
+        let numbers = [self.add, self.add_learner, self.replace, self.by, self.remove];
+        let step = match numbers.map(|number| Some(NodeId::new(number?.get().into()))) {
+            [Some(node), None, None, None, None] => NodeStep::Add(node),
+            [None, Some(node), None, None, None] => NodeStep::AddLearner(node),
+            [None, None, Some(node), Some(by), None] => NodeStep::Replace { node, by },
+            [None, None, None, None, Some(node)] => NodeStep::Remove(node),
+            _ => {
+                return refusal(
+                    "give one of `add`, `add_learner`, `remove`, or `replace` with `by`".to_owned(),
+                );
+            }
+        };
+        if let Some(node) = step.joining().filter(|node| !world.nodes.contains(node)) {
+            return refusal(format!(
+                "there is no node {node} that could join; add it to `nodes` in [cluster]"
+            ));
+        }
+        if self.at.get_ref().0 > world.faults_ns {
+            return refusal(format!(
+                "a node change must be within the length of {}",
+                show_span(world.faults_ns)
+            ));
+        }
+        Ok((WorldTime::from_nanos(self.at.get_ref().0), step))
+    }
+}
+
+/// Refuses a `[[change]]` of the members that the brokers change.
+pub(super) fn check_one_operator(config: &RunConfig) -> Result<(), Located> {
+    let mut groups = config.groups.iter().map(|init| init.group);
+    match groups.find(|group| config.has_node_changes_in(*group) && config.changes_members_of(*group)) {
+        Some(group) => Err(Located::nowhere(format!(
+            "`node_changes` chooses the members of group {group}, so no [[change]] may"
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -172,6 +239,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         ("stuck", stuck),
         ("vanishing", vanishing),
         ("workers", workers),
+        ("edge_events", setup.edge_events),
     ];
     for (key, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
         writeln!(f, "{key} = {number}")?;
@@ -210,6 +278,15 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     for TimedPublish { at, delay_ns } in &setup.publishes {
         let (at, delay) = (show_span(at.as_nanos()), show_span(*delay_ns));
         writeln!(f, "\n[[broker.publish]]\nat = \"{at}\"\ndelay = \"{delay}\"")?;
+    }
+    for (at, step) in &setup.node_changes {
+        let change = match step {
+            NodeStep::Add(node) => format!("add = {node}"),
+            NodeStep::AddLearner(node) => format!("add_learner = {node}"),
+            NodeStep::Replace { node, by } => format!("replace = {node}\nby = {by}"),
+            NodeStep::Remove(node) => format!("remove = {node}"),
+        };
+        writeln!(f, "\n[[broker.node_changes]]\nat = \"{}\"\n{change}", show_span(at.as_nanos()))?;
     }
     for cron in &setup.schedules {
         writeln!(f, "\n[[broker.schedules]]\ncron = \"{}\"\nzone = \"{}\"", cron.text(), cron.zone().name())?;

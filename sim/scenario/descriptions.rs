@@ -20,6 +20,7 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
     ("[broker]", BROKER),
     ("publish = [{ }]", PUBLISH),
     ("schedules = [{ }]", SCHEDULE),
+    ("node_changes = [{ }]", NODE_CHANGE),
     ("[placement]", PLACEMENT),
     ("steps = [{ }]", STEP),
     ("[topics]", TOPICS),
@@ -612,6 +613,8 @@ const BROKER: &[Description] = &[
         "mean time between losses of all commands to a group; zero disables them",
     ),
     ("remove_node", "bool", "false", "removes a node from the brokers' groups after the faults"),
+    ("node_changes", "[{ at, ... }]", "[]", "changes that an operator asks any broker for, one at a time"),
+    ("edge_events", "count", "0", "events at a limit or one byte beyond it; 14 try every limit"),
     ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
     ("customer", "bool", "false", "adds a user of scheduled webhooks, schedule options and a pattern"),
     (
@@ -631,6 +634,15 @@ const PUBLISH: &[Description] = &[
 const SCHEDULE: &[Description] = &[
     ("cron", "text", "", "`SECOND MINUTE HOUR * * *`, with `*`, `*/STEP` or a list in each field"),
     ("zone", "word", "\"UTC\"", "UTC, or Sim/Forward or Sim/Back, which change by an hour at 12:00:20"),
+];
+
+const NODE_CHANGE: &[Description] = &[
+    ("at", "span", "", "time of the first call; the operator repeats it until it is done or refused"),
+    ("add", "number", "(none)", "the node to add as a voter"),
+    ("add_learner", "number", "(none)", "the node to add as a learner"),
+    ("replace", "number", "(none)", "the node to replace, which need not exist"),
+    ("by", "number", "(`replace` only)", "the node that takes its place"),
+    ("remove", "number", "(none)", "the node to remove, which need not exist"),
 ];
 
 const PLACEMENT: &[Description] = &[

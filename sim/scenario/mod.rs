@@ -144,6 +144,7 @@ impl Scenario {
         sort_plan(&mut config.plan);
         config.changes = changes(&file.change, &scope, &config.groups)?;
         file.placement.iter().try_for_each(|placement| placement.apply(&scope, &mut config))?;
+        brokers::check_one_operator(&config)?;
         config.forks = forks(&file.fork)?;
         let checked = config.check_changes();
         checked.map_err(|(place, what)| Located::at(file.change[place].span(), what))?;

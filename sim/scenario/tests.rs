@@ -107,7 +107,8 @@ fn a_third_of_the_seeds_have_brokers_and_are_saved_with_them() {
     let all = (0..200).map(|seed| simulation.draw_run(seed));
     let with_brokers: Vec<RunConfig> = all.filter(|drawn| drawn.broker.is_some()).collect();
     assert!((50..=85).contains(&with_brokers.len()), "{} of 200 seeds have brokers", with_brokers.len());
-    for drawn in with_brokers {
+    let changing = crate::config::NODE_CHANGES.take(40).map(|seed| simulation.draw_run(seed));
+    for drawn in with_brokers.into_iter().chain(changing) {
         let text = text_of_run("brokers", &drawn);
         let read = Scenario::parse(&text, simulation.kinds())
             .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));

@@ -66,6 +66,7 @@ fn a_field_with_one_value_is_found_at_any_depth() {
 fn seeds_vary_every_setting() {
     let mut values = Values::default();
     let special = crate::config::PLACED.take(10).chain(crate::config::KAFKA.take(10));
+    let special = special.chain(crate::config::NODE_CHANGES.take(10));
     let placed = special.map(|seed| simulation().draw_run(seed));
     for mut setup in setups(80).chain(placed) {
         (setup.plan, setup.changes) = Default::default();

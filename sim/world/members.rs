@@ -96,7 +96,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns a group's membership if no further membership change is planned.
     pub(super) fn lasting_membership(&self, group: GroupId) -> Option<&Membership> {
-        let known = &self.memberships[self.group_index(group).filter(|_| !self.is_placed(group))?];
+        let known =
+            &self.memberships[self.group_index(group).filter(|_| !self.is_moved_by_brokers(group))?];
         let mut changes = self.config.changes_of(group).skip(known.done);
         changes.all(|change| matches!(change.what, Wanted::Lead(_))).then(|| known.latest())
     }
@@ -137,7 +138,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let is_alone = known.is_alone(node);
         known.shown.push(membership.clone());
         self.members_changed = self.now;
-        self.brokers.iter_mut().for_each(|brokers| brokers.entered(id, &membership));
+        self.brokers.iter_mut().for_each(|brokers| brokers.entered(self.now, id, &membership));
         // A sole voter may have started its view in the same step.
         let led = before.filter(|before| before.role == Role::Primary || is_alone);
         let led: Option<View> = led.map(|before| before.view);

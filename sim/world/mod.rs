@@ -423,6 +423,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub fn marks(&self) -> MarkCounts {
         let mut sum = MarkCounts::default();
         self.machines.iter().for_each(|machine| machine.add_marks(&mut sum));
+        self.brokers.iter().for_each(|brokers| brokers.add_marks(&mut sum));
         sum
     }
 

@@ -33,13 +33,20 @@ impl Cluster {
     pub(super) fn new(setup: &BrokerSetup, machines: usize) -> Self {
         let remaining = setup.removes_one_of(machines).then(|| machines - 1);
         // The shipped balancer needs minutes, and a removed node may keep it from acting.
-        let interval = tuning::balance(setup).filter(|_| remaining.is_none() && setup.placement.is_none());
+        let has_fixed_nodes =
+            remaining.is_none() && setup.placement.is_none() && setup.node_changes.is_empty();
+        let interval = tuning::balance(setup).filter(|_| has_fixed_nodes);
         let rest_ns = interval.map(|interval| 3 * interval.as_nanos() as u64 + SECOND);
         Self { groups: setup.groups.len(), rest_ns, moved: None, remaining, is_removal_confirmed: false }
     }
 
     pub(super) fn healed(&mut self, now: WorldTime) {
         self.moved = Some((now, 0));
+    }
+
+    /// A change of nodes that ends after the faults gives the balancer new work.
+    pub(super) fn members_changed(&mut self, now: WorldTime) {
+        self.moved = self.moved.map(|_| (now, 0));
     }
 
     pub(super) fn leader_moved(&mut self, now: WorldTime, findings: &mut Findings) {

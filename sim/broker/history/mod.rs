@@ -7,11 +7,13 @@ mod access;
 mod cluster;
 mod customer;
 mod deliveries;
+pub(super) mod event_limits;
 mod findings;
 mod journeys;
 pub(super) mod kafka;
 mod ledger;
 mod log_times;
+mod node_changes;
 mod orders;
 mod restores;
 mod schedules;
@@ -23,21 +25,25 @@ use chronon_broker::api::{CallId, Delivered, Fate, Item, Refused, Request, Respo
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::events::EventName;
-use chronon_core::types::{Entry, GroupId, Op};
+use chronon_core::types::{Entry, GroupId, GroupInit, Membership, Op};
 
 use super::names::{CUSTOMER_URLS, HOOK, ORDERS, TICKS, VAULT};
 use crate::config::BrokerSetup;
+use crate::record::marks::MarkCounts;
 use crate::time::WorldTime;
 use access::Access;
 use cluster::Cluster;
 pub(crate) use cluster::Placement;
 use customer::Customer;
 use deliveries::Deliveries;
+use event_limits::EventLimits;
 pub(crate) use findings::Findings;
 pub(crate) use journeys::Journeys;
 use kafka::{Kafka, Outcome};
 use ledger::Ledger;
 use log_times::LogTimes;
+use node_changes::NodeChanges;
+pub(super) use node_changes::is_definite;
 use orders::Orders;
 use schedules::Schedules;
 use splits::Splits;
@@ -48,6 +54,7 @@ use vault::Vault;
 #[derive(Clone)]
 pub(crate) struct History {
     pub findings: Findings,
+    pub marks: MarkCounts,
     pub journeys: Journeys,
     /// The part for the officer's and the tenants' calls, which the other parts do not see.
     pub access: Access,
@@ -58,6 +65,10 @@ pub(crate) struct History {
     pub customer: Customer,
     /// The part for the users of logs and transactions, likewise.
     pub kafka: Kafka,
+    /// The part for the changes of nodes, likewise.
+    pub nodes: NodeChanges,
+    /// The part for the events at the limits, likewise.
+    pub limits: EventLimits,
     pub splits: Splits,
     logs: LogTimes,
     orders: Orders,
@@ -69,17 +80,20 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(crate) fn new(setup: &BrokerSetup, catalog: GroupId, machines: usize) -> Self {
+    pub(crate) fn new(setup: &BrokerSetup, catalog: &GroupInit, machines: usize) -> Self {
         Self {
             findings: Findings::default(),
+            marks: MarkCounts::default(),
             journeys: Journeys::default(),
+            nodes: NodeChanges::new(setup, catalog),
+            limits: EventLimits::new(setup),
             access: Access::new(setup),
             customer: Customer::new(setup),
             kafka: Kafka::new(setup),
             ledger: Ledger::default(),
             splits: Splits::default(),
             has_auditor: setup.edits,
-            logs: LogTimes::new(&setup.groups, catalog),
+            logs: LogTimes::new(&setup.groups, catalog.group),
             orders: Orders::new(setup),
             deliveries: Deliveries::default(),
             schedules: Schedules::new(setup),
@@ -94,6 +108,13 @@ impl History {
         self.logs.note(group, entry);
         self.vault.committed(self.logs.ms(group));
         self.customer.logged(group, entry);
+    }
+
+    /// Records the membership of a new epoch.
+    pub(crate) fn entered(&mut self, now: WorldTime, group: GroupId, next: &Membership) {
+        if self.nodes.entered(group, next, &mut self.findings) {
+            self.cluster.members_changed(now);
+        }
     }
 
     pub(crate) fn healed(&mut self, now: WorldTime, wall_ms: i64) {
@@ -112,6 +133,7 @@ impl History {
     /// Checks every obligation. The run may end once there is no violation among the findings.
     pub(crate) fn owed(&self, now: WorldTime, placement: &Placement) -> Findings {
         let mut findings = Findings::default();
+        self.nodes.owed(&mut findings);
         self.topics.owed(&mut findings);
         self.splits.owed(&mut findings);
         self.orders.owed(&mut findings);
@@ -124,6 +146,7 @@ impl History {
         }
         self.customer.owed(&mut findings);
         self.kafka.owed(&mut findings);
+        self.limits.owed(&mut findings);
         self.cluster.owed(now, placement, &mut findings);
         findings
     }

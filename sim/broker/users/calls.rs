@@ -17,6 +17,8 @@ pub(super) enum Caller {
     Editor,
     Operator,
     Placer,
+    NodeOperator,
+    EdgePublisher,
     Load,
     Dedicated,
     Splitter,
@@ -120,7 +122,8 @@ impl Turn<'_> {
             Caller::Officer | Caller::Tenant => {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)
             }
-            Caller::Auditor | Caller::Placer | Caller::Load | Caller::Dedicated => {}
+            Caller::Placer | Caller::NodeOperator => self.history.nodes.asked(&request),
+            Caller::Auditor | Caller::Load | Caller::Dedicated | Caller::EdgePublisher => {}
             Caller::Kafka => self.history.kafka_asked(call, &request),
             Caller::Customer => self.history.customer.asked(&request),
             _ => self.history.asked(self.now, call, &request),

@@ -8,10 +8,12 @@ mod calls;
 mod consumer;
 mod customer;
 mod dedicated;
+mod edge_publisher;
 mod editor;
 mod kafka;
 mod keeper;
 mod load;
+mod node_operator;
 mod officer;
 mod operator;
 mod placer;
@@ -34,10 +36,12 @@ use calls::{Caller, Calls, Turn};
 use consumer::Consumer;
 use customer::Customer;
 use dedicated::DedicatedUser;
+use edge_publisher::EdgePublisher;
 use editor::Editor;
 use kafka::KafkaUsers;
 use keeper::Keeper;
 use load::Load;
+use node_operator::NodeOperator;
 use officer::Officer;
 use operator::Operator;
 use placer::Placer;
@@ -53,6 +57,8 @@ pub(crate) struct Users {
     machines: usize,
     is_healed: bool,
     placer: Placer,
+    node_operator: NodeOperator,
+    edge_publisher: EdgePublisher,
     load: Load,
     dedicated: DedicatedUser,
     operator: Operator,
@@ -96,11 +102,13 @@ impl Users {
     pub(crate) fn new(setup: &BrokerSetup, catalog: &GroupInit, nodes: &[NodeId]) -> Self {
         let machines = nodes.len();
         Self {
-            history: History::new(setup, catalog.group, machines),
+            history: History::new(setup, catalog, machines),
             calls: Calls::default(),
             machines,
             is_healed: false,
             placer: setup.placement.as_ref().map(|of| Placer::new(of, &catalog.voters)).unwrap_or_default(),
+            node_operator: NodeOperator::new(setup),
+            edge_publisher: EdgePublisher::new(setup),
             load: Load::new(setup),
             dedicated: DedicatedUser::new(setup),
             operator: Operator::new(setup, nodes),
@@ -149,6 +157,8 @@ impl Users {
             machines,
             is_healed,
             placer,
+            node_operator,
+            edge_publisher,
             load,
             dedicated,
             operator,
@@ -175,6 +185,8 @@ impl Users {
         let mut scene = Scene {
             turn,
             placer,
+            node_operator,
+            edge_publisher,
             load,
             dedicated,
             operator,
@@ -220,6 +232,8 @@ impl Users {
 struct Scene<'a> {
     turn: Turn<'a>,
     placer: &'a mut Placer,
+    node_operator: &'a mut NodeOperator,
+    edge_publisher: &'a mut EdgePublisher,
     load: &'a mut Load,
     dedicated: &'a mut DedicatedUser,
     operator: &'a mut Operator,
@@ -252,6 +266,9 @@ impl Scene<'_> {
         }
         self.read_vault();
         self.placer.tick(&mut self.turn);
+        if !self.placer.is_turning_on() {
+            self.node_operator.tick(&mut self.turn);
+        }
         if now < self.placer.users_at {
             return;
         }
@@ -261,6 +278,7 @@ impl Scene<'_> {
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
+            self.edge_publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
             self.splitter.tick(self.publisher, &mut self.turn);
             // A split must not reach the vault between its last backup and the check of its restore.
@@ -353,6 +371,11 @@ impl Scene<'_> {
             turn.history.kafka_answered((call, &request), &result);
         } else if open.caller == Caller::Customer {
             turn.history.customer.answered(&request, &result, &mut turn.history.findings);
+        } else if open.caller == Caller::NodeOperator {
+            turn.history.nodes.answered(&result, &mut turn.history.findings, &mut turn.history.marks);
+        } else if open.caller == Caller::EdgePublisher {
+            let History { limits, findings, marks, .. } = &mut *turn.history;
+            limits.answered(&request, &result, findings, marks);
         } else if !matches!(open.caller, Caller::Placer | Caller::Load | Caller::Dedicated) {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
@@ -362,6 +385,8 @@ impl Scene<'_> {
                 self.publisher.ended(request, result.is_ok());
             }
             Caller::Placer => self.placer.ended(&result, turn),
+            Caller::NodeOperator => self.node_operator.ended(&result, turn),
+            Caller::EdgePublisher => self.edge_publisher.ended(&result, turn),
             Caller::Load => self.load.ended(&result, turn),
             Caller::Splitter => self.splitter.ended(request, &result, turn),
             Caller::Dedicated => self.dedicated.ended(&result, turn),

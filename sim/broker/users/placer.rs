@@ -6,6 +6,8 @@ use chronon_broker::api::{ChangePlacement, Refused, Response};
 use chronon_core::placement::Change;
 use chronon_core::types::{Nanos, NodeId};
 
+use super::super::history::is_definite;
+use super::super::names;
 use super::calls::{Caller, Turn};
 use crate::config::{PlacementSetup, PlacementStep};
 use crate::time::{MILLISECOND, WorldTime};
@@ -22,7 +24,7 @@ pub(super) struct Placer {
 
 impl Placer {
     pub(super) fn new(setup: &PlacementSetup, founders: &[NodeId]) -> Self {
-        let zone = |node| format!("zone-{}", setup.zone_of(node));
+        let zone = |node| names::zone(setup, node);
         let configure = |replicas, nodes: &[NodeId]| Change::Configure {
             replicas: Some(replicas),
             replicas_per_node: Some(setup.replicas_per_node),
@@ -34,7 +36,7 @@ impl Placer {
         for &(at, step) in &setup.steps {
             let change = match step {
                 PlacementStep::Add(node) => {
-                    Change::Add { node, address: format!("node-{node}:1"), zone: Some(zone(node)) }
+                    Change::Add { node, address: names::address(node), zone: Some(zone(node)) }
                 }
                 PlacementStep::Drain(node) => Change::Drain(node),
                 PlacementStep::Resume(node) => Change::Resume(node),
@@ -51,6 +53,11 @@ impl Placer {
         self.changes.front().map(|(_, change)| change)
     }
 
+    /// Returns true while it is undecided whether nodes join the groups or the map.
+    pub(super) fn is_turning_on(&self) -> bool {
+        !self.has_turned_on && !self.changes.is_empty()
+    }
+
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
         if let Some((_, change)) = self.changes.front().filter(|(at, _)| *at <= turn.now && !self.is_waiting)
         {
@@ -63,7 +70,7 @@ impl Placer {
     pub(super) fn ended(&mut self, result: &Result<Response, Refused>, turn: &mut Turn<'_>) {
         self.is_waiting = false;
         self.has_turned_on |= result.is_ok();
-        if self.has_turned_on && matches!(result, Ok(_) | Err(Refused::Invalid(_) | Refused::NotFound(_))) {
+        if self.has_turned_on && is_definite(result) {
             self.changes.pop_front();
             self.tick(turn);
         } else if let Some((at, _)) = self.changes.front_mut() {

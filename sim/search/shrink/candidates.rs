@@ -33,6 +33,8 @@ fn end_by(config: &mut RunConfig, ns: u64) {
     config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
     let publishes = config.broker.iter_mut().flat_map(|broker| &mut broker.publishes);
     publishes.for_each(|publish| publish.at = publish.at.min(last));
+    let node_changes = config.broker.iter_mut().flat_map(|broker| &mut broker.node_changes);
+    node_changes.for_each(|(at, _)| *at = last.min(*at));
     if let Some(placement) = config.broker.as_mut().and_then(|broker| broker.placement.as_mut()) {
         let steps = placement.steps.iter_mut().map(|(at, _)| at);
         steps.chain([&mut placement.at, &mut placement.users_at]).for_each(|at| *at = last.min(*at));
@@ -103,6 +105,12 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
         |config| with(config, |own, _| own.broker = None),
         |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| _ = of.steps.pop())),
         |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| of.dedicated = false)),
+        // One node change stays, because without any every node would have to be a founder.
+        |config| with_brokers(config, |own| own.node_changes.truncate(own.node_changes.len().max(2) - 1)),
+        |config| {
+            with_brokers(config, |own| _ = own.node_changes.drain(..usize::from(own.node_changes.len() > 1)))
+        },
+        |config| with_brokers(config, |own| own.edge_events = 0),
         |config| with_brokers(config, |own| own.splits = 0),
         |config| with_brokers(config, |own| own.tuning = 0),
         |config| with_brokers(config, |own| own.publish_every_ns = 0),

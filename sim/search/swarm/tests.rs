@@ -262,6 +262,7 @@ fn only_new_failures_and_unreached_marks_fail_a_comparison_with_known_ones() {
     let mut held = record(1, "aa", None);
     Mark::ALL.iter().for_each(|mark| held.marks.hit(*mark));
     RaftMark::ALL.iter().for_each(|mark| held.marks.hit_raft(*mark));
+    crate::record::marks::BrokerMark::ALL.iter().for_each(|(mark, _)| held.marks.hit_broker(*mark));
     let results = |name: &str, records: &[Record]| {
         let dir = dir.path().join(name);
         write(&dir, &header(Some(records.len() as u64), None), records);

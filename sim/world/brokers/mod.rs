@@ -26,6 +26,7 @@ use crate::broker::users::{Stimulus, Users, wall_ms};
 use crate::config::BrokerSetup;
 use crate::oracle::Counts;
 use crate::random::{Draw, Purpose};
+use crate::record::marks::MarkCounts;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND};
 use crate::workload::Workload;
@@ -95,10 +96,16 @@ impl Brokers {
         counts.merge(&self.users.history.findings.counts);
     }
 
+    pub(super) fn add_marks(&self, sum: &mut MarkCounts) {
+        sum.merge(&self.users.history.marks);
+    }
+
     pub(super) fn logged(&mut self, group: GroupId, entry: &Entry) {
         self.users.history.logged(group, entry);
         if let Some(placed) = &mut self.placed {
-            placed.logged(group, entry, &mut self.users.history.findings);
+            let history = &mut self.users.history;
+            placed.logged(group, entry, &mut history.findings);
+            history.nodes.mapped(placed.map(), &mut history.findings);
         }
     }
 }
@@ -174,7 +181,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     pub(super) fn heal_brokers(&mut self) {
         let Some(brokers) = &mut self.brokers else { return };
-        let wiped = self.losses.lost.iter().copied().filter(|_| brokers.placed.is_none());
+        // Placement and node changes take out a lost node by themselves.
+        let is_left = brokers.placed.is_none() && self.config.node_changes().is_empty();
+        let wiped = self.losses.lost.iter().copied().filter(|_| is_left);
         brokers.users.heal(self.now, &wiped.collect::<Vec<_>>());
         let lead_ns = brokers.users.history.log_lead_ms(wall_ms(self.now)).max(0) as u64 * MILLISECOND;
         brokers.delay_ns = lead_ns.min(DELAY_NS_MAX);

@@ -20,7 +20,8 @@ impl Brokers {
         self.placed.as_mut().map(|placed| std::mem::take(&mut placed.founded)).unwrap_or_default()
     }
 
-    pub(in crate::world) fn entered(&mut self, group: GroupId, next: &Membership) {
+    pub(in crate::world) fn entered(&mut self, now: WorldTime, group: GroupId, next: &Membership) {
+        self.users.history.entered(now, group, next);
         if let Some(placed) = &mut self.placed {
             placed.entered(group, next, &mut self.users.history.findings);
         }
@@ -37,6 +38,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Returns true if placement chooses the group's members.
     pub(in crate::world) fn is_placed(&self, group: GroupId) -> bool {
         self.config.placement().is_some() && self.is_of_brokers(group)
+    }
+
+    /// Returns true if the brokers change the group's members, for placement or for an operator.
+    pub(in crate::world) fn is_moved_by_brokers(&self, group: GroupId) -> bool {
+        self.is_placed(group) || self.config.has_node_changes_in(group)
     }
 
     pub(in crate::world) fn is_retired(&self, group: GroupId) -> bool {
@@ -117,7 +123,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn note_copying(&mut self) {
         let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let replicas = processes.flat_map(|process| &process.status.groups);
-        let targets = replicas.filter(|status| status.role == Role::Learner && self.is_placed(status.group));
+        let targets =
+            replicas.filter(|status| status.role == Role::Learner && self.is_moved_by_brokers(status.group));
         let archived: u64 = targets.map(|status| status.archived.get()).sum();
         let Some(brokers) = &mut self.brokers else { return };
         if std::mem::replace(&mut brokers.copied, archived) < archived {
@@ -141,7 +148,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             });
             (machine.node, Stored { listed: machine.stored.clone(), archived: archives.collect() })
         });
-        placed.owed(setup, &disks.collect(), &mut findings);
+        placed.owed(setup, self.config.node_changes(), &disks.collect(), &mut findings);
         if let Some((_, node)) = self.next_to_destroy() {
             findings.check("PlacementSettles", false, || {
                 format!("expected to destroy node {node}, but some group has no quorum without it")

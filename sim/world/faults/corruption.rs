@@ -422,6 +422,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut others = self.membership(init).voters.iter().filter(|voter| **voter != node);
         let has = |voter: &NodeId| whole.get(voter).is_some_and(|entries| entries.contains(&entry));
         let stays = others.clone().any(|voter| !leaves(*voter))
+            && !self.config.has_node_changes_in(group)
             && self.config.placement().is_none_or(PlacementSetup::keeps_copies);
         stays && others.all(has) && !self.config.changes_of(group).any(gives_up)
     }

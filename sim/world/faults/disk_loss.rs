@@ -119,6 +119,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if self.config.placement().is_some() {
             return Some("the disk was left intact: with placement, use a step with `destroy`".to_owned());
         }
+        // It is known who can detect the loss only until the first change.
+        if let Some((at, first)) = self.config.node_changes().first()
+            && (*at <= self.now || first.leaving() != Some(node))
+        {
+            return Some(
+                "the disk was left intact: only the node that the first of `node_changes` takes out can \
+                 lose its disk, and only before that change"
+                    .to_owned(),
+            );
+        }
         if self.is_lost(node) {
             return Some("this disk was already lost, so it is not wiped or rolled back again".to_owned());
         }
