@@ -1,7 +1,7 @@
 //! Checks events at and beyond the limits of `docs/reference/limits.md`. The limits are written out here,
 //! so that a change of the product's constants does not change the oracle.
 
-use chronon_broker::api::{Refused, Request, Response};
+use chronon_broker::api::internal::{Refused, Request, Response};
 use chronon_broker::validate::InvalidEvent;
 use chronon_core::events::Published;
 use chronon_core::events::internal::EventData;

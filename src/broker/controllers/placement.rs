@@ -9,7 +9,7 @@ use chronon_core::placement::{Action, Controller, Observation, PlacementCommand}
 use chronon_core::types::{Monotonic, NodeId};
 use chronon_status::placement::observe;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::placement::{self, query};
 use crate::report::Report;

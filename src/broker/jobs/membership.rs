@@ -9,7 +9,7 @@ use chronon_core::node::{Answer, Freshness, Role};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 use chronon_status::{GroupReport, members};
 
-use crate::api::{CallId, ChangeNodes, Item, MembershipStep, Refused};
+use crate::api::internal::{CallId, ChangeNodes, Item, MembershipStep, Refused};
 use crate::cluster::{PAUSE, latest_report};
 use crate::io::{NodeReply, NodeRequest};
 use crate::membership::{self, GroupChange, Progress, Setback};
@@ -162,7 +162,7 @@ fn request(cx: &mut Context<'_>, step: &GroupChange, deadline: Duration) -> Step
     match step.progress(setback, report.as_ref(), cx.now()? >= deadline) {
         Progress::Done => Ok(None),
         Progress::Retry => Ok(Some(reason)),
-        Progress::Declined => Err(Refused::Invalid(format!("group {group}, {change}: {reason}")).into()),
+        Progress::Declined => Err(Refused::invalid(format!("group {group}, {change}: {reason}")).into()),
         Progress::TimedOut => Err(Refused::Unavailable(format!("group {group}, {change}: {reason}")).into()),
     }
 }
