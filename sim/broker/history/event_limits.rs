@@ -57,9 +57,9 @@ impl EventLimits {
                     check_verdict(&call.event, None, findings);
                 }
             }
-            (Request::Publish(call), Err(Refused::Invalid(why))) => {
+            (Request::Publish(call), Err(Refused::Invalid(fault))) => {
                 marks.hit_broker(BrokerMark::BeyondLimitRefused);
-                check_verdict(&call.event, Some(why.to_string()), findings);
+                check_verdict(&call.event, Some(fault.why.clone()), findings);
             }
             (_, Ok(Response::DescribeTopics(topics))) => {
                 let partitions = topics.iter().flat_map(|topic| &topic.partitions);
