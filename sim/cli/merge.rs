@@ -14,6 +14,9 @@ use crate::search::swarm::{Known, News, merge};
 /// status is 14 if a shard has no results or a swarm with --seeds is incomplete, unless a more
 /// severe failure occurred. A seed with two results counts once; if they differ, it is a failure
 /// (13).
+///
+/// Shards belong to one swarm if they have the same scenario, --start, --seeds and --consensus.
+/// Several swarms can be merged, but each must be complete.
 #[derive(Debug, Args)]
 pub(super) struct MergeArgs {
     /// Directories that `swarm --out DIR` wrote. A volume's lost+found is skipped.
@@ -28,6 +31,10 @@ pub(super) struct MergeArgs {
     /// Append a Markdown report to FILE, such as a CI job summary.
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
+    /// Print all statistics and the coverage marks that no run reached. JSON output always has
+    /// them.
+    #[arg(short, long)]
+    verbose: bool,
 }
 
 /// Merges the results, prints them and returns the exit status.
@@ -37,11 +44,15 @@ pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
     if json {
         println!("{}", merged.to_json());
         println!("{}", merged.summary.to_json());
-    } else {
+    } else if args.verbose {
         super::print::verdicts(&merged.to_string());
+    } else {
+        super::print::verdicts(&merged.brief().to_string());
     }
-    let nothing_known = Known::default();
-    let news = News::new(&merged, known.as_ref().unwrap_or(&nothing_known));
+    let news = match &known {
+        Some(known) => News::new(&merged, known),
+        None => News::without_known(&merged),
+    };
     match (&known, json) {
         (Some(_), true) => println!("{}", news.to_json()),
         (Some(_), false) => println!("{news}"),
@@ -50,7 +61,7 @@ pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
     if let Some(path) = &args.markdown {
         append(path, &news.markdown()).map_err(|error| format!("--markdown {}: {error}", path.display()))?;
     }
-    Ok(if known.is_some() { news.exit_code() } else { merged.exit_code() })
+    Ok(news.exit_code())
 }
 
 fn append(path: &Path, text: &str) -> std::io::Result<()> {

@@ -21,11 +21,23 @@ pub struct Merged {
     pub summary: Summary,
     /// Seeds with a result.
     pub covered: Ranges,
-    /// Seeds without a result, between the first and the last that any swarm planned to run.
+    /// Seeds without a result, between the first and the last that the swarms of one scenario and
+    /// protocol planned to run.
     pub gaps: Ranges,
     /// Seeds with more than one result.
     pub overlaps: Ranges,
     parts: Vec<Part>,
+    series: Vec<Series>,
+}
+
+/// The results of one scenario, or of random clusters, under one `--consensus` option. Results of
+/// another series cannot fill its gaps.
+#[derive(Clone, Debug, Eq, PartialEq)]
+struct Series {
+    name: String,
+    gaps: Ranges,
+    /// False if a swarm has no seed count. It has gaps whenever its shards ran at different speeds.
+    has_end: bool,
 }
 
 /// One results file.
@@ -44,7 +56,7 @@ struct Part {
 /// an ext4 volume, where only root may read it.
 ///
 /// Runs of one seed with different `--consensus` options or scenarios are different runs, and all
-/// count.
+/// count. Each swarm must be complete by itself: a shard of another one does not stand in for its own.
 ///
 /// # Errors
 /// [`ResultsError`] if a directory has no results or an invalid line, or if the results come from
@@ -88,7 +100,8 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
         }
     }
     let covered = Ranges::of(results.keys().map(|(seed, ..)| *seed).collect::<SortedSet<_>>());
-    let gaps = span(&pasts).map_or_else(Ranges::default, |(first, last)| covered.gaps(first, last));
+    let series = series_of(&pasts);
+    let gaps = Ranges::union(series.iter().map(|series| &series.gaps));
     let parts = pasts
         .iter()
         .map(|Past { path, header, records, torn, .. }| Part {
@@ -98,7 +111,7 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
             torn: *torn,
         })
         .collect();
-    let mut merged = Merged { summary, parts, covered, gaps, overlaps: Ranges::of(twice) };
+    let mut merged = Merged { summary, parts, series, covered, gaps, overlaps: Ranges::of(twice) };
     merged.summary.missing = merged.missing();
     Ok(merged)
 }
@@ -123,9 +136,35 @@ fn differs(summary: &mut Summary, one: (&Record, &Path), other: (&Record, &Path)
     summary.fail(key, seed, cause.to_string(), replay);
 }
 
+fn series_of(pasts: &[Past]) -> Vec<Series> {
+    let mut members: SortedMap<_, Vec<&Past>> = SortedMap::new();
+    for past in pasts {
+        members.entry((&past.header.scenario, past.header.consensus)).or_default().push(past);
+    }
+    let series = members.values().map(|pasts| {
+        let seeds = pasts.iter().flat_map(|past| &past.records).map(|record| record.seed);
+        let covered = Ranges::of(seeds.collect::<SortedSet<_>>());
+        let header = &pasts[0].header;
+        Series {
+            name: subject(header) + &consensus_text::option(header.consensus),
+            gaps: span(pasts).map_or_else(Ranges::default, |(first, last)| covered.gaps(first, last)),
+            has_end: pasts.iter().all(|past| past.header.seeds.is_some()),
+        }
+    });
+    series.collect()
+}
+
+/// Names the clusters that a swarm ran. Its results identify a scenario only by a hash.
+fn subject(header: &Header) -> String {
+    header
+        .scenario
+        .as_ref()
+        .map_or_else(|| "random clusters".to_owned(), |hash| format!("scenario {hash:.8}"))
+}
+
 /// Returns the first and last seed that any swarm planned to run. A swarm without a seed count ends
 /// at its highest result.
-fn span(pasts: &[Past]) -> Option<(u64, u64)> {
+fn span(pasts: &[&Past]) -> Option<(u64, u64)> {
     let first = pasts.iter().map(|past| past.header.start).min()?;
     let last = pasts.iter().filter_map(|Past { header, records, .. }| match header.seeds {
         Some(seeds) => Some(header.start.saturating_add(seeds.saturating_sub(1))),
@@ -143,14 +182,25 @@ impl Merged {
 
     /// Describes the planned shards or seeds that have no results.
     pub(super) fn missing(&self) -> Option<String> {
-        let shards = self.shards_missing();
-        if !shards.is_empty() {
-            return Some(format!("shards without results: {}", shards.join(", ")));
+        let swarms = self.swarms();
+        let mut lacks = Vec::new();
+        for (header, shards) in swarms.iter().filter(|(_, shards)| !shards.is_empty()) {
+            let mut text = shards.join(", ");
+            if swarms.len() > 1 || self.series.len() > 1 {
+                text = format!("{text} of {} with {}", subject(header), header.arguments());
+            }
+            lacks.push(text);
         }
-        // A swarm without a seed count has gaps whenever its shards ran at different speeds.
-        let has_end = self.parts.iter().all(|part| part.header.seeds.is_some());
-        let count = self.gaps.count();
-        (has_end && count > 0).then(|| format!("seeds without results: {count} ({})", self.gaps))
+        if !lacks.is_empty() {
+            return Some(format!("shards without results: {}", lacks.join("; ")));
+        }
+        for Series { name, gaps, .. } in
+            self.series.iter().filter(|series| series.has_end && series.gaps.count() > 0)
+        {
+            let text = format!("{} ({gaps})", gaps.count());
+            lacks.push(if self.series.len() > 1 { format!("{text} of {name}") } else { text });
+        }
+        (!lacks.is_empty()).then(|| format!("seeds without results: {}", lacks.join("; ")))
     }
 
     /// Returns the merge as a JSON object, without the summary.
@@ -169,34 +219,61 @@ impl Merged {
             "covered": ranges(&self.covered),
             "gaps": ranges(&self.gaps),
             "overlaps": ranges(&self.overlaps),
-            "shards_missing": self.shards_missing(),
+            "shards_missing": self.swarms().into_iter().flat_map(|(_, shards)| shards).collect::<Vec<_>>(),
         })
     }
 
-    /// Returns the shards, as `I/N`, that the headers imply but that have no results.
-    fn shards_missing(&self) -> Vec<String> {
-        let mut shards: SortedMap<u64, SortedSet<u64>> = SortedMap::new();
-        for shard in self.parts.iter().filter_map(|part| part.header.shard) {
-            shards.entry(shard.of).or_default().insert(shard.index);
+    /// Returns the header of each sharded swarm, and its shards that have no results, as `I/N`.
+    fn swarms(&self) -> Vec<(Header, Vec<String>)> {
+        let mut swarms: Vec<(Header, u64, SortedSet<u64>)> = Vec::new();
+        for part in &self.parts {
+            let Some(shard) = part.header.shard else { continue };
+            let mut swarm = part.header.clone();
+            swarm.shard = None;
+            // A shard that also checks determinism still runs the same seeds.
+            swarm.check_determinism = false;
+            match swarms.iter_mut().find(|(other, count, _)| *other == swarm && *count == shard.of) {
+                Some((_, _, present)) => _ = present.insert(shard.index),
+                None => swarms.push((swarm, shard.of, [shard.index].into_iter().collect())),
+            }
         }
-        let missing = |(of, there): (&u64, &SortedSet<u64>)| -> Vec<String> {
-            let missing = (1..=*of).filter(|index| !there.contains(index));
-            missing.take(SHARDS_SHOWN_MAX).map(|index| format!("{index}/{of}")).collect()
-        };
-        shards.iter().flat_map(missing).collect()
+        let swarms = swarms.into_iter().map(|(header, count, present)| {
+            let missing = (1..=count).filter(|index| !present.contains(index)).take(SHARDS_SHOWN_MAX);
+            (header, missing.map(|index| format!("{index}/{count}")).collect())
+        });
+        swarms.collect()
+    }
+
+    /// Returns the short form, which has the summary's totals instead of all its statistics.
+    pub(crate) fn brief(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| {
+            self.write_parts(f)?;
+            write!(f, "{}", self.summary.brief())
+        })
+    }
+
+    fn write_parts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Part { path, header, runs, torn } in &self.parts {
+            let torn = if *torn { ", last line incomplete" } else { "" };
+            let seeds = plural(runs, "seed");
+            writeln!(
+                f,
+                "{}: {seeds} of {} with {}{torn}",
+                path.display(),
+                subject(header),
+                header.arguments()
+            )?;
+        }
+        let Self { covered, gaps, overlaps, .. } = self;
+        writeln!(f, "seeds covered: {} ({covered})", covered.count())?;
+        writeln!(f, "gaps: {} ({gaps})", gaps.count())?;
+        writeln!(f, "overlaps: {} ({overlaps})", overlaps.count())
     }
 }
 
 impl fmt::Display for Merged {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for Part { path, header, runs, torn } in &self.parts {
-            let torn = if *torn { ", last line incomplete" } else { "" };
-            writeln!(f, "{}: {} of {}{torn}", path.display(), plural(runs, "seed"), header.arguments())?;
-        }
-        let Self { covered, gaps, overlaps, .. } = self;
-        writeln!(f, "seeds covered: {} ({covered})", covered.count())?;
-        writeln!(f, "gaps: {} ({gaps})", gaps.count())?;
-        writeln!(f, "overlaps: {} ({overlaps})", overlaps.count())?;
+        self.write_parts(f)?;
         write!(f, "{}", self.summary)
     }
 }

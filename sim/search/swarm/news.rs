@@ -22,6 +22,8 @@ pub struct News<'a> {
     missing: Vec<AnyMark>,
     /// Marks that a run reached although they are listed as unreachable.
     excused_in_vain: Vec<AnyMark>,
+    /// False if there is no file to compare with.
+    has_known: bool,
 }
 
 impl<'a> News<'a> {
@@ -43,7 +45,20 @@ impl<'a> News<'a> {
             .filter(|mark| !is_custom() && known.unreachable().all(|excused| excused != *mark))
             .collect();
         let excused_in_vain = known.unreachable().filter(|mark| !never.contains(mark)).collect();
-        Self { merged, fresh, old, gone, missing, excused_in_vain }
+        Self { merged, fresh, old, gone, missing, excused_in_vain, has_known: true }
+    }
+
+    /// Reports on `merged` without a file of known failures. Every failure is new, and no mark is required.
+    pub(crate) fn without_known(merged: &'a Merged) -> Self {
+        Self {
+            merged,
+            fresh: merged.summary.causes(),
+            old: Vec::new(),
+            gone: Vec::new(),
+            missing: Vec::new(),
+            excused_in_vain: Vec::new(),
+            has_known: false,
+        }
     }
 
     /// Returns the exit status of the most severe new failure. An unreached mark or missing results
@@ -91,22 +106,26 @@ impl<'a> News<'a> {
         for line in self.lines() {
             let _ = writeln!(text, "* {}", cell(&line, usize::MAX));
         }
-        let _ = write!(
-            text,
-            "\n<details><summary>All figures</summary>\n\n```text\n{}\n```\n</details>\n",
-            self.merged
-        );
+        let figures = if self.has_known { self.merged.to_string() } else { self.merged.brief().to_string() };
+        let _ =
+            write!(text, "\n<details><summary>Figures</summary>\n\n```text\n{figures}\n```\n</details>\n");
         text
     }
 
     fn verdict(&self) -> String {
-        match (self.fresh.len(), self.missing.len()) {
-            (0, 0) if self.merged.summary.runs() == 0 => "nothing was run".to_owned(),
-            (0, 0) => "nothing new".to_owned(),
-            (0, marks) => format!("{} never reached", plural(marks, "mark")),
-            (1, _) => "a new failure".to_owned(),
-            (several, _) => format!("{several} new failures"),
-        }
+        let is_complete = self.merged.missing().is_none();
+        let failures = match self.fresh.len() {
+            0 if self.merged.summary.runs() == 0 => return "nothing was run".to_owned(),
+            // The missing runs might have failed, or reached the missing marks.
+            0 if !is_complete => return "incomplete results".to_owned(),
+            0 if !self.missing.is_empty() => {
+                return format!("{} never reached", plural(self.missing.len(), "mark"));
+            }
+            0 => return if self.has_known { "nothing new" } else { "all held" }.to_owned(),
+            1 => "a new failure".to_owned(),
+            several => format!("{several} new failures"),
+        };
+        if is_complete { failures } else { format!("{failures}, and incomplete results") }
     }
 
     /// Returns one line for each finding other than the new failures.
@@ -123,7 +142,7 @@ impl<'a> News<'a> {
             .excused_in_vain
             .iter()
             .map(|mark| format!("coverage mark reached, although listed as unreachable: {}", mark.text()));
-        old.chain(gone).chain(missing).chain(vain).chain(self.merged.missing()).collect()
+        self.merged.missing().into_iter().chain(old).chain(gone).chain(missing).chain(vain).collect()
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use chronon_core::collections::sorted::Order as _;
+
 /// A set of seeds as ascending, non-adjacent, inclusive ranges.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Ranges(Vec<(u64, u64)>);
@@ -35,6 +37,20 @@ impl Ranges {
             gaps.push((next, last));
         }
         Self(gaps)
+    }
+
+    /// Returns the seeds that are in any of `sets`.
+    pub(super) fn union<'a>(sets: impl Iterator<Item = &'a Self>) -> Self {
+        let mut all: Vec<(u64, u64)> = sets.flat_map(Self::iter).collect();
+        all.order();
+        let mut ranges: Vec<(u64, u64)> = Vec::new();
+        for (from, to) in all {
+            match ranges.last_mut() {
+                Some((_, last)) if from <= last.saturating_add(1) => *last = to.max(*last),
+                _ => ranges.push((from, to)),
+            }
+        }
+        Self(ranges)
     }
 
     /// Returns the number of seeds.

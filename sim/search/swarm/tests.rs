@@ -10,7 +10,7 @@ use crate::run::Report;
 use crate::search::results_file::ResultsError;
 use crate::standard::simulation;
 use crate::units::Shard;
-use chronon_core::types::{Mark, Marks, RaftMark};
+use chronon_core::types::{Mark, Marks, Protocol, RaftMark};
 
 /// Builds a fake record in which only the fields that the tests check vary.
 fn record(seed: u64, trace: &str, fails_at: Option<&str>) -> Record {
@@ -309,4 +309,61 @@ fn the_summary_has_the_share_of_seeds_in_which_each_invariant_compared_something
     records[1].compared.add("KeyOrder", 0);
     let text = summary(&records).to_string();
     assert!(text.contains("share of seeds that compared: KeyOrder 25% StateSafety 100%"), "{text}");
+}
+
+#[test]
+fn results_of_another_swarm_fill_neither_a_shard_nor_a_gap() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let results = |name: String, header: &Header, seeds: &[u64]| {
+        let records: Vec<Record> =
+            seeds.iter().map(|seed| record(*seed, "aa", None).under(header.consensus)).collect();
+        write(&dir.path().join(&name), header, &records);
+        dir.path().join(name)
+    };
+    let changes: [fn(&mut Header); 3] = [
+        |header| header.consensus = Some(Protocol::Raft),
+        |header| header.scenario = Some("abcdef".to_owned()),
+        |header| header.start = 2,
+    ];
+    let mut second = header(None, Some("2/2"));
+    let first = results("first".to_owned(), &header(None, Some("1/2")), &[2, 4]);
+    for (place, change) in changes.iter().enumerate() {
+        let mut other = second.clone();
+        change(&mut other);
+        let merged = merge(&[&first, &results(place.to_string(), &other, &[3])]).expect("results");
+        assert_eq!(merged.exit_code(), 14, "{merged}");
+        assert!(
+            merged.to_string().contains("without results: 2/2 of random clusters with --start 1; 1/2 of"),
+            "{merged}"
+        );
+    }
+    second.check_determinism = true;
+    assert_eq!(
+        merge(&[&first, &results("second".to_owned(), &second, &[1, 3])]).expect("results").exit_code(),
+        0
+    );
+
+    let mut whole = header(Some(2), None);
+    let unfinished = results("unfinished".to_owned(), &whole, &[1]);
+    whole.consensus = Some(Protocol::Raft);
+    let merged = merge(&[unfinished, results("raft".to_owned(), &whole, &[1, 2])]).expect("results");
+    assert_eq!((merged.gaps.to_string(), merged.exit_code()), ("2".to_owned(), 14));
+}
+
+#[test]
+fn the_heading_names_missing_results_first_and_marks_only_beside_known_failures() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let [half, whole] = ["half", "whole"].map(|name| dir.path().join(name));
+    write(&half, &header(Some(2), Some("2/2")), &[record(1, "aa", None)]);
+    write(&whole, &header(Some(1), None), &[record(1, "aa", None)]);
+    let [half, whole] = [half, whole].map(|dir| merge(&[dir]).expect("results"));
+    let known = Known::default();
+    for news in [News::new(&half, &known), News::without_known(&half)] {
+        assert!(news.markdown().starts_with("## Swarm: incomplete results\n"), "{}", news.markdown());
+        assert_eq!(news.exit_code(), 14);
+    }
+    let news = News::without_known(&whole);
+    let text = news.markdown();
+    assert!(text.starts_with("## Swarm: all held\n") && text.lines().count() < 25, "{text}");
+    assert_eq!(news.exit_code(), 0);
 }
