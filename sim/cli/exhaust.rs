@@ -150,10 +150,16 @@ where
         } else {
             ""
         };
-        println!(
-            "{} after crashes, each run to its end, in {wall:.1} s{cut}",
+        let verdict = match exit {
+            _ if found.failure.is_some() => "FAILED",
+            _ if stop.load(Ordering::Relaxed) => "INCOMPLETE",
+            ALL_HELD => "all held",
+            _ => "nothing compared",
+        };
+        print::verdicts(&format!(
+            "{} after crashes, each run to its end: {verdict}, in {wall:.1} s{cut}",
             plural(states, "different state")
-        );
+        ));
     }
     if stop.load(Ordering::Relaxed) && exit == held {
         eprintln!("{}: stopped before the end, so some crashes were not tried", program());

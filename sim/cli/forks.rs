@@ -9,11 +9,12 @@ use crate::search::swarm::Record;
 use crate::units::plural;
 use crate::workload::Workload;
 
-/// Runs branches 1 to `count` from `step`, and returns the exit status of the most severe failure.
+/// Runs branches 1 to `count` from the fork point, and returns the exit status of the most severe failure.
 pub(super) fn run<A, W>(
     simulation: &Simulation<A, W>,
     what: &SubjectArgs,
-    (step, count): (u64, u64),
+    count: u64,
+    jobs: usize,
     json: bool,
 ) -> Result<u8, String>
 where
@@ -22,8 +23,8 @@ where
     Simulation<A, W>: Sync,
 {
     let subject = what.find(simulation)?;
-    let (jobs, never) = (super::jobs(None), |_: &_| false);
-    let reports = simulation.execute_forks(&subject.config, (step, count), subject.ahead(), jobs, &never);
+    let step = subject.fork_step.ok_or("--forks needs --fork-at")?;
+    let reports = simulation.execute_forks(&subject.config, (step, count), subject.ahead(), jobs, &|_| false);
     let reports = reports.map_err(|report| fork_past_end(step, &report))?;
     let records: Vec<Record> =
         reports.into_iter().map(|report| subject.record(&subject.judge(report))).collect();

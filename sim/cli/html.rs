@@ -18,6 +18,7 @@ pub(super) fn replay<A, W>(
     simulation: &Simulation<A, W>,
     subject: Subject,
     path: &Path,
+    jobs: usize,
     json: bool,
 ) -> Result<u8, String>
 where
@@ -32,7 +33,7 @@ where
     let (report, picture) = watch_run(simulation, subject.config.clone());
     let report = subject.judge(report);
     let record = subject.record(&report);
-    let no_return = find_no_return(simulation, &subject.config, &report, super::jobs(None));
+    let no_return = find_no_return(simulation, &subject.config, &report, jobs);
     let page = picture.page(&subject.name, &record.replay, &report, no_return.as_ref());
     file.write_all(page.as_bytes()).map_err(unwritable)?;
     print_record(&record, json);

@@ -37,6 +37,8 @@ use chronon_core::kernel::ChrApplication;
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::faults::plan::kind::STAGED_WORDS;
+use crate::record::chronicle::{BROKER_DELIVERIES, BROKER_PUBLISHES, BROKER_TRANSACTIONS};
+use crate::record::tally::Tally;
 use crate::run::{Cause, Simulation, WRONG_USAGE};
 use crate::scenario;
 use crate::search::swarm::record::{self, Record};
@@ -86,7 +88,7 @@ enum SharedCommand {
         /// Repeat the option for nodes that have directories of their own. It also takes one file.
         #[arg(long, value_name = "DIR")]
         #[arg(conflicts_with_all = ["what", "seed", "consensus", "fork_at", "branch", "forks"])]
-        #[arg(conflicts_with_all = ["check_determinism", "save"])]
+        #[arg(conflicts_with_all = ["check_determinism", "save", "jobs"])]
         recording: Vec<PathBuf>,
         /// Run branches 1 to K from the fork point, and count their failures by cause.
         #[arg(long, alias = "futures", value_name = "K", requires = "fork_at", group = "ways")]
@@ -108,12 +110,18 @@ enum SharedCommand {
         /// 200,000 steps.
         #[arg(long, value_name = "OUT.html", conflicts_with_all = ["trace", "check_determinism"])]
         html: Option<PathBuf>,
+        /// Number of threads for --forks and --html [default: one per core].
+        #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
+        jobs: Option<u16>,
     },
     Swarm(swarm::SwarmArgs),
     /// Reduce a failing run to a minimal scenario file.
     ///
     /// The result fails in the same way as the original, and the exit status is that of its
     /// failure. If there is nothing to shrink, the exit status is 2 and no file is written.
+    ///
+    /// A missed expectation is a failure too. If it is a minimum, which any shorter run would miss,
+    /// only the faults are reduced.
     Shrink(shrink::ShrinkArgs),
     /// Explain why a run fails.
     ///
@@ -247,15 +255,15 @@ where
         SharedCommand::Replay { recording, trace, html, .. } if !recording.is_empty() => {
             recording::run(replayer, &recording, trace, html.as_deref(), json)
         }
-        SharedCommand::Replay { what, forks, .. } if let Some(fork) = what.fork_at.zip(forks) => {
-            forks::run(simulation, &what, fork, json)
+        SharedCommand::Replay { what, forks: Some(count), jobs: threads, .. } => {
+            forks::run(simulation, &what, count, jobs(threads), json)
         }
-        SharedCommand::Replay { what, trace, check_determinism, save, html, .. } => {
+        SharedCommand::Replay { what, trace, check_determinism, save, html, jobs: threads, .. } => {
             let subject = what.find(simulation)?;
             what.check_distinct_files(&[("--save", save.as_deref()), ("--html", html.as_deref())])?;
             save_scenario(&subject, save.as_deref())?;
             match html {
-                Some(path) => html::replay(simulation, subject, &path, json),
+                Some(path) => html::replay(simulation, subject, &path, jobs(threads), json),
                 None => Ok(replay(simulation, subject, trace, check_determinism, json)),
             }
         }
@@ -328,12 +336,13 @@ fn print_record(record: &Record, json: bool) {
     let name = chronon_text::escape_line(&name);
     let protocol = record.consensus.map_or_else(String::new, |protocol| format!("{protocol}, "));
     print::verdicts(&format!(
-        "{verdict} {name}: {protocol}{}, {}, {:.1} s simulated in {wall:.3} s, {}, {}, {}, trace {trace:.8}",
+        "{verdict} {name}: {protocol}{}, {}, {:.1} s simulated in {wall:.3} s, {}, {}{}, {}, trace {trace:.8}",
         plural(nodes, "node"),
         plural(groups, "group"),
         simulated.as_secs_f64(),
         plural(steps, "step"),
         plural(tally.committed, "operation"),
+        traffic_text(tally),
         plural(tally.view_changes, "view change"),
     ));
     if let Some(cause) = &record.cause {
@@ -357,6 +366,20 @@ fn print_record(record: &Record, json: bool) {
         }
     }
     record.idle_changes.iter().for_each(|idle| println!("  {idle}"));
+}
+
+/// Returns the verdict's counts of the brokers' traffic, each after a comma. Empty without brokers.
+fn traffic_text(tally: &Tally) -> String {
+    let nouns = [
+        (BROKER_PUBLISHES, "publish", "publishes"),
+        (BROKER_DELIVERIES, "delivery", "deliveries"),
+        (BROKER_TRANSACTIONS, "transaction", "transactions"),
+    ];
+    let counts = nouns.iter().filter_map(|(word, one, several)| {
+        let count = *tally.fates.get(*word)?;
+        Some(format!(", {count} {}", if count == 1 { one } else { several }))
+    });
+    counts.collect()
 }
 
 /// Maximum number of skipped or altered faults that a verdict lists.

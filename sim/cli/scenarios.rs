@@ -1,7 +1,11 @@
 //! `chronon-sim run`: runs scenario files, each under the protocols that it is meant for.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
+use std::thread;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
 use clap::Args;
@@ -27,14 +31,18 @@ pub(super) struct RunArgs {
     /// Run only under this protocol, and skip the scenarios that need the other.
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
+    /// Number of threads. The verdicts keep the order of the files.
+    #[arg(long, value_name = "J", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    jobs: u16,
 }
 
 /// Runs the scenarios and returns the exit status.
-pub(super) fn run<A: ChrApplication, W: Workload<A>>(
-    simulation: &Simulation<A, W>,
-    args: &RunArgs,
-    json: bool,
-) -> Result<u8, String> {
+pub(super) fn run<A, W>(simulation: &Simulation<A, W>, args: &RunArgs, json: bool) -> Result<u8, String>
+where
+    A: ChrApplication,
+    W: Workload<A>,
+    Simulation<A, W>: Sync,
+{
     let mut files = Vec::new();
     for path in &args.paths {
         files.extend(scenario::files_of(path)?);
@@ -42,22 +50,27 @@ pub(super) fn run<A: ChrApplication, W: Workload<A>>(
     // Load all files before the first run, so that a mistake in the last one is reported at once.
     let load = |file| Scenario::load(file, simulation.kinds());
     let scenarios = files.iter().map(|file| load(file)).collect::<Result<Vec<_>, _>>()?;
-    let mut codes = Vec::new();
-    for (file, scenario) in files.iter().zip(&scenarios) {
-        let run_under = |consensus| {
-            let mut report = simulation.execute_and_confirm(scenario.run_config_under(consensus));
-            if args.consensus.is_some() || scenario.has_expectations_for(consensus) {
-                report = scenario.judge(report);
-            }
-            let record = Record::of_scenario(&report, &scenario.name, &file.display().to_string());
-            print_record(&record.under(consensus), json);
-            report.exit_code()
-        };
-        let runs = runs_of(scenario, args.consensus);
-        if !runs.is_empty() {
-            codes.push(gravest(runs.into_iter().map(run_under)));
-        }
+    let mut runs = Vec::new();
+    for (index, scenario) in scenarios.iter().enumerate() {
+        runs.extend(runs_of(scenario, args.consensus).into_iter().map(|consensus| (index, consensus)));
     }
+    let run = |place: usize| {
+        let (index, consensus) = runs[place];
+        let scenario = &scenarios[index];
+        let mut report = simulation.execute_and_confirm(scenario.run_config_under(consensus));
+        if args.consensus.is_some() || scenario.has_expectations_for(consensus) {
+            report = scenario.judge(report);
+        }
+        Record::of_scenario(&report, &scenario.name, &files[index].display().to_string()).under(consensus)
+    };
+    // The exit status of each scenario that has run, by its index.
+    let mut codes: SortedMap<usize, u8> = SortedMap::new();
+    in_order(runs.len(), usize::from(args.jobs), &run, &mut |place, record| {
+        print_record(&record, json);
+        let code = codes.entry(runs[place].0).or_insert(ALL_HELD);
+        *code = gravest([*code, record.exit]);
+    });
+    let codes: Vec<u8> = codes.into_values().collect();
     if let Some(protocol) = args.consensus.filter(|_| codes.len() < files.len()) {
         let skipped = format!(
             "--consensus {protocol}: skipped {} for another protocol; `replay FILE --consensus {protocol}` \
@@ -74,6 +87,42 @@ pub(super) fn run<A: ChrApplication, W: Workload<A>>(
         println!("{}, {failed} failed", plural(codes.len(), "scenario"));
     }
     Ok(gravest(codes))
+}
+
+/// Calls `run` with each place below `count` on `jobs` threads, and passes the records to `tell` in the
+/// order of their places.
+fn in_order(
+    count: usize,
+    jobs: usize,
+    run: &(dyn Fn(usize) -> Record + Sync),
+    tell: &mut dyn FnMut(usize, Record),
+) {
+    let next = &AtomicUsize::new(0);
+    let (sender, finished) = mpsc::channel();
+    thread::scope(|scope| {
+        for _ in 0..jobs.min(count) {
+            let sender = sender.clone();
+            scope.spawn(move || {
+                loop {
+                    let place = next.fetch_add(1, Ordering::Relaxed);
+                    // The receiver is gone only if printing has panicked.
+                    if place >= count || sender.send((place, run(place))).is_err() {
+                        return;
+                    }
+                }
+            });
+        }
+        drop(sender);
+        let mut early = SortedMap::new();
+        let mut due = 0;
+        for (place, record) in finished {
+            early.insert(place, record);
+            while let Some(record) = early.remove(&due) {
+                tell(due, record);
+                due += 1;
+            }
+        }
+    });
 }
 
 /// Returns the protocol of each run of `scenario`. `None` stands for the file's own choice.

@@ -14,9 +14,9 @@ use super::progress::Progress;
 use super::subject::SubjectArgs;
 use crate::config::RunConfig;
 use crate::oracle::promise_of;
-use crate::run::Simulation;
+use crate::run::{Cause, Simulation};
 use crate::scenario;
-use crate::search::shrink::{Effort, Shrunk, Size, Standing, is_shrinkable};
+use crate::search::shrink::{Effort, Goal, Scope, Shrunk, Size, Standing, is_shrinkable};
 use crate::search::swarm::record::program;
 use crate::units::{as_file, parse_span, plural, quoted};
 use crate::workload::Workload;
@@ -79,23 +79,22 @@ where
         eprintln!("interrupted before {name} failed; no file was written");
         return Ok(interrupt::INTERRUPTED);
     }
-    let first = simulation.confirm_failure(first, config.clone());
+    let first = subject.judge(simulation.confirm_failure(first, config.clone()));
     let Some(cause) = first.cause.clone() else {
-        return Err(match subject.judge(first).cause {
-            // An unmet expectation cannot be shrunk: an empty run would miss it too.
-            Some(cause) => format!(
-                "{name} violates no invariant ({cause}): there is nothing to shrink; `explain` shows which \
-                 parts of the run cause this"
-            ),
-            None if program() == super::PROGRAM => format!(
-                "{name} does not fail: there is nothing to shrink; `chronon-sim example` prints a scenario that fails"
-            ),
-            None => format!("{name} does not fail: there is nothing to shrink"),
-        });
+        let hint = if program() == super::PROGRAM {
+            "; `chronon-sim example` prints a scenario that fails"
+        } else {
+            ""
+        };
+        return Err(format!("{name} does not fail: there is nothing to shrink{hint}"));
     };
-    if !is_shrinkable(&cause) {
+    let is_unexpected = matches!(cause, Cause::Unexpected { .. });
+    if !is_shrinkable(&cause) && !is_unexpected {
         return Err(format!("{name}: {cause}; this kind of failure cannot be shrunk"));
     }
+    let judge = |report| subject.judge(report);
+    let scope = if subject.misses_a_minimum(&cause) { Scope::Faults } else { Scope::Everything };
+    let goal = if is_unexpected { Goal { judge: &judge, scope } } else { Goal::OWN_FAILURE };
     let unwritable = |error: std::io::Error| format!("{}: {error}", out.display());
     // Open the file first, so that a bad path fails before the search.
     OpenOptions::new().create(true).append(true).open(out).map_err(unwritable)?;
@@ -107,11 +106,17 @@ where
     let tell = &mut |standing: Standing| {
         progress.advance(format!("{}, {} runs tried", size_text(standing.size), standing.tried));
     };
-    let shrunk = simulation.shrink_run(config, (cause, first.simulated), effort, &stop, tell);
+    let shrunk = simulation.shrink_run(config, (cause, first.simulated), goal, effort, &stop, tell);
     progress.finish();
-    let text = text_of(&name, before, &shrunk);
+    let mut text = text_of(&name, before, &shrunk);
+    if is_unexpected {
+        text += &subject.expectations();
+    }
     fs::write(out, text).map_err(unwritable)?;
     print_shrunk(out, &name, before, &shrunk, began.elapsed(), json);
+    if scope == Scope::Faults && !json {
+        println!("  only the faults were reduced, because any shorter run would miss a minimum too");
+    }
     Ok(shrunk.cause.exit_code())
 }
 
@@ -173,7 +178,10 @@ fn text_of(name: &str, before: Size, shrunk: &Shrunk<RunConfig>) -> String {
     let promise =
         promise_of(cause.word()).map_or_else(String::new, |promise| format!("\n# The invariant: {promise}."));
     let cause = cause.to_string().replace('\n', "\n# ");
-    let title = format!("{name} breaks {}", shrunk.cause.word());
+    let title = match &shrunk.cause {
+        Cause::Unexpected { .. } => format!("{name} misses {}", shrunk.cause.site()),
+        other => format!("{name} breaks {}", other.word()),
+    };
     format!(
         "# Failed at {at}: {cause}{promise}\n#\n# Shrunk from {name}, which has {}.\n{}",
         size_text(before),

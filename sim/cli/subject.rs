@@ -3,17 +3,19 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
 use clap::Args;
 
 use crate::config::{Ahead, RunConfig};
-use crate::run::{Future, Report, Simulation};
+use crate::run::{Cause, Future, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::scenario::files::current_path;
 use crate::search::swarm::Record;
-use crate::units::{parse_seed, plural};
+use crate::time::WorldTime;
+use crate::units::{parse_seed, parse_span, plural, show_span};
 use crate::workload::Workload;
 
 /// The arguments that select a run.
@@ -29,16 +31,63 @@ pub(super) struct SubjectArgs {
     /// Run all groups under this protocol [default: as the seed draws or the file says, else vsr].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
-    /// Fork the run after STEP node steps.
+    /// Fork the run after STEP node steps, or just before a simulated time such as 2.5s.
     ///
     /// From there on all random choices differ, and so do the remaining faults of a seed. A
     /// scenario keeps its faults.
-    #[arg(long, value_name = "STEP", requires = "ways")]
-    pub(super) fork_at: Option<u64>,
+    #[arg(long, value_name = "STEP|TIME", requires = "ways", value_parser = ForkPoint::parse)]
+    fork_at: Option<ForkPoint>,
     /// The branch to follow after the fork. Each number gives different random choices.
     #[arg(long, value_name = "B", requires = "fork_at", group = "ways")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     branch: Option<u64>,
+}
+
+/// The value of `--fork-at`.
+#[derive(Clone, Copy, Debug)]
+enum ForkPoint {
+    Step(u64),
+    Time(WorldTime),
+}
+
+impl ForkPoint {
+    fn parse(text: &str) -> Result<Self, String> {
+        if let Ok(step) = text.parse() {
+            return Ok(Self::Step(step));
+        }
+        let time = parse_span(text).map_err(|error| format!("{error}; a step is a number without a unit"))?;
+        Ok(Self::Time(WorldTime::from_nanos(time)))
+    }
+
+    /// Returns the number of node steps before this point. For a time, that takes a run up to it.
+    fn step<A: ChrApplication, W: Workload<A>>(
+        self,
+        simulation: &Simulation<A, W>,
+        config: &RunConfig,
+    ) -> Result<u64, String> {
+        let time = match self {
+            Self::Step(step) => return Ok(step),
+            Self::Time(time) => time,
+        };
+        let mut world = simulation
+            .begin(config.clone(), Vec::new(), false)
+            .map_err(|report| fork_past_end(0, &report))?;
+        let mut step = 0;
+        let report = world.run_while(Instant::now(), &mut None, |world| {
+            if world.now() < time {
+                step = world.steps();
+            }
+            world.now() < time
+        });
+        if report.simulated < time {
+            let asked = show_span(time.as_nanos());
+            return Err(format!(
+                "--fork-at {asked}: the run ends at {}; choose an earlier time",
+                report.simulated
+            ));
+        }
+        Ok(step)
+    }
 }
 
 /// The selected run.
@@ -48,6 +97,8 @@ pub(super) struct Subject {
     pub(super) name: String,
     /// Its configuration.
     pub(super) config: RunConfig,
+    /// The step of `--fork-at`.
+    pub(super) fork_step: Option<u64>,
     what: String,
     /// True if `--seed` replaced the scenario's seed.
     is_reseeded: bool,
@@ -98,7 +149,16 @@ impl SubjectArgs {
                 (name, config.seed) = (format!("{name}, seed {seed}"), seed);
             }
             let (is_reseeded, scenario) = (seed.is_some(), Some(scenario));
-            Subject { name, config, what: what.clone(), is_reseeded, consensus, future: None, scenario }
+            Subject {
+                name,
+                config,
+                fork_step: None,
+                what: what.clone(),
+                is_reseeded,
+                consensus,
+                future: None,
+                scenario,
+            }
         } else if seed.is_some() {
             return Err(format!("--seed only applies to a scenario file, and `{what}` is none"));
         } else {
@@ -108,6 +168,7 @@ impl SubjectArgs {
             Subject {
                 name,
                 config,
+                fork_step: None,
                 what: what.clone(),
                 is_reseeded: false,
                 consensus,
@@ -115,7 +176,8 @@ impl SubjectArgs {
                 scenario: None,
             }
         };
-        if let (Some(step), Some(branch)) = (fork_at, branch) {
+        subject.fork_step = fork_at.map(|point| point.step(simulation, &subject.config)).transpose()?;
+        if let (Some(step), Some(branch)) = (subject.fork_step, branch) {
             let future = Future { step, branch };
             let config = simulation.run_of_fork(subject.config.clone(), future, subject.ahead());
             subject.config = config.map_err(|report| fork_past_end(step, &report))?;
@@ -137,6 +199,11 @@ impl Subject {
     /// Returns the scenario's expectations as TOML, or an empty string for a seed.
     pub(super) fn expectations(&self) -> String {
         self.scenario.as_ref().map(Scenario::expectations).unwrap_or_default()
+    }
+
+    /// Returns true if `cause` is a missed minimum of the scenario, which a smaller run would miss too.
+    pub(super) fn misses_a_minimum(&self, cause: &Cause) -> bool {
+        self.scenario.as_ref().is_some_and(|scenario| scenario.misses_a_minimum(cause))
     }
 
     /// Returns the source of the faults after a fork.

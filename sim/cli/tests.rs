@@ -1,11 +1,14 @@
 //! Tests of argument parsing, help pages and man pages.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use clap::Parser;
 use clap::error::ErrorKind;
 
 use super::{Cli, Command, CustomCli, PROGRAM, SharedCommand, definition, man, standard, try_parse};
+use crate::scenario::Scenario;
+use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 fn refused(arguments: &[&str]) -> String {
     let all = ["chronon-sim"].iter().chain(arguments);
@@ -17,7 +20,7 @@ fn refused(arguments: &[&str]) -> String {
 
 #[test]
 fn wrong_arguments_are_named_with_what_is_allowed() {
-    let cases: [(&[&str], &str); 13] = [
+    let cases: [(&[&str], &str); 14] = [
         (&["swarm", "--consensus", "paxos"], "use vsr or raft"),
         (&["swarm", "--start", "0xzz"], "`0xzz` is not a seed"),
         (&["swarm", "--for", "10"], "`10` is not a span"),
@@ -30,6 +33,7 @@ fn wrong_arguments_are_named_with_what_is_allowed() {
         (&["replay", "3", "--fork-at", "9"], "--branch <B>|--forks <K>"),
         (&["shrink", "3", "--fork-at", "9", "-o", "a.toml"], "--branch <B>"),
         (&["replay", "3", "--fork-at", "9", "--futures", "9", "--trace"], "cannot be used with"),
+        (&["replay", "3", "--fork-at", "soon", "--forks", "2"], "a step is a number without a unit"),
         (&["run"], "<FILE|DIR>..."),
     ];
     for (arguments, expected) in cases {
@@ -244,6 +248,78 @@ fn a_swarm_runs_a_scenario_under_each_seed_and_its_replay_commands_repeat_the_ru
     assert!(
         run("replay 5 --seed 6".to_owned()).is_err_and(|error| error.contains("only applies to a scenario"))
     );
+}
+
+fn status_of(line: &str) -> Result<u8, String> {
+    let (cli, _) = parsed::<CustomCli>(&format!("chronon-sim {line}")).expect(line);
+    super::run_one(&standard::simulation(), &REPLAYER, cli.command, false)
+}
+
+/// Writes a scenario with a crash and a harmless clock jump into `folder`, and returns its path.
+fn crash_scenario(folder: &Path, name: &str, expect: &str) -> String {
+    let path = folder.join(name);
+    let text = format!(
+        "name = 'a'\nlength = '1s'\ncluster = {{ nodes = 1 }}\ngroup = [{{ kind = 'register' }}]\n\
+         clients = {{ count = 1, think = '10ms' }}\nexpect = {{ {expect} }}\nfault = [\n\
+         {{ clock_jump = {{ at = '100ms', node = 1, by = '1ms' }} }},\n\
+         {{ crash = {{ at = '200ms', node = 1, down = '790ms' }} }}]"
+    );
+    std::fs::write(&path, text).expect("a file");
+    path.display().to_string()
+}
+
+#[test]
+fn shrink_keeps_a_missed_expectation_and_the_workload_of_a_missed_minimum() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let out = folder.path().join("small.toml");
+    let simulation = standard::simulation();
+    let shrunk = |expect: &str, key: &str| {
+        let file = crash_scenario(folder.path(), "a.toml", expect);
+        assert_eq!(status_of(&format!("shrink {file} --out {} --jobs 1", out.display())), Ok(14));
+        let scenario = Scenario::load(&out, simulation.kinds()).expect("a scenario");
+        let report = scenario.judge(simulation.execute(scenario.run_config(), None));
+        assert_eq!(report.cause.expect("a missed expectation").site(), key);
+        scenario.run_config()
+    };
+    assert_eq!(shrunk("disk_bytes_max = 1", "disk_bytes_max").plan.len(), 0);
+    let config = shrunk("committed_min = 15", "committed_min");
+    assert_eq!(config.plan.iter().map(|fault| fault.what.word()).collect::<Vec<_>>(), ["crash"]);
+    assert_eq!((config.faults_ns, config.clients.think_ns), (SECOND, 10 * MILLISECOND));
+}
+
+#[test]
+fn run_has_the_same_status_on_several_threads() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let passes = crash_scenario(folder.path(), "a.toml", "");
+    let fails = crash_scenario(folder.path(), "b.toml", "crashes_min = 2");
+    assert_eq!(status_of(&format!("run {passes} {passes} --jobs 3")), Ok(0));
+    assert_eq!(status_of(&format!("run {passes} {fails} {passes} --jobs 3")), Ok(14));
+}
+
+#[test]
+fn a_fork_at_a_time_starts_at_the_last_step_before_it() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = crash_scenario(folder.path(), "a.toml", "");
+    let simulation = standard::simulation();
+    let (cli, _) = parsed::<CustomCli>(&format!("chronon-sim replay {file} --fork-at 200ms --forks 2"))
+        .expect("a replay");
+    let SharedCommand::Replay { what, .. } = cli.command else { panic!("a replay") };
+    let subject = what.find(&simulation).expect("a scenario");
+    let mut world = simulation.new_world(subject.config, false).expect("a world");
+    world.run_until(WorldTime::from_nanos(200 * MILLISECOND));
+    assert_eq!(subject.fork_step, Some(world.steps()));
+    assert_eq!(status_of(&format!("replay {file} --fork-at 200ms --forks 2 --jobs 1")), Ok(0));
+    let late = status_of(&format!("replay {file} --fork-at 1h --forks 2"));
+    assert!(late.is_err_and(|error| error.contains("choose an earlier time")));
+}
+
+#[test]
+fn a_verdict_counts_the_traffic_that_brokers_had() {
+    let mut tally = super::Tally::default();
+    assert_eq!(super::traffic_text(&tally), "");
+    tally.fate(super::BROKER_PUBLISHES, 1);
+    tally.fate(super::BROKER_DELIVERIES, 2);
+    assert_eq!(super::traffic_text(&tally), ", 1 publish, 2 deliveries");
 }
 
 const REPLAYER: super::Replayer<'_, standard::Standard> =

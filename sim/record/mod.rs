@@ -1,5 +1,6 @@
-//! Records of a run: its trace, its counters and its coverage marks.
+//! Records of a run: its trace, its counters, its coverage marks, and the chronicle for its reports.
 
+pub(crate) mod chronicle;
 pub mod marks;
 pub mod tally;
 pub mod trace;

@@ -8,7 +8,7 @@ use super::config::{Setup, WorldConfig};
 use crate::config::RunConfig;
 use crate::run::{Cause, Report, Simulation};
 use crate::search::exhaust::{Crashes, Explored, Scope, explore_scope, run_with_crashes, small_run};
-use crate::search::shrink::{Effort, Shrunk, Size, Standing, shrink_with};
+use crate::search::shrink::{Effort, Goal, Shrunk, Size, Standing, shrink_with};
 use crate::time::WorldTime;
 use crate::workload::Workload;
 
@@ -68,7 +68,7 @@ where
         stop: &AtomicBool,
         tell: &mut dyn FnMut(Standing),
     ) -> Shrunk<Setup> {
-        shrunk_setup(self.shrink_run(config.to_run(), first, effort, stop, tell))
+        shrunk_setup(self.shrink_run(config.to_run(), first, Goal::OWN_FAILURE, effort, stop, tell))
     }
 }
 

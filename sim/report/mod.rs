@@ -2,4 +2,5 @@
 
 pub mod explain;
 mod fault_text;
+mod hits;
 pub mod html;

@@ -20,6 +20,7 @@ use chronon_core::types::{Hash, Protocol};
 use crate::config::RunConfig;
 use crate::oracle::{self, Counts, Oracle, Violation};
 use crate::panics::{self, Caught};
+use crate::record::chronicle::Chronicle;
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
 use crate::time::WorldTime;
@@ -64,7 +65,7 @@ pub struct Report {
     pub wall: Duration,
     /// Number of nodes.
     pub nodes: u32,
-    /// Number of groups.
+    /// Number of groups, including those that placement founded.
     pub groups: usize,
     /// The run's counters.
     pub tally: Tally,
@@ -390,6 +391,22 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         }
     }
 
+    /// Like [`Self::execute_beside`] without trace lines, and also returns the run's chronicle.
+    pub(crate) fn execute_for_report(
+        &self,
+        config: RunConfig,
+        watchers: Vec<Box<dyn Oracle>>,
+    ) -> (Report, Chronicle) {
+        let began = Instant::now();
+        let mut world = match self.begin(config, watchers, false) {
+            Ok(world) => world,
+            Err(report) => return (*report, Chronicle::default()),
+        };
+        world.keep_chronicle();
+        let report = world.run_while(began, &mut None, |_| true);
+        (report, world.take_chronicle())
+    }
+
     /// Creates the world, or returns the report of a run that cannot start.
     pub(crate) fn begin(
         &self,
@@ -561,7 +578,7 @@ impl Report {
             simulated: world.now(),
             wall,
             nodes: config.nodes.len() as u32,
-            groups: config.groups.len(),
+            groups: world.group_count(),
             tally,
             counts,
             marks: world.marks(),

@@ -90,6 +90,11 @@ impl Expect {
         self.marks.iter().chain(&self.never).any(|text| text.split(':').next() == Some(protocol.name()))
     }
 
+    /// Returns true if the unmet expectation with this key limits or forbids something.
+    pub(super) fn is_maximum(&self, key: &str) -> bool {
+        key.ends_with("_max") || self.never.contains(&key)
+    }
+
     /// Returns every unmet expectation with its key.
     ///
     /// The keys become the failure's `site`, which lists of known failures match on. So

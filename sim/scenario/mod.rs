@@ -192,6 +192,11 @@ impl Scenario {
         self.expect.to_string()
     }
 
+    /// Returns true if `cause` includes an expectation that asks for more than the run did.
+    pub(crate) fn misses_a_minimum(&self, cause: &Cause) -> bool {
+        matches!(cause, Cause::Unexpected { unmet } if unmet.iter().any(|unmet| !self.expect.is_maximum(&unmet.key)))
+    }
+
     /// Returns the report, marked as failed if the run misses an expectation.
     pub fn judge(&self, mut report: Report) -> Report {
         let unmet = self.expect.unmet(&report);

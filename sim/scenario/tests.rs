@@ -544,3 +544,11 @@ fn a_wrong_or_contradictory_protocol_is_refused() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn a_percentage_is_refused_with_the_form_of_a_fraction() {
+    let text = format!("{HEAD}[clients]\nrepeat = \"30%\"\n");
+    let error = Scenario::parse(&text, standard::simulation().kinds()).expect_err("no fraction");
+    let error = error.show("a.toml", &text);
+    assert!(error.contains("such as 0.3 for 30%"), "{error}");
+}

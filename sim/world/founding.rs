@@ -10,6 +10,7 @@ use super::brokers::Brokers;
 use super::execution::Execution;
 use super::members::Memberships;
 use crate::oracle::Observed;
+use crate::record::chronicle::Founded;
 use crate::record::trace::Entity;
 use crate::words::Words;
 use crate::workload::Workload;
@@ -41,6 +42,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.operators.push(false);
             self.views.push(View::new(0));
             self.protocols.set(init.group, protocol);
+            if let Some(chronicle) = &mut self.chronicle {
+                chronicle.founded.push(Founded { at: self.now, init: init.clone(), protocol });
+            }
             Arc::make_mut(&mut self.groups).push(init);
         }
         let (limits, timeouts) = (&self.config.limits, &self.config.timeouts);

@@ -13,6 +13,7 @@
 
 mod agenda;
 mod brokers;
+mod chronicle;
 mod clients;
 mod execution;
 mod faults;
@@ -64,6 +65,7 @@ use crate::env::sink::Sinks;
 use crate::faults::message_replay::Echoes;
 use crate::oracle::{Counts, Observed, Oracle, OracleSet, Violation};
 use crate::random::{Purpose, Randomness};
+use crate::record::chronicle::Chronicle;
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
 use crate::record::trace::{Entity, Trace};
@@ -114,6 +116,8 @@ pub struct World<A: ChrApplication, W> {
     /// True for each group whose halt an operator is handling.
     operators: Vec<bool>,
     trace: Trace,
+    /// Kept only for a report.
+    chronicle: Option<Box<Chronicle>>,
     tally: Tally,
     views: Vec<View>,
     stage: Stage,
@@ -293,6 +297,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             acknowledged: (0, WorldTime::ZERO),
             operators: vec![false; groups],
             trace,
+            chronicle: None,
             tally,
             views: vec![View::new(0); groups],
             losses: Losses::default(),

@@ -210,6 +210,11 @@ impl Users {
         self.calls.avoided.extend(is_avoided.then_some(machine));
     }
 
+    /// Returns the request of a call that its user still waits for.
+    pub(crate) fn request_of(&self, call: CallId) -> Option<&Request> {
+        self.calls.open.get(&call).map(|open| &open.request)
+    }
+
     /// Returns true if the user still waits for this call.
     pub(crate) fn awaits(&self, call: CallId) -> bool {
         self.calls.open.contains_key(&call)

@@ -1,32 +1,36 @@
 //! Explains a failing run in text: its timeline, the violated invariant, the point of no return,
 //! and the parts of the run that the failure needs.
 
+mod digest;
 mod needs;
 mod no_return;
 mod story;
+mod timeline;
 
 use std::fmt;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::kernel::ChrApplication;
-use chronon_core::types::{GroupId, Protocol};
+use chronon_core::types::Protocol;
 
-use super::fault_text::describe;
+use super::hits::nodes_text;
 use crate::config::RunConfig;
 use crate::oracle::promise_of;
+use crate::record::chronicle::Chronicle;
 pub use crate::released::report::{explain, explain_setup, point_of_no_return, point_of_no_return_setup};
 use crate::run::{Cause, Report, Simulation};
 use crate::search::shrink::is_shrinkable;
+use crate::time::WorldTime;
 use crate::units::plural;
 use crate::words::Words;
 use crate::workload::Workload;
-use crate::world::{Deviation, Failure};
 pub use needs::{Need, Part};
 pub use no_return::NoReturn;
 pub(crate) use story::Narrator;
 pub use story::Told;
+use timeline::group_of;
+pub(crate) use timeline::story_of;
 
 /// The explanation of one run.
 #[derive(Clone, Debug)]
@@ -66,7 +70,7 @@ where
     let (listener, told) = mpsc::channel();
     let narrator = Box::new(story::Narrator::new(listener, Words::new(W::describe, &config.groups)));
     // Trace lines stay off: formatting them takes several times as long as the run.
-    let report = simulation.execute_beside(config.clone(), vec![narrator], None);
+    let (report, chronicle) = simulation.execute_for_report(config.clone(), vec![narrator]);
     tell("the original run");
     // The analysis is valid only for a deterministic run, so check that for every kind of failure.
     let report = match &report.cause {
@@ -76,7 +80,7 @@ where
     let report = judge(report);
     let last_step =
         if report.cause.is_some() { last_step(simulation, config, report.steps) } else { String::new() };
-    let mut story = story_of(config, told, &report);
+    let mut story = story_of(config, told, &chronicle, &report);
     if let Some(group) = group_of(report.cause.as_ref()) {
         story.retain(|told| told.group.is_none_or(|other| other == group));
     }
@@ -88,7 +92,7 @@ where
     };
     let no_return = find_no_return(simulation, config, &report, jobs);
     tell("the point of no return");
-    Explanation { setup: setup(config), story, report, promise, last_step, no_return, parts }
+    Explanation { setup: setup(config, &chronicle), story, report, promise, last_step, no_return, parts }
 }
 
 /// Returns the last trace line of a run that takes `steps` steps.
@@ -132,19 +136,6 @@ where
 /// the load of its machine.
 const NO_RETURN_TIME_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 30 });
 
-/// Merges the narrator's lines and the planned faults and changes into one timeline.
-pub(crate) fn story_of(
-    config: &RunConfig,
-    told: impl IntoIterator<Item = Told>,
-    report: &Report,
-) -> Vec<Told> {
-    let mut story = plan_story(config, report);
-    story.extend(told);
-    // The sort is stable, so a fault comes before its consequences.
-    story.order_by_key(|told| told.at);
-    story
-}
-
 /// Maximum number of characters shown per trace line.
 const SHOWN_MAX: usize = 600;
 
@@ -157,26 +148,19 @@ fn shortened(step: &str) -> String {
     step.lines().map(cut).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the group in which an invariant was violated.
-fn group_of(cause: Option<&Cause>) -> Option<GroupId> {
-    match cause? {
-        Cause::World(Failure::Violation(violation)) => violation.group,
-        _ => None,
-    }
-}
-
 /// Describes the groups, the clients and the number of faults.
-pub(crate) fn setup(config: &RunConfig) -> String {
-    let groups: Vec<String> = config
+pub(crate) fn setup(config: &RunConfig, chronicle: &Chronicle) -> String {
+    let mut groups: Vec<String> = config
         .groups
         .iter()
         .map(|init| {
-            let voters: Vec<String> = init.voters.iter().map(ToString::to_string).collect();
             let raft = if config.consensus.of(init.group) == Protocol::Raft { ", raft" } else { "" };
-            let nodes = if voters.len() == 1 { "node" } else { "nodes" };
-            format!("group {} ({}{raft}) on {nodes} {}", init.group, init.kind, voters.join(", "))
+            format!("group {} ({}{raft}) on {}", init.group, init.kind, nodes_text(&init.voters))
         })
         .collect();
+    if !chronicle.founded.is_empty() {
+        groups.push(format!("{} founded by placement", plural(chronicle.founded.len(), "more group")));
+    }
     let clients: Vec<String> = config.client_ids().iter().map(ToString::to_string).collect();
     format!(
         "{}; clients {}; {} planned",
@@ -186,57 +170,21 @@ pub(crate) fn setup(config: &RunConfig) -> String {
     )
 }
 
-/// Returns timeline lines for the changes and faults that started before the end, and for the ends
-/// of faults. A line gives the reason if its item did not run as planned.
-fn plan_story(config: &RunConfig, report: &Report) -> Vec<Told> {
-    let (end, mut story) = (report.simulated, Vec::new());
-    let planned = |at, group, what| Told { at, group, what, is_planned: true };
-    for change in config.changes.iter().filter(|change| change.at <= end) {
-        let idle = report.idle_changes.iter().find(|idle| idle.change == *change);
-        let why = idle.map_or_else(String::new, |idle| format!(": {}", idle.why));
-        let what = format!("change: {} of group {}{why}", change.what, change.group);
-        story.push(planned(change.at, Some(change.group), what));
-    }
-    for fault in config.plan.iter().filter(|fault| fault.what.is_staged() && fault.at <= end) {
-        story.push(planned(fault.at, None, format!("fault: {}", fault.what)));
-    }
-    let deviations: SortedMap<usize, &Deviation> =
-        report.deviations.iter().map(|deviation| (deviation.place, deviation)).collect();
-    let timed = config.timed_faults().map(|(_, fault)| fault);
-    for (place, fault) in timed.enumerate().filter(|(_, fault)| fault.at <= end) {
-        if let Some(deviation) = deviations.get(&place) {
-            story.push(planned(fault.at, None, format!("fault: {deviation}")));
-            continue;
+impl Explanation {
+    /// Returns the time at which the trouble began: the point of no return, or else the first fault.
+    fn trouble(&self) -> WorldTime {
+        if let Some(NoReturn::After { at, .. }) = self.no_return {
+            return at;
         }
-        story.push(planned(fault.at, None, format!("fault: {}", describe(&fault.what, config))));
-        // A crash needs no end line, because the narrator reports the restart.
-        let Some(for_ns) = fault.what.clone().span_mut().copied().filter(|_| !fault.what.kills()) else {
-            continue;
-        };
-        let at = fault.at.after(for_ns);
-        if at <= end && at.as_nanos() < config.faults_ns {
-            story.push(planned(at, None, format!("over: {}", describe(&fault.what, config))));
-        }
+        self.story.iter().find(|told| told.is_planned).map_or(WorldTime::ZERO, |told| told.at)
     }
-    story
 }
 
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n", self.setup)?;
-        let ends = self.story.len().saturating_sub(STORY_LAST);
-        let mut left_out = 0;
-        for (place, Told { at, what, is_planned, .. }) in self.story.iter().enumerate() {
-            if !is_planned && (STORY_FIRST..ends).contains(&place) {
-                left_out += 1;
-                continue;
-            }
-            if left_out > 0 {
-                writeln!(f, "{:>14}  ({left_out} omitted; --json has all)", "...")?;
-                left_out = 0;
-            }
-            writeln!(f, "{:>14}  {what}", at.to_string())?;
-        }
+        let failure = self.report.cause.as_ref().map(ToString::to_string).unwrap_or_default();
+        digest::write(f, &self.story, self.trouble(), &failure)?;
         let at = self.report.simulated.to_string();
         let Some(cause) = &self.report.cause else {
             write!(f, "{at:>14}  the run ends: all held")?;
@@ -271,10 +219,6 @@ impl fmt::Display for Explanation {
         write!(f, "{needed} of {} parts are needed", self.parts.len())
     }
 }
-
-/// Numbers of lines that are always shown at the start and at the end of a long timeline.
-const STORY_FIRST: usize = 8;
-const STORY_LAST: usize = 60;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Builds the data of the HTML report: JSON metadata and numeric columns.
 
-use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::types::{GroupId, NodeId};
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::GroupId;
 use serde_json::{Value, json};
 
 use super::bands::{Band, BandKind};
@@ -10,10 +10,12 @@ use super::recorder::Record;
 use super::tape::Tape;
 use crate::broker::history::Journeys;
 use crate::config::RunConfig;
-use crate::faults::plan::kind::{Fault, FaultKind};
+use crate::faults::plan::kind::Fault;
 use crate::oracle::promise_of;
+use crate::record::chronicle::{Chronicle, Hit};
 use crate::report::explain::{NoReturn, Told, setup};
 use crate::report::fault_text::describe;
+use crate::report::hits::HitText;
 use crate::run::{Cause, NO_PROGRESS, Report};
 use crate::world::Failure;
 
@@ -29,6 +31,7 @@ pub(super) struct Facts<'a> {
     pub(super) left_out: u64,
     pub(super) story: &'a [Told],
     pub(super) journeys: &'a Journeys,
+    pub(super) chronicle: &'a Chronicle,
     pub(super) columns: Vec<Column>,
 }
 
@@ -38,25 +41,22 @@ impl Facts<'_> {
         let nodes = config.nodes.iter().map(|node| json!({ "name": format!("node {node}"), "node": true }));
         let clients =
             config.client_ids().into_iter().map(|client| json!({ "name": format!("client {client}") }));
-        let groups = config.groups.iter().map(|init| {
-            let consensus = config.consensus.of(init.group).name();
-            json!({ "id": init.group.get(), "kind": init.kind, "consensus": consensus })
+        let configured = config.groups.iter().map(|init| (init, config.consensus.of(init.group)));
+        let founded = self.chronicle.founded.iter().map(|founded| (&founded.init, founded.protocol));
+        let groups = configured.chain(founded).map(|(init, protocol)| {
+            json!({ "id": init.group.get(), "kind": init.kind, "consensus": protocol.name() })
         });
-        let story_left_out = self.story.len().saturating_sub(STORY_MAX);
-        let story = self.story.iter().skip(story_left_out).map(|Told { at, group, what, .. }| {
+        let (early, late) = self.story.split_at(self.story.len().saturating_sub(STORY_MAX));
+        let story_left_out = early.iter().filter(|told| !told.is_planned).count();
+        let story = early.iter().filter(|told| told.is_planned).chain(late);
+        let story = story.map(|Told { at, group, what, .. }| {
             json!({ "at": at.as_nanos(), "group": group.map(GroupId::get), "what": what })
         });
         let end = report.simulated.as_nanos();
-        let spared = report.deviations.iter().filter(|deviation| deviation.is_spared);
-        let spared: SortedSet<usize> = spared.map(|deviation| deviation.place).collect();
-        let faults = config.timed_faults().map(|(_, fault)| fault);
-        let faults = faults.enumerate().filter(|(_, fault)| fault.at <= report.simulated);
-        // Skipped faults appear only in the timeline.
-        let faults = faults.filter(|(place, _)| !spared.contains(place));
         json!({
             "name": self.name,
             "replay": self.replay,
-            "setup": setup(config),
+            "setup": setup(config, self.chronicle),
             "seed": config.seed.to_string(),
             "end": end,
             "healed": config.faults_ns,
@@ -65,9 +65,10 @@ impl Facts<'_> {
             "failure": report.cause.as_ref().map(|cause| self.failure(cause)),
             "lanes": nodes.chain(clients).collect::<Vec<_>>(),
             "groups": groups.collect::<Vec<_>>(),
+            "opens_on": self.opens_on(),
             "kinds": record.tape.words,
             "bands": BandKind::WORDS,
-            "faults": faults.map(|(_, fault)| self.fault(fault)).collect::<Vec<_>>(),
+            "faults": self.chronicle.hits.iter().map(|hit| self.fault(hit)).collect::<Vec<_>>(),
             "story": story.collect::<Vec<_>>(),
             "story_left_out": story_left_out,
             "events": self.events(),
@@ -118,21 +119,36 @@ impl Facts<'_> {
     /// by its end opens where the trouble began.
     fn opens_at(&self, cause: &Cause) -> Option<u64> {
         let decisive = || self.decisive_event(self.no_return?)?["at"].as_u64();
-        let first_fault = || self.config.timed_faults().next().map(|(_, fault)| fault.at.as_nanos());
+        let first_fault = || self.chronicle.hits.first().map(|hit| hit.at.as_nanos());
         match cause {
-            Cause::Unexpected { unmet }
-                if unmet.iter().any(|unmet| unmet.key.starts_with("view_changes")) =>
-            {
-                self.first_view_change().or_else(first_fault)
+            Cause::Unexpected { .. } => {
+                self.unexpected_view_change().map(|band| band.from).or_else(first_fault)
             }
-            Cause::Unexpected { .. } => first_fault(),
             _ if cause.exit_code() == NO_PROGRESS => decisive(),
             _ => None,
         }
     }
 
-    /// Returns the first time at which a replica leaves a view that has had a primary.
-    fn first_view_change(&self) -> Option<u64> {
+    /// Returns the group on which the page opens, unless the failure names one. With brokers, that is a
+    /// group that holds their users' events.
+    fn opens_on(&self) -> Option<u32> {
+        if let Some(band) = self.unexpected_view_change() {
+            return Some(band.group);
+        }
+        let setup = self.config.broker.as_ref()?;
+        let mut steps = self.journeys.all.iter().flat_map(|journey| &journey.steps);
+        let used = steps.find_map(|step| step.entry).map(|(group, _)| group);
+        let mut own = self.config.groups.iter().filter(|init| setup.groups.contains(&init.group));
+        used.or_else(|| own.find(|init| init.kind == "events").map(|init| init.group)).map(GroupId::get)
+    }
+
+    /// If the run misses an expectation about view changes, returns the first band of a replica that has
+    /// left a view with a primary.
+    fn unexpected_view_change(&self) -> Option<&Band> {
+        let Some(Cause::Unexpected { unmet }) = &self.report.cause else { return None };
+        if !unmet.iter().any(|unmet| unmet.key.starts_with("view_changes")) {
+            return None;
+        }
         let bands = &self.record.bands.over;
         let mut first_views: SortedMap<u32, u64> = SortedMap::new();
         for band in bands.iter().filter(|band| band.what == BandKind::Primary) {
@@ -141,7 +157,7 @@ impl Facts<'_> {
         }
         let later =
             bands.iter().filter(|band| first_views.get(&band.group).is_some_and(|first| band.view > *first));
-        later.map(|band| band.from).min()
+        later.min_by_key(|band| band.from)
     }
 
     /// Describes the decisive event: a fault, or else the step at that time.
@@ -160,32 +176,24 @@ impl Facts<'_> {
         }
     }
 
-    fn fault(&self, fault: &Fault) -> Value {
-        let at = fault.at.as_nanos();
-        let span = fault.what.clone().span_mut().copied().unwrap_or_default();
+    /// Describes a fault that struck. Skipped faults appear only in the timeline.
+    fn fault(&self, hit: &Hit) -> Value {
+        let HitText { word, meaning, text, for_ns } = HitText::new(hit, self.config, self.chronicle);
+        let at = hit.at.as_nanos();
         let heals = self.config.faults_ns.max(at);
-        let until = (at.saturating_add(span)).min(heals).min(self.report.simulated.as_nanos());
-        let meaning = crate::faults::words().find(|(word, _)| *word == fault.what.word());
-        let concerned = self.config.nodes.iter().filter(|node| concerns(&fault.what, **node));
         json!({
             "at": at,
-            "until": until,
-            "word": fault.what.word(),
-            "text": describe(&fault.what, self.config),
-            "meaning": meaning.map(|(_, meaning)| meaning),
-            "lanes": concerned.map(|node| self.record.lane(*node)).collect::<Vec<_>>(),
+            "until": at.saturating_add(for_ns).min(heals).min(self.report.simulated.as_nanos()),
+            "word": word,
+            "text": text,
+            "meaning": meaning,
+            "lanes": hit.nodes.iter().map(|node| self.record.lane(*node)).collect::<Vec<_>>(),
         })
     }
 }
 
-/// Maximum number of timeline lines in a report. The last ones are kept.
+/// Number of the last timeline lines that a report keeps. Of the earlier ones it keeps only the faults.
 pub(crate) const STORY_MAX: usize = 5000;
-
-/// Returns true if the fault affects `node`.
-fn concerns(fault: &FaultKind, node: NodeId) -> bool {
-    fault.clone().nodes_mut().into_iter().any(|named| *named == node)
-        || matches!(fault, FaultKind::PowerLoss { .. })
-}
 
 /// Builds the report's columns. Step indexes count from the first recorded step.
 pub(super) fn columns_of(tape: &Tape, bands: &[Band]) -> Columns {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! run -> recorder -> tape, bands --.
-//!    '-> narrator -> timeline -----+-> facts (JSON), packed columns and texts -> page.html
+//!    '-> narrator, chronicle ------+-> facts (JSON), packed columns and texts -> page.html
 //! ```
 //!
 //! The page stores numbers in columns and finds the visible range by binary search. It decompresses
@@ -25,6 +25,7 @@ use chronon_core::kernel::ChrApplication;
 
 use crate::broker::history::Journeys;
 use crate::config::RunConfig;
+use crate::record::chronicle::Chronicle;
 pub use crate::released::report::{watch, watch_setup};
 use crate::report::explain::{Narrator, NoReturn, Told, story_of};
 use crate::run::{Report, Simulation};
@@ -42,6 +43,7 @@ pub struct Picture {
     told: mpsc::Receiver<Told>,
     left_out: u64,
     journeys: Journeys,
+    chronicle: Chronicle,
 }
 
 /// Runs `config` to its end and records it for an HTML report.
@@ -68,18 +70,18 @@ where
     let words = Words::new(W::describe, &config.groups);
     let recorder = Recorder::new(&config, left_out, words.clone());
     let watchers = vec![Box::new(recorder.clone()) as _, Box::new(Narrator::new(listener, words)) as _];
-    let report = simulation.execute_beside(config.clone(), watchers, None);
-    (report, Picture { config, recorder, told, left_out, journeys })
+    let (report, chronicle) = simulation.execute_for_report(config.clone(), watchers);
+    (report, Picture { config, recorder, told, left_out, journeys, chronicle })
 }
 
 impl Picture {
     /// Renders the HTML report. `name` is its title, `replay` the command that repeats the run, and
     /// `no_return` the point of no return, if known.
     pub fn page(self, name: &str, replay: &str, report: &Report, no_return: Option<&NoReturn>) -> String {
-        let Self { config, recorder, told, left_out, journeys } = self;
+        let Self { config, recorder, told, left_out, journeys, chronicle } = self;
         let mut record = recorder.record();
         record.bands.finish(report.simulated.as_nanos());
-        let story = story_of(&config, told, report);
+        let story = story_of(&config, told, &chronicle, report);
         let (columns, numbers) = columns_of(&record.tape, &record.bands.over).packed();
         let facts = Facts {
             name,
@@ -91,6 +93,7 @@ impl Picture {
             left_out,
             story: &story,
             journeys: &journeys,
+            chronicle: &chronicle,
             columns,
         };
         rendered(&facts.to_json(), &numbers, &record.tape)

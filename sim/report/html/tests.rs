@@ -88,3 +88,26 @@ fn the_page_of_a_long_run_has_its_last_steps_and_all_earlier_roles() {
     assert_eq!(whole["story"], end["story"]);
     assert!(count(&end, "band_from") > 0 && count(&end, "change_step") > 0);
 }
+
+#[test]
+fn the_page_has_the_founded_groups_and_the_faults_that_struck_and_opens_on_the_brokers_events() {
+    let text = "name = 'a'\nlength = '3s'\ncluster = { nodes = 3 }\nclients = { count = 1, think = '200ms' }\n\
+                group = [{ kind = 'register' }, { kind = 'catalog' }, \
+                { kind = 'events', archive = { chunk_bytes = 16384, chunks_max = 1000 } }]\n\
+                broker = { groups = [2, 3] }\nplacement = { at = '1s' }\nfault = [\n\
+                { aimed = { at = '500ms', moment = 'commit', strike = 'pause', for = '10ms' } },\n\
+                { aimed = { at = '500ms', moment = 'side_effect', strike = 'crash', for = '1s' } }]";
+    let simulation = crate::standard::simulation();
+    let scenario = crate::scenario::Scenario::parse(text, simulation.kinds()).expect("a valid scenario");
+    let (report, picture) = watch_run(&simulation, scenario.run_config());
+    let facts = facts_of(&picture.page("a run", "", &report, None));
+    let groups = facts["groups"].as_array().expect("groups");
+    assert!(groups.len() > 3, "{groups:?}");
+    assert_eq!(groups.len(), report.groups);
+    let opened = groups.iter().find(|group| group["id"] == facts["opens_on"]).expect("a group to open on");
+    assert_eq!(opened["kind"], "events");
+    let [fault] = &facts["faults"].as_array().expect("faults")[..] else { panic!("{}", facts["faults"]) };
+    let [at, until] = ["at", "until"].map(|key| fault[key].as_u64().expect("a time"));
+    assert!(at > 500_000_000 && until == at + 10_000_000, "{fault}");
+    assert_eq!(fault["lanes"].as_array().map(Vec::len), Some(1));
+}

@@ -91,8 +91,29 @@ pub struct Standing {
     pub tried: u64,
 }
 
-/// Returns true if a run with this failure can be shrunk. Unmet expectations and nondeterminism
-/// cannot.
+/// The failure that the candidates must keep.
+#[derive(Clone, Copy)]
+pub(crate) struct Goal<'a> {
+    /// May turn the report of a finished run into a failure, as a scenario's expectations do.
+    pub judge: &'a (dyn Fn(Report) -> Report + Sync),
+    pub scope: Scope,
+}
+
+impl Goal<'static> {
+    /// The goal for a failure that a run reports by itself.
+    pub(crate) const OWN_FAILURE: Self = Self { judge: &|report| report, scope: Scope::Everything };
+}
+
+/// The parts of a run that may be reduced.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Scope {
+    Everything,
+    /// For a run that did too little, as a shorter or emptier one would for another reason.
+    Faults,
+}
+
+/// Returns true if a run with this failure can be shrunk without its scenario. Nondeterminism cannot,
+/// and an unmet expectation needs the scenario.
 pub fn is_shrinkable(cause: &Cause) -> bool {
     matches!(cause, Cause::World(_) | Cause::Panic { .. })
 }
@@ -109,7 +130,7 @@ pub(crate) fn shrink_with(
     stop: &AtomicBool,
     tell: &mut dyn FnMut(Standing),
 ) -> Shrunk<RunConfig> {
-    search(&|| Box::new(|setup, _| run(setup.clone())), config, first, effort, stop, tell)
+    search(&|| Box::new(|setup, _| run(setup.clone())), config, first, Goal::OWN_FAILURE, effort, stop, tell)
 }
 
 impl<A: ChrApplication, W: Workload<A>> Simulation<A, W>
@@ -122,6 +143,7 @@ where
         &self,
         config: RunConfig,
         first: (Cause, WorldTime),
+        goal: Goal<'_>,
         effort: Effort,
         stop: &AtomicBool,
         tell: &mut dyn FnMut(Standing),
@@ -130,14 +152,16 @@ where
             let mut checkpoints = Checkpoints::new(self);
             Box::new(move |setup, is_over| checkpoints.run(setup, is_over))
         };
-        let shrunk = search(&new_runner, config.clone(), first.clone(), effort, stop, tell);
+        let shrunk = search(&new_runner, config.clone(), first.clone(), goal, effort, stop, tell);
         let is_stopped = || stop.load(Ordering::Relaxed);
-        let fresh = self.execute_unless(shrunk.config.clone(), is_stopped);
+        let fresh = (goal.judge)(self.execute_unless(shrunk.config.clone(), is_stopped));
         if is_stopped() || fresh.cause.is_some_and(|cause| cause.is_like(&shrunk.cause)) {
             return shrunk;
         }
         // The workload reads the fault plan before the run, so saved worlds do not apply to it.
-        shrink_with(&|setup| self.execute_unless(setup, is_stopped), config, first, effort, stop, tell)
+        let new_runner =
+            || -> Runner<'_> { Box::new(|setup, is_over| self.execute_unless(setup.clone(), is_over)) };
+        search(&new_runner, config, first, goal, effort, stop, tell)
     }
 }
 
@@ -145,6 +169,7 @@ fn search<'a>(
     new_runner: &(dyn Fn() -> Runner<'a> + Sync),
     config: RunConfig,
     (cause, at): (Cause, WorldTime),
+    Goal { judge, scope }: Goal<'a>,
     effort: Effort,
     stop: &AtomicBool,
     tell: &mut dyn FnMut(Standing),
@@ -152,8 +177,16 @@ fn search<'a>(
     let deadline = effort.time.map(|time| Instant::now() + time);
     let is_over =
         || stop.load(Ordering::Relaxed) || deadline.is_some_and(|deadline| Instant::now() >= deadline);
-    trials::with_pool(effort.jobs, new_runner, &is_over, |trials| {
-        let mut search = Search { trials, tell, config, cause, at, tried: 0, rejected: Vec::new() };
+    let new_judged_runner = || -> Runner<'a> {
+        let mut runner = new_runner();
+        Box::new(move |setup, is_abandoned| {
+            let report = runner(setup, is_abandoned);
+            // A run that was cut short misses minimums that the whole run may meet.
+            if is_abandoned() { report } else { judge(report) }
+        })
+    };
+    trials::with_pool(effort.jobs, &new_judged_runner, &is_over, |trials| {
+        let mut search = Search { trials, tell, scope, config, cause, at, tried: 0, rejected: Vec::new() };
         while search.round() && !is_over() {}
         let Search { config, cause, at, tried, .. } = search;
         Shrunk { config, cause, at, tried, finished: !is_over() }
@@ -163,6 +196,7 @@ fn search<'a>(
 struct Search<'a> {
     trials: Trials,
     tell: &'a mut dyn FnMut(Standing),
+    scope: Scope,
     /// The smallest failing run so far. `cause` and `at` describe its failure.
     config: RunConfig,
     cause: Cause,
@@ -223,11 +257,21 @@ impl Search<'_> {
         }
     }
 
+    fn is_in_scope(&self, candidate: &RunConfig) -> bool {
+        match self.scope {
+            Scope::Everything => true,
+            Scope::Faults => candidate.with_faults(|_| false) == self.config.with_faults(|_| false),
+        }
+    }
+
     /// Adopts the first of `candidates` that fails in the same way, and returns its index.
     fn adopt_first_failing(&mut self, candidates: impl IntoIterator<Item = RunConfig>) -> Option<usize> {
         // Skip invalid membership changes: they never complete, which looks like any other stall.
         let is_new = |(_, other): &(usize, RunConfig)| {
-            *other != self.config && !self.rejected.contains(other) && other.check_changes().is_ok()
+            *other != self.config
+                && self.is_in_scope(other)
+                && !self.rejected.contains(other)
+                && other.check_changes().is_ok()
         };
         let (indexes, mut candidates): (Vec<usize>, Vec<RunConfig>) =
             candidates.into_iter().enumerate().filter(is_new).unzip();

@@ -274,8 +274,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Lets the users react, and passes on their calls. A call to a node that is down fails.
     fn stimulate(&mut self, stimulus: Stimulus) {
         let mut draw = self.broker_draw();
+        self.record_stimulus(&stimulus);
         let Some(brokers) = &mut self.brokers else { return };
         for (machine, input) in brokers.users.react(self.now, stimulus, &mut draw) {
+            self.record_call(machine, &input);
             if self.machines[machine].process.is_some() {
                 self.feed_broker(machine, CALL_NS, input);
             } else if matches!(input, Input::Call { .. }) {

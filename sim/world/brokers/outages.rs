@@ -7,6 +7,7 @@ use chronon_core::node::{AdminOp, AdminRequest};
 use chronon_core::types::GroupId;
 
 use super::{Asker, BrokerEvent};
+use crate::record::chronicle::Source;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::Workload;
@@ -39,6 +40,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         brokers.outage = Some(outage);
         let words = [group.get().into(), for_ns];
         self.trace.note(self.now, Entity::World, "outage", words, format_args!("{outage:?}"));
+        self.record_hit(Source::Outage { group, for_ns, executes: outage.executes }, &[]);
         if draw.coin() {
             // The old primary gives up its retries before the outage ends. Only it follows the order.
             let order = AdminRequest { group, deed: AdminOp::Lead(*draw.pick(&self.nodes)) };

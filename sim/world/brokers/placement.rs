@@ -10,6 +10,7 @@ use crate::broker::history::Findings;
 use crate::broker::placement::{PlacementHistory, Stored};
 use crate::config::PlacementStep;
 use crate::oracle::Observed;
+use crate::record::chronicle::Source;
 use crate::record::trace::Entity;
 use crate::time::{SECOND, WorldTime};
 use crate::workload::Workload;
@@ -96,6 +97,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 return;
             }
             let index = self.machine_of(node);
+            self.record_hit(Source::Destruction, &[node]);
             self.crash(index, 0);
             self.machines[index].is_destroyed = true;
             self.losses.lost.insert(node);

@@ -13,6 +13,7 @@ use crate::broker::users::{Stimulus, wall_ms};
 use crate::config::SimZone;
 use crate::env::net::MessageKind;
 use crate::random::Purpose;
+use crate::record::chronicle::{BROKER_DELIVERIES, Hit, Source, count_item, count_reply};
 use crate::record::trace::Entity;
 use crate::time::MILLISECOND;
 use crate::workload::Workload;
@@ -39,6 +40,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 input_words(&input),
                 format_args!("{node} <- {input:?}"),
             ),
+        }
+        if let (Input::Drain, Some(chronicle)) = (&input, &mut self.chronicle) {
+            chronicle.hits.push(Hit { at: self.now, nodes: vec![node], source: Source::Drain });
         }
         let reading = machine.clock.now(self.now);
         users.history.access.clock_read((reading.wall.as_nanos() / MILLISECOND) as i64 - wall_ms(self.now));
@@ -77,8 +81,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     self.feed_broker(machine, 0, Input::Consumed { call, bytes });
                 }
             }
-            Effect::Item { call, item, bytes } => self.stimulate(Stimulus::Item { call, item, bytes }),
+            Effect::Item { call, item, bytes } => {
+                count_item(&mut self.tally, &item);
+                self.stimulate(Stimulus::Item { call, item, bytes })
+            }
             Effect::Respond { call, result, bytes } => {
+                if let (Some(request), Ok(response)) = (brokers.users.request_of(call), &result) {
+                    count_reply(&mut self.tally, request, response);
+                }
                 self.stimulate(Stimulus::Reply { call, result: Box::new(result), bytes })
             }
             Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
@@ -93,6 +103,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
                 let handling = receiver::handle(&post, fail_ppm, &mut draw);
                 brokers.users.history.posted(self.now, &post, handling.is_processed, &handling.outcome);
+                self.tally.fate(BROKER_DELIVERIES, 1);
+                if let Some(chronicle) = &mut self.chronicle {
+                    chronicle.calls.post(self.now, self.nodes[machine], &post, &handling.outcome);
+                }
                 self.feed_broker(machine, handling.after_ns, Input::Posted { id, outcome: handling.outcome });
             }
             Effect::LoadZone { name } => {
@@ -113,6 +127,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             Effect::Report(report) => brokers.users.history.reported(self.now, &report),
             Effect::Drained => {
+                if let Some(chronicle) = &mut self.chronicle {
+                    chronicle.calls.drained(self.now, self.nodes[machine]);
+                }
                 let boot = brokers.boots[machine];
                 self.put_broker_event(0, BrokerEvent::Restart { machine, boot });
             }

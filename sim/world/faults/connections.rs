@@ -9,6 +9,7 @@ use chronon_core::kernel::ChrApplication;
 use super::staged::StagedStep;
 use crate::env::net::Endpoint;
 use crate::random::{Draw, Purpose};
+use crate::record::chronicle::Source;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, WorldTime};
 use crate::workload::Workload;
@@ -63,6 +64,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if !peers.is_empty() && draw.coin() {
             peers = vec![*draw.pick(&peers)];
         }
+        let ends: Vec<_> = [index].iter().chain(&peers).map(|end| nodes[*end]).collect();
         let mut links = Vec::new();
         for (from, to) in peers.into_iter().flat_map(|peer| [(index, peer), (peer, index)]) {
             let link = (Endpoint::Node(nodes[from]), Endpoint::Node(nodes[to]));
@@ -71,6 +73,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.put_close(self.now, from, to);
         }
         let reconnect_ns = draw.between(1, self.config.timeouts.heartbeat.as_nanos() / 2 + 1);
+        if !links.is_empty() {
+            self.record_hit(Source::Reset { for_ns: reconnect_ns }, &ends);
+        }
         self.agenda.put(self.now.after(reconnect_ns), Item::Staged(StagedStep::Mend(links.into())));
         self.schedule_reset();
     }

@@ -21,6 +21,7 @@ use super::{Item, World};
 use crate::env::disk::DiskImage;
 use crate::faults::plan::kind::FaultKind;
 use crate::oracle::Observed;
+use crate::record::chronicle::Source;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, WorldTime};
 use crate::workload::Workload;
@@ -31,6 +32,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let fault = &config.plan[index];
         let identity = [config.fault_number(index) as u64, u64::from(fault.what.is_staged())];
         self.trace.note(self.now, Entity::World, "fault", identity, &fault.what);
+        self.record_holders(index);
         let what = match self.resolve_fault(&fault.what) {
             Ok(what) => what,
             Err(why) => return self.note_fault(index, Injection::Skipped(why)),
@@ -43,6 +45,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if let Some(for_ns) = lasts_ns(&what) {
             self.agenda.put(self.now.after(for_ns), Item::FaultEnd(index));
         }
+    }
+
+    /// Records in the chronicle that the fault at `index` of the plan strikes the nodes that it names.
+    fn record_planned_hit(&mut self, index: usize) {
+        if self.chronicle.is_none() {
+            return;
+        }
+        let mut what = self.begun_fault(index);
+        let hits_all = matches!(what, FaultKind::PowerLoss { .. });
+        let named = what.nodes_mut();
+        let mut nodes = self.nodes.to_vec();
+        nodes.retain(|node| hits_all || named.iter().any(|other| **other == *node));
+        self.record_hit(Source::Plan { index, group: None }, &nodes);
     }
 
     /// Returns a fault of the plan that has begun, with nodes in place of its roles.

@@ -37,6 +37,23 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         Ok(what)
     }
 
+    /// Records in the chronicle which nodes hold the roles of the fault at `index` of the plan.
+    pub(super) fn record_holders(&mut self, index: usize) {
+        if self.chronicle.is_none() {
+            return;
+        }
+        let mut what = self.config.plan[index].what.clone();
+        let mut holders = Vec::new();
+        for role in what.nodes_mut().into_iter().filter_map(|node| Role::of(*node)) {
+            let text = self.holder(role).map(|node| format!("node {node} is {}", role.phrase()));
+            let text = text.filter(|text| !holders.contains(text));
+            holders.extend(text);
+        }
+        if let Some(chronicle) = self.chronicle.as_mut().filter(|_| !holders.is_empty()) {
+            chronicle.holders.insert(index, holders.join(", "));
+        }
+    }
+
     /// Replaces each role among `nodes` with its holder. Fails if a role has none.
     fn resolve_roles(&mut self, nodes: Vec<&mut NodeId>) -> Result<(), String> {
         let mut told = Vec::new();

@@ -56,6 +56,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Injection::Done => {
                 self.awaited.remove(&place);
                 self.tally.fault(self.config.plan[place].what.word());
+                self.record_planned_hit(place);
                 return;
             }
             Injection::Armed => {
@@ -69,9 +70,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.awaited.remove(&place);
         let word = self.config.plan[place].what.word();
         if is_spared {
-            self.tally.spare(word)
+            self.tally.spare(word);
         } else {
-            self.tally.fault(word)
+            self.tally.fault(word);
+            self.record_planned_hit(place);
         }
         self.deviate(place, is_spared, why);
     }

@@ -14,6 +14,7 @@ use crate::env::net::Endpoint;
 use crate::faults::plan::kind::FaultKind;
 use crate::faults::staged::{Moment, Strike, Target};
 use crate::oracle::decode::messages::Act;
+use crate::record::chronicle::Source;
 use crate::record::trace::Entity;
 use crate::time::WorldTime;
 use crate::workload::Workload;
@@ -124,7 +125,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             _ => None,
         };
         if let Some((place, word, outage)) = self.staging.armed.iter().enumerate().find_map(kill_of) {
-            self.staging.armed.remove(place);
+            let (index, _) = self.staging.armed.remove(place);
+            self.record_planned_hit(index);
             self.staging.outages.push(outage);
             self.tally.fault(word);
             self.kill(machine, outage.down_ns);
@@ -196,6 +198,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return self.tally.spare(what.word());
         }
         self.tally.fault(what.word());
+        let victims = if strike == Strike::PowerLoss { self.nodes.to_vec() } else { vec![node] };
+        self.record_hit(Source::Plan { index: fault, group: Some(group) }, &victims);
         let line = format_args!("node {node} in group {group}: {what}");
         let number = self.config.fault_number(fault) as u64;
         self.trace.note(self.now, Entity::World, "strike", [number, node.get()], line);

@@ -56,7 +56,7 @@ class Filter {
     this.lanes = facts.lanes.map(() => true);
     // The brokers' invariants name no group.
     const events = facts.failure?.breaks ? facts.groups.find(({ kind }) => kind === "events") : undefined;
-    this.group = facts.failure?.group ?? (events ?? facts.groups[0]).id;
+    this.group = facts.failure?.group ?? facts.opens_on ?? (events ?? facts.groups[0]).id;
     this.op = 0;
     // What the run ended with is looked for first, whatever it is.
     if (facts.failure && run.steps) this.showFamily(this.families[run.step_kind[run.steps - 1]]);

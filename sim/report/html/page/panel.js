@@ -101,7 +101,7 @@ function tellStory(run, group, goTo) {
   const shown = told.slice(-STORY_MAX).map(line);
   const earlier = told.slice(0, -STORY_MAX);
   const leftOut = facts.story_left_out
-    ? [element("li", {}, `${count(facts.story_left_out)} lines before these are left out`)]
+    ? [element("li", {}, `${count(facts.story_left_out)} early lines are left out`)]
     : [];
   if (earlier.length) {
     const more = element("button", { type: "button" }, `${count(earlier.length)} earlier lines`);
