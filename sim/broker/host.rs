@@ -3,7 +3,9 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::{CallId, Claimed, Item, Publish, Request, Response, WhenFull, event_bytes};
+use chronon_broker::api::internal::{
+    CallId, Claimed, Item, Publish, Request, Response, WhenFull, event_bytes,
+};
 use chronon_broker::config::Config;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};

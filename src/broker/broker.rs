@@ -4,7 +4,7 @@
 use chronon_core::types::{Monotonic, Now};
 
 use crate::access::{Guard, Lapsed, Viewer};
-use crate::api::{CallId, Credential, Item, Refused, Request, Response};
+use crate::api::internal::{CallId, Credential, Item, Refused, Request, Response};
 use crate::calls::Calls;
 use crate::config::Config;
 use crate::consumer::Subscriptions;
@@ -82,7 +82,7 @@ impl Broker {
     }
 
     /// Returns true if the broker knows that access control is off. A front end may then leave out
-    /// [`Authorize`](crate::api::Authorize).
+    /// [`Authorize`](crate::api::internal::Authorize).
     pub fn is_unrestricted(&self) -> bool {
         let Shared { access, config, .. } = &self.shared;
         !access.state.is_enabled() && access.is_usable(self.shared.now(), config.timeouts.access_age_max)
@@ -140,7 +140,7 @@ impl Broker {
         let result = match (self.drain.state().rejection(request.class()), request) {
             (Some(why), _) => Err(Refused::Unavailable(why)),
             (None, request) if let Err(error) = request.check_meta() => {
-                Err(Refused::Invalid(error.to_string()))
+                Err(Refused::invalid(error.to_string()))
             }
             (None, Request::SetCredits(request)) => self.subscriptions.set_credits(shared, &request),
             (None, Request::Authorize(_)) => Ok(Response::Authorize(())),

@@ -3,7 +3,7 @@
 use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::Viewer;
-use crate::api::{CallId, Refused, Request, Response, Span};
+use crate::api::internal::{CallId, Refused, Request, Response, Span};
 
 use crate::coordination::{groups as kafka_groups, producers, transactions};
 use crate::operations::{

@@ -8,7 +8,7 @@ use chronon_core::placement::Usage;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::GroupReport;
 
-use crate::api::{ClusterState, Refused};
+use crate::api::internal::{ClusterState, Refused};
 use crate::scheduler::Statuses;
 use crate::task::{Context, Next, Step};
 
@@ -40,12 +40,12 @@ pub(crate) fn transfer(cx: &mut Context<'_>, group: GroupId, to: NodeId) -> Step
             let why = format!(
                 "group {group} has no voter with node id {to}; `chronon cluster status` lists the voters"
             );
-            return Err(Refused::Invalid(why).into());
+            return Err(Refused::invalid(why).into());
         }
         let why = match primary {
             None => format!("group {group} has no known primary"),
             Some(node) => match cx.admin(node, AdminRequest { group, deed: AdminOp::Lead(to) })? {
-                Ok(Answer::Declined { why }) if node != to => return Err(Refused::Invalid(why).into()),
+                Ok(Answer::Declined { why }) if node != to => return Err(Refused::invalid(why).into()),
                 Ok(answer) => format!("node {node} answered {answer:?}"),
                 Err(why) => why,
             },

@@ -9,7 +9,7 @@ use chronon_core::types::{Blob, NodeId};
 use chronon_status::StatusReport;
 use chronon_status::placement::PlacementReport;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::membership::{PlanError, map_command};
 use crate::scheduler::Statuses;
 use crate::task::{Context, Step, refused};
@@ -48,7 +48,7 @@ pub(crate) fn change(cx: &mut Context<'_>, change: &Change) -> Step<PlacementRep
     let command = match (read(cx)?.map.settings, change) {
         (Some(_), _) => map_command(change, &[]),
         (None, Change::Configure { .. }) => map_command(change, &answered(&cx.statuses()?)),
-        (None, _) => return Err(Refused::Invalid(PlacementError::Off.to_string()).into()),
+        (None, _) => return Err(Refused::invalid(PlacementError::Off.to_string()).into()),
     };
     execute(cx, &command)?;
     describe(cx)

@@ -12,7 +12,7 @@ use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::EventData;
 use chronon_core::types::GroupId;
 
-use crate::api::{
+use crate::api::internal::{
     CallId, KnownTopic, Partition, Publish, PublishBatch, Receipt, Refused, Response, WhenFull, event_bytes,
 };
 use crate::batches::Batches;
@@ -300,7 +300,7 @@ impl Publisher {
         let mut parts: SortedMap<i32, (Partition, Vec<usize>, Vec<EventData>)> = SortedMap::new();
         match found {
             Ok(found) => {
-                batch.results = vec![Err(Refused::Invalid(String::new())); batch.events.len()];
+                batch.results = vec![Err(Refused::invalid(String::new())); batch.events.len()];
                 for (index, (topic, event)) in std::mem::take(&mut batch.events).into_iter().enumerate() {
                     match &found[&topic] {
                         Ok(topic) => {

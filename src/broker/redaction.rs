@@ -2,7 +2,7 @@
 
 use chronon_core::events::internal::EventData;
 
-use crate::api::{Item, Response};
+use crate::api::internal::{Item, Response};
 use crate::records;
 
 /// Removes the headers from the events of a stream's item.

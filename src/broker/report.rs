@@ -11,7 +11,7 @@ use chronon_core::placement::PlacementCommand;
 use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 use chronon_status::EndpointReport;
 
-use crate::api::{Partition, Refused};
+use crate::api::internal::{Partition, Refused};
 use crate::trace_context::Traced;
 
 /// An observation.
@@ -112,7 +112,7 @@ pub struct GroupSurvey {
     pub group: GroupId,
     /// The time of the group's next timer.
     pub next_alarm: Option<Timestamp>,
-    /// The partitions, by their names in the group. [`topic_of`](crate::api::topic_of) gives the topic.
+    /// The partitions, by their names in the group. [`topic_of`](crate::api::internal::topic_of) gives the topic.
     pub partitions: Arc<Vec<(String, PartitionView)>>,
 }
 

@@ -3,7 +3,7 @@
 //! A connection has one attempt. Only a wrong credential gets an error, which clients take as final.
 //! After any other failure, the connection closes without an answer.
 
-use chronon_broker::api::{Credential, GetScramKeys};
+use chronon_broker::api::internal::{Credential, GetScramKeys};
 use chronon_frontend::shared::host::{SCRAM_ITERATIONS, ScramHash, ScramKeys};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{

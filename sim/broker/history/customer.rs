@@ -1,6 +1,6 @@
 //! Checks the customer's webhooks, their recorded attempts, and its schedules with options.
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     CatchUp, Delivered, Fate, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, WebhookTiming,
 };
 use chronon_broker::io::{Post, PostOutcome};

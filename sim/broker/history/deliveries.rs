@@ -1,6 +1,6 @@
 //! Checks deliveries against the settlements of their consumers, in any topic.
 
-use chronon_broker::api::{Claimed, Delivered, Membership, Refused, Request, Response, Settle};
+use chronon_broker::api::internal::{Claimed, Delivered, Membership, Refused, Request, Response, Settle};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Disposition, Settled};
 use chronon_core::types::Op;

@@ -19,7 +19,7 @@ mod splits;
 mod topics;
 mod vault;
 
-use chronon_broker::api::{CallId, Delivered, Fate, Item, Refused, Request, Response};
+use chronon_broker::api::internal::{CallId, Delivered, Fate, Item, Refused, Request, Response};
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::events::EventName;

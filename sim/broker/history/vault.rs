@@ -3,7 +3,9 @@
 //!
 //! [`VAULT`]: super::super::names::VAULT
 
-use chronon_broker::api::{BackedUpEvent, BackupRecord, Item, Refused, Request, Response, StoredEvent};
+use chronon_broker::api::internal::{
+    BackedUpEvent, BackupRecord, Item, Refused, Request, Response, StoredEvent,
+};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, Expires};

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Backfill, Claim, Claimed, ClusterStatus, CreateGroup, DeleteGroup, DeleteSchedule, Delivered,
     DescribeEvents, GetDead, GetScheduled, GroupRequest, LetterId, ListDead, ListEvents, ListSchedules,
     Publish, PublishBatch, RedriveMatching, Refused, Request, Resolution, ResolveDead, Response, SeekGroup,

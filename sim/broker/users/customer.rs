@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     AdvanceClock, CatchUp, Delivered, DescribeEvents, GroupRequest, Header, ListDead, ListScheduled, Publish,
     Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint, SetSchedule, Settle,
     SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,

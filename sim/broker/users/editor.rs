@@ -2,7 +2,7 @@
 //! pauses and backfills schedules. It changes each id at most once, and repeats a change until it gets
 //! a definite answer.
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Backfill, CancelEvents, DescribeEvents, PauseSchedule, Publish, Refused, ReplaceEvent, Request,
     RescheduleEvents, Response, UpdateSchedule, WatchEvent, WhenFull,
 };

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Backup, CancelEvents, Claim, Claimed, DeleteTopic, GroupRequest, Item, ListScheduled, PauseTopic,
     Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response, Restore, RestoreProgress,
     Settle, WhenFull,

@@ -20,7 +20,7 @@ mod setup;
 mod splitter;
 mod tenants;
 
-use chronon_broker::api::{CallId, Item, Refused, Request, Response};
+use chronon_broker::api::internal::{CallId, Item, Refused, Request, Response};
 use chronon_broker::io::Input;
 use chronon_core::types::{GroupInit, NodeId};
 

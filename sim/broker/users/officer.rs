@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     CreateToken, DeleteIdentity, EnableAccess, Refused, Request, Response, RevokeToken, SetIdentity,
 };
 use chronon_core::catalog::access::{Action, Identity, Pattern, Right, TokenId};

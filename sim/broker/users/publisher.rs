@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::{Publish, PublishBatch, Request, WhenFull};
+use chronon_broker::api::internal::{Publish, PublishBatch, Request, WhenFull};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventName, Expires};
 use chronon_core::types::Blob;

@@ -1,6 +1,6 @@
 //! The calls that create a run's topics, consumer groups, endpoints and schedules.
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     AlterTopic, CatchUp, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
     ScheduleOptions, SetEndpoint, SetSchedule,
 };

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Administer, AlterTopic, Authorize, Claim, ConnectionId, Credential, Delivered, GroupRequest, ListDead,
     ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle, Subscribe,
     WhenFull,

@@ -5,7 +5,7 @@ use chronon_core::collections::sorted::SortedMap;
 
 use super::bucket::Bucket;
 use super::check::{Principal, authenticate};
-use crate::api::{CallId, Credential, Need, Refused, Request};
+use crate::api::internal::{CallId, Credential, Need, Refused, Request};
 use crate::io::Effect;
 use crate::report::{AuditOutcome, AuditRecord, Report};
 use crate::scheduler::Scheduler;

@@ -8,7 +8,7 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::catalog::access::{AccessState, Action, Identity};
 use chronon_core::types::{Nanos, Timestamp};
 
-use crate::api::{Claims, Credential, Need, OVERVIEW, Refused, Request, Target, WebhookUrl};
+use crate::api::internal::{Claims, Credential, Need, OVERVIEW, Refused, Request, Target, WebhookUrl};
 use crate::shared::Shared;
 use crate::units::{nanos, usize_of};
 

@@ -21,7 +21,7 @@ mod tests;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::api::{CallId, ConnectionId, Credential, Refused, Request};
+use crate::api::internal::{CallId, ConnectionId, Credential, Refused, Request};
 use crate::io::Effect;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::{AccessUse, Shared};

@@ -9,7 +9,7 @@ use chronon_core::model::Retention;
 
 use super::bucket::Bucket;
 use super::check::Principal;
-use crate::api::{Budget, ConnectionId, Refused, Request, topic_of};
+use crate::api::internal::{Budget, ConnectionId, Refused, Request, topic_of};
 use crate::shared::Shared;
 use crate::units::u64_of;
 

@@ -3,7 +3,7 @@
 use chronon_core::collections::sorted::SortedMap;
 
 use super::check::Principal;
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::shared::Shared;
 
 /// The open calls of each identity. Calls that have ended count until the guard's next review.

@@ -98,7 +98,7 @@ mod tests {
     use chronon_core::events::{EventsError, Refusal};
 
     use super::of_refusal;
-    use crate::api::Refused;
+    use crate::api::internal::Refused;
     use crate::scheduler::Failure;
     use crate::task::{encoded, refused};
 

@@ -24,7 +24,7 @@ impl Header {
     /// Validates the headers of one request. An error quotes no value, and no invalid name, which
     /// may be a misplaced value.
     pub(crate) fn check_all(headers: &[Self]) -> Result<(), Refused> {
-        let refuse = |why: String| Err(Refused::Invalid(why));
+        let refuse = |why: String| Err(Refused::invalid(why));
         if headers.len() > HEADERS_MAX {
             return refuse(format!("there are {} headers; the limit is {HEADERS_MAX}", headers.len()));
         }

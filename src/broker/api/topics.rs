@@ -270,10 +270,10 @@ impl AlterTopic {
     pub fn apply(&self, config: &TopicConfig) -> Result<TopicConfig, Refused> {
         let most = TopicConfig::default().payload_bytes_max;
         if let Some(max) = self.payload_bytes_max.filter(|max| !(1..=most).contains(max)) {
-            return Err(Refused::Invalid(format!("payload_bytes_max is {max}: it must be 1 to {most}")));
+            return Err(Refused::invalid(format!("payload_bytes_max is {max}: it must be 1 to {most}")));
         }
         if self.dedup_ids_max == Some(0) {
-            return Err(Refused::Invalid("dedup_ids_max is 0: it must be 1 or more".to_owned()));
+            return Err(Refused::invalid("dedup_ids_max is 0: it must be 1 or more".to_owned()));
         }
         Ok(TopicConfig {
             payload_bytes_max: self.payload_bytes_max.unwrap_or(config.payload_bytes_max),

@@ -95,7 +95,7 @@ impl KnownTopic {
         if self.topic.endpoints.iter().all(|endpoint| endpoint.origin().is_none()) {
             return Ok(());
         }
-        Err(Refused::Invalid(format!(
+        Err(Refused::invalid(format!(
             "topic {} holds webhooks, which have a URL and headers; to change one, schedule the webhook again \
              with its id, and with `replace` unless it recurs",
             self.name
@@ -123,7 +123,7 @@ impl WebhookUrl {
     /// # Errors
     /// [`Refused::Invalid`].
     pub fn parse(url: &str) -> Result<Self, Refused> {
-        let invalid = |why: &str| Refused::Invalid(format!("invalid url: {why}"));
+        let invalid = |why: &str| Refused::invalid(format!("invalid url: {why}"));
         if url.len() > URL_BYTES_MAX {
             return Err(invalid(&format!("it has {} bytes; the limit is {URL_BYTES_MAX}", url.len())));
         }

@@ -21,7 +21,7 @@ use super::handover::{Leased, hand_over};
 use super::joining::{Join, member_id, resolve_options};
 use super::settler::{settle, settlement};
 use super::topic_set;
-use crate::api::{
+use crate::api::internal::{
     CallId, Claim, ClaimTopics, Claimed, Delivered, Membership, Refused, WORKER_LEASE_MAX, delivery_bytes,
 };
 use crate::report::Report;
@@ -90,7 +90,7 @@ pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step
 pub(crate) fn claim_topics(cx: &mut Context<'_>, call: CallId, request: &ClaimTopics) -> Step<Claimed> {
     let ClaimTopics { topics, group, options, worker, count, wait } = request.clone();
     if options.start == Some(Start::Latest) && topic_set::has_pattern(&topics) {
-        return Err(Refused::Invalid(LATEST_WITH_PATTERN.to_owned()).into());
+        return Err(Refused::invalid(LATEST_WITH_PATTERN.to_owned()).into());
     }
     let request = Claim { topic: String::new(), group, options, worker, count, wait };
     check(&request)?;
@@ -444,7 +444,7 @@ fn check(claim: &Claim) -> Result<(), Refused> {
     } else {
         return Ok(());
     };
-    Err(Refused::Invalid(why))
+    Err(Refused::invalid(why))
 }
 
 /// Returns a worker's membership lease: somewhat longer than the ack timeout, and at most an hour.

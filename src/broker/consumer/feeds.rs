@@ -16,7 +16,7 @@ use chronon_core::types::{Op, Timestamp};
 
 use super::check::Check;
 use super::joining::Join;
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::report::Report;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use chronon_core::events::{Disposition, EventsAnswer, Settled};
 
 use super::settler::{settle, settlement};
-use crate::api::{Delivered, Refused};
+use crate::api::internal::{Delivered, Refused};
 use crate::task::{Context, Next, Step};
 use crate::units::{duration, nanos};
 
@@ -99,7 +99,7 @@ mod tests {
     use chronon_core::types::{Blob, Op, Timestamp};
 
     use super::{Delivered, Duration, EventsAnswer, Leased, Settled, hand_over, nanos};
-    use crate::api::Membership;
+    use crate::api::internal::Membership;
     use crate::scheduler::{Answered, Failure, Outcome, Owner, Waiter};
     use crate::shared::Shared;
     use crate::task::{Tasks, encoded, tests::shared};

@@ -7,7 +7,7 @@ use chronon_core::events::{
 };
 use chronon_core::types::{Hash, Nanos, Op};
 
-use crate::api::{GroupRequest, KnownTopic, Membership, Partition, Refused};
+use crate::api::internal::{GroupRequest, KnownTopic, Membership, Partition, Refused};
 use crate::scheduler::id_of;
 use crate::task::{Catch, Context, Step};
 use crate::topics;

@@ -5,7 +5,7 @@ use chronon_core::events::{CREDITS_MAX, MemberId, Start};
 
 use super::joining::{Join, member_id, resolve_options};
 use super::topic_set;
-use crate::api::{GroupRequest, Refused, Subscribe, SubscribeTopics};
+use crate::api::internal::{GroupRequest, Refused, Subscribe, SubscribeTopics};
 use crate::report::Report;
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
@@ -68,14 +68,14 @@ pub(super) fn await_matches(
 
 pub(super) fn check(request: &Subscribe) -> Result<(), Refused> {
     if request.group.is_empty() {
-        return Err(Refused::Invalid("consumer_group is required".to_owned()));
+        return Err(Refused::invalid("consumer_group is required".to_owned()));
     }
     check_credits(request.credits).map(drop)
 }
 
 pub(super) fn check_credits(credits: u32) -> Result<usize, Refused> {
     if !(1..=CREDITS_MAX).contains(&credits) {
-        return Err(Refused::Invalid(format!("the credits are {credits}: they must be 1 to {CREDITS_MAX}")));
+        return Err(Refused::invalid(format!("the credits are {credits}: they must be 1 to {CREDITS_MAX}")));
     }
     Ok(usize_of(credits))
 }

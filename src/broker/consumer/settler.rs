@@ -10,7 +10,7 @@ use chronon_core::events::{
 use chronon_core::node::Freshness;
 use chronon_core::types::Nanos;
 
-use crate::api::{Membership, Refused};
+use crate::api::internal::{Membership, Refused};
 use crate::batches::Batches;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;

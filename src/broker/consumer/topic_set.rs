@@ -6,7 +6,7 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{MemberId, NAME_BYTES_MAX};
 
 use super::joining::{Join, resolve_options};
-use crate::api::{GroupRequest, KnownTopic, Refused};
+use crate::api::internal::{GroupRequest, KnownTopic, Refused};
 use crate::task::{Context, Step};
 use crate::topics;
 use crate::units::usize_of;
@@ -53,19 +53,19 @@ pub(super) fn check_count(topics: usize) -> Result<(), Refused> {
     if topics <= TOPICS_MAX {
         return Ok(());
     }
-    Err(Refused::Invalid(format!("{topics} topics match; the limit is {TOPICS_MAX}, so use a longer prefix")))
+    Err(Refused::invalid(format!("{topics} topics match; the limit is {TOPICS_MAX}, so use a longer prefix")))
 }
 
 fn check(set: &[String]) -> Result<(), Refused> {
     if !(1..=ENTRIES_MAX).contains(&set.len()) {
-        return Err(Refused::Invalid(format!("{} topics are given; give 1 to {ENTRIES_MAX}", set.len())));
+        return Err(Refused::invalid(format!("{} topics are given; give 1 to {ENTRIES_MAX}", set.len())));
     }
     let is_valid = |entry: &&String| {
         let fixed = entry.strip_suffix('*').unwrap_or(entry);
         !entry.is_empty() && fixed.len() <= usize_of(NAME_BYTES_MAX) && !fixed.contains('*')
     };
     set.iter().find(|entry| !is_valid(entry)).map_or(Ok(()), |entry| {
-        Err(Refused::Invalid(format!(
+        Err(Refused::invalid(format!(
             "topic \"{entry:.255}\" must be a name of 1 to {NAME_BYTES_MAX} bytes, or a prefix followed by one `*`"
         )))
     })

@@ -12,7 +12,7 @@ use chronon_core::collections::PersistentMap;
 use chronon_core::events::{Grace, LogAnswer, LogCommand, LogPage};
 use chronon_core::types::{GroupId, Hash, Nanos, Timestamp};
 
-use crate::api::{LogSettings, Partition, Refused};
+use crate::api::internal::{LogSettings, Partition, Refused};
 use crate::records::Record;
 use crate::scheduler::id_of;
 use crate::task::{Context, Next, Step};

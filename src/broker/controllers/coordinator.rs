@@ -3,7 +3,7 @@
 use chronon_core::coordinator::CoordinatorCommand;
 use chronon_core::node::Freshness;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::coordination;
 use crate::task::{Context, Next, Step};
 
@@ -37,7 +37,7 @@ pub(super) fn advertise(cx: &mut Context<'_>) -> Step<()> {
                 {
                     let answer =
                         coordination::execute(cx, &CoordinatorCommand::Advertise(node, address.clone()))?;
-                    answer.map_err(|error| Refused::Invalid(error.to_string()))?;
+                    answer.map_err(|error| Refused::invalid(error.to_string()))?;
                 }
                 Ok(address)
             })?;

@@ -16,7 +16,7 @@ mod topic;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::GroupId;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{TaskId, Tasks};

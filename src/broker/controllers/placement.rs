@@ -11,7 +11,7 @@ use chronon_core::placement::{Action, Controller, MapQuery, Observation, Placeme
 use chronon_core::types::{Blob, GroupId, Monotonic, NodeId, Op};
 use chronon_status::placement::observe;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::io::{NodeReply, NodeRequest};
 use crate::placement;
 use crate::report::Report;

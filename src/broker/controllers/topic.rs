@@ -13,7 +13,7 @@ use chronon_core::events::{EventsQuery, EventsView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::{KnownTopic, Refused, topic_of};
+use crate::api::internal::{KnownTopic, Refused, topic_of};
 use crate::report::{GroupSurvey, Report};
 use crate::task::{Context, Next, Step};
 use crate::{coordination, topics};

@@ -9,7 +9,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
 use crate::access::Viewer;
-use crate::api::{Refused, Verdict};
+use crate::api::internal::{Refused, Verdict};
 use crate::operations::access::activate_for;
 use crate::task::{Catch, Context, Step, refused};
 

@@ -14,7 +14,7 @@ use chronon_core::node::Freshness;
 
 use super::client::{ask, execute, unwrap_answer};
 use crate::access::Viewer;
-use crate::api::{
+use crate::api::internal::{
     CommitOffsets, DeleteKafkaGroup, DescribeKafkaGroup, JoinKafkaGroup, KafkaGroupState, KafkaHeartbeat,
     LeaveKafkaGroup, Refused, SyncKafkaGroup, Verdict,
 };

@@ -14,7 +14,7 @@ use super::client::{execute, summary, take_step, transaction, unwrap_answer};
 use super::groups;
 use super::resolution::complete;
 use crate::access::Viewer;
-use crate::api::{
+use crate::api::internal::{
     AddToTransaction, CommitOffsets, EndKafkaTransaction, InitProducer, Refused, StageOffsets, Verdict,
 };
 use crate::task::{Context, Step};

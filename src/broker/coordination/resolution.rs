@@ -8,7 +8,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::Blob;
 
 use super::client::{ask, execute};
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::task::{Catch, Context, Step, refused};
 
 /// Completes a transaction, if it is decided.

@@ -10,7 +10,9 @@ use chronon_core::events::{
 use chronon_core::model::PublishOutcome;
 use chronon_core::types::GroupId;
 
-use crate::api::{Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact};
+use crate::api::internal::{
+    Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact,
+};
 use crate::format::Packer;
 use crate::task::{Context, Step};
 use crate::topics::{self, Routed};
@@ -43,7 +45,7 @@ pub(super) fn divide(cx: &mut Context<'_>, work: &Transact) -> Step<Arc<Vec<Shar
     cx.scope(|cx| {
         if u64_of(work.acks.len().max(work.events.len())) > BATCH_MAX || work.bytes() > TRANSACT_BYTES_MAX {
             let why = format!("one call takes at most {BATCH_MAX} acknowledgements, {BATCH_MAX} events and {TRANSACT_BYTES_MAX} bytes");
-            return Err(Refused::Invalid(why).into());
+            return Err(Refused::invalid(why).into());
         }
         let sources = cx.each(&work.acks, |cx, ack| topics::partition(cx, ack.membership.partition))?;
         let targets = cx.each(&work.events, |cx, (topic, event)| topics::get(cx, topic).map(|topic| cx.placement().partition_for(&topic, event)))?;
@@ -151,7 +153,7 @@ fn send(
             Ok(partitions.iter().zip(results).map(of_share).collect())
         }
         LogAnswer::TransactionOver => {
-            Err(Refused::Invalid("the transaction is prepared, has ended or has timed out".to_owned()).into())
+            Err(Refused::invalid("the transaction is prepared, has ended or has timed out".to_owned()).into())
         }
         other => Err(Refused::unexpected(&other).into()),
     }

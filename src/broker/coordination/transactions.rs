@@ -14,7 +14,9 @@ use super::client::{ask, may_use, take_step, transaction};
 use super::resolution::complete;
 use super::staging::{self, Share};
 use crate::access::Viewer;
-use crate::api::{BeginTransaction, EndTransaction, Refused, Stage, Staged, Transact, TransactionEnd};
+use crate::api::internal::{
+    BeginTransaction, EndTransaction, Refused, Stage, Staged, Transact, TransactionEnd,
+};
 use crate::task::{Catch, Context, Next, Step, refused};
 use crate::units::nanos;
 
@@ -69,7 +71,7 @@ pub(crate) fn end(
         own.step(cx, TransactionStep::Abort(number))?;
         let why =
             "the transaction has been aborted, because one of its events or acknowledgements was refused";
-        return Err(Refused::Invalid(why.to_owned()).into());
+        return Err(Refused::invalid(why.to_owned()).into());
     }
     let step = match end {
         TransactionEnd::Prepare => TransactionStep::Prepare(number, groups),
@@ -142,7 +144,7 @@ fn for_client(error: &CoordinatorError) -> Refused {
         CoordinatorError::UnknownTransaction => Refused::NotFound,
         CoordinatorError::OtherOwner => Refused::Denied,
         CoordinatorError::Full | CoordinatorError::Concurrent => Refused::Overloaded,
-        _ => Refused::Invalid,
+        _ => Refused::invalid,
     };
     kind(error.to_string())
 }

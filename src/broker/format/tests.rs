@@ -7,7 +7,7 @@ use chronon_core::types::Prng;
 
 use super::meta::HEADERS_KEY;
 use super::{Form, fold, hide_headers_in, unfold, unpack, unreadable_terms};
-use crate::api::event_bytes;
+use crate::api::internal::event_bytes;
 use crate::records::{Headers, Record};
 use crate::units::{u64_of, usize_of};
 

@@ -25,7 +25,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::{Entry, Op};
 
 use super::kafka_backup;
-use crate::api::{
+use crate::api::internal::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KafkaRecord,
     KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, ScheduleOptions, SetEndpoint, SetSchedule,
     TokenMark, event_bytes,

@@ -16,7 +16,7 @@ use chronon_core::events::{Activity, FateQuery, FateView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Timestamp};
 
-use crate::api::{AdvanceClock, ClusterTime, Refused, topic_of};
+use crate::api::internal::{AdvanceClock, ClusterTime, Refused, topic_of};
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
 use crate::units::duration;
@@ -118,7 +118,7 @@ fn check(shared: &Shared, by: Duration) -> Result<(), Refused> {
     } else {
         return Ok(());
     };
-    Err(Refused::Invalid(why.to_owned()))
+    Err(Refused::invalid(why.to_owned()))
 }
 
 /// Reads the activity of a consensus group.
@@ -144,7 +144,7 @@ fn served(shared: &Shared, seen: &[Activity]) -> Vec<(Consumers, Duration)> {
 
 fn stopped(cx: &mut Context<'_>, after: &str) -> Step<Refused> {
     let at = recurrence::label(cx.wall_ms()?);
-    Ok(Refused::Invalid(format!("the clock stopped at {at}, after {after}; advance it again for the rest")))
+    Ok(Refused::invalid(format!("the clock stopped at {at}, after {after}; advance it again for the rest")))
 }
 
 fn since_1970(at: Timestamp) -> Duration {

@@ -12,7 +12,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::model::Retention;
 
 use crate::access::Viewer;
-use crate::api::{
+use crate::api::internal::{
     CommitOffsets, ConfigureLog, DescribeKafkaGroup, KafkaRecord, KnownTopic, Partition, Refused,
     RestoreProgress, TruncateLog,
 };
@@ -110,5 +110,5 @@ pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: 
         }
     };
     Ok(outcome
-        .map_err(|why| Refused::Invalid(format!("cannot restore the state of Kafka clients: {why}")))?)
+        .map_err(|why| Refused::invalid(format!("cannot restore the state of Kafka clients: {why}")))?)
 }

@@ -8,7 +8,7 @@ use chronon_core::node::Answer;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::members;
 
-use crate::api::{CallId, ChangeNodes, Item, MembershipStep, Refused};
+use crate::api::internal::{CallId, ChangeNodes, Item, MembershipStep, Refused};
 use crate::cluster::{PAUSE, latest_report};
 use crate::membership::{self, GroupChange, Progress, Setback};
 use crate::placement;
@@ -102,7 +102,7 @@ fn request(cx: &mut Context<'_>, step: &GroupChange, deadline: Duration) -> Step
     match step.progress(setback, latest_report(&statuses, *group).ok(), cx.now()? >= deadline) {
         Progress::Done => Ok(None),
         Progress::Retry => Ok(Some(reason)),
-        Progress::Declined => Err(Refused::Invalid(format!("group {group}, {change}: {reason}")).into()),
+        Progress::Declined => Err(Refused::invalid(format!("group {group}, {change}: {reason}")).into()),
         Progress::TimedOut => Err(Refused::Unavailable(format!("group {group}, {change}: {reason}")).into()),
     }
 }

@@ -9,7 +9,9 @@ use std::time::Duration;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::DeadView;
 
-use crate::api::{CallId, Item, LetterId, Partition, RedriveMatching, RedriveProgress, Refused, Resolution};
+use crate::api::internal::{
+    CallId, Item, LetterId, Partition, RedriveMatching, RedriveProgress, Refused, Resolution,
+};
 use crate::operations::dead_letters::{resolve_in, scan};
 use crate::task::{Context, Next, Step};
 use crate::topics;
@@ -20,7 +22,7 @@ pub(crate) fn redrive(cx: &mut Context<'_>, call: CallId, request: &RedriveMatch
         && from >= before
     {
         let why = format!("died_from_ts is {from}: it must be less than died_before_ts, {before}");
-        return Err(Refused::Invalid(why).into());
+        return Err(Refused::invalid(why).into());
     }
     let known = topics::existing(cx, &request.topic)?;
     let partitions = cx.placement().partitions(&known);

@@ -8,7 +8,7 @@ use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::events::{EventsQuery, EventsView, KeptFrom, KeptView};
 use chronon_core::types::Timestamp;
 
-use crate::api::{
+use crate::api::internal::{
     CallId, Item, Partition, Refused, Replay, StoredEvent, SyncPartition, Tail, delivery_bytes,
 };
 use crate::operations::page::{Found, PageSize};

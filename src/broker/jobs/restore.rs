@@ -14,7 +14,7 @@ use chronon_core::node::{Answer, Freshness};
 use chronon_core::types::GroupId;
 
 use super::{kafka_backup, restored_schedules};
-use crate::api::{
+use crate::api::internal::{
     BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
     error_text, event_bytes, token_base,
 };
@@ -93,7 +93,7 @@ fn create_topic(
     token_base: u64,
 ) -> Step<()> {
     if topics::find(cx, topic)?.is_some() {
-        return Err(Refused::Invalid(format!(
+        return Err(Refused::invalid(format!(
             "topic {topic} already exists, and a restore must create its topics; delete it, or restore into another cluster"
         ))
         .into());
@@ -302,7 +302,7 @@ fn accept(
             // The backup lists it twice, or its recurring schedule has planned it again.
             Published::Duplicate { .. } => {}
             Published::Refused(Refusal::ExpiresTooEarly) => progress.expired += 1,
-            Published::Refused(why) => return Err(Refused::Invalid(error_text::of_refusal(&why)).into()),
+            Published::Refused(why) => return Err(Refused::invalid(error_text::of_refusal(&why)).into()),
         }
     }
     Ok(again)
@@ -396,7 +396,7 @@ fn original_partition(
 ) -> Result<Partition, Refused> {
     let position = u32::try_from(original_id).unwrap_or_default() % PARTITIONS_MAX;
     let found = (position < topic.topic.partitions).then(|| cx.placement().nth(topic, position));
-    found.ok_or_else(|| Refused::Invalid(format!("topic {} has no partition {position}", topic.name)))
+    found.ok_or_else(|| Refused::invalid(format!("topic {} has no partition {position}", topic.name)))
 }
 
 /// The size of a batch, unless one event is larger. With [`EVENT_BYTES`], this also keeps the count

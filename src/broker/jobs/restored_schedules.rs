@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::api::{
+use crate::api::internal::{
     BackedUpEvent, CatchUp, HeldSchedule, PauseSchedule, Refused, RestoreProgress, SetSchedule,
 };
 use crate::operations::schedules::{self, Declared};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronon_core::coordinator::Link;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 
 /// The state that all calls of one connection share.
 #[derive(Clone)]

@@ -3,7 +3,7 @@
 use chronon_core::catalog::{LayoutCommand, PARTITIONS_MAX};
 use chronon_core::events::{LogAnswer, LogCommand};
 
-use crate::api::{
+use crate::api::internal::{
     ConfigureLog, CreateLog, CreatedLog, GrowLog, LogError, LogSettings, Refused, SplitTopic, TruncateLog,
 };
 use crate::operations::split::split;

@@ -8,7 +8,7 @@ use chronon_core::types::{Blob, GroupId};
 
 use super::scan::{first_entry, nth};
 use crate::access::Viewer;
-use crate::api::{CallId, Fetch, FetchFrom, Fetched, LogError, Partition, Refused};
+use crate::api::internal::{CallId, Fetch, FetchFrom, Fetched, LogError, Partition, Refused};
 use crate::records::{BatchWriter, copy_batch};
 use crate::shared::CachedEntry;
 use crate::task::{Catch, Context, Next, Patience, Step};

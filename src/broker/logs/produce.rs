@@ -5,7 +5,7 @@ use chronon_core::events::{AppendError, LogAnswer, LogCommand};
 use chronon_core::types::GroupId;
 
 use crate::access::Viewer;
-use crate::api::{LogError, LogSettings, Produce, Refused, Verdict};
+use crate::api::internal::{LogError, LogSettings, Produce, Refused, Verdict};
 use crate::coordination::producers::open_in;
 use crate::records::{BatchError, ProducedBatch};
 use crate::router::stall_reason;

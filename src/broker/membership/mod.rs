@@ -11,7 +11,7 @@ mod tests;
 use chronon_core::placement::PlacementError;
 use chronon_core::types::NodeId;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 pub use groups::{GroupChange, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced};
 pub(crate) use map::has_taken_effect;
 pub use map::{check_activation, map_command, plan_map};

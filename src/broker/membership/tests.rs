@@ -7,7 +7,7 @@ use chronon_status::{GroupReport, MemberReport};
 use super::{
     GroupChange, PlanError, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced, plan_map,
 };
-use crate::api::{NodeChange, Refused};
+use crate::api::internal::{NodeChange, Refused};
 
 const STAYING: NodeId = NodeId::new(1);
 const OLD: NodeId = NodeId::new(2);

@@ -12,7 +12,7 @@ use chronon_core::placement::Change;
 use chronon_core::types::{Blob, NodeId};
 
 use crate::access::{Viewer, refresh};
-use crate::api::{
+use crate::api::internal::{
     AccessDescription, ChangePlacement, CreateToken, DeleteIdentity, EnableAccess, GetScramKeys,
     ListIdentities, Page, Refused, RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys,
 };
@@ -149,7 +149,7 @@ pub(crate) fn activate_for(cx: &mut Context<'_>, purpose: &str) -> Step<()> {
     if let Err(Refused::Invalid(_)) = activated
         && let Some(why) = absent_member(cx)?
     {
-        return Err(Refused::Invalid(format!("cannot {purpose}: {why}")).into());
+        return Err(Refused::invalid(format!("cannot {purpose}: {why}")).into());
     }
     Ok(activated?)
 }
@@ -197,7 +197,7 @@ fn retry(
     cx.repeat((), |cx, ()| {
         let Some(obstacle) = attempt(cx)? else { return Ok(Next::Done) };
         if cx.now()? >= deadline {
-            return Err(Refused::Invalid(format!("cannot {purpose}: {obstacle}")).into());
+            return Err(Refused::invalid(format!("cannot {purpose}: {obstacle}")).into());
         }
         cx.sleep(cluster::PAUSE)?;
         Ok(Next::Again)
@@ -209,7 +209,7 @@ fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>>
     let executed = cx.execute::<AccessAnswer>(cx.placement().catalog, || Blob::from(command.body()))?;
     let token = executed.map_err(|failure| refused(&failure))?.1.map_err(|error| match error {
         AccessError::UnknownIdentity => Refused::NotFound(error.to_string()),
-        _ => Refused::Invalid(error.to_string()),
+        _ => Refused::invalid(error.to_string()),
     })?;
     cx.attempt("read the access rules", refresh)?;
     Ok(token)

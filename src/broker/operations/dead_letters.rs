@@ -6,7 +6,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{BATCH_MAX, DeadView, EventsAnswer, EventsCommand, EventsQuery, EventsView};
 
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
-use crate::api::{
+use crate::api::internal::{
     CallId, GetDead, KnownTopic, Letter, ListDead, Page, Partition, Refused, Resolution, ResolveDead,
 };
 use crate::task::{Context, Next, Step, Value};

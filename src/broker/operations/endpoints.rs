@@ -7,7 +7,7 @@ use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEM
 
 use super::{access, groups};
 use crate::access::Viewer;
-use crate::api::{
+use crate::api::internal::{
     EndpointState, Header, ListEndpoints, Refused, RemoveEndpoint, SetEndpoint, WEBHOOK_ENDPOINT, WebhookUrl,
     signing_key,
 };
@@ -63,7 +63,7 @@ fn check(request: &SetEndpoint) -> Result<(), Refused> {
     if !request.secrets.iter().all(|secret| is_secret(secret)) {
         // Do not quote the secret: the error may be logged.
         let why = "invalid secret: it must be `whsec_` followed by the base64 of 24 to 64 bytes";
-        return Err(Refused::Invalid(why.to_owned()));
+        return Err(Refused::invalid(why.to_owned()));
     }
     Header::check_all(request.headers.as_deref().unwrap_or_default())?;
     check_origin(request)
@@ -159,7 +159,7 @@ fn resolve_target(request: &SetEndpoint, before: Option<&Endpoint>) -> Result<St
             "topic {topic} has no endpoint {name}, and a new one needs a target; give a URL or topic:NAME"
         ),
     };
-    Err(Refused::Invalid(why))
+    Err(Refused::invalid(why))
 }
 
 /// Refuses an endpoint that lets events choose their URL, except in the topic of its origin.
@@ -168,7 +168,7 @@ fn check_origin(SetEndpoint { topic, target, .. }: &SetEndpoint) -> Result<(), R
     if WebhookUrl::parse(origin).is_ok_and(|url| url.origin == origin && url.topic == *topic) {
         return Ok(());
     }
-    Err(Refused::Invalid(format!(
+    Err(Refused::invalid(format!(
         "only the topic of a scheduled webhook has a target that begins with {ORIGIN_SCHEME}; give a URL"
     )))
 }
@@ -184,7 +184,7 @@ fn check_headers_fit(request: &SetEndpoint, before: Option<&Endpoint>) -> Result
     } else {
         return Ok(());
     };
-    Err(Refused::Invalid(why.to_owned()))
+    Err(Refused::invalid(why.to_owned()))
 }
 
 fn is_secret(secret: &str) -> bool {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView};
 
-use crate::api::{
+use crate::api::internal::{
     AlterGroup, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
     SeekGroup, Sought, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, error_text,
 };
@@ -67,7 +67,7 @@ pub(crate) fn delete(
         let why = format!(
             "without consumer group {group}, the next webhook would post all retained ones again; delete the topic instead"
         );
-        return Err(Refused::Invalid(why).into());
+        return Err(Refused::invalid(why).into());
     }
     let views = views(cx, &known, group)?;
     let members = views.iter().filter_map(|(_, view)| Some(view.as_ref()?.members)).max();
@@ -75,7 +75,7 @@ pub(crate) fn delete(
     if members > 0 && !force {
         // Check this before any partition deletes the group.
         let error = EventsError::HasMembers { group: group.clone(), members };
-        return Err(Refused::Invalid(error_text::of_events(&error)).into());
+        return Err(Refused::invalid(error_text::of_events(&error)).into());
     }
     let delete = |topic| EventsCommand::DeleteGroup { topic, group: group.clone(), force: *force };
     let mut deleted = DeletedGroup::default();
@@ -141,7 +141,7 @@ fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Vie
 /// Rejects changes to an endpoint's consumer group, whose settings come from the endpoint.
 fn check_no_endpoint(topic: &KnownTopic, group: &str) -> Result<(), Refused> {
     match topic.topic.endpoints.iter().find(|endpoint| endpoint.group() == group) {
-        Some(endpoint) => Err(Refused::Invalid(format!(
+        Some(endpoint) => Err(Refused::invalid(format!(
             "consumer group {group} belongs to the topic's endpoint {}; change or remove the endpoint instead",
             endpoint.name
         ))),

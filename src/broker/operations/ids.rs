@@ -14,7 +14,7 @@ use chronon_core::events::{
 use chronon_core::model::PublishOutcome;
 
 use super::page::Found;
-use crate::api::{
+use crate::api::internal::{
     CallId, CancelEvents, GetScheduled, KnownTopic, Partition, Receipt, Refused, ReplaceEvent, Replaced,
     RescheduleEvents, Rescheduled, StoredEvent, error_text,
 };
@@ -52,7 +52,7 @@ pub(crate) fn reschedule(cx: &mut Context<'_>, request: &RescheduleEvents) -> St
     let RescheduleEvents { topic, event, due } = request;
     let named = known(cx, topic, event)?;
     if named.more_scheduled {
-        return Err(Refused::Invalid(format!(
+        return Err(Refused::invalid(format!(
             "too many scheduled events have the id {} to move them at once; cancel them and publish again",
             event.message_id
         ))
@@ -67,7 +67,7 @@ pub(crate) fn reschedule(cx: &mut Context<'_>, request: &RescheduleEvents) -> St
                 let why = format!(
                     "{count} of the events with this message id were rescheduled, and another was not: {why}"
                 );
-                return Err(Refused::Invalid(why).into());
+                return Err(Refused::invalid(why).into());
             }
             Err(error) => return Err(error.into()),
         }
@@ -98,7 +98,7 @@ pub(super) fn replace_in(
         && with_scheduled.is_empty()
         && let Some(key) = other_keys(cx, &named)?.first()
     {
-        return Err(Refused::Invalid(format!(
+        return Err(Refused::invalid(format!(
             "the id is scheduled under partition key {key:?}; to replace that event, give the new one the same \
              meta partition_key"
         ))
@@ -293,7 +293,7 @@ impl Named {
             // It changed between the lookup and the command.
             Some(EventState::Scheduled) | None => "ready or cancelled by now",
         };
-        Refused::Invalid(EventsError::NotScheduled(state.to_owned()).to_string())
+        Refused::invalid(EventsError::NotScheduled(state.to_owned()).to_string())
     }
 }
 

@@ -10,7 +10,7 @@ use chronon_core::events::{
 };
 
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
-use crate::api::{
+use crate::api::internal::{
     CallId, KnownTopic, ListEvents, ListScheduled, ListedEvent, Page, Partition, Refused, StoredEvent,
 };
 use crate::task::{Context, Next, Step};

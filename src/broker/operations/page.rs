@@ -2,7 +2,7 @@
 
 use chronon_core::events::Stored;
 
-use crate::api::{CallId, Partition, StoredEvent, delivery_bytes};
+use crate::api::internal::{CallId, Partition, StoredEvent, delivery_bytes};
 use crate::task::{Context, Step};
 
 /// The position of an event that a listing has found.

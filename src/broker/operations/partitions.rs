@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::events::{BATCH_MAX, EventsAnswer, EventsCommand};
 
 use crate::access::Viewer;
-use crate::api::{
+use crate::api::internal::{
     DescribePartitions, Refused, Retained, RunRetention, SelectPartition, Selected, SelectedState,
 };
 use crate::task::{Context, Next, Step};
@@ -57,7 +57,7 @@ pub(crate) fn run_retention(cx: &mut Context<'_>, request: &RunRetention) -> Ste
     let selected = cx.scope(|cx| topics::select(cx, partition_id).map(Arc::new))?;
     if age.is_none() && bytes.is_none() && below.is_none() {
         return Err(
-            Refused::Invalid("max_age_hours, max_size_bytes or min_offset is required".to_owned()).into()
+            Refused::invalid("max_age_hours, max_size_bytes or min_offset is required".to_owned()).into()
         );
     }
     if below.is_some() {

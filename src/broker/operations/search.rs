@@ -6,7 +6,7 @@ use super::ids::{self, DESCRIBED_MAX};
 use super::page::Found;
 use super::{fates, listing};
 use crate::access::Viewer;
-use crate::api::{
+use crate::api::internal::{
     CallId, Fate, FindEvents, InspectEvent, Inspected, KnownTopic, ListDue, Page, Refused, StoredEvent,
 };
 use crate::task::{Catch, Context, Next, Step};

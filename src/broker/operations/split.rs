@@ -7,7 +7,7 @@ use chronon_core::collections::sorted::SortedSet;
 
 use super::access;
 use super::topics::prepare_partitions;
-use crate::api::{KnownTopic, Refused, SplitTopic, TopicSplit};
+use crate::api::internal::{KnownTopic, Refused, SplitTopic, TopicSplit};
 use crate::task::{Catch, Context, Step};
 use crate::topics;
 use crate::units::u32_of;
@@ -21,7 +21,7 @@ pub(crate) fn split(cx: &mut Context<'_>, request: &SplitTopic) -> Step<TopicSpl
     let (number, actual) = (known.topic.number, known.topic.partitions);
     let from = from.unwrap_or(actual);
     if !(1..=actual).contains(&from) {
-        return Err(Refused::Invalid(LayoutError::OtherCount { expected: from, actual }.to_string()).into());
+        return Err(Refused::invalid(LayoutError::OtherCount { expected: from, actual }.to_string()).into());
     }
     let parents = positions(&known, partition_ids, from)?;
     access::activate_for(cx, "split a topic")?;
@@ -58,7 +58,7 @@ fn positions(known: &KnownTopic, ids: &[i32], count: u32) -> Result<Vec<u32>, Re
         let position = own.map(|id| id % PARTITIONS_MAX).filter(|position| *position < count);
         let unknown = || Refused::NotFound(format!("topic {} has no partition {id}", known.name));
         if !positions.insert(position.ok_or_else(unknown)?) {
-            return Err(Refused::Invalid(format!("partition {id} is given twice; one call splits it once")));
+            return Err(Refused::invalid(format!("partition {id} is given twice; one call splits it once")));
         }
     }
     Ok(positions.into_iter().collect())
@@ -68,7 +68,7 @@ fn positions(known: &KnownTopic, ids: &[i32], count: u32) -> Result<Vec<u32>, Re
 fn check_possible(cx: &mut Context<'_>, known: &Arc<KnownTopic>, parents: &[u32]) -> Step<()> {
     let count = known.topic.partitions + u32_of(parents.len());
     if count > PARTITIONS_MAX {
-        return Err(Refused::Invalid(LayoutError::TooWide(count.into()).to_string()).into());
+        return Err(Refused::invalid(LayoutError::TooWide(count.into()).to_string()).into());
     }
     prepare_partitions(cx, &known.name, count)?;
     cx.each(parents, |cx, parent| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::catalog::{CatalogCommand, LayoutCommand};
 
 use crate::access::Viewer;
-use crate::api::{
+use crate::api::internal::{
     AlterTopic, CreateTopic, Dedicated, DeleteTopic, DeletedCounts, DescribeTopics, KnownTopic,
     PartitionState, PauseTopic, Refused, TopicState,
 };
@@ -38,7 +38,7 @@ pub(crate) fn prepare_partitions(cx: &mut Context<'_>, name: &str, count: u32) -
         let why = format!(
             "cannot create {count} partitions: with ChronosDB's partition ids, a topic has at most the node's {groups}"
         );
-        return Err(Refused::Invalid(why).into());
+        return Err(Refused::invalid(why).into());
     }
     // The limit on a group's partitions is judged by the cached topics.
     topics::list(cx)?;

@@ -10,7 +10,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX};
 
 use super::{access, endpoints, ids, schedules};
-use crate::api::{
+use crate::api::internal::{
     Header, IfKnown, KnownTopic, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
     SetSchedule, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WebhookOutcome, WebhookTiming,
     WebhookUrl,
@@ -78,7 +78,7 @@ fn take_trace_context(headers: &mut Vec<Header>) -> Result<Vec<(String, String)>
         match given.as_slice() {
             [] => Ok(None),
             [header] if is_valid(&header.value) => Ok(Some((name.to_owned(), header.value.clone()))),
-            _ => Err(Refused::Invalid(format!("header {name} must be given once, as {form}"))),
+            _ => Err(Refused::invalid(format!("header {name} must be given once, as {form}"))),
         }
     };
     let example = "in 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -89,7 +89,7 @@ fn take_trace_context(headers: &mut Vec<Header>) -> Result<Vec<(String, String)>
     };
     let state = take(TRACESTATE, is_state, "at most 512 bytes of printable ASCII")?;
     if parent.is_none() && state.is_some() {
-        return Err(Refused::Invalid(
+        return Err(Refused::invalid(
             "header tracestate needs a traceparent; give both or neither".to_owned(),
         ));
     }
@@ -115,7 +115,7 @@ fn check(request: &ScheduleWebhook, url: &WebhookUrl) -> Result<(), Refused> {
     } else {
         return Ok(());
     };
-    Err(Refused::Invalid(why))
+    Err(Refused::invalid(why))
 }
 
 /// Returns the topic of an origin, and creates it or its endpoint if necessary.
@@ -130,7 +130,7 @@ fn prepare(cx: &mut Context<'_>, url: &WebhookUrl) -> Step<Arc<KnownTopic>> {
     match all.iter().find(|known| known.name == url.topic) {
         Some(known) if is_served(known) => return Ok(Arc::clone(known)),
         Some(known) if known.topic.endpoints.iter().any(|of| of.name == WEBHOOK_ENDPOINT) => {
-            return Err(Refused::Invalid(format!(
+            return Err(Refused::invalid(format!(
                 "topic {0} has an endpoint {WEBHOOK_ENDPOINT} with another target; reset it with `chronon endpoint set {0} {WEBHOOK_ENDPOINT}`",
                 url.topic
             ))
@@ -140,7 +140,7 @@ fn prepare(cx: &mut Context<'_>, url: &WebhookUrl) -> Step<Arc<KnownTopic>> {
         None if all.iter().filter(|known| known.name.starts_with(WEBHOOK_TOPIC_PREFIX)).count()
             >= ORIGINS_MAX =>
         {
-            return Err(Refused::Invalid(format!(
+            return Err(Refused::invalid(format!(
                 "the limit of {ORIGINS_MAX} origins of scheduled webhooks has been reached; delete a topic whose name begins with {WEBHOOK_TOPIC_PREFIX}"
             ))
             .into());

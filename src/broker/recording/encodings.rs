@@ -6,7 +6,7 @@ use chronon_core::collections::PersistentMap;
 use chronon_core::engine::{BLOCK_BYTES, DiskDone, DiskOutcome};
 use chronon_core::node;
 
-use crate::api::RestoreProgress;
+use crate::api::internal::RestoreProgress;
 use crate::drain::ServingState;
 use crate::io::{Input, Post};
 

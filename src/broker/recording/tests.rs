@@ -11,7 +11,7 @@ use super::{
     Batch, BrokerInput, Decoder, EffectDigest, FormatError, NodeInput, Record, RecordRef, frame_header,
     preamble,
 };
-use crate::api::{CallId, ConnectionId, Credential, Restore, RestoreProgress};
+use crate::api::internal::{CallId, ConnectionId, Credential, Restore, RestoreProgress};
 use crate::io::{Input, PostId, PostOutcome, RequestId};
 
 /// A file, the text of each of its records, and the end of each frame with the records up to it.

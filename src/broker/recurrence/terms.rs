@@ -8,7 +8,7 @@ use chronon_core::events::internal::{EventData, ScheduleTerms};
 use chronon_core::types::Hash;
 
 use super::{instants, label};
-use crate::api::{CatchUp, ScheduleOptions};
+use crate::api::internal::{CatchUp, ScheduleOptions};
 use crate::format;
 use crate::io::Zone;
 use crate::report::Skipped;

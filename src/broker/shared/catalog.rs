@@ -8,7 +8,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
-use crate::api::{KnownTopic, Partition, routing_key};
+use crate::api::internal::{KnownTopic, Partition, routing_key};
 use crate::config::{Config, KeyHash};
 use crate::units::usize_of;
 
@@ -204,7 +204,7 @@ mod tests {
     use chronon_core::types::{GroupId, Op};
 
     use super::{Catalog, KeyHash, KnownTopic, Placement};
-    use crate::api::topic_of;
+    use crate::api::internal::topic_of;
 
     fn topic(name: &str, number: u32) -> Arc<KnownTopic> {
         topic_with(name, number, 1)

@@ -14,7 +14,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::events::{Delivery, Published};
 use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 
-use crate::api::{Acknowledgement, CallId, Partition, Refused};
+use crate::api::internal::{Acknowledgement, CallId, Partition, Refused};
 use crate::config::Config;
 use crate::io::{Effect, LocalStatus, Zone};
 use crate::report::{GroupSurvey, Report};

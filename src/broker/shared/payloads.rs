@@ -10,7 +10,7 @@ use chronon_core::events::{EventsCommand, LogCommand, PublishedEvents, RecordBat
 use chronon_core::kernel::commands;
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::format;
 use crate::records::{self, Record, Records, UNNAMED_PREFIX};
 use crate::units::{u32_of, usize_of};

@@ -9,7 +9,7 @@ use chronon_core::types::{Blob, GroupId};
 
 use super::journal::{Context, Next, Step, Value};
 use super::requests::{WRONG_OUTCOME, decoded_answer, encoded, refused};
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Waiter};
 use crate::shared::Shared;

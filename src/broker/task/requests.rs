@@ -13,7 +13,7 @@ use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, Entry, GroupId, NodeId, Op, Timestamp};
 
 use super::journal::{Catch, Context, Next, Step, Value};
-use crate::api::{CallId, Item, Refused, error_text};
+use crate::api::internal::{CallId, Item, Refused, error_text};
 use crate::io::{NodeReply, NodeRequest, Zone};
 use crate::report::Report;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
@@ -352,10 +352,10 @@ pub(crate) fn refused(failure: &Failure) -> Refused {
                     | EventsError::UnknownEvent(_),
                 )),
             ) => Refused::NotFound(error_text::of_error(&error)),
-            Ok(error) => Refused::Invalid(error_text::of_error(&error)),
+            Ok(error) => Refused::invalid(error_text::of_error(&error)),
             Err(error) => Refused::Unavailable(error.to_string()),
         },
-        Failure::TooLong(why) => Refused::Invalid(why.clone()),
+        Failure::TooLong(why) => Refused::invalid(why.clone()),
         Failure::Overloaded(why) => Refused::Overloaded(why.clone()),
         Failure::Unavailable(why) => Refused::Unavailable(why.clone()),
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronon_core::types::{ClusterId, GroupId, GroupInit, NodeId};
 
 use super::{Catch, Context, Next, Step, Tasks};
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::config::{Config, TopicPolicy};
 use crate::scheduler::Owner;
 use crate::shared::Shared;

@@ -16,7 +16,7 @@ use chronon_core::model::Feature;
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 use crate::format::Form;
 use crate::report::Report;
 use crate::task::{Context, Next, Step};

@@ -14,7 +14,7 @@ use chronon_core::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
-use crate::api::{DeletedCounts, KnownTopic, Partition, Refused, error_text};
+use crate::api::internal::{DeletedCounts, KnownTopic, Partition, Refused, error_text};
 use crate::scheduler::Failure;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, encoded, refused};
@@ -128,7 +128,7 @@ pub(crate) fn check_partitions(cx: &mut Context<'_>, name: &str, count: u32) -> 
     } else {
         return Ok(());
     };
-    Err(Refused::Invalid(why).into())
+    Err(Refused::invalid(why).into())
 }
 
 /// Executes a catalog command, and returns the topic as it is afterwards.
@@ -190,9 +190,9 @@ pub(super) fn is_malformed(failure: &Failure) -> bool {
 fn laid_out(name: &str, answer: Result<(Topic, Layout), LayoutError>) -> Result<(Topic, Layout), Refused> {
     answer.map_err(|error| match error {
         LayoutError::Catalog(CatalogError::UnknownTopic(_)) => Refused::no_topic(name),
-        LayoutError::Catalog(error) => Refused::Invalid(error_text::of_catalog(&error)),
+        LayoutError::Catalog(error) => Refused::invalid(error_text::of_catalog(&error)),
         LayoutError::Pending | LayoutError::OtherRevision => Refused::Unavailable(error.to_string()),
-        other => Refused::Invalid(other.to_string()),
+        other => Refused::invalid(other.to_string()),
     })
 }
 
@@ -277,10 +277,10 @@ fn ask(cx: &mut Context<'_>, query: CatalogQuery, freshness: Freshness) -> Step<
 
 fn check_name(name: &str) -> Result<(), Refused> {
     if name.is_empty() {
-        return Err(Refused::Invalid("topic is required".to_owned()));
+        return Err(Refused::invalid("topic is required".to_owned()));
     }
     if name.len() > usize_of(NAME_BYTES_MAX) {
-        return Err(Refused::Invalid(format!("topic exceeds {NAME_BYTES_MAX} characters")));
+        return Err(Refused::invalid(format!("topic exceeds {NAME_BYTES_MAX} characters")));
     }
     Ok(())
 }

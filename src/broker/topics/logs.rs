@@ -14,7 +14,7 @@ use chronon_core::types::{Blob, GroupId};
 use super::activation::activate_schema;
 use super::catalog::existing;
 use super::partition::{current, open_all};
-use crate::api::{Partition, Refused};
+use crate::api::internal::{Partition, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, refused};
 
@@ -103,7 +103,7 @@ pub(crate) fn read_logs(
             own.next()
                 .filter(|page| !page.is_deleted)
                 .cloned()
-                .ok_or_else(|| Refused::no_topic(crate::api::topic_of(&read.log.topic)))
+                .ok_or_else(|| Refused::no_topic(crate::api::internal::topic_of(&read.log.topic)))
         };
         Ok(reads.iter().map(page).collect())
     })

@@ -15,7 +15,7 @@ use chronon_core::types::{Blob, GroupId, Op};
 
 use super::activation::activate_schema;
 use super::catalog::existing;
-use crate::api::{KnownTopic, Partition, Refused};
+use crate::api::internal::{KnownTopic, Partition, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, Value, encoded, refused};
 use crate::units::{millis, nanos};

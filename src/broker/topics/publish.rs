@@ -17,7 +17,7 @@ use super::activation::{form_for, newest_form};
 use super::partition::execute;
 use super::routing::{Routed, may_know, partly_stored, route};
 use super::schema::fates;
-use crate::api::{Partition, Receipt, Refused, event_bytes};
+use crate::api::internal::{Partition, Receipt, Refused, event_bytes};
 use crate::format::{self, Form};
 use crate::task::{Catch, Context, Step};
 use crate::trace_context::Traced;

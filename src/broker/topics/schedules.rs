@@ -14,7 +14,7 @@ use chronon_core::types::{GroupId, Op};
 
 use super::activation::decide_schema;
 use super::partition::{try_execute, view};
-use crate::api::{CatchUp, Partition, Refused, topic_of};
+use crate::api::internal::{CatchUp, Partition, Refused, topic_of};
 use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};
 use crate::scheduler::Failure;
@@ -48,7 +48,7 @@ impl Definition {
     pub(crate) fn read(cx: &mut Context<'_>, group: GroupId, view: &RecurringView) -> Step<Arc<Self>> {
         cx.scope(|cx| {
             let (declared, template) = cx.read_event(group, view.made, 0)?;
-            let terms = Terms::of(&template).map_err(Refused::Invalid)?;
+            let terms = Terms::of(&template).map_err(Refused::invalid)?;
             let zone = cx.zone(recurrence::zone_name(&view.rule))?;
             Ok(Arc::new(Self { view: view.clone(), template, terms, declared_ms: millis(declared), zone }))
         })

@@ -12,7 +12,7 @@ use chronon_core::types::Blob;
 
 use super::activation::{decide_schema, fates_as, least_schema};
 use super::partition::execute;
-use crate::api::{Partition, Refused};
+use crate::api::internal::{Partition, Refused};
 use crate::task::{Context, Step, encoded};
 
 /// Executes a command of schema 2. Returns `None` if the partition's group is still at schema 1.

@@ -6,7 +6,7 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::types::GroupId;
 
 use super::catalog::{list, named_or_all};
-use crate::api::{KnownTopic, Partition, Refused, Selected};
+use crate::api::internal::{KnownTopic, Partition, Refused, Selected};
 use crate::config::Config;
 use crate::shared::Shared;
 use crate::task::{Context, Step};
@@ -100,7 +100,7 @@ pub(crate) fn at_most_one(selected: &Selected, operation: &str) -> Result<Option
     }
     let named = partitions.iter().take(EXAMPLES_MAX);
     let ids: Vec<String> = named.map(|of| format!("{} for {:?}", of.id, of.topic.name)).collect();
-    Err(Refused::Invalid(format!(
+    Err(Refused::invalid(format!(
         "{operation} needs one topic, and {} topics have a partition {id}: use a topic's own id, such as {}",
         partitions.len(),
         ids.join(", ")

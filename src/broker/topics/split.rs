@@ -12,7 +12,7 @@ use chronon_core::types::Blob;
 use super::activation::activate_schema;
 use super::catalog::change_layout;
 use super::partition::{current, open_all, partition_views};
-use crate::api::{KnownTopic, Partition, Refused};
+use crate::api::internal::{KnownTopic, Partition, Refused};
 use crate::task::{Context, Next, Step, refused};
 
 /// Opens the children of the pending splits, fences their parents, and puts the splits in force.

@@ -7,7 +7,7 @@ use chronon_core::types::Blob;
 
 use super::activation::request_activation;
 use super::catalog::{after_change, change, existing, is_malformed};
-use crate::api::{KnownTopic, Refused};
+use crate::api::internal::{KnownTopic, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Next, Step, Value, refused};
 

@@ -3,7 +3,7 @@
 use chronon_core::events::{Due, EventName};
 
 use super::*;
-use crate::api::{
+use crate::api::internal::{
     Publish, PublishBatch, ReplaceEvent, Request, ScheduleOptions, SetSchedule, Stage, Transact,
     UpdateSchedule, WhenFull,
 };

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::status::map::Catalog;
-use chronon_broker::api::NodeChange;
+use chronon_broker::api::internal::NodeChange;
 use chronon_broker::membership::{self, GroupChange, PlanError, Progress, Setback};
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
 use chronon_core::placement::{Change, Map, PlacementError};

@@ -7,7 +7,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::model::EndpointSecrets;
 
 use crate::shared::settings;
-use chronon_broker::api::{BackupRecord, Header, KafkaRecord, PauseGroup, Refused, SetEndpoint};
+use chronon_broker::api::internal::{BackupRecord, Header, KafkaRecord, PauseGroup, Refused, SetEndpoint};
 use chronon_broker::config::KeyHash;
 use chronon_broker::format::fold;
 use chronon_wire::internal::cronos_db::Event;
@@ -67,7 +67,7 @@ pub(super) fn read_paused_group_or_kafka(record: GroupRequest) -> Result<BackupR
     }
     let decoded = BASE64.decode(group).ok().and_then(|bytes| codec::decode(&bytes).ok());
     let unreadable = "the backup has Kafka state that this version cannot read; use a newer one";
-    decoded.map(BackupRecord::Kafka).ok_or_else(|| Refused::Invalid(unreadable.to_owned()))
+    decoded.map(BackupRecord::Kafka).ok_or_else(|| Refused::invalid(unreadable.to_owned()))
 }
 
 /// Moves an event's optional fields and its Kafka offset into its meta.

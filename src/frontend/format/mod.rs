@@ -13,7 +13,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-use chronon_broker::api::Refused;
+use chronon_broker::api::internal::Refused;
 
 pub use file::{Decoder, Encoder, FileError, decode};
 pub(crate) use records::read_into;
@@ -32,7 +32,7 @@ impl Format {
         match number {
             1 => Ok(Self::First),
             2 => Ok(Self::Second),
-            _ => Err(Refused::Invalid(format!(
+            _ => Err(Refused::invalid(format!(
                 "this version has the backup formats 1 and 2, and not {number}; use one of those, or a newer version"
             ))),
         }

@@ -11,7 +11,7 @@ use super::statuses::{read_ending, read_name, write_ending, write_name};
 use super::{Format, first};
 use crate::shared::convert::{self, signed, span_ms};
 use crate::shared::settings;
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, Header, KafkaRecord, PauseGroup, PauseSchedule,
     PauseTopic, Refused, RestoreBatch, SetEndpoint, SetSchedule, TokenMark,
 };
@@ -270,7 +270,7 @@ fn write_event(record: BackedUpEvent, format: Format) -> ext::BackedUpEvent {
 fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
     let ext::BackedUpEvent { event, allow_duplicate, planned_by, endings, kafka_offset, optional_fields } =
         record;
-    let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
+    let mut event = event.ok_or_else(|| Refused::invalid("event is required".to_owned()))?;
     let mut record = BackedUpEvent {
         topic: std::mem::take(&mut event.topic),
         partition_id: event.partition_id,
@@ -294,7 +294,7 @@ fn write_fields(event: &EventData) -> Bytes {
 /// Gives an event its optional fields: the stored ones of format 2, or those in the meta of format 1.
 fn read_fields(event: &mut EventData, stored: &[u8]) -> Result<(), Refused> {
     let fields = OptionalFields::from_bytes(stored).map_err(|error| {
-        Refused::Invalid(format!(
+        Refused::invalid(format!(
             "event {} of the backup has a field that this version cannot read ({error}); use a newer one",
             event.name.message_id
         ))

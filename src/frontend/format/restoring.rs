@@ -1,6 +1,6 @@
 //! Applies the broker's selection to the records of a file, which stay in their format.
 
-use chronon_broker::api::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
+use chronon_broker::api::internal::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
 

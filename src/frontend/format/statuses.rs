@@ -9,7 +9,7 @@ use chronon_core::events::{DeadLetter, Ending, EventStatus, NameHash, PastEnd, P
 use super::Format;
 use crate::shared::convert::{at_ms, millis};
 use crate::shared::fates::read_status;
-use chronon_broker::api::Refused;
+use chronon_broker::api::internal::Refused;
 use chronon_wire::internal::ext::{BackedUpEnd, BackedUpEnding, BackedUpName};
 
 pub(super) fn write_ending(
@@ -74,7 +74,7 @@ fn stated_or(word: &str, implied: EventStatus) -> Result<EventStatus, Refused> {
         return Ok(implied);
     }
     read_status(word).ok_or_else(|| {
-        Refused::Invalid(format!(
+        Refused::invalid(format!(
             "the backup has the unknown status {word:?}; restore it with a newer version"
         ))
     })
@@ -100,7 +100,7 @@ fn read_past_name(told: &BackedUpName) -> Result<PastName, Refused> {
         BackedUpEnd::LetGo => PastEnd::Expired,
     };
     let hash = <[u8; 16]>::try_from(hash.as_ref()).map_err(|_| {
-        Refused::Invalid(format!("a message id hash in the backup has {} bytes; it must have 16", hash.len()))
+        Refused::invalid(format!("a message id hash in the backup has {} bytes; it must have 16", hash.len()))
     })?;
     Ok(PastName { name: NameHash::from_bytes(hash), accepted_at: at_ms(*accepted_ts), end })
 }

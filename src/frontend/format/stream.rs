@@ -1,8 +1,8 @@
 //! Encodes the items of a backup call, and adds the header and the last record, which counts the others.
 
 use super::{Format, records};
-use chronon_broker::api::{Item, Refused};
-use chronon_server::broker::Items;
+use chronon_broker::api::internal::{Item, Refused};
+use chronon_server::broker::internal::Items;
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackupEnd, BackupHeader, BackupRecord};
 

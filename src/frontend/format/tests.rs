@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::{Encoder, Format, read_into, records};
 use crate::shared::convert::at_ms;
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     BackedUpEvent, BackupRecord, Header, KafkaRecord, Refused, RestoreBatch, RestoreProgress,
     ScheduleOptions, SetEndpoint, SetSchedule, TokenMark,
 };

@@ -9,7 +9,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
 use axum::response::Response;
 use chronon_broker::drain::CallClass;
-use chronon_server::broker::BrokerHandle;
+use chronon_server::broker::internal::BrokerHandle;
 use tonic::Status;
 
 use super::service::status;

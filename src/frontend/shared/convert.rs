@@ -10,7 +10,7 @@ use chronon_core::types::{Blob, Nanos, Timestamp};
 
 use super::delivery_ids::delivery_id;
 use super::timestamps::check_event;
-use chronon_broker::api::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
+use chronon_broker::api::internal::{Delivered, GroupRequest, Receipt, Refused, StoredEvent, error_text};
 use chronon_broker::validate::{Code, Draft, Field, InvalidEvent, Origin};
 use chronon_wire::internal::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 use chronon_wire::limits::PAYLOAD_BYTES_MAX;
@@ -21,8 +21,8 @@ pub(crate) fn published(
     allow_duplicate: bool,
     now_ms: i64,
 ) -> Result<(String, EventData), Refused> {
-    let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
-    check_event(&event, now_ms).map_err(Refused::Invalid)?;
+    let mut event = event.ok_or_else(|| Refused::invalid("event is required".to_owned()))?;
+    check_event(&event, now_ms).map_err(Refused::invalid)?;
     Ok((std::mem::take(&mut event.topic), read_event(event, allow_duplicate, Origin::User)?))
 }
 
@@ -36,9 +36,9 @@ pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) ->
         payload: &event.payload,
         meta: &meta,
     };
-    draft.check(origin).map_err(|error| Refused::Invalid(error_text_of(&error, &draft)))?;
+    draft.check(origin).map_err(|error| Refused::invalid(error_text_of(&error, &draft)))?;
 
-    let invalid = |why: &str| Err(Refused::Invalid(why.to_owned()));
+    let invalid = |why: &str| Err(Refused::invalid(why.to_owned()));
     let due = match (event.delay_ms, event.schedule_ts) {
         (None, 0) => return invalid("schedule_ts is required"),
         // A client that sets a time may also send an explicit delay of 0.
@@ -259,7 +259,7 @@ mod tests {
     use prost::Message as _;
 
     use super::{Origin, delivery_id, read_event};
-    use chronon_broker::api::{Membership, delivery_bytes};
+    use chronon_broker::api::internal::{Membership, delivery_bytes};
     use chronon_wire::internal::cronos_db::{Delivery, Event};
     use chronon_wire::internal::ext;
     use chronon_wire::limits::{ANSWER_BYTES_MAX, CONTENT_BYTES_MAX, content_bytes};

@@ -7,7 +7,7 @@
 use chronon_core::events::{DeliveryAttempt, DeliveryState, EventStatus, FateReport};
 
 use super::convert::{millis, signed};
-use chronon_broker::api::{Fate, Obstacle};
+use chronon_broker::api::internal::{Fate, Obstacle};
 use chronon_wire::internal::ext::{self, AttemptHistory, DeliveryFate, DescribedEvent, EventFate};
 
 pub(crate) fn described(fate: &Fate) -> DescribedEvent {

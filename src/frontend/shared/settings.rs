@@ -5,7 +5,9 @@ use chronon_core::events::Mode;
 use chronon_core::types::Nanos;
 
 use super::convert::{self, Wanted, given_span, span, span_ms};
-use chronon_broker::api::{AlterTopic, CreateGroup, Refused, ScheduleOptions, SetEndpoint, SetSchedule};
+use chronon_broker::api::internal::{
+    AlterTopic, CreateGroup, Refused, ScheduleOptions, SetEndpoint, SetSchedule,
+};
 use chronon_broker::validate::Origin;
 use chronon_server::allowed::Allowed;
 use chronon_wire::internal::cronos_db::{CreateConsumerGroupRequest, Event, GroupMode};
@@ -14,7 +16,7 @@ use chronon_wire::internal::ext::{self, AlterTopicRequest, SetEndpointRequest, S
 pub(crate) fn read_limits(wanted: AlterTopicRequest) -> Result<AlterTopic, Refused> {
     let dedup_window = |ms: i64| match u64::try_from(ms) {
         Ok(ms @ 1..=DEDUP_WINDOW_MS_MAX) => Ok(span(ms)),
-        _ => Err(Refused::Invalid(format!("dedup_window_ms is {ms}: it must be 1 to {DEDUP_WINDOW_MS_MAX}"))),
+        _ => Err(Refused::invalid(format!("dedup_window_ms is {ms}: it must be 1 to {DEDUP_WINDOW_MS_MAX}"))),
     };
     Ok(AlterTopic {
         topic: wanted.topic,
@@ -35,7 +37,7 @@ pub(crate) fn retain_age(ms: i64) -> Result<Option<Nanos>, Refused> {
     match u64::try_from(ms) {
         Ok(0) => Ok(None),
         Ok(ms) => Ok(Some(span(ms))),
-        Err(_) => Err(Refused::Invalid(format!("retain_age_ms is {ms}: it must not be negative"))),
+        Err(_) => Err(Refused::invalid(format!("retain_age_ms is {ms}: it must not be negative"))),
     }
 }
 
@@ -63,12 +65,12 @@ pub(crate) fn group_mode(mode: Mode) -> GroupMode {
 pub(crate) fn read_endpoint(
     SetEndpointRequest { endpoint, secrets }: SetEndpointRequest,
 ) -> Result<SetEndpoint, Refused> {
-    let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
+    let wanted = endpoint.ok_or_else(|| Refused::invalid("endpoint is required".to_owned()))?;
     let target = match wanted.target.as_str() {
         // An existing endpoint keeps its target.
         "" => String::new(),
         given => Allowed::endpoint_target(given)
-            .map_err(|reason| Refused::Invalid(format!("invalid target: {reason}")))?,
+            .map_err(|reason| Refused::invalid(format!("invalid target: {reason}")))?,
     };
     Ok(SetEndpoint {
         topic: wanted.topic,
@@ -108,9 +110,9 @@ pub(crate) fn write_endpoint(endpoint: SetEndpoint) -> ext::Endpoint {
 
 pub(crate) fn read_schedule(wanted: SetRecurringRequest, origin: Origin) -> Result<SetSchedule, Refused> {
     let SetRecurringRequest { event, name, cron, zone, every_ms } = wanted;
-    let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
+    let mut event = event.ok_or_else(|| Refused::invalid("event is required".to_owned()))?;
     if name.is_empty() {
-        return Err(Refused::Invalid("name is required".to_owned()));
+        return Err(Refused::invalid("name is required".to_owned()));
     }
     let topic = std::mem::take(&mut event.topic);
     // Placeholders: each occurrence gets its own message id and time.

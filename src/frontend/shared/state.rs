@@ -8,9 +8,9 @@ use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::budget::Budget;
 use super::transport::Schema;
-use chronon_broker::api::{Refused, WebhookUrl};
+use chronon_broker::api::internal::{Refused, WebhookUrl};
 use chronon_broker::config::Config;
-use chronon_server::broker::BrokerHandle;
+use chronon_server::broker::internal::BrokerHandle;
 use chronon_server::disk::usage::DiskUsage;
 use chronon_server::metrics::GatewayMetrics;
 use chronon_server::open_files::ConnectionLimits;
@@ -58,7 +58,7 @@ impl Gateway {
             Some(format!("this node may not post to that URL of {}: {objection}", url.origin))
         });
         move |refusal| match (refusal, explanation) {
-            (Refused::Invalid(_), Some(explanation)) => Refused::Invalid(explanation),
+            (Refused::Invalid(_), Some(explanation)) => Refused::invalid(explanation),
             (refusal, _) => refusal,
         }
     }

@@ -4,7 +4,7 @@
 //! is therefore left out, and the event is still accepted.
 
 use axum::http::HeaderMap;
-use chronon_broker::api::{TRANSACT_BYTES_MAX, Transact};
+use chronon_broker::api::internal::{TRANSACT_BYTES_MAX, Transact};
 use chronon_broker::trace_context::{TRACEPARENT, TRACESTATE, bounded_state, is_parent};
 use chronon_broker::validate::Draft;
 use chronon_core::events::META_BYTES_MAX;

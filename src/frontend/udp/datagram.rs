@@ -17,7 +17,7 @@ use chronon_text::{Span, Time, TimeZone};
 use percent_encoding::percent_decode_str;
 
 use crate::shared::timestamps::unix_ms;
-use chronon_broker::api::Credential;
+use chronon_broker::api::internal::Credential;
 use chronon_broker::validate::{Draft, Origin};
 use chronon_server::metrics::DatagramDrop;
 

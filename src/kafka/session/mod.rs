@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_broker::api::{Authorize, Call, Credential, Handshake, Refused};
+use chronon_broker::api::internal::{Authorize, Call, Credential, Handshake, Refused};
 use chronon_broker::kafka::{ConnectionState, Reaction};
 use chronon_core::types::ClusterId;
 use chronon_frontend::host::CertificateNames;

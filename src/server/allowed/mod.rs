@@ -4,7 +4,7 @@
 mod networks;
 mod proxy;
 
-use chronon_broker::api::WebhookUrl;
+use chronon_broker::api::internal::WebhookUrl;
 use chronon_core::catalog::{ORIGIN_SCHEME, TOPIC_SCHEME};
 use http::Uri;
 use percent_encoding::percent_decode;

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Administer, Call, CallId, ConnectionId, Credential, Item, Refused, Request, Response,
 };
 use chronon_broker::drain::ServingState;

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chronon_broker::Broker;
-use chronon_broker::api::{CallId, Request, WebhookUrl};
+use chronon_broker::api::internal::{CallId, Request, WebhookUrl};
 use chronon_broker::config::{Config, KeyHash, TopicPolicy};
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};

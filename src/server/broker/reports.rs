@@ -1,6 +1,6 @@
 //! Turns the broker's reports into log lines, metrics and spans.
 
-use chronon_broker::api::Partition;
+use chronon_broker::api::internal::Partition;
 use chronon_broker::report::{
     AuditOutcome, AuditRecord, CompactionReason, EndpointChange, Report, ScheduleNotice, Skipped,
 };

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use chronon_broker::api::{Administer, Credential};
+use chronon_broker::api::internal::{Administer, Credential};
 use chronon_core::types::Hash;
 use chronon_wire::tls::Identity;
 

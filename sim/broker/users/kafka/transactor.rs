@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     AddToTransaction, EndKafkaTransaction, InitProducer, LogError, Produce, Request, Response, StageOffsets,
 };
 use chronon_core::collections::sorted::SortedMap;

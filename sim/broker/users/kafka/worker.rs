@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Acknowledgement, BeginTransaction, Claim, Claimed, Delivered, EndTransaction, GroupRequest, Request,
     Response, Stage, Transact, TransactionEnd,
 };

@@ -6,7 +6,7 @@
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
-use crate::api::Refused;
+use crate::api::internal::Refused;
 
 /// The highest fencing token that a topic can have issued by some time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
@@ -25,7 +25,7 @@ pub(crate) fn token_base(mark: Option<TokenMark>, now_ms: i64) -> Result<u64, Re
     let by_mark = mark.map_or(0, |mark| mark.highest.saturating_add(micros(now_ms.abs_diff(mark.at_ms))));
     let base = by_clock.max(by_mark);
     if base > BASE_MAX {
-        return Err(Refused::Invalid(format!(
+        return Err(Refused::invalid(format!(
             "the topic's fencing tokens would start at {base}, and the limit is {BASE_MAX}; use another backup"
         )));
     }

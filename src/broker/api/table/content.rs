@@ -2,7 +2,7 @@
 
 use chronon_core::events::internal::EventData;
 
-use crate::api::{
+use crate::api::internal::{
     Claimed, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent, Schedule,
     SetSchedule, Stage, StoredEvent, Transact, UpdateSchedule,
 };

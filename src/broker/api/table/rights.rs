@@ -6,7 +6,7 @@ use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_core::events::EventStatus;
 
-use crate::api::{
+use crate::api::internal::{
     AddToTransaction, Authorize, CommitOffsets, CreateTopic, DescribePartitions, JoinKafkaGroup, ListEvents,
     Membership, PublishBatch, ScheduleWebhook, SetEndpoint, Transact, WebhookTiming, WebhookUrl,
 };

@@ -10,7 +10,7 @@ use chronon_core::events::{FateQuery, FateView};
 use chronon_core::types::Timestamp;
 
 use super::{Event, Subscription, Subscriptions};
-use crate::api::CallId;
+use crate::api::internal::CallId;
 use crate::consumer::joining::Join;
 use crate::shared::Shared;
 use crate::task::{Context, Patience, Step};

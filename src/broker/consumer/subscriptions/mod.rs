@@ -22,7 +22,7 @@ use super::opening::{await_matches, check, check_credits, resolve};
 use super::settler::{Ended, Settler};
 use super::topic_set;
 use super::window::Window;
-use crate::api::{
+use crate::api::internal::{
     CallId, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe, SubscribeTopics,
 };
 use crate::io::Effect;

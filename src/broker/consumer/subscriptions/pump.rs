@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Event, Subscription, Subscriptions, ack_timeout};
-use crate::api::{CallId, Delivered, Item, delivery_bytes};
+use crate::api::internal::{CallId, Delivered, Item, delivery_bytes};
 use crate::consumer::feeds::{Feed, FeedId, Validity};
 use crate::consumer::joining::Join;
 use crate::consumer::window::Window;

@@ -16,7 +16,7 @@ use chronon_core::events::{
 use chronon_core::node::{Freshness, PinnedArchive};
 use chronon_core::types::{GroupId, Op, Timestamp};
 
-use crate::api::{Refused, event_bytes, topic_of};
+use crate::api::internal::{Refused, event_bytes, topic_of};
 use crate::report::{CompactionReason as Reason, Report};
 use crate::task::{Context, Next, Step};
 use crate::topics;

@@ -13,7 +13,7 @@ use super::forwarder::{self, Arrival, Forward};
 use super::queue::{Kind, Waiting};
 use super::webhook::{self, Sent, Verdict};
 use super::{Endpoints, Event, Key, Served};
-use crate::api::{Header, Refused};
+use crate::api::internal::{Header, Refused};
 use crate::consumer::{Ended, Join, settlement};
 use crate::io::{Effect, PostId, PostOutcome};
 use crate::report::{EndpointChange, Report};

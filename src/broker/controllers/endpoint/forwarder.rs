@@ -16,7 +16,7 @@ use chronon_core::events::{
 };
 use chronon_core::model::{PublishOutcome, Rejection};
 
-use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes};
+use crate::api::internal::{KnownTopic, Membership, Partition, Refused, event_bytes};
 use crate::batches::Batches;
 use crate::io::PostId;
 use crate::scheduler::{Outcome, Owner, Waiter};

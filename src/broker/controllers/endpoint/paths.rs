@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use chronon_core::events::internal::EventData;
 use chronon_core::types::Hash;
 
-use crate::api::WEBHOOK_URL_KEY;
+use crate::api::internal::WEBHOOK_URL_KEY;
 
 /// The consecutive failures of first attempts by path, the most recent last.
 #[derive(Clone, Default)]

@@ -9,7 +9,7 @@ use chronon_core::types::Timestamp;
 
 use super::breaker::Health;
 use super::headers::{self, EventHeaders};
-use crate::api::{Header, Partition, WEBHOOK_URL_KEY, WebhookUrl};
+use crate::api::internal::{Header, Partition, WEBHOOK_URL_KEY, WebhookUrl};
 use crate::io::{Post, PostOutcome};
 use crate::units::{duration, nanos};
 

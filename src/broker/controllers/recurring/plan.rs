@@ -10,7 +10,7 @@ use chronon_core::types::Blob;
 use super::attendance::Attendance;
 use super::catch_up::{self, Plan};
 use super::drift::AT_ONCE;
-use crate::api::{CatchUp, topic_of};
+use crate::api::internal::{CatchUp, topic_of};
 use crate::format::Form;
 use crate::recurrence::occurrence;
 use crate::report::{Report, ScheduleNotice};

@@ -14,7 +14,7 @@ use chronon_core::types::{GroupId, Op};
 use super::catch_up::Plan;
 use super::drift::{self, AT_ONCE, Exception, Verdict};
 use super::plan::{self, notify};
-use crate::api::{Partition, Refused, topic_of};
+use crate::api::internal::{Partition, Refused, topic_of};
 use crate::recurrence::{self, Terms, Timetable, instant_of};
 use crate::report::ScheduleNotice;
 use crate::task::{Catch, Context, Next, Step};
@@ -140,7 +140,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     // Otherwise a later review replaces the plan.
     let Revised::Stored { revision, until_ms } = revised else { return Ok(None) };
     let count = if exceptions.is_empty() { AT_ONCE } else { 2 * AT_ONCE };
-    let instants = definition.series().instants(until_ms, count).map_err(Refused::Invalid)?;
+    let instants = definition.series().instants(until_ms, count).map_err(Refused::invalid)?;
     let dues = drift::carry_over(&planned(seen), &exceptions, &instants, until_ms);
     let jittered = |(at, due_ms)| (at, if due_ms == at { terms.due_ms((topic, name), at) } else { due_ms });
     let dues = dues.into_iter().map(jittered).collect();

@@ -14,7 +14,7 @@ use chronon_core::types::GroupId;
 use super::attendance::Attendance;
 use super::catch_up::Plan;
 use super::plan;
-use crate::api::{Refused, topic_of};
+use crate::api::internal::{Refused, topic_of};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step, refused};
 use crate::topics::{self, Definition};
@@ -85,7 +85,7 @@ impl Sweep {
             }
             *index += 1;
             let planned = Definition::read(cx, group, view).catch()?.and_then(|schedule| {
-                let plan = plan::next(&schedule, &self.attendance, room).map_err(Refused::Invalid)?;
+                let plan = plan::next(&schedule, &self.attendance, room).map_err(Refused::invalid)?;
                 Ok(plan.map(|plan| (schedule, plan)))
             });
             let now = cx.now()?;

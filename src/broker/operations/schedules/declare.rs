@@ -7,7 +7,7 @@ use chronon_core::events::internal::{Declaration, EventData, FieldTable};
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, Rule};
 
 use super::stored::{await_planner, describe, existing};
-use crate::api::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
+use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
 use crate::recurrence::{self, Terms, occurrence};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::{self, Definition, Revised};
@@ -108,7 +108,7 @@ impl Edit<'_> {
         let zone = cx.zone(recurrence::zone_name(&self.rule))?;
         let start_ms = counted_after.unwrap_or(cx.wall_ms()?);
         let terms = cx.once(|_| Terms::resolve(*options, &self.rule, &zone, start_ms))?;
-        Ok(Some(terms.map_err(Refused::Invalid)?.stored_in(event)))
+        Ok(Some(terms.map_err(Refused::invalid)?.stored_in(event)))
     }
 
     /// Provides for the past instants of the stored schedule, which the new one may not name.
@@ -138,7 +138,7 @@ impl Edit<'_> {
         let event = EventData { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
         match topics::publish_occurrences(cx, self.partition, vec![event])?.swap_remove(0).published {
             Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
-            Published::Refused(refusal) => Err(Refused::Invalid(error_text::of_refusal(&refusal)).into()),
+            Published::Refused(refusal) => Err(Refused::invalid(error_text::of_refusal(&refusal)).into()),
         }
     }
 
@@ -190,7 +190,7 @@ impl Edit<'_> {
             && let Err(error) = topics::command(cx, self.partition, &pause).catch()?
         {
             let name = &self.request.name;
-            return Err(Refused::Invalid(format!(
+            return Err(Refused::invalid(format!(
                 "schedule {name} is changed, but may no longer be paused; pause it again: {error}"
             ))
             .into());

@@ -3,7 +3,7 @@
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::{Expires, Rule};
 
-use crate::api::{CatchUp, ScheduleOptions, SetSchedule, UpdateSchedule};
+use crate::api::internal::{CatchUp, ScheduleOptions, SetSchedule, UpdateSchedule};
 use crate::recurrence;
 use crate::topics::Definition;
 

@@ -10,7 +10,7 @@ use chronon_core::events::{
     Due, EventsCommand, EventsQuery, EventsView, META_BYTES_MAX, Published, RecurringView, Refusal, Rule,
 };
 
-use crate::api::{
+use crate::api::internal::{
     Backfill, Backfilled, DeleteSchedule, GetSchedule, ListSchedules, Partition, PauseSchedule, Receipt,
     Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
 };
@@ -69,7 +69,7 @@ fn check(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Rule> {
                 let notice = ScheduleNotice::RuleKept(why);
                 cx.report(Report::Schedule { topic: topic.clone(), schedule: name.clone(), notice })?;
             }
-            Ok(_) | Err(Refused::NotFound(_)) => return Err(Refused::Invalid(why).into()),
+            Ok(_) | Err(Refused::NotFound(_)) => return Err(Refused::invalid(why).into()),
             Err(error) => return Err(error.into()),
         }
     }
@@ -85,10 +85,10 @@ pub(crate) fn restore(
     after_ms: Option<i64>,
 ) -> Step<(Schedule, Declared)> {
     let rule = rule_of(request)?;
-    Terms::of(&request.event).map_err(Refused::Invalid)?;
+    Terms::of(&request.event).map_err(Refused::invalid)?;
     let zone = cx.zone(recurrence::zone_name(&rule))?;
     cx.once(|shared| recurrence::instants(&rule, &zone, shared.scheduler.wall_ms(), 1))?
-        .map_err(Refused::Invalid)?;
+        .map_err(Refused::invalid)?;
     declare(cx, &request.topic, &request.name, after_ms, |_, _| Ok((request.clone(), rule.clone())))
 }
 
@@ -159,7 +159,7 @@ pub(crate) fn trigger(
 pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfilled> {
     let Backfill { topic, name, from_ms, to_ms } = request;
     if *from_ms < 1 || to_ms < from_ms || *to_ms > cx.wall_ms()? {
-        return Err(Refused::Invalid(format!(
+        return Err(Refused::invalid(format!(
             "from_ts {from_ms} and to_ts {to_ms} must name a period in the past: 1 <= from_ts <= to_ts <= now"
         ))
         .into());
@@ -169,10 +169,10 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
     let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
     let (_, total) = cx.repeat((from_ms - 1, Backfilled::default()), |cx, (after_ms, total)| {
         let instants = cx.once(|_| recurrence::instants(&schedule.rule, &zone, *after_ms, BACKFILLED_AT_ONCE))?;
-        let instants: Vec<i64> = instants.map_err(Refused::Invalid)?.into_iter().filter(|at| at <= to_ms).collect();
+        let instants: Vec<i64> = instants.map_err(Refused::invalid)?.into_iter().filter(|at| at <= to_ms).collect();
         let Some(last) = instants.last() else { return Ok(Next::Done) };
         if total.published + total.duplicates >= BACKFILLED_MAX {
-            return Err(Refused::Invalid(format!(
+            return Err(Refused::invalid(format!(
                 "the backfill stopped at {}, after the limit of {BACKFILLED_MAX} occurrences per request; send another request for the rest",
                 recurrence::label(*after_ms)
             ))
@@ -183,7 +183,7 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
             match receipt.published {
                 Published::Accepted { .. } => total.published += 1,
                 Published::Duplicate { .. } => total.duplicates += 1,
-                Published::Refused(why) => return Err(Refused::Invalid(error_text::of_refusal(&why)).into()),
+                Published::Refused(why) => return Err(Refused::invalid(error_text::of_refusal(&why)).into()),
             }
         }
         *after_ms = *last;
@@ -205,14 +205,14 @@ fn check_fits(cx: &mut Context<'_>, topic: &str, event: &EventData) -> Step<()> 
     } else {
         return Ok(());
     };
-    Err(Refused::Invalid(refusal.to_string()).into())
+    Err(Refused::invalid(refusal.to_string()).into())
 }
 
 fn rule_of(SetSchedule { name, cron, zone, every_ms, .. }: &SetSchedule) -> Result<Rule, Refused> {
     if name.is_empty() {
-        return Err(Refused::Invalid("name is required".to_owned()));
+        return Err(Refused::invalid("name is required".to_owned()));
     }
-    recurrence::rule(cron, zone, *every_ms).map_err(Refused::Invalid)
+    recurrence::rule(cron, zone, *every_ms).map_err(Refused::invalid)
 }
 
 const BACKFILLED_AT_ONCE: usize = 64;

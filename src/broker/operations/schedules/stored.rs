@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::events::RecurringView;
 
-use crate::api::{Partition, Refused, Schedule};
+use crate::api::internal::{Partition, Refused, Schedule};
 use crate::report::Skipped;
 use crate::task::{Context, Next, Step};
 use crate::topics::{self, Definition};
@@ -52,7 +52,7 @@ pub(super) fn await_planner(
         let first = schedule.first_unplanned().unwrap_or_default();
         let Some((_, due_ms)) = first.filter(|(_, due_ms)| *due_ms <= now_ms) else { return Ok(Next::Done) };
         if cx.now()? >= deadline {
-            *remaining = schedule.series().skipped(due_ms - 1, now_ms).map_err(Refused::Invalid)?;
+            *remaining = schedule.series().skipped(due_ms - 1, now_ms).map_err(Refused::invalid)?;
             return Ok(Next::Done);
         }
         cx.sleep(cx.config().timeouts.reconcile / 10)?;

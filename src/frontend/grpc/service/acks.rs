@@ -16,9 +16,9 @@ use tonic::{Status, Streaming};
 use super::{Api, status};
 use crate::shared::convert;
 use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
-use chronon_broker::api::{Membership, Refused, Settle, Settlements};
+use chronon_broker::api::internal::{Membership, Refused, Settle, Settlements};
 use chronon_broker::drain::ServingState;
-use chronon_server::broker::Pending;
+use chronon_server::broker::internal::Pending;
 use chronon_wire::limits::shorten;
 use chronon_wire::proto::cronos_db as pb;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 use super::{Api, respond};
-use chronon_broker::api::{AdvanceClock, ClusterTime, GetClock};
+use chronon_broker::api::internal::{AdvanceClock, ClusterTime, GetClock};
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::clock_service_server::ClockService;
 

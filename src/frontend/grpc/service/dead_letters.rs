@@ -5,7 +5,7 @@ use tonic::{Request, Response, Status};
 use super::{Answers, Api, answers, respond};
 use crate::shared::convert::{self, millis, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     GetDead, Item, Letter, LetterId, ListDead, RedriveMatching, Refused, Resolution, ResolveDead,
 };
 use chronon_wire::internal::ext::dead_letter_service_server::DeadLetterService;
@@ -71,7 +71,7 @@ impl Api {
 
 fn redrive_call(wanted: RedriveRequest) -> Result<RedriveMatching, Refused> {
     for (field, at) in [("died_from_ts", wanted.died_from_ts), ("died_before_ts", wanted.died_before_ts)] {
-        check_millis(field, at.unwrap_or_default(), now_ms()).map_err(Refused::Invalid)?;
+        check_millis(field, at.unwrap_or_default(), now_ms()).map_err(Refused::invalid)?;
     }
     Ok(RedriveMatching {
         letters: wanted.letters.iter().map(id).collect::<Result<_, _>>()?,
@@ -97,6 +97,6 @@ fn message(Letter { event, seq, letter }: Letter) -> DeadLetter {
 }
 
 fn id(&LetterName { partition_id, ready_seq }: &LetterName) -> Result<LetterId, Refused> {
-    let negative = |_| Refused::Invalid(format!("ready_seq is {ready_seq}: it must not be negative"));
+    let negative = |_| Refused::invalid(format!("ready_seq is {ready_seq}: it must not be negative"));
     Ok(LetterId { partition_id, seq: u64::try_from(ready_seq).map_err(negative)? })
 }

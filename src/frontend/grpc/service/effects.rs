@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status};
 use super::{Api, given, pull, respond, status};
 use crate::shared::convert;
 use crate::shared::settings::{read_endpoint, write_endpoint};
-use chronon_broker::api::{EndpointState, ListEndpoints, RemoveEndpoint, Resolution, SetEndpoint};
+use chronon_broker::api::internal::{EndpointState, ListEndpoints, RemoveEndpoint, Resolution, SetEndpoint};
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::effect_service_server::EffectService;

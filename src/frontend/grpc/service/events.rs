@@ -14,8 +14,8 @@ use crate::shared::convert::{self, Wanted};
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::transactions::metadata::transaction_id;
-use chronon_broker::api::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
-use chronon_server::broker::Items;
+use chronon_broker::api::internal::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
+use chronon_server::broker::internal::Items;
 use chronon_server::net::idle::IDLE_TIMEOUT;
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::cronos_db::event_service_server::EventService;
@@ -186,7 +186,7 @@ impl EventService for Api {
 /// Refuses an empty payload, as ChronosDB does. Chronon's own calls accept one.
 fn with_payload((topic, event): (String, EventData)) -> Result<(String, EventData), Refused> {
     if event.payload.as_slice().is_empty() {
-        return Err(Refused::Invalid("payload is required".to_owned()));
+        return Err(Refused::invalid("payload is required".to_owned()));
     }
     Ok((topic, event))
 }

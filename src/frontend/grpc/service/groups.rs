@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 use super::{Api, given, status};
 use crate::shared::convert::signed;
 use crate::shared::settings::{group_mode, read_group};
-use chronon_broker::api::{DescribeTopics, PartitionState, Refused};
+use chronon_broker::api::internal::{DescribeTopics, PartitionState, Refused};
 use chronon_wire::internal::cronos_db::consumer_group_service_server::ConsumerGroupService;
 use chronon_wire::internal::cronos_db::{
     ConsumerGroupMetadata, CreateConsumerGroupRequest, CreateConsumerGroupResponse, GetConsumerGroupRequest,

@@ -10,7 +10,7 @@ use super::{Api, status};
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::{convert, fates};
-use chronon_broker::api::{DescribeEvents, Refused, ReplaceEvent};
+use chronon_broker::api::internal::{DescribeEvents, Refused, ReplaceEvent};
 use chronon_wire::internal::ext::event_id_service_server::EventIdService;
 use chronon_wire::internal::ext::{GetEventRequest, IdDescription, ReplaceRequest, ReplaceResponse};
 

@@ -5,7 +5,7 @@ use chronon_core::events::EventStatus;
 use super::Api;
 use crate::shared::convert::{self, signed};
 use crate::shared::fates::{delivery_fate, read_status};
-use chronon_broker::api::{ListEvents, Refused};
+use chronon_broker::api::internal::{ListEvents, Refused};
 use chronon_wire::internal::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
 
 impl Api {
@@ -30,7 +30,7 @@ fn read_state(text: &str, has_group: bool) -> Result<EventStatus, Refused> {
     let listable = || EventStatus::ALL.iter().copied().filter(|status| *status != EventStatus::Cancelled);
     let Some(state) = read_status(text).filter(|state| listable().any(|status| status == *state)) else {
         let words: Vec<&str> = listable().map(EventStatus::word).collect();
-        return Err(Refused::Invalid(format!(
+        return Err(Refused::invalid(format!(
             "state is {text:?}: it must be one of {}",
             words.join(", ").to_uppercase()
         )));
@@ -38,7 +38,7 @@ fn read_state(text: &str, has_group: bool) -> Result<EventStatus, Refused> {
     let needs_group =
         matches!(state, EventStatus::Buffered | EventStatus::Open | EventStatus::Resting | EventStatus::Dead);
     if needs_group && !has_group {
-        return Err(Refused::Invalid(format!("consumer_group is required to list events in state {text}")));
+        return Err(Refused::invalid(format!("consumer_group is required to list events in state {text}")));
     }
     Ok(state)
 }

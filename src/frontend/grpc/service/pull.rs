@@ -7,7 +7,7 @@ use tonic::{Response, Status};
 use super::Api;
 use crate::shared::convert::Wanted;
 use crate::shared::fates::read_status;
-use chronon_broker::api::{Claim, Refused};
+use chronon_broker::api::internal::{Claim, Refused};
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::ext::{
     ClaimRequest, ListByStateRequest, ListByStateResponse, ListEffectsRequest, SettleResponse,
@@ -44,7 +44,7 @@ impl Api {
     ) -> Result<ListByStateResponse, Refused> {
         let ListEffectsRequest { topic, consumer_group, state, limit, page } = wanted;
         if consumer_group.is_empty() {
-            return Err(Refused::Invalid("consumer_group is required".to_owned()));
+            return Err(Refused::invalid("consumer_group is required".to_owned()));
         }
         let states = states(&state)?;
         let (at, page) = read_page(&page, states)?;
@@ -81,7 +81,7 @@ fn states(state: &str) -> Result<&'static [&'static str], Refused> {
     }
     let place = UNENDED.iter().position(|known| read_status(known) == read_status(state));
     let unknown = || {
-        Refused::Invalid(format!("state is {state:?}: it must be {}, or empty for all", UNENDED.join(", ")))
+        Refused::invalid(format!("state is {state:?}: it must be {}, or empty for all", UNENDED.join(", ")))
     };
     place.map(|place| &UNENDED[place..=place]).ok_or_else(unknown)
 }
@@ -95,7 +95,7 @@ fn read_page(page: &str, states: &[&str]) -> Result<(usize, String), Refused> {
         .split_once(':')
         .and_then(|(state, rest)| Some((states.iter().position(|known| *known == state)?, rest.to_owned())));
     read.ok_or_else(|| {
-        Refused::Invalid(format!(
+        Refused::invalid(format!(
             "page {page:?} is not a valid token; pass next_page of the previous response"
         ))
     })

@@ -6,7 +6,9 @@ use tonic::{Request, Response, Status};
 use super::{Api, respond, status};
 use crate::shared::settings::read_schedule;
 use crate::shared::timestamps::{check_event, check_millis, now_ms};
-use chronon_broker::api::{CatchUp, ListSchedules, Refused, Schedule, ScheduleOptions, SetSchedule};
+use chronon_broker::api::internal::{
+    CatchUp, ListSchedules, Refused, Schedule, ScheduleOptions, SetSchedule,
+};
 use chronon_broker::validate::Origin;
 use chronon_wire::internal::ext::recurring_service_server::RecurringService;
 use chronon_wire::internal::ext::{
@@ -24,7 +26,7 @@ impl Api {
             .event
             .as_ref()
             .map_or(Ok(()), |event| check_event(event, now_ms()))
-            .map_err(Refused::Invalid)?;
+            .map_err(Refused::invalid)?;
         self.call(SetSchedule { options, ..read_schedule(wanted, Origin::User)? }).await
     }
 }
@@ -58,10 +60,10 @@ pub(super) fn read_options(options: Option<ext::ScheduleOptions>) -> Result<Sche
     let ext::ScheduleOptions { start_ts, end_ts, count, jitter_ms, catch_up, grace_ms } =
         options.unwrap_or_default();
     for (field, at) in [("start_ts", start_ts), ("end_ts", end_ts)] {
-        at.map_or(Ok(()), |at| check_millis(field, at, now_ms())).map_err(Refused::Invalid)?;
+        at.map_or(Ok(()), |at| check_millis(field, at, now_ms())).map_err(Refused::invalid)?;
     }
     let policy = if catch_up.is_empty() { Some(CatchUp::All) } else { CatchUp::of_word(&catch_up) };
-    let unknown = || Refused::Invalid(format!("catch_up is {catch_up:?}: it must be all, latest or skip"));
+    let unknown = || Refused::invalid(format!("catch_up is {catch_up:?}: it must be all, latest or skip"));
     Ok(ScheduleOptions {
         start_ms: start_ts,
         end_ms: end_ts,

@@ -7,7 +7,7 @@ use tonic::Status;
 use super::{Answers, Api, answers, status};
 use crate::shared::convert::{self, at_ms, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::{Item, Refused, Replay};
+use chronon_broker::api::internal::{Item, Refused, Replay};
 use chronon_wire::internal::cronos_db::{ReplayEvent, ReplayRequest};
 
 impl Api {
@@ -37,7 +37,7 @@ fn as_chronosdb_reads(mut wanted: ReplayRequest) -> ReplayRequest {
 }
 
 fn decode(wanted: ReplayRequest, now_ms: i64) -> Result<Replay, Refused> {
-    let invalid = |why: String| Err(Refused::Invalid(why));
+    let invalid = |why: String| Err(Refused::invalid(why));
     let ReplayRequest { topic, partition_id, start_ts, end_ts, start_offset, count, speed, .. } = wanted;
     for (what, value) in
         [("start_ts", start_ts), ("end_ts", end_ts), ("start_offset", start_offset), ("count", count)]
@@ -46,8 +46,8 @@ fn decode(wanted: ReplayRequest, now_ms: i64) -> Result<Replay, Refused> {
             return invalid(format!("{what} is {value}: it must not be negative"));
         }
     }
-    check_millis("start_ts", start_ts, now_ms).map_err(Refused::Invalid)?;
-    check_millis("end_ts", end_ts, now_ms).map_err(Refused::Invalid)?;
+    check_millis("start_ts", start_ts, now_ms).map_err(Refused::invalid)?;
+    check_millis("end_ts", end_ts, now_ms).map_err(Refused::invalid)?;
     if start_ts > 0 && start_offset > 0 {
         return invalid("set either start_ts or start_offset, not both".to_owned());
     }

@@ -9,7 +9,7 @@ use super::recurring::to_message;
 use super::{Api, respond, status};
 use crate::shared::convert::{self, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Backfill, CancelEvents, DeleteSchedule, GetScheduled, ListScheduled, ListSchedules, PauseSchedule,
     Refused, RescheduleEvents, Rescheduled, ScheduleOptions, TriggerSchedule,
 };
@@ -117,7 +117,7 @@ impl ScheduleService for Api {
         let due = match u64::try_from(wanted.delay_ms) {
             Ok(delay) if delay > 0 => Due::In(delay),
             Ok(_) => Due::At(wanted.schedule_ts),
-            Err(_) => return change(Err(Refused::Invalid("delay_ms must not be negative".to_owned()))),
+            Err(_) => return change(Err(Refused::invalid("delay_ms must not be negative".to_owned()))),
         };
         if let Due::At(at) = due {
             check_millis("schedule_ts", at, now_ms()).map_err(Status::invalid_argument)?;

@@ -18,7 +18,7 @@ use super::events::status_word;
 use super::{Answers, Api, RETRY_AFTER};
 use crate::shared::convert;
 use crate::shared::timestamps::now_ms;
-use chronon_broker::api::WhenFull;
+use chronon_broker::api::internal::WhenFull;
 use chronon_broker::drain::ServingState;
 use chronon_wire::internal::cronos_db::PublishResponse;
 use chronon_wire::internal::ext::event_stream_server::EventStream;

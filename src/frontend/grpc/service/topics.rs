@@ -6,7 +6,9 @@ use tonic::{Request, Response, Status};
 use super::{Api, respond, status};
 use crate::shared::convert::{signed, span};
 use crate::shared::settings::{read_limits, retain_age};
-use chronon_broker::api::{CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, ListTopics, PauseTopic};
+use chronon_broker::api::internal::{
+    CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, ListTopics, PauseTopic,
+};
 use chronon_wire::internal::ext::topic_service_server::TopicService;
 use chronon_wire::internal::ext::{
     AlterTopicRequest, CreateTopicRequest, DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest,

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use super::{Api, given, recurring, status};
 use crate::shared::timestamps::{check_millis, now_ms};
 use crate::shared::{convert, settings};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Header, IfKnown, ListEndpoints, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
     WebhookOutcome, WebhookTiming, error_text,
 };
@@ -30,7 +30,7 @@ impl WebhookService for Api {
         let (outcome, replaced) = match outcome {
             WebhookOutcome::Once(Replaced { receipt, count }) => {
                 if let Published::Refused(why) = &receipt.published {
-                    return Err(status(&Refused::Invalid(error_text::of_refusal(why))));
+                    return Err(status(&Refused::invalid(error_text::of_refusal(why))));
                 }
                 (Outcome::Published(convert::response(receipt)), u32::try_from(count).unwrap_or(u32::MAX))
             }
@@ -64,14 +64,14 @@ impl WebhookService for Api {
 fn read(request: ext::ScheduleWebhookRequest) -> Result<ScheduleWebhook, Refused> {
     let ext::ScheduleWebhookRequest { url, body, headers, id, timing, ttl_ms, replace, rearm } = request;
     if rearm && !replace {
-        return Err(Refused::Invalid("rearm needs replace".to_owned()));
+        return Err(Refused::invalid("rearm needs replace".to_owned()));
     }
     let if_known = if replace { IfKnown::Replace { rearms: rearm } } else { IfKnown::Duplicate };
     let timing = match timing {
         None => WebhookTiming::default(),
         Some(Timing::DelayMs(delay)) => WebhookTiming::Once(Due::In(delay)),
         Some(Timing::ScheduleTs(at)) => {
-            check_millis("schedule_ts", at, now_ms()).map_err(Refused::Invalid)?;
+            check_millis("schedule_ts", at, now_ms()).map_err(Refused::invalid)?;
             WebhookTiming::Once(Due::At(at.max(1)))
         }
         Some(Timing::Recurrence(ext::WebhookRecurrence { cron, zone, every_ms, options })) => {

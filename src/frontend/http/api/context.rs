@@ -12,8 +12,8 @@ use super::decode::json;
 use super::problem::Problem;
 use crate::shared::Gateway;
 use crate::shared::trace_headers::TraceHeaders;
-use chronon_broker::api::{Call, Credential, Refused};
-use chronon_server::broker::{Caller, Held, Items, Pending};
+use chronon_broker::api::internal::{Call, Credential, Refused};
+use chronon_server::broker::internal::{Caller, Held, Items, Pending};
 
 /// One request. A clone is the same request, which counts as open until the last clone is dropped.
 #[derive(Clone)]

@@ -8,7 +8,7 @@ use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use chronon_broker::api::Refused;
+use chronon_broker::api::internal::Refused;
 use chronon_wire::limits::shorten;
 
 /// An error (RFC 9457).

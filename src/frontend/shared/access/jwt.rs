@@ -12,7 +12,7 @@ use ring::signature::{
 };
 use serde_json::Value;
 
-use chronon_broker::api::Claims;
+use chronon_broker::api::internal::Claims;
 
 /// Returns the claims of a token that `trusted` has issued. An error quotes nothing of the token.
 pub(super) fn verify(token: &str, trusted: &JwtIssuer) -> Result<Claims, &'static str> {

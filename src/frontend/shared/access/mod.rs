@@ -12,8 +12,8 @@ use axum::http::HeaderValue;
 use chronon_core::types::Hash;
 
 pub use certificate::CertificateNames;
-use chronon_broker::api::{Authorize, Credential, GetJwtIssuer, Refused};
-use chronon_server::broker::{BrokerHandle, Connection};
+use chronon_broker::api::internal::{Authorize, Credential, GetJwtIssuer, Refused};
+use chronon_server::broker::internal::{BrokerHandle, Connection};
 use chronon_wire::limits::TOKEN_BYTES_MAX;
 pub use key_set::KeySet;
 pub(crate) use key_set::read_key_set;

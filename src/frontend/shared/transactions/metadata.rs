@@ -7,7 +7,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::shared::convert::span;
-use chronon_broker::api::Refused;
+use chronon_broker::api::internal::Refused;
 
 /// Refuses transaction metadata on a call that would ignore it, and so act outside the transaction.
 pub(crate) fn check_use(path: &str, headers: &HeaderMap) -> Result<(), Refused> {
@@ -20,7 +20,7 @@ pub(crate) fn check_use(path: &str, headers: &HeaderMap) -> Result<(), Refused> 
             TIMEOUT => "applies only to the gRPC call BeginTransaction".to_owned(),
             _ => format!("is unknown; use {ID} or {TIMEOUT}"),
         };
-        return Err(Refused::Invalid(format!("{name} {why}")));
+        return Err(Refused::invalid(format!("{name} {why}")));
     }
     Ok(())
 }
@@ -37,7 +37,7 @@ pub(crate) fn checked_id(id: String) -> Result<String, Refused> {
     if (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(id);
     }
-    Err(Refused::Invalid(format!(
+    Err(Refused::invalid(format!(
         "a transaction id must have 1 to {ID_BYTES_MAX} printable ASCII characters, without spaces"
     )))
 }
@@ -45,7 +45,7 @@ pub(crate) fn checked_id(id: String) -> Result<String, Refused> {
 pub(crate) fn timeout(metadata: &MetadataMap) -> Result<Nanos, Refused> {
     let Some(given) = metadata.get(TIMEOUT) else { return Ok(TIMEOUT_DEFAULT) };
     let ms = given.to_str().ok().and_then(|text| text.parse().ok());
-    ms.map(span).ok_or_else(|| Refused::Invalid(format!("{TIMEOUT} must be a whole number, such as 60000")))
+    ms.map(span).ok_or_else(|| Refused::invalid(format!("{TIMEOUT} must be a whole number, such as 60000")))
 }
 
 const PREFIX: &str = "chronon-transaction";

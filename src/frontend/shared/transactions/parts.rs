@@ -5,7 +5,7 @@ use std::time::Instant;
 use chronon_core::events::{Published, Settled};
 
 use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
-use chronon_broker::api::{Acknowledgement, Refused, Staged};
+use chronon_broker::api::internal::{Acknowledgement, Refused, Staged};
 use chronon_server::metrics::GatewayMetrics;
 
 /// Decodes all elements of a list, or names the first invalid one.
@@ -15,14 +15,14 @@ pub(crate) fn decode_all<T, U>(
     decode: impl Fn(T) -> Result<U, Refused>,
 ) -> Result<Vec<U>, Refused> {
     let one =
-        |(index, part)| decode(part).map_err(|why| Refused::Invalid(format!("{field}[{index}]: {why}")));
+        |(index, part)| decode(part).map_err(|why| Refused::invalid(format!("{field}[{index}]: {why}")));
     all.into_iter().enumerate().map(one).collect()
 }
 
 pub(crate) fn acknowledgement(id: &str) -> Result<Acknowledgement, Refused> {
     let read = Some(id).filter(|id| id.len() <= DELIVERY_ID_BYTES_MAX).and_then(read_delivery_id);
     let malformed =
-        || Refused::Invalid(format!("the delivery id `{id:.100}` is malformed; pass it unchanged"));
+        || Refused::invalid(format!("the delivery id `{id:.100}` is malformed; pass it unchanged"));
     read.map(|(membership, grant, attempt)| Acknowledgement { membership, grant, attempt })
         .ok_or_else(malformed)
 }

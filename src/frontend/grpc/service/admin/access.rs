@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 use crate::grpc::service::{Api, given, respond};
 use crate::shared::access::{read_key_set, scram};
 use crate::shared::convert::{signed, span};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, ListIdentities, ListTokens,
     RevokeToken, SetIdentity, SetJwtIssuer,
 };

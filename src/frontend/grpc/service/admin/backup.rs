@@ -7,7 +7,7 @@ use tonic::{Response, Status, Streaming};
 
 use crate::format::{Format, RecordStream, read_into};
 use crate::grpc::service::{Answers, Api, status};
-use chronon_broker::api::{Backup, DamagedBackup, RestoreBatch, RestoreProgress};
+use chronon_broker::api::internal::{Backup, DamagedBackup, RestoreBatch, RestoreProgress};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
 

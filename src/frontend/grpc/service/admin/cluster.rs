@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::grpc::service::{Answers, Api, results, status, wrong_item};
-use chronon_broker::api::{ChangeNodes, ClusterStatus, Item, NodeChange, Refused, TransferLeader};
+use chronon_broker::api::internal::{ChangeNodes, ClusterStatus, Item, NodeChange, Refused, TransferLeader};
 use chronon_wire::internal::ext::cluster_service_server::ClusterService;
 use chronon_wire::internal::ext::{
     AddNodeRequest, BackupRecord, BackupRequest, ClusterStatusRequest, ClusterStatusResponse, ConsensusGroup,

@@ -3,7 +3,7 @@
 use tonic::{Request, Response, Status};
 
 use crate::grpc::service::Api;
-use chronon_broker::api::{ClusterState, ClusterStatus, SelectPartition};
+use chronon_broker::api::internal::{ClusterState, ClusterStatus, SelectPartition};
 use chronon_wire::internal::ext::consensus_service_server::ConsensusService;
 use chronon_wire::internal::ext::{
     DescribeConsensusRequest, DescribeConsensusResponse, GroupConsensus, MemberLag,

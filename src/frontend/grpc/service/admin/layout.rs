@@ -4,7 +4,7 @@ use chronon_core::types::Protocol;
 use tonic::{Request, Response, Status};
 
 use crate::grpc::service::{Api, given, topics};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     CreateTopic, Dedicated, DescribeTopics, PartitionState, SplitTopic, TopicSplit, TopicState,
 };
 use chronon_wire::internal::ext;

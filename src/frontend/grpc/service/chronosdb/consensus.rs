@@ -8,7 +8,7 @@ use tonic::{Code, Request, Response, Status};
 use crate::grpc::service::admin::cluster::Steps;
 use crate::grpc::service::{Api, status};
 use crate::shared::convert::signed;
-use chronon_broker::api::{Refused, SelectPartition};
+use chronon_broker::api::internal::{Refused, SelectPartition};
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::cronos_db::raft_service_server::RaftService;
 use chronon_wire::internal::ext::cluster_service_server::ClusterService as _;

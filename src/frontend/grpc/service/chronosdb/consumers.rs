@@ -9,7 +9,7 @@ use crate::grpc::service::{Api, given, respond, status};
 use crate::shared::convert::{at_ms, signed, span, span_ms};
 use crate::shared::settings::{group_mode, read_group};
 use crate::shared::timestamps::{check_millis, now_ms};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     AlterGroup, DeleteGroup, DescribeTopics, PartitionState, PauseGroup, Refused, SeekGroup, Sought,
     TopicState,
 };
@@ -137,11 +137,11 @@ fn place(to: Option<To>) -> Result<Start, Refused> {
         Some(To::Beginning(true)) => Ok(Start::Earliest),
         Some(To::End(true)) => Ok(Start::Latest),
         Some(To::ReadyTs(ms)) if ms >= 0 => {
-            check_millis("ready_ts", ms, now_ms()).map_err(Refused::Invalid)?;
+            check_millis("ready_ts", ms, now_ms()).map_err(Refused::invalid)?;
             Ok(Start::Since(at_ms(ms)))
         }
         Some(To::ReadySeq(seq)) if seq >= 0 => Ok(Start::At(u64::try_from(seq).unwrap_or_default())),
-        _ => Err(Refused::Invalid(
+        _ => Err(Refused::invalid(
             "a seek needs a target: beginning, end, or a ready_ts or ready_seq that is not negative"
                 .to_owned(),
         )),

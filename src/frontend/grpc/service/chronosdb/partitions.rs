@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 use crate::grpc::service::{Api, given, status};
 use crate::shared::convert::signed;
 use crate::shared::timestamps::unix_ms;
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     DescribePartitions, Refused, RunRetention, SelectPartition, SelectedState, SplitTopic,
 };
 use chronon_server::disk::usage::JournalUsage;
@@ -163,7 +163,7 @@ fn retention_bounds(wanted: &RetentionRequest) -> Result<RetentionBounds, Refuse
     let bound = |what: &str, value: i64| match u64::try_from(value) {
         Ok(0) => Ok(None),
         Ok(value) => Ok(Some(value)),
-        Err(_) => Err(Refused::Invalid(format!("{what} is {value}: it must not be negative"))),
+        Err(_) => Err(Refused::invalid(format!("{what} is {value}: it must not be negative"))),
     };
     let age = bound("max_age_hours", i64::from(wanted.max_age_hours))?;
     let bytes = bound("max_size_bytes", wanted.max_size_bytes)?;

@@ -5,7 +5,7 @@ use tonic::{Request, Response, Status};
 
 use crate::grpc::service::{Answers, Api, answers};
 use crate::shared::convert::{self, signed};
-use chronon_broker::api::{Item, SyncPartition};
+use chronon_broker::api::internal::{Item, SyncPartition};
 use chronon_wire::internal::cronos_db as pb;
 use chronon_wire::internal::cronos_db::replication_service_server::ReplicationService;
 

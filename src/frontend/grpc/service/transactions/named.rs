@@ -12,7 +12,7 @@ use crate::shared::convert;
 use crate::shared::timestamps::now_ms;
 use crate::shared::transactions::metadata::{checked_id, timeout};
 use crate::shared::transactions::parts::{acknowledgement, decode_all};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Acknowledgement, BeginTransaction, EndTransaction, Refused, Stage, Transact, TransactionEnd,
 };
 use chronon_wire::internal::cronos_db as pb;
@@ -96,7 +96,7 @@ impl Api {
 fn positive(ack: &pb::AckRequest) -> Result<Acknowledgement, Refused> {
     match (ack.disposition(), ack.success) {
         (pb::Disposition::Ack, _) | (pb::Disposition::Unspecified, true) => acknowledgement(&ack.delivery_id),
-        _ => Err(Refused::Invalid(
+        _ => Err(Refused::invalid(
             "a transaction only acknowledges; fail, renew or release a delivery on another stream".to_owned(),
         )),
     }

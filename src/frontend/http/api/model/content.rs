@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use crate::http::api::decode::json;
 use crate::http::api::problem::{Code, Problem};
-use chronon_broker::api::UpdateSchedule;
+use chronon_broker::api::internal::UpdateSchedule;
 use chronon_broker::validate::{self, Draft, Field, InvalidEvent, Origin};
 
 pub(crate) type Meta = BTreeMap<String, String>;

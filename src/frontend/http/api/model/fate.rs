@@ -8,7 +8,7 @@ use super::event::{DeliveryStatus, State};
 use super::numbers::Uint64;
 use super::times::DateTime;
 use crate::shared::fates::event_fate;
-use chronon_broker::api::Fate;
+use chronon_broker::api::internal::Fate;
 
 /// The history of an event.
 #[derive(Serialize, ToSchema)]

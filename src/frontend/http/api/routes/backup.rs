@@ -16,7 +16,7 @@ use crate::http::api::model::numbers::Count;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::{self, Json, Reply, Schemas};
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{Backup, Refused, RestoreBatch, RestoreProgress};
+use chronon_broker::api::internal::{Backup, Refused, RestoreBatch, RestoreProgress};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

@@ -12,7 +12,7 @@ use crate::http::api::model::times::{Calendar, DateTime, Time};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     GetDead, Item, Letter, LetterId, ListDead, RedriveMatching, Resolution, ResolveDead,
 };
 

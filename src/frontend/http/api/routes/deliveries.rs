@@ -18,7 +18,7 @@ use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
 use crate::shared::delivery_ids::delivery_id;
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     Call, Claim, ClaimTopics, Delivered, Item, StoredEvent, SubscribeTopics, WORKER_LEASE_MAX,
 };
 use chronon_broker::drain::{CallClass, ServingState};
@@ -148,7 +148,7 @@ async fn subscribe(cx: Context, _: Nothing, input: SubscribeInput) -> Result<Eve
 /// Waits for a claim. A node that shuts down answers at once, so that the worker moves on.
 async fn long_poll(
     cx: &Context,
-    call: impl Call<Reply = chronon_broker::api::Claimed>,
+    call: impl Call<Reply = chronon_broker::api::internal::Claimed>,
     encoding: Encoding,
 ) -> Result<Json<Claimed>, Problem> {
     let claimed = tokio::select! {

@@ -15,7 +15,7 @@ use crate::http::api::model::times::{Calendar, DateTime, Span, Time, Timing};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     CancelEvents, FindEvents, InspectEvent, ListDue, ListEvents, ListScheduled, Page, Refused,
     RescheduleEvents, StoredEvent,
 };

@@ -13,7 +13,7 @@ use crate::http::api::model::times::{Calendar, Span, short, span_text};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     AlterGroup, CreateGroup, DeleteGroup, DescribeTopics, PartitionState, PauseGroup, SeekGroup,
 };
 

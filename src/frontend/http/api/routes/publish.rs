@@ -15,7 +15,7 @@ use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull};
+use chronon_broker::api::internal::{Publish, PublishBatch, ReplaceEvent, SetSchedule, WhenFull};
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [

@@ -15,8 +15,9 @@ use crate::http::api::model::times::{Calendar, DateTime, Time, long, span_ms};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Json, Stored};
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{
-    self, Backfill, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, SetSchedule, TriggerSchedule,
+use chronon_broker::api::internal::{
+    self as api, Backfill, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, SetSchedule,
+    TriggerSchedule,
 };
 
 pub(super) fn routes() -> Vec<Route> {

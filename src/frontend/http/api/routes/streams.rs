@@ -19,7 +19,7 @@ use crate::http::api::model::times::{Calendar, Time, timestamp};
 use crate::http::api::problem::Problem;
 use crate::http::api::route::{Nothing, Route};
 use crate::http::api::sse::Events;
-use chronon_broker::api::{DescribeTopics, Item, Replay, Tail, WatchEvent};
+use chronon_broker::api::internal::{DescribeTopics, Item, Replay, Tail, WatchEvent};
 use chronon_broker::drain::CallClass;
 
 pub(super) fn routes() -> Vec<Route> {

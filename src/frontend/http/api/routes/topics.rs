@@ -15,7 +15,7 @@ use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
 use crate::shared::timestamps::unix_ms;
-use chronon_broker::api::{
+use chronon_broker::api::internal::{
     AlterTopic, CreateTopic, Dedicated, DeleteTopic, DescribeTopics, KnownTopic, PauseTopic, Refused,
     TopicState,
 };

@@ -14,7 +14,9 @@ use crate::http::api::model::times::Calendar;
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Stored;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::{Header, IfKnown, Replaced, ScheduleWebhook, WebhookOutcome, WebhookTiming};
+use chronon_broker::api::internal::{
+    Header, IfKnown, Replaced, ScheduleWebhook, WebhookOutcome, WebhookTiming,
+};
 use chronon_broker::trace_context::{TRACEPARENT, TRACESTATE};
 
 pub(super) fn routes() -> Vec<Route> {
