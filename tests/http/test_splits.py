@@ -67,16 +67,18 @@ class Splits(SharedNodeTest):
             self.assertEqual(set().union(*pool.map(self.claim_latest, ["g"] * 8)), set())
         self.assertEqual(self.claim_latest("g"), set())
 
-    def test_a_repeated_replacement_cancels_the_older_event_of_another_key(self):
+    def test_a_duplicate_replacement_cancels_under_another_key_only_if_it_is_a_retry(self):
         self.split(move_keys=True)
         keys = {self.publish(f"probe{n}", key=f"k{n}", in_="1h")["partition"]: f"k{n}" for n in range(16)}
         old_key, new_key = keys.values()
-        # These two are what an interrupted replacement leaves.
         self.publish("a", key=old_key, in_="1h")
-        self.publish("a", key=new_key)
-        self.assertEqual(self.api.put(f"{self.topic}/events/a", {"key": new_key, "in": "1s"})["status"], "duplicate")
-        event = self.api.get(f"{self.topic}/events/a")
-        self.assertCountEqual([of["state"] for of in [event, *event["others"]]], ["ready", "cancelled"])
+        # This is what an interrupted replacement has stored.
+        self.publish("a", key=new_key, in_="0s", payload="new", allow_duplicate=True)
+        for payload, old_state in ("another", "scheduled"), ("new", "cancelled"):
+            receipt = self.api.put(f"{self.topic}/events/a", {"key": new_key, "in": "0s", "payload": payload})
+            self.assertEqual(receipt["status"], "duplicate")
+            event = self.api.get(f"{self.topic}/events/a")
+            self.assertCountEqual([of["state"] for of in [event, *event["others"]]], ["ready", old_state])
 
     def test_keys_move_only_on_request_and_schedules_never(self):
         def keyed(prefix):

@@ -108,18 +108,19 @@ pub(super) fn replace_in(
     // A backup restores the event as it was logged, perhaps beside another event of its id.
     let mut event = event.clone();
     event.allow_duplicate = true;
-    let (partition, published, mut count) =
-        topics::route(cx, &partition, &Replacement { event, rearms, named: &named })?.swap_remove(0);
+    let replacement = Replacement { event, rearms, named: &named };
+    let (partition, published, mut count) = topics::route(cx, &partition, &replacement)?.swap_remove(0);
     let has_replaced = match published {
         Published::Accepted { .. } => true,
         // An earlier attempt may have stored the new event, and failed before it cancelled the old ones.
-        Published::Duplicate { offset } => named.is_newer_than_scheduled(&partition, offset),
+        Published::Duplicate { offset } => replacement.was_stored_at(cx, &partition, offset)?,
         Published::Refused(_) => false,
     };
     for other in with_scheduled.iter().filter(|other| has_replaced && other.id != partition.id) {
         let cancelled = cancel_in(cx, other, name).catch()?.map_err(|error| {
             Refused::Unavailable(format!(
-                "the new event is stored, but the event that it replaces may still be scheduled; retry: {error}"
+                "the new event is stored, but the event that it replaces may still be scheduled; retry \
+                 with the same content: {error}"
             ))
         })?;
         count += cancelled.len();
@@ -241,6 +242,25 @@ fn reschedule_one(
     }
 }
 
+impl Replacement<'_> {
+    /// Returns true if the event at this offset is this replacement, and is newer than the scheduled events
+    /// of other partitions. A cancel on the word of any other event would lose those.
+    fn was_stored_at(&self, cx: &mut Context<'_>, partition: &Partition, offset: u64) -> Step<bool> {
+        let elsewhere = self.named.events.iter().filter(|(holder, _)| holder.id != partition.id);
+        let scheduled = elsewhere.filter(|(_, report)| is_scheduled(report));
+        let Some(last_scheduled_at) = scheduled.map(|(_, report)| report.view.accepted_at).max() else {
+            return Ok(false);
+        };
+        // The earlier attempt may have committed after the first lookup.
+        let named = find(cx, &partition.topic.name, &self.event.name)?;
+        let mut here = named.events.iter().filter(|(holder, _)| holder.id == partition.id);
+        let newer = here
+            .find(|(_, report)| report.view.offset == offset && report.view.accepted_at >= last_scheduled_at);
+        let Some((_, stored)) = newer.and_then(|(_, report)| report.view.open) else { return Ok(false) };
+        Ok(cx.event(partition.group, stored)? == self.event)
+    }
+}
+
 impl Routed for Replacement<'_> {
     /// The partition that has judged it, its verdict, and the number of events that it has cancelled.
     type Result = (Partition, Published, usize);
@@ -289,18 +309,6 @@ impl Named {
         partitions.order_by_key(|partition| partition.id);
         partitions.dedup_by_key(|partition| partition.id);
         partitions
-    }
-
-    /// Returns true if the event at this offset was accepted after every scheduled event of another partition.
-    fn is_newer_than_scheduled(&self, partition: &Partition, offset: u64) -> bool {
-        let is_here = |holder: &Partition| holder.id == partition.id;
-        let found =
-            self.events.iter().find(|(holder, report)| is_here(holder) && report.view.offset == offset);
-        // The lookup has missed an event that an earlier attempt has stored since.
-        let Some((_, newest)) = found else { return true };
-        let mut scheduled =
-            self.events.iter().filter(|(holder, report)| !is_here(holder) && is_scheduled(report));
-        scheduled.all(|(_, report)| report.view.accepted_at <= newest.view.accepted_at)
     }
 
     fn not_scheduled(&self) -> Refused {
