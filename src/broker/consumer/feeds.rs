@@ -328,7 +328,12 @@ impl<K> Feed<K> {
         result: Result<(Op, GroupOptions), Refused>,
     ) -> Result<Duration, Refused> {
         self.is_attaching = false;
+        let topic = &self.join.partition.topic;
+        let is_recreated =
+            shared.catalog.get(&topic.name).is_some_and(|known| known.topic.number > topic.topic.number);
         match result {
+            // A poll goes by the name, so it may never see that the topic was gone.
+            Err(_) if is_recreated => Err(Refused::NotFound(format!("topic {} was deleted", topic.name))),
             Ok((op, options)) => {
                 self.joined_at.get_or_insert(op);
                 (self.confirmed_credits, self.options) = (Some(credits), Some(Arc::new(options)));
