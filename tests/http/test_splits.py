@@ -73,7 +73,7 @@ class Splits(SharedNodeTest):
         old_key, new_key = keys.values()
         self.publish("a", key=old_key, in_="1h")
         # This is what an interrupted replacement has stored.
-        self.publish("a", key=new_key, in_="0s", payload="new", allow_duplicate=True)
+        self.publish("a", key=new_key, in_="0s", payload="new")
         for payload, old_state in ("another", "scheduled"), ("new", "cancelled"):
             receipt = self.api.put(f"{self.topic}/events/a", {"key": new_key, "in": "0s", "payload": payload})
             self.assertEqual(receipt["status"], "duplicate")

@@ -287,11 +287,24 @@ impl Reading<'_> {
         })
     }
 
+    /// The client of the backup that holds the room may have stopped reading, so the wait has an end.
+    fn await_room_for_names(&self, cx: &mut Context<'_>, count: usize) -> Step<()> {
+        let deadline = cx.now()? + NAMES_WAIT_MAX;
+        cx.repeat((), |cx, ()| {
+            if cx.now()? >= deadline {
+                let why = "another backup is reading a large partition through this node; retry when it has \
+                           ended, or on another node";
+                return Err(Refused::Overloaded(why.to_owned()).into());
+            }
+            cx.sleep(NAMES_PAUSE)?;
+            Ok(Next::again_if(!cx.once(|shared| shared.backup_names.admit(self.call, count))?))
+        })
+    }
+
     fn write_scheduled(&self, cx: &mut Context<'_>, tally: Tally) -> Step<Tally> {
         let (tally, _) = cx.repeat((tally, None), |cx, (tally, after)| {
             if !cx.once(|shared| shared.backup_names.admit(self.call, tally.recorded.len()))? {
-                cx.sleep(NAMES_PAUSE)?;
-                return Ok(Next::Again);
+                self.await_room_for_names(cx, tally.recorded.len())?;
             }
             let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
             let view = topics::view(cx, self.partition, query)?;
@@ -436,3 +449,4 @@ fn item(record: BackupRecord) -> Item {
 const RECORD_BYTES: usize = 256;
 /// The time after which a backup asks again for room for its names.
 const NAMES_PAUSE: Duration = Duration::from_millis(100);
+const NAMES_WAIT_MAX: Duration = Duration::from_secs(600);

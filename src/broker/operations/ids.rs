@@ -21,6 +21,7 @@ use crate::api::internal::{
 use crate::format::{Packer, packed};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::{self, Routed};
+use crate::trace_context::{TRACEPARENT, TRACESTATE};
 use crate::units::u64_of;
 
 /// The events of one id in all partitions of a topic.
@@ -257,8 +258,15 @@ impl Replacement<'_> {
         let newer = here
             .find(|(_, report)| report.view.offset == offset && report.view.accepted_at >= last_scheduled_at);
         let Some((_, stored)) = newer.and_then(|(_, report)| report.view.open) else { return Ok(false) };
-        Ok(cx.event(partition.group, stored)? == self.event)
+        Ok(content(cx.event(partition.group, stored)?) == content(self.event.clone()))
     }
+}
+
+/// Removes what may differ between two attempts of one call.
+fn content(mut event: EventData) -> EventData {
+    event.meta.retain(|(key, _)| key != TRACEPARENT && key != TRACESTATE);
+    event.meta.order();
+    EventData { allow_duplicate: true, ..event }
 }
 
 impl Routed for Replacement<'_> {

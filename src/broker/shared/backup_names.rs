@@ -1,8 +1,8 @@
 //! Bounds the names of scheduled events that the running backups remember.
 //!
 //! A backup needs the names of a whole partition, so no fixed limit can hold for each. The backup that has
-//! held its names the longest therefore always goes on, and the others wait while all together are beyond the
-//! limit. A node thus holds the names of one partition, the limit, and a page for each further backup.
+//! held its names the longest therefore always goes on, and another one waits while the rest are beyond the
+//! limit. A node thus holds the names of two partitions, and at most the limit for each further backup.
 
 use crate::api::internal::CallId;
 
@@ -18,7 +18,8 @@ impl BackupNames {
             None => self.0.push((call, count)),
         }
         // Each backup may read its first page, so a partition without scheduled events never waits.
-        count == 0 || self.0[0].0 == call || self.0.iter().map(|(_, held)| held).sum::<usize>() < NAMES_MAX
+        let of_others = self.0.iter().map(|(_, held)| held).sum::<usize>() - count;
+        count == 0 || self.0[0].0 == call || of_others < NAMES_MAX
     }
 
     pub(crate) fn release(&mut self, call: CallId) {
@@ -34,12 +35,12 @@ mod tests {
     use super::{BackupNames, CallId, NAMES_MAX};
 
     #[test]
-    fn only_the_longest_holder_goes_beyond_the_limit() {
+    fn a_later_backup_waits_only_while_others_are_beyond_the_limit() {
         let [first, second] = [CallId(1), CallId(2)];
         let mut names = BackupNames::default();
-        assert!(names.admit(first, 10) && names.admit(second, NAMES_MAX - 11));
-        assert!(!names.admit(second, NAMES_MAX - 10));
+        assert!(names.admit(first, 10) && names.admit(second, 2 * NAMES_MAX));
         assert!(names.admit(first, 5 * NAMES_MAX));
+        assert!(!names.admit(second, 2 * NAMES_MAX));
 
         // At its next partition, the first backup queues behind the second.
         names.release(first);
