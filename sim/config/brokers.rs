@@ -7,7 +7,6 @@ use chronon_core::types::{Archiving, GroupId, GroupInit};
 use super::cron::{Cron, SimZone};
 use super::kafka::{KAFKA, KafkaUser};
 use super::{LONG_COMMAND_BYTES, NODE_CHANGES, NodeStep, PlacementSetup, RunConfig};
-use crate::faults::plan::kind::FaultKind;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -107,7 +106,7 @@ impl BrokerSetup {
         let remove_node = world.nodes.len() >= 3 && draw.below(5) == 0;
         if remove_node {
             // The fault budget could leave the only intact copy of an entry on that node.
-            world.plan.retain(|fault| keeps_data(&fault.what));
+            world.plan.retain(|fault| fault.what.keeps_data());
         }
         let schedules = (0..draw.below(3)).map(|_| draw_cron(&mut draw)).collect();
         let mut setup = Self {
@@ -268,11 +267,6 @@ fn add_groups(world: &mut RunConfig, draw: &mut Draw) -> Vec<GroupId> {
         });
     }
     groups
-}
-
-pub(super) fn keeps_data(fault: &FaultKind) -> bool {
-    use FaultKind::{PutBack, Rot, RotArchive, RotSnapshot, Wipe};
-    !matches!(fault, Rot { .. } | RotArchive { .. } | RotSnapshot { .. } | Wipe { .. } | PutBack { .. })
 }
 
 fn draw_cron(draw: &mut Draw) -> Cron {

@@ -6,7 +6,6 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{GroupId, NodeId};
 
-use super::brokers::keeps_data;
 use super::staged::aimed_at;
 use super::{PlacementSetup, PlacementStep, RunConfig};
 use crate::faults::plan::kind::{Fault, FaultKind, sort_plan};
@@ -118,7 +117,7 @@ impl RunConfig {
             init.voters.clone_from(&voters);
         }
         // The fault budget could leave the only intact copy of an entry on a node that leaves.
-        self.plan.retain(|fault| keeps_data(&fault.what));
+        self.plan.retain(|fault| fault.what.keeps_data());
 
         let mut times: Vec<u64> = (0..draw.between(2, 4)).map(|_| draw.below(self.faults_ns)).collect();
         times.order();

@@ -6,7 +6,6 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
-use super::brokers::keeps_data;
 use super::{BrokerSetup, PlacementSetup, PlacementStep, RunConfig};
 use crate::env::net::Endpoint;
 use crate::faults::plan::kind::{Fault, FaultKind};
@@ -66,7 +65,7 @@ impl RunConfig {
         draw_departures(&mut draw, self, &mut placement);
         placement.steps.order_by_key(|(at, _)| *at);
         self.plan.retain(|fault| {
-            keeps_data(&fault.what) || placement.keeps_copies() && !fault.what.loses_a_disk()
+            fault.what.keeps_data() || placement.keeps_copies() && !fault.what.loses_a_disk()
         });
         self.steps_max = self.placed_steps_max();
         self.broker = Some(BrokerSetup { remove_node: false, placement: Some(placement), ..broker });

@@ -15,22 +15,22 @@ use crate::sources::{product_files, read, root};
 const LAYERS: [(&str, u8); 18] = [
     ("codec", 0),
     ("collections", 0),
-    ("model", 0),
-    ("format", 1),
-    ("types", 1),
-    ("engine", 2),
-    ("consensus", 3),
-    ("kernel", 4),
-    ("coordinator", 5),
-    ("demos", 5),
-    ("events", 5),
-    ("placement", 5),
-    ("catalog", 6),
-    ("builtin", 7),
-    ("node", 7),
-    ("former_paths", 8),
-    ("released", 8),
-    ("session", 8),
+    ("model", 1),
+    ("format", 2),
+    ("types", 2),
+    ("engine", 3),
+    ("consensus", 4),
+    ("kernel", 5),
+    ("coordinator", 6),
+    ("demos", 6),
+    ("events", 6),
+    ("placement", 6),
+    ("catalog", 7),
+    ("builtin", 8),
+    ("node", 8),
+    ("former_paths", 9),
+    ("released", 9),
+    ("session", 9),
 ];
 
 /// Imports that the layers would allow but the design does not: the node must run any application.
@@ -155,7 +155,7 @@ mod planted {
         assert_eq!(
             violations("types/entry.rs", "use crate::codec::ByteReader;\nuse crate::engine::DiskOp;\n"),
             [
-                "types/entry.rs: crate::engine::DiskOp: `types` in layer 1 may not import from `engine` in layer 2"
+                "types/entry.rs: crate::engine::DiskOp: `types` in layer 2 may not import from `engine` in layer 3"
             ]
         );
     }

@@ -239,6 +239,12 @@ impl FaultKind {
         matches!(self, Self::Wipe { .. } | Self::PutBack { .. })
     }
 
+    /// Returns true if the fault leaves all stored data as it was written.
+    pub(crate) fn keeps_data(&self) -> bool {
+        use FaultKind::{PutBack, Rot, RotArchive, RotSnapshot, Wipe};
+        !matches!(self, Rot { .. } | RotArchive { .. } | RotSnapshot { .. } | Wipe { .. } | PutBack { .. })
+    }
+
     /// Returns the name used in scenarios and summaries.
     pub(crate) fn word(&self) -> &'static str {
         match self {

@@ -20,7 +20,6 @@ mod kafka_groups;
 mod log_settings;
 mod logs;
 mod placement;
-mod released;
 mod schedules;
 mod search;
 mod table;
@@ -30,6 +29,11 @@ mod webhooks;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
+pub use crate::released::{
+    BackedUpEvent, BackupRecord, Call, Delivered, Inspected, Item, Letter, ListedEvent, LogDirectory,
+    LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request, Response, Restore, SetSchedule,
+    Settlements, Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
+};
 pub use internal::{
     AccessDescription, Acknowledgement, AddToTransaction, Administer, AdvanceClock, AdvertiseKafka,
     AlterGroup, AlterTopic, Authorize, Backfill, Backfilled, Backup, BeginTransaction, CancelEvents, CatchUp,
@@ -54,11 +58,6 @@ pub use internal::{
     TransferLeader, TriggerSchedule, TruncateLog, Verdict, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX,
     WEBHOOK_URL_KEY, WORKER_LEASE_MAX, WatchCredential, WatchEvent, WebhookOutcome, WebhookTiming,
     WebhookUrl, WhenFull, signing_key, topic_of,
-};
-pub use released::{
-    BackedUpEvent, BackupRecord, Call, Delivered, Inspected, Item, Letter, ListedEvent, LogDirectory,
-    LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request, Response, Restore, SetSchedule,
-    Settlements, Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
 };
 
 /// Unstable: the working API.

@@ -15,7 +15,6 @@ use chronon_core::model::{Form, PartitionName};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use super::partition::group_of;
 use crate::api::internal::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
 use crate::format::blamed_field;
 use crate::scheduler::Failure;
@@ -262,7 +261,9 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
     let close = |partition: &Partition, encoding: Encoding| {
         encoding.encode(EventsCommand::Close { topic: partition.state_name(), id })
     };
-    for closed in cx.execute_each(&cx.placement().planned_partitions(topic), group_of, close)?.iter() {
+    for closed in
+        cx.execute_each(&cx.placement().planned_partitions(topic), |partition| partition.group, close)?.iter()
+    {
         match closed.as_ref().map_err(refused)? {
             EventsAnswer::Closed { scheduled, ready, dead } => {
                 deleted.scheduled += scheduled;

@@ -140,7 +140,7 @@ pub(super) fn addressed_to(partition: &Partition, encoding: Encoding) -> Encodin
     Encoding { topic_id: Some(partition.topic.topic.number), ..encoding }
 }
 
-pub(super) fn group_of(partition: &Partition) -> GroupId {
+fn group_of(partition: &Partition) -> GroupId {
     partition.group
 }
 

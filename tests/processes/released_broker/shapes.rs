@@ -1,7 +1,7 @@
 //! Every field, variant and reply of the broker's API at 0.2.0, except for types that could always grow.
 //!
 //! Never edit the lists. If this file stops compiling, give the changed type an adapter in
-//! `src/broker/api/released/`.
+//! `src/broker/released/`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
