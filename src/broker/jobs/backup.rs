@@ -28,8 +28,8 @@ use chronon_core::types::{Entry, Op};
 use super::kafka_backup;
 use crate::api::internal::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KafkaRecord,
-    KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, ScheduleOptions, SetEndpoint, SetSchedule,
-    TokenMark, event_bytes,
+    KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused, ScheduleOptions, SetEndpoint,
+    SetSchedule, TokenMark, event_bytes,
 };
 use crate::operations::ids::is_scheduled;
 use crate::task::{Context, Next, Step};
