@@ -38,7 +38,7 @@ pub(crate) use kafka::KAFKA_TOPICS;
 pub use kafka::{KAFKA, KafkaUser};
 pub(crate) use node_changes::NODE_CHANGES;
 pub use node_changes::NodeStep;
-pub use placed_seeds::{LARGE, PLACED};
+pub use placed_seeds::PLACED;
 pub use placement::{PlacementSetup, PlacementStep};
 
 /// Maximum number of nodes in a run without placement.
@@ -56,6 +56,8 @@ pub const RARE_KIND_EVERY: u64 = 8;
 
 /// The seeds that always exceed their fault budget. About one in twenty other seeds does.
 pub const BEYOND_BUDGET: Range<u64> = 0xbad0_0000_0000_0000..0xbad1_0000_0000_0000;
+/// The seeds that grow to 30 nodes and 160 groups, and have a topic of 1,000 partitions.
+pub const LARGE: Range<u64> = 0xb160_0000_0000_0000..0xb161_0000_0000_0000;
 
 /// A command limit large enough that some payloads are written without being copied.
 pub(crate) const LONG_COMMAND_BYTES: u32 = 13 << 10;

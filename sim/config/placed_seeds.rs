@@ -6,7 +6,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
-use super::{BrokerSetup, PlacementSetup, PlacementStep, RunConfig};
+use super::{BrokerSetup, LARGE, PlacementSetup, PlacementStep, RunConfig};
 use crate::env::net::Endpoint;
 use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::{Draw, Purpose, Randomness};
@@ -14,8 +14,6 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// The seeds that always use placement. About one in twenty other seeds does.
 pub const PLACED: Range<u64> = 0x91ac_0000_0000_0000..0x91ad_0000_0000_0000;
-/// The seeds that grow to 30 nodes and 160 groups, and have a topic of 1,000 partitions.
-pub const LARGE: Range<u64> = 0xb160_0000_0000_0000..0xb161_0000_0000_0000;
 
 impl RunConfig {
     pub(super) fn is_placed_seed(&self) -> bool {
