@@ -177,7 +177,9 @@ impl SubjectArgs {
             }
         };
         subject.fork_step = fork_at.map(|point| point.step(simulation, &subject.config)).transpose()?;
-        if let (Some(step), Some(branch)) = (subject.fork_step, branch) {
+        if let Some(step) = subject.fork_step
+            && let Some(branch) = branch
+        {
             let future = Future { step, branch };
             let config = simulation.run_of_fork(subject.config.clone(), future, subject.ahead());
             subject.config = config.map_err(|report| fork_past_end(step, &report))?;

@@ -106,11 +106,21 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
         |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| _ = of.steps.pop())),
         |config| with_brokers(config, |own| own.placement.iter_mut().for_each(|of| of.dedicated = false)),
         // One node change stays, because without any every node would have to be a founder.
-        |config| with_brokers(config, |own| own.node_changes.truncate(own.node_changes.len().max(2) - 1)),
         |config| {
-            with_brokers(config, |own| _ = own.node_changes.drain(..usize::from(own.node_changes.len() > 1)))
+            with_brokers(config, |brokers| {
+                if brokers.node_changes.len() > 1 {
+                    brokers.node_changes.pop();
+                }
+            })
         },
-        |config| with_brokers(config, |own| own.edge_events = 0),
+        |config| {
+            with_brokers(config, |brokers| {
+                if brokers.node_changes.len() > 1 {
+                    brokers.node_changes.remove(0);
+                }
+            })
+        },
+        |config| with_brokers(config, |brokers| brokers.edge_events = 0),
         |config| with_brokers(config, |own| own.splits = 0),
         |config| with_brokers(config, |own| own.tuning = 0),
         |config| with_brokers(config, |own| own.publish_every_ns = 0),

@@ -41,7 +41,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 format_args!("{node} <- {input:?}"),
             ),
         }
-        if let (Input::Drain, Some(chronicle)) = (&input, &mut self.chronicle) {
+        if matches!(input, Input::Drain)
+            && let Some(chronicle) = &mut self.chronicle
+        {
             chronicle.hits.push(Hit { at: self.now, nodes: vec![node], source: Source::Drain });
         }
         let reading = machine.clock.now(self.now);
@@ -86,7 +88,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.stimulate(Stimulus::Item { call, item, bytes })
             }
             Effect::Respond { call, result, bytes } => {
-                if let (Some(request), Ok(response)) = (brokers.users.request_of(call), &result) {
+                if let Some(request) = brokers.users.request_of(call)
+                    && let Ok(response) = &result
+                {
                     count_reply(&mut self.tally, request, response);
                 }
                 self.stimulate(Stimulus::Reply { call, result: Box::new(result), bytes })

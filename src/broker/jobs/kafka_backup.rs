@@ -110,5 +110,5 @@ pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: 
         }
     };
     Ok(outcome
-        .map_err(|why| Refused::invalid(format!("cannot restore the state of Kafka clients: {why}")))?)
+        .map_err(|error| Refused::invalid(format!("cannot restore the state of Kafka clients: {error}")))?)
 }

@@ -255,7 +255,7 @@ fn the_bytes_of_format_2_stay_as_they_are() {
     let split = BackupRecord::Split { topic: "t".to_owned(), parent: 7, moves_keys: true };
     assert_eq!(encode(&split), b"\x02\x02\x01\0\0\0t\x04\x04\0\0\0\x07\0\0\0\x06\x01\0\0\0\x01");
     let records: Vec<_> =
-        (0..20).flat_map(|seed| Draw::new(seed).records()).map(|one| encode(&one)).collect();
+        (0..20).flat_map(|seed| Draw::new(seed).records()).map(|record| encode(&record)).collect();
     let file = file_of(Format::Second, &records, records.len());
     assert_eq!(u64::from_le_bytes(*file.last_chunk().unwrap()), 3_550_823_778_634_803_362, "the checksum");
 }
@@ -272,7 +272,7 @@ fn a_cut_or_changed_record_is_refused_or_is_another_record_of_no_greater_size() 
                 match draw.index(3) {
                     0 => bytes.truncate(index),
                     1 => bytes[index] ^= 1 << draw.index(8),
-                    // Where this hits a length, it claims 4 GiB.
+                    // A length that these bytes overwrite claims 4 GiB.
                     _ => bytes[index..].iter_mut().take(4).for_each(|byte| *byte = 0xff),
                 }
                 let has_outline = outline(&bytes).is_ok();
