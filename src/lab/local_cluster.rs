@@ -78,7 +78,7 @@ pub enum LocalClusterError {
         number: u16,
         /// The timeout that expired.
         after: Duration,
-        /// The node's last reported state, or the last connection error.
+        /// The node's last reported state or the last connection error, and the end of its log.
         last: String,
         /// The path of the node's log.
         log: PathBuf,
@@ -343,8 +343,14 @@ impl LocalCluster {
                     Err(error) => error.to_string(),
                 };
                 if start.elapsed() > patience {
-                    let (number, log) = (node.number, self.log(index));
-                    return Err(LocalClusterError::NotReady { number, after: patience, last, log });
+                    let log = self.log(index);
+                    let last = format!("{last}; {}", describe_end_of(&log));
+                    return Err(LocalClusterError::NotReady {
+                        number: node.number,
+                        after: patience,
+                        last,
+                        log,
+                    });
                 }
                 thread::sleep(Duration::from_millis(20));
             }
@@ -397,6 +403,17 @@ impl Drop for LocalCluster {
         for index in 0..self.size() {
             self.kill(index);
         }
+    }
+}
+
+/// Quotes the last line of a log, which has the cause if its node has exited.
+fn describe_end_of(log: &Path) -> String {
+    match std::fs::read(log) {
+        Ok(bytes) => {
+            let text = String::from_utf8_lossy(&bytes);
+            format!("it last logged {:?}", text.lines().next_back().unwrap_or_default())
+        }
+        Err(error) => format!("its log cannot be read: {error}"),
     }
 }
 

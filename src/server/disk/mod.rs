@@ -14,6 +14,7 @@ pub mod backend;
 pub(super) mod durability_worker;
 #[cfg(all(feature = "io_uring", target_os = "linux"))]
 pub mod io_uring_disk;
+mod lock;
 mod new_files;
 pub mod read_buffer;
 #[cfg(all(feature = "io_uring", target_os = "linux"))]
@@ -26,17 +27,16 @@ pub mod usage;
 pub use durability_worker::{HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use chronon_core::engine::{BLOCK_BYTES, FileId, Identity, Inspection, ReadFile};
 use chronon_core::types::GroupId;
 use chronon_core::types::Protocols;
+use lock::DirectoryLock;
 pub(super) use new_files::{Pace, Unfinished};
 use rustix::fs::{Access, OFlags};
 
@@ -105,9 +105,7 @@ pub enum DirectoryError {
 #[derive(Debug)]
 pub struct DataDirectory {
     path: PathBuf,
-    /// Holds the lock, which the kernel releases however the process ends.
-    #[cfg_attr(not(all(feature = "io_uring", target_os = "linux")), expect(dead_code, reason = "only held"))]
-    lock: File,
+    lock: DirectoryLock,
     /// For each group, the chunk number up to which this process has removed all chunks.
     removed: Mutex<BTreeMap<GroupId, u64>>,
 }
@@ -127,7 +125,7 @@ impl DataDirectory {
         let mut own = fs::DirBuilder::new();
         own.recursive(true).mode(OWNER_ONLY);
         own.create(path).map_err(io("create it"))?;
-        let lock = lock(path)?;
+        let mut lock = lock(path)?;
         if let Some(entry) = contents(path).map_err(io("list it"))?.next() {
             let found = entry.map_err(io("list it"))?.file_name().to_string_lossy().into_owned();
             return Err(DirectoryError::NotEmpty { path: path.to_owned(), found });
@@ -135,6 +133,7 @@ impl DataDirectory {
         for folder in [JOURNAL, SNAPSHOTS, ARCHIVE] {
             own.create(path.join(folder)).map_err(io("create its folders"))?;
         }
+        lock.show_presence(&path.join(JOURNAL)).map_err(io("lock it"))?;
         sync_directory(path).map_err(io("sync it"))?;
         if let Some(parent) = path.canonicalize().map_err(io("resolve it"))?.parent() {
             sync_directory(parent).map_err(io("sync its parent"))?;
@@ -168,7 +167,7 @@ impl DataDirectory {
     /// As for [`DataDirectory::open`], and if the directory is not writable.
     pub fn open_to_serve(path: &Path) -> Result<Self, DirectoryError> {
         let io = |what| move |cause| DirectoryError::Io { path: path.to_owned(), what, cause };
-        let directory = Self::open(path)?;
+        let mut directory = Self::open(path)?;
         // Check permissions now, because the node learns no cause when a write fails later.
         for written in [path, &directory.path_of(FileId::Manifest)] {
             rustix::fs::access(written, Access::WRITE_OK)
@@ -181,6 +180,7 @@ impl DataDirectory {
             if !folder.is_dir() {
                 fs::DirBuilder::new().mode(OWNER_ONLY).create(folder).map_err(io("create its folders"))?;
                 sync_directory(path).map_err(io("sync it"))?;
+                directory.lock.show_presence(&path.join(JOURNAL)).map_err(io("lock it"))?;
             }
         }
         Ok(directory)
@@ -210,7 +210,7 @@ impl DataDirectory {
     /// Returns the file that holds the lock.
     #[cfg(all(feature = "io_uring", target_os = "linux"))]
     pub(super) fn lock(&self) -> &File {
-        &self.lock
+        self.lock.file()
     }
 
     /// Makes the writes of earlier processes durable, so that nothing read from now on can be lost
@@ -362,7 +362,7 @@ pub fn contents(path: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::D
     Ok(fs::read_dir(path)?.filter(move |entry| !entry.as_ref().is_ok_and(is_the_file_systems)))
 }
 
-fn lock(path: &Path) -> Result<File, DirectoryError> {
+fn lock(path: &Path) -> Result<DirectoryLock, DirectoryError> {
     let path = path.to_owned();
     let metadata = match fs::metadata(&path) {
         Ok(metadata) => metadata,
@@ -378,17 +378,10 @@ fn lock(path: &Path) -> Result<File, DirectoryError> {
         Ok(directory) => directory,
         Err(cause) => return Err(DirectoryError::Io { path, what: "open it", cause }),
     };
-    // A process that was just killed holds its lock until the kernel has freed its memory.
-    let deadline = Instant::now() + LOCK_WAIT_MAX;
-    loop {
-        match directory.try_lock() {
-            Ok(()) => return Ok(directory),
-            Err(TryLockError::WouldBlock) if Instant::now() < deadline => thread::sleep(LOCK_RETRY_EVERY),
-            Err(TryLockError::WouldBlock) => return Err(DirectoryError::InUse { path }),
-            Err(TryLockError::Error(cause)) => {
-                return Err(DirectoryError::Io { path, what: "lock it", cause });
-            }
-        }
+    match DirectoryLock::acquire(directory, &path.join(JOURNAL)) {
+        Ok(Some(lock)) => Ok(lock),
+        Ok(None) => Err(DirectoryError::InUse { path }),
+        Err(cause) => Err(DirectoryError::Io { path, what: "lock it", cause }),
     }
 }
 
@@ -396,9 +389,6 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Time to wait for an exiting process to release the lock.
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
-const LOCK_RETRY_EVERY: Duration = Duration::from_millis(20);
 pub(super) const JOURNAL: &str = "journal";
 const SNAPSHOTS: &str = "snapshots";
 const ARCHIVE: &str = "archive";
