@@ -15,7 +15,7 @@ use chronon_core::node::Role;
 use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
-use super::names::CUSTOMER_URLS;
+use super::names::{CUSTOMER_URLS, MIX_URLS};
 use super::tuning;
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -175,8 +175,9 @@ impl Host {
             Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. } => {
                 self.buffer(*call, *bytes, false, findings);
             }
-            // The customer's endpoints have limits and rests of their own.
-            Effect::Post { post, .. } if post.target.starts_with(CUSTOMER_URLS) => {}
+            // The customer's and the generator's endpoints have limits and rests of their own.
+            Effect::Post { post, .. }
+                if post.target.starts_with(CUSTOMER_URLS) || post.target.starts_with(MIX_URLS) => {}
             Effect::Post { id, post } => self.see_post(at, *id, post, findings),
             Effect::Serving(_) => (self.changed_at, self.rests_until) = (at, None),
             _ => {}

@@ -11,14 +11,18 @@
 //! |---|---|
 //! | `host` | One broker process, and the checks on its memory and its calls |
 //! | `users` | Publishers, consumers and operators, who call only [`chronon_broker::api`] |
+//! | `generator` | The user who draws every call at random |
+//! | `model` | The reference model of the API, which judges the generator's calls by the logs |
 //! | `receiver` | The webhook receiver |
 //! | `history` | The oracles, which see only calls, replies, posts and the log's timestamps |
 //! | `placement` | The oracles for the founding, moving and retiring of groups |
 //! | `tuning` | The limits, buffers and timeouts of a run |
 //! | `names` | The topics, consumer groups and endpoints that users create |
 
+pub(crate) mod generator;
 pub(crate) mod history;
 pub(crate) mod host;
+pub(crate) mod model;
 mod names;
 pub(crate) mod placement;
 pub(crate) mod receiver;

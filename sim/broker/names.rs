@@ -66,6 +66,22 @@ pub(super) const WINDOW_RECORD_BYTES: std::ops::Range<u64> = 200..280;
 pub(super) const MEMBERS: &str = "members";
 pub(super) const TRANSFORMERS: &str = "transformers";
 
+/// The start of the names of the generator's topics, identities and transactions.
+pub(super) const MIX_PREFIX: &str = "mix-";
+pub(super) const MIX_TOPICS: [&str; 3] = ["mix-a", "mix-b", "mix-c"];
+/// The start of the generator's URLs, the receiver of its endpoints, and the origin of its scheduled webhooks.
+pub(super) const MIX_URLS: &str = "http://mix-";
+pub(super) const MIX_RECEIVER: &str = "http://mix-receiver.invalid:8";
+pub(super) const MIX_ORIGIN: &str = "http://mix-hooks.invalid:8";
+/// The topic of [`MIX_ORIGIN`].
+pub(super) const MIX_HOOK_TOPIC: &str = "webhook.http.mix-hooks.invalid.8";
+/// The generator's custom header, and the keys of its meta.
+pub(super) const MIX_HEADER: &str = "X-Mix";
+pub(super) const MIX_META_KEYS: [&str; 2] = ["color", "content-type"];
+/// A page token and a setting of a log that a broker must refuse.
+pub(super) const BAD_PAGE: &str = "no token";
+pub(super) const BAD_SETTING: &str = "no.such.setting";
+
 /// The start of every run, in milliseconds since the Unix epoch.
 pub(super) const START_MS: i64 = 1_767_225_600_000;
 /// A due time in 2030, which no run reaches.
@@ -79,7 +95,12 @@ pub(super) fn ledger(number: u64) -> String {
 
 /// Returns false for the topics that have a user of their own, which the operator leaves alone.
 pub(super) fn is_operated(topic: &str) -> bool {
-    topic != VAULT && !topic.starts_with("ledger-")
+    topic != VAULT && !topic.starts_with("ledger-") && !is_generated(topic)
+}
+
+/// Returns true for the topics that the generator changes.
+pub(super) fn is_generated(topic: &str) -> bool {
+    topic.starts_with(MIX_PREFIX) || topic == MIX_HOOK_TOPIC
 }
 
 /// Returns the topic and name of each consumer group that has a working consumer.

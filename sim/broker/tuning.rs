@@ -13,9 +13,9 @@ use crate::random::{Draw, Purpose, Randomness};
 pub(crate) fn config(setup: &BrokerSetup, world: &RunConfig, node: NodeId) -> Config {
     let groups = world.groups.iter().filter(|init| setup.groups.contains(&init.group));
     let mut config = Config::new(node, groups.cloned().collect(), TopicPolicy::default());
-    config.assumes_no_access_control = !setup.access && setup.kafka.is_empty();
+    config.assumes_no_access_control = !setup.access && setup.kafka.is_empty() && setup.generator.is_none();
     config.assumes_no_placement = setup.placement.is_none();
-    config.assumes_no_coordinator = setup.kafka.is_empty();
+    config.assumes_no_coordinator = setup.kafka.is_empty() && setup.generator.is_none();
     if setup.tuning != 0 {
         let draw = &mut draw(setup, 0);
         config.policy.key_hash = *draw.pick(&[KeyHash::Blake3, KeyHash::Fnv1a]);
@@ -35,6 +35,12 @@ pub(crate) fn config(setup: &BrokerSetup, world: &RunConfig, node: NodeId) -> Co
     // Dedicated topics have up to two partitions, and ChronosDB's ids allow only one for each events group.
     if setup.placement.as_ref().is_some_and(|placement| placement.dedicated) {
         config.policy.numbers_from_zero &= config.groups_of("events").len() > 1;
+    }
+    if setup.generator.is_some() {
+        // The model knows only the partitions' own ids.
+        config.policy.numbers_from_zero = false;
+        // Its topics have up to 18 partitions, each with two endpoints and some consumers.
+        config.limits.members += 100;
     }
     (config.timeouts.access_refresh, config.timeouts.access_age_max) = (ACCESS_REFRESH, ACCESS_AGE_MAX);
     if !setup.kafka.is_empty() {

@@ -6,7 +6,7 @@ use chronon_core::types::{Archiving, GroupId, GroupInit};
 
 use super::cron::{Cron, SimZone};
 use super::kafka::{KAFKA, KafkaUser};
-use super::{LONG_COMMAND_BYTES, NODE_CHANGES, NodeStep, PlacementSetup, RunConfig};
+use super::{GeneratorSetup, LONG_COMMAND_BYTES, NODE_CHANGES, NodeStep, PlacementSetup, RunConfig};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -78,6 +78,8 @@ pub struct BrokerSetup {
     /// The share of their requests that they repeat while the first attempt is on its way, in parts per
     /// million.
     pub kafka_late_ppm: u32,
+    /// The user who draws every call of the API at random.
+    pub generator: Option<GeneratorSetup>,
 }
 
 /// An event that is published at a fixed time, or as soon as its topic exists.
@@ -140,6 +142,7 @@ impl BrokerSetup {
             customer: draw.below(4) == 0 && world.protocol == ProtocolVersion::LATEST,
             kafka: Vec::new(),
             kafka_late_ppm: 0,
+            generator: None,
         };
         if is_kafka {
             return Some(setup.for_kafka(&mut draw));

@@ -69,6 +69,7 @@ impl RunConfig {
         self.draw_placement();
         self.draw_node_changes();
         self.draw_edge_events();
+        self.draw_generator();
     }
 
     /// Changes one group to `kind`, in one of [`RARE_KIND_EVERY`] seeds.

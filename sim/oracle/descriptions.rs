@@ -339,6 +339,17 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "users see a forwarded event at only one partition and offset of its target topic (ForwardedOnce \
          checks the log)",
     ),
+    (
+        "EffectCaused",
+        "each change of a setting, an event or a delivery has a call or a controller's duty as its cause",
+    ),
+    (
+        "PostTrue",
+        "a post has the URL, secrets, headers and timeout of its endpoint, and the content of its event",
+    ),
+    ("RefusalCaused", "a broker calls a request invalid, unknown or forbidden only for a cause"),
+    ("ReplyTrue", "a reply shows a state from the time of its call, and a confirmed change is in the logs"),
+    ("RightsHold", "a broker serves a call only if its credential has every right that the manual requires"),
     ("EventLimits", "an event beyond a documented limit is refused, and never stored"),
     ("GonePauses", "a 410 stops the posts of an endpoint until an operator resumes it"),
     ("KeyPlacement", "the events of a key go to one partition, and a batch keeps its order there"),

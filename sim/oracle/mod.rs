@@ -439,7 +439,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 85] = [
+pub(crate) const OF_THE_WORLD: [&str; 90] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "AcknowledgedRead",
@@ -467,7 +467,12 @@ pub(crate) const OF_THE_WORLD: [&str; 85] = [
     "FailureIsFinal",
     "FateTrue",
     "FetchFits",
+    "EffectCaused",
     "FilterExact",
+    "PostTrue",
+    "RefusalCaused",
+    "ReplyTrue",
+    "RightsHold",
     "ForwardArrivesOnce",
     "FoundedOnce",
     "GonePauses",

@@ -7,7 +7,10 @@ use chronon_core::types::{GroupId, NodeId};
 
 use super::error::Located;
 use super::value::{Ns, Number, Share, Spanned, Word};
-use crate::config::{BrokerSetup, Cron, KafkaUser, NodeStep, RunConfig, SimZone, TimedPublish};
+use crate::broker::generator::KINDS;
+use crate::config::{
+    BrokerSetup, Cron, GeneratorSetup, KafkaUser, NodeStep, RunConfig, SimZone, TimedPublish,
+};
 use crate::time::WorldTime;
 use crate::units::show_span;
 
@@ -56,6 +59,18 @@ pub(super) struct BrokerShape {
     #[serde(default)]
     kafka: Vec<Word<KafkaUser>>,
     kafka_late: Option<Share>,
+    generator: Option<GeneratorShape>,
+}
+
+#[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct GeneratorShape {
+    every: Ns,
+    #[serde(default)]
+    mix: u32,
+    #[serde(default)]
+    without: Vec<Spanned<String>>,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -142,6 +157,7 @@ impl BrokerShape {
             customer: self.customer,
             kafka: self.kafka.iter().map(|user| user.0).collect(),
             kafka_late_ppm: self.kafka_late.map_or(0, Share::ppm),
+            generator: self.generator.as_ref().map(GeneratorShape::read).transpose()?,
         };
         if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
             return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
@@ -179,6 +195,18 @@ impl BrokerShape {
             return Ok(own.iter().map(|init| init.group).collect());
         };
         Err(Located::at(self.groups.span(), format!("groups {ids:?}: {problem}")))
+    }
+}
+
+impl GeneratorShape {
+    fn read(&self) -> Result<GeneratorSetup, Located> {
+        let is_unknown = |name: &&Spanned<String>| KINDS.iter().all(|kind| kind.name != name.get_ref());
+        if let Some(name) = self.without.iter().find(is_unknown) {
+            let what = format!("there is no call {:?}; write a name such as \"DeleteTopic\"", name.get_ref());
+            return Err(Located::at(name.span(), what));
+        }
+        let without = self.without.iter().map(|name| name.get_ref().clone()).collect();
+        Ok(GeneratorSetup { every_ns: self.every.0, mix: self.mix, without })
     }
 }
 
@@ -274,6 +302,12 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     }
     if setup.webhook_fail_ppm > 0 {
         writeln!(f, "webhook_fail = {:?}", f64::from(setup.webhook_fail_ppm) / 1e6)?;
+    }
+    if let Some(GeneratorSetup { every_ns, mix, without }) = &setup.generator {
+        writeln!(f, "\n[broker.generator]\nevery = \"{}\"\nmix = {mix}", show_span(*every_ns))?;
+        if !without.is_empty() {
+            writeln!(f, "without = {without:?}")?;
+        }
     }
     for TimedPublish { at, delay_ns } in &setup.publishes {
         let (at, delay) = (show_span(at.as_nanos()), show_span(*delay_ns));

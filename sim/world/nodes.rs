@@ -248,6 +248,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             for entry in &applied {
                 self.oracles.see(self.now, &Observed::Applied { group: status.group, entry });
                 self.brokers.iter_mut().for_each(|brokers| brokers.logged(status.group, entry));
+                if self.is_of_brokers(status.group)
+                    && let Some(brokers) = &mut self.brokers
+                {
+                    brokers.judge_entry(self.now, &self.groups[group], entry);
+                }
             }
             if !applied.is_empty()
                 && let Some((op, needed)) = self.executions[group].needs()

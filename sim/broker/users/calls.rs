@@ -31,6 +31,7 @@ pub(super) enum Caller {
     Tenant,
     Customer,
     Kafka,
+    Generator,
     /// A user who does not wait for the result.
     Nobody,
 }
@@ -124,6 +125,8 @@ impl Turn<'_> {
             }
             Caller::Placer | Caller::NodeOperator => self.history.nodes.asked(&request),
             Caller::Auditor | Caller::Load | Caller::Dedicated | Caller::EdgePublisher => {}
+            // The model, which `Users` holds, sees these.
+            Caller::Generator => {}
             Caller::Kafka => self.history.kafka_asked(call, &request),
             Caller::Customer => self.history.customer.asked(&request),
             _ => self.history.asked(self.now, call, &request),

@@ -10,6 +10,7 @@ mod customer;
 mod dedicated;
 mod edge_publisher;
 mod editor;
+mod generated;
 mod kafka;
 mod keeper;
 mod load;
@@ -23,10 +24,11 @@ mod splitter;
 mod tenants;
 
 use chronon_broker::api::internal::{CallId, Item, Refused, Request, Response};
-use chronon_broker::io::Input;
+use chronon_broker::io::{Input, Post, PostOutcome};
 use chronon_core::types::{GroupInit, NodeId};
 
 use super::history::{Findings, History};
+use super::names::MIX_URLS;
 use crate::config::BrokerSetup;
 use crate::env::clock::SimClock;
 use crate::random::Draw;
@@ -38,6 +40,7 @@ use customer::Customer;
 use dedicated::DedicatedUser;
 use edge_publisher::EdgePublisher;
 use editor::Editor;
+pub(crate) use generated::Generated;
 use kafka::KafkaUsers;
 use keeper::Keeper;
 use load::Load;
@@ -53,6 +56,7 @@ use tenants::Tenants;
 #[derive(Clone)]
 pub(crate) struct Users {
     pub history: History,
+    pub generated: Option<Generated>,
     calls: Calls,
     machines: usize,
     is_healed: bool,
@@ -103,6 +107,7 @@ impl Users {
         let machines = nodes.len();
         Self {
             history: History::new(setup, catalog, machines),
+            generated: None,
             calls: Calls::default(),
             machines,
             is_healed: false,
@@ -137,6 +142,14 @@ impl Users {
         });
     }
 
+    /// Shows a post to the oracles of its endpoint's owner.
+    pub(crate) fn posted(&mut self, now: WorldTime, post: &Post, is_processed: bool, outcome: &PostOutcome) {
+        match self.generated.as_mut().filter(|_| post.target.starts_with(MIX_URLS)) {
+            Some(generated) => generated.model.posted(post, outcome, &mut self.history.findings),
+            None => self.history.posted(now, post, is_processed, outcome),
+        }
+    }
+
     /// Ends the fault phase, in which the nodes `wiped` have lost their disks.
     pub(crate) fn heal(&mut self, now: WorldTime, wiped: &[NodeId]) {
         self.operator.note_wiped(wiped);
@@ -153,6 +166,7 @@ impl Users {
     ) -> Vec<(usize, Input)> {
         let Self {
             history,
+            generated,
             calls,
             machines,
             is_healed,
@@ -184,6 +198,7 @@ impl Users {
         };
         let mut scene = Scene {
             turn,
+            generated,
             placer,
             node_operator,
             edge_publisher,
@@ -236,6 +251,7 @@ impl Users {
 /// The users during one reaction.
 struct Scene<'a> {
     turn: Turn<'a>,
+    generated: &'a mut Option<Generated>,
     placer: &'a mut Placer,
     node_operator: &'a mut NodeOperator,
     edge_publisher: &'a mut EdgePublisher,
@@ -277,6 +293,7 @@ impl Scene<'_> {
         if now < self.placer.users_at {
             return;
         }
+        self.generated.iter_mut().for_each(|generated| generated.tick(&mut self.turn));
         self.load.tick(&mut self.turn);
         self.dedicated.tick(&mut self.turn);
         self.kafka.tick(&mut self.turn);
@@ -335,6 +352,14 @@ impl Scene<'_> {
             (Caller::Consumer(index), _, Item::Deliveries(all)) => {
                 self.consumers[index].receive(all, &mut self.turn)
             }
+            (Caller::Generator, _, item) => {
+                if matches!(item, Item::Record(_)) {
+                    open.items.push(item.clone());
+                }
+                self.generated
+                    .iter_mut()
+                    .for_each(|generated| generated.receive(call, &item, &mut self.turn));
+            }
             (Caller::Customer, _, Item::Deliveries(all)) => customer::receive(&all, &mut self.turn),
             (Caller::Tenant, request, Item::Deliveries(all)) => {
                 let history = &mut *self.turn.history;
@@ -381,7 +406,10 @@ impl Scene<'_> {
         } else if open.caller == Caller::EdgePublisher {
             let History { limits, findings, marks, .. } = &mut *turn.history;
             limits.answered(&request, &result, findings, marks);
-        } else if !matches!(open.caller, Caller::Placer | Caller::Load | Caller::Dedicated) {
+        } else if !matches!(
+            open.caller,
+            Caller::Placer | Caller::Load | Caller::Dedicated | Caller::Generator
+        ) {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
         match open.caller {
@@ -409,6 +437,10 @@ impl Scene<'_> {
             Caller::Officer => self.officer.ended(&result, turn),
             Caller::Customer => self.customer.ended(request, &result, turn),
             Caller::Kafka => self.kafka.ended(call, &request, result, turn),
+            Caller::Generator => {
+                let generated = self.generated.as_mut().expect("the run has a generator");
+                generated.ended(call, open.items, &result, turn);
+            }
             Caller::Tenant | Caller::Nobody => {}
         }
     }

@@ -22,13 +22,13 @@ use crate::broker::history::{Journeys, Placement};
 use crate::broker::host::Host;
 use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
-use crate::broker::users::{Stimulus, Users, wall_ms};
+use crate::broker::users::{Generated, Stimulus, Users, wall_ms};
 use crate::config::BrokerSetup;
 use crate::oracle::Counts;
 use crate::random::{Draw, Purpose};
 use crate::record::marks::MarkCounts;
 use crate::record::trace::Entity;
-use crate::time::{MILLISECOND, SECOND};
+use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::Workload;
 
 /// The brokers of a run and their users.
@@ -76,9 +76,10 @@ impl Brokers {
         let catalog = groups.iter().find(|init| init.kind == "catalog" && setup.groups.contains(&init.group));
         let catalog = catalog.expect("brokers have a catalog");
         let own = groups.iter().filter(|init| setup.groups.contains(&init.group));
-        let (hosts, users) = (vec![None; nodes.len()], Users::new(setup, catalog, nodes));
+        let mut users = Users::new(setup, catalog, nodes);
+        users.generated = Generated::new(setup, &own.clone().cloned().collect::<Vec<_>>(), nodes);
         Self {
-            hosts,
+            hosts: vec![None; nodes.len()],
             boots: vec![0; nodes.len()],
             placed: setup.placement.is_some().then(|| PlacementHistory::new(catalog, own)),
             users,
@@ -98,6 +99,13 @@ impl Brokers {
 
     pub(super) fn add_marks(&self, sum: &mut MarkCounts) {
         sum.merge(&self.users.history.marks);
+    }
+
+    /// Shows the reference model an entry of one of the brokers' groups.
+    pub(super) fn judge_entry(&mut self, now: WorldTime, init: &GroupInit, entry: &Entry) {
+        if let Some(generated) = &mut self.users.generated {
+            generated.model.logged(now, init, entry, &mut self.users.history.findings);
+        }
     }
 
     pub(super) fn logged(&mut self, group: GroupId, entry: &Entry) {
@@ -208,6 +216,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let to_users = brokers.users.history.owed(self.now, &placement);
         owed.counts.merge(&to_users.counts);
         owed.violations.extend(to_users.violations);
+        brokers.users.generated.iter().for_each(|generated| generated.owed(&mut owed));
         if brokers.hosts.iter().flatten().any(|host| host.is_draining) {
             owed.check("DrainEnds", false, || {
                 "expected a broker to finish draining, but it never did".to_owned()

@@ -31,7 +31,7 @@ impl Brokers {
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Returns true if brokers use the group: it is one of theirs from the start, or was founded later.
-    pub(super) fn is_of_brokers(&self, group: GroupId) -> bool {
+    pub(in crate::world) fn is_of_brokers(&self, group: GroupId) -> bool {
         let is_founded = self.config.groups.iter().all(|init| init.group != group);
         self.config.broker.as_ref().is_some_and(|setup| is_founded || setup.groups.contains(&group))
     }

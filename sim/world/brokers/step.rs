@@ -47,7 +47,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             chronicle.hits.push(Hit { at: self.now, nodes: vec![node], source: Source::Drain });
         }
         let reading = machine.clock.now(self.now);
-        users.history.access.clock_read((reading.wall.as_nanos() / MILLISECOND) as i64 - wall_ms(self.now));
+        let lead_ms = (reading.wall.as_nanos() / MILLISECOND) as i64 - wall_ms(self.now);
+        users.history.access.clock_read(lead_ms);
+        users.generated.iter_mut().for_each(|generated| generated.model.clock_read(self.now, index, lead_ms));
         let effects = host.step(reading, input, &mut users.history.findings);
         let due = host.deadline().map(|deadline| machine.clock.when(deadline).max(self.now));
         let sooner = due.filter(|due| host.timer.is_none_or(|at| *due < at));
@@ -106,7 +108,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let fail_ppm = if self.stage == Stage::Faults { setup.webhook_fail_ppm } else { 0 };
                 let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
                 let handling = receiver::handle(&post, fail_ppm, &mut draw);
-                brokers.users.history.posted(self.now, &post, handling.is_processed, &handling.outcome);
+                brokers.users.posted(self.now, &post, handling.is_processed, &handling.outcome);
                 self.tally.fate(BROKER_DELIVERIES, 1);
                 if let Some(chronicle) = &mut self.chronicle {
                     chronicle.calls.post(self.now, self.nodes[machine], &post, &handling.outcome);

@@ -1,0 +1,259 @@
+//! Draws the calls about consumer groups, deliveries, dead letters and native transactions.
+
+use std::time::Duration;
+
+use chronon_broker::api::internal::{
+    Acknowledgement, AlterGroup, BeginTransaction, Claim, ClaimTopics, CreateGroup, DeleteGroup, Delivered,
+    EndTransaction, GetDead, GroupRequest, LetterId, ListDead, ListPrepared, PauseGroup, RedriveMatching,
+    Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage, Subscribe, SubscribeTopics, Transact,
+    TransactionEnd,
+};
+use chronon_core::events::{Disposition, GroupChange, Mode, Settlement, Start};
+use chronon_core::types::Nanos;
+
+use super::super::names::MIX_PREFIX;
+use super::scene::Scene;
+
+pub(super) fn create(scene: &mut Scene<'_>) -> Option<CreateGroup> {
+    Some(CreateGroup { topic: scene.topic(), group: scene.group(), options: new_options(scene) })
+}
+
+pub(super) fn alter(scene: &mut Scene<'_>) -> Option<AlterGroup> {
+    let change = GroupChange {
+        ack_timeout: scene.maybe_span(2, &ACK_TIMEOUTS_MS),
+        attempts_max: scene.maybe(2, &ATTEMPTS),
+        rest: scene.maybe_span(2, &BACKOFFS_MS),
+        rest_max: scene.maybe_span(2, &LONGEST_BACKOFFS_MS),
+    };
+    Some(AlterGroup { topic: scene.topic(), group: scene.any_group(), change })
+}
+
+pub(super) fn pause(scene: &mut Scene<'_>) -> Option<PauseGroup> {
+    Some(PauseGroup { topic: scene.topic(), group: scene.any_group(), pauses: scene.one_in(3) })
+}
+
+pub(super) fn seek(scene: &mut Scene<'_>) -> Option<SeekGroup> {
+    let topic = scene.topic();
+    let partition_id = scene.one_in(3).then(|| scene.partition_id(&topic));
+    Some(SeekGroup { topic, group: scene.any_group(), to: start(scene), partition_id })
+}
+
+pub(super) fn delete(scene: &mut Scene<'_>) -> Option<DeleteGroup> {
+    Some(DeleteGroup { topic: scene.topic(), group: scene.any_group(), force: scene.draw.coin() })
+}
+
+pub(super) fn subscribe(scene: &mut Scene<'_>) -> Option<Subscribe> {
+    let topic = scene.topic();
+    let group = scene.group();
+    Some(Subscribe {
+        partition_id: if scene.one_in(4) { scene.partition_id(&topic) } else { -1 },
+        options: options(scene, &group),
+        topic,
+        group,
+        subscription_id: scene.text(&["", "", "first"]),
+        credits: credits(scene),
+        deliveries_max: *scene.draw.pick(&[1, 5, u64::MAX, u64::MAX]),
+    })
+}
+
+pub(super) fn subscribe_topics(scene: &mut Scene<'_>) -> Option<SubscribeTopics> {
+    let group = scene.group();
+    Some(SubscribeTopics {
+        topics: patterns(scene),
+        options: options(scene, &group),
+        group,
+        subscription_id: scene.text(&["", "", "first"]),
+        credits: credits(scene),
+        deliveries_max: *scene.draw.pick(&[1, 5, u64::MAX, u64::MAX]),
+    })
+}
+
+pub(super) fn set_credits(scene: &mut Scene<'_>) -> Option<SetCredits> {
+    let (subscription, _) = *scene.memory.subscriptions.last()?;
+    Some(SetCredits { subscription, credits: credits(scene) })
+}
+
+pub(super) fn claim(scene: &mut Scene<'_>) -> Option<Claim> {
+    let group = scene.group();
+    Some(Claim {
+        topic: scene.topic(),
+        options: options(scene, &group),
+        group,
+        worker: if scene.one_in(20) { String::new() } else { scene.text(&["anne", "bert"]) },
+        count: *scene.draw.pick(&[0, 1, 3, 8]),
+        wait: Duration::from_millis(*scene.draw.pick(&[0, 0, 100, 800])),
+    })
+}
+
+pub(super) fn claim_topics(scene: &mut Scene<'_>) -> Option<ClaimTopics> {
+    let Claim { group, options, worker, count, wait, .. } = claim(scene)?;
+    Some(ClaimTopics { topics: patterns(scene), group, options, worker, count, wait })
+}
+
+pub(super) fn settle(scene: &mut Scene<'_>) -> Option<Settle> {
+    let first = scene.memory.held.pop_front()?;
+    let mut deliveries = vec![first.clone()];
+    while let Some(next) = scene.memory.held.pop_front_if(|next| next.membership == first.membership) {
+        deliveries.push(next);
+    }
+    let mut settlements = Vec::new();
+    for delivered in deliveries {
+        let why = scene.text(&["no paper", "no ink"]);
+        let disposition = match scene.draw.below(10) {
+            0 => Disposition::Nack { rest: scene.maybe_span(2, &BACKOFFS_MS), why },
+            1 | 2 => Disposition::Term { why },
+            3 => Disposition::Release,
+            4 => Disposition::InProgress,
+            _ => Disposition::Ack,
+        };
+        settlements.push(settlement(&delivered, disposition.clone()));
+        if disposition == Disposition::InProgress || scene.one_in(20) {
+            scene.memory.held.push_back(delivered);
+        }
+    }
+    if !scene.memory.held.is_empty() {
+        scene.memory.follow_ups.push_back("Settle");
+    }
+    Some(Settle { membership: (*first.membership).clone(), settlements })
+}
+
+pub(super) fn list_dead(scene: &mut Scene<'_>) -> Option<ListDead> {
+    Some(ListDead {
+        topic: scene.topic(),
+        group: scene.any_group(),
+        limit: scene.row_limit(),
+        page: scene.first_page(),
+    })
+}
+
+pub(super) fn get_dead(scene: &mut Scene<'_>) -> Option<GetDead> {
+    let group = scene.any_group();
+    let letter = letters(scene, &group).pop()?;
+    Some(GetDead { topic: scene.nearby_topic(), group, letter })
+}
+
+pub(super) fn resolve_dead(scene: &mut Scene<'_>) -> Option<ResolveDead> {
+    let group = scene.any_group();
+    Some(ResolveDead {
+        topic: scene.topic(),
+        letters: if scene.draw.coin() { letters(scene, &group) } else { Vec::new() },
+        group,
+        resolution: *scene.draw.pick(&[Resolution::Redrive, Resolution::Discard]),
+    })
+}
+
+pub(super) fn redrive_matching(scene: &mut Scene<'_>) -> Option<RedriveMatching> {
+    let group = scene.any_group();
+    Some(RedriveMatching {
+        topic: scene.topic(),
+        letters: if scene.one_in(4) { letters(scene, &group) } else { Vec::new() },
+        group,
+        why_contains: scene.text(&["", "", "paper"]),
+        died_from_ms: scene.one_in(4).then(|| scene.recent_ms() - 3000),
+        died_before_ms: scene.one_in(4).then(|| scene.recent_ms()),
+        filter: scene.filter(4),
+        rate_per_s: *scene.draw.pick(&[0, 10]),
+        dry_run: scene.one_in(3),
+    })
+}
+
+pub(super) fn transact(scene: &mut Scene<'_>) -> Option<Transact> {
+    let count = scene.memory.held.len().min(scene.draw.below(3) as usize);
+    let acknowledge = |delivered: Delivered| Acknowledgement {
+        membership: (*delivered.membership).clone(),
+        grant: delivered.delivery.grant,
+        attempt: delivered.delivery.attempt,
+    };
+    let acks = scene.memory.held.drain(..count).map(acknowledge).collect();
+    let events = (0..scene.draw.below(4)).map(|_| (scene.nearby_topic(), scene.event())).collect();
+    Some(Transact { acks, events })
+}
+
+pub(super) fn begin(scene: &mut Scene<'_>) -> Option<BeginTransaction> {
+    let id = format!("{MIX_PREFIX}{}", scene.serial());
+    scene.memory.transaction = Some(id.clone());
+    Some(BeginTransaction { id, timeout: Nanos::from_secs(*scene.draw.pick(&[1, 5])) })
+}
+
+pub(super) fn stage(scene: &mut Scene<'_>) -> Option<Stage> {
+    Some(Stage { id: scene.memory.transaction.clone()?, work: transact(scene)? })
+}
+
+pub(super) fn end(scene: &mut Scene<'_>) -> Option<EndTransaction> {
+    use TransactionEnd::{Abort, Commit, Prepare};
+    Some(EndTransaction {
+        id: scene.memory.transaction.clone()?,
+        end: *scene.draw.pick(&[Prepare, Commit, Commit, Abort]),
+    })
+}
+
+pub(super) fn list_prepared(_: &mut Scene<'_>) -> Option<ListPrepared> {
+    Some(ListPrepared)
+}
+
+pub(super) fn settlement(delivered: &Delivered, disposition: Disposition) -> Settlement {
+    let delivery = &delivered.delivery;
+    Settlement { seq: delivery.grant.seq, attempt: delivery.attempt, granted: delivery.grant.op, disposition }
+}
+
+/// Draws the options of a consumer. Most of those that fit no existing group are left out.
+fn options(scene: &mut Scene<'_>, group: &str) -> GroupRequest {
+    let topic = scene.topic();
+    let partition = scene.place(&topic).and_then(|place| scene.present().partitions(&place).remove(0));
+    let existing =
+        partition.and_then(|partition| partition.groups.into_iter().find(|view| view.name == group));
+    match existing {
+        Some(view) if scene.one_in(4) => GroupRequest::of(&view.options),
+        Some(_) if !scene.one_in(8) => GroupRequest::default(),
+        _ => new_options(scene),
+    }
+}
+
+fn new_options(scene: &mut Scene<'_>) -> GroupRequest {
+    GroupRequest {
+        mode: scene.maybe(2, &[Mode::Shared, Mode::Ordered]),
+        start: scene.draw.coin().then(|| start(scene)),
+        attempts_max: scene.maybe(2, &ATTEMPTS),
+        // With the default, a lost delivery would outlast most of a run.
+        ack_timeout: scene.maybe_span(1, &ACK_TIMEOUTS_MS).filter(|_| !scene.one_in(12)),
+        backoff: scene.maybe_span(2, &BACKOFFS_MS),
+        backoff_max: scene.maybe_span(2, &LONGEST_BACKOFFS_MS),
+        filter: scene.filter(4),
+    }
+}
+
+fn start(scene: &mut Scene<'_>) -> Start {
+    match scene.draw.below(4) {
+        0 => Start::Earliest,
+        1 => Start::Latest,
+        2 => Start::At(scene.draw.below(8)),
+        _ => Start::Since(scene.recent_time()),
+    }
+}
+
+fn credits(scene: &mut Scene<'_>) -> u32 {
+    if scene.one_in(20) { 0 } else { *scene.draw.pick(&[1, 2, 8]) }
+}
+
+fn patterns(scene: &mut Scene<'_>) -> Vec<String> {
+    if scene.draw.coin() { vec![format!("{MIX_PREFIX}*")] } else { vec![scene.topic(), scene.nearby_topic()] }
+}
+
+/// Returns some dead letters of a partition, or else an id that none may have.
+fn letters(scene: &mut Scene<'_>, group: &str) -> Vec<LetterId> {
+    let topic = scene.topic();
+    let Some(place) = scene.place(&topic) else { return Vec::new() };
+    let mut seqs: Vec<u64> =
+        scene.present().dead(&place, group).remove(0).iter().map(|row| row.seq).collect();
+    scene.draw.shuffle(&mut seqs);
+    seqs.truncate(2);
+    if seqs.is_empty() {
+        seqs.push(scene.draw.below(8));
+    }
+    seqs.into_iter().map(|seq| LetterId { partition_id: place.id, seq }).collect()
+}
+
+const ACK_TIMEOUTS_MS: [u64; 3] = [500, 1500, 4000];
+const ATTEMPTS: [u32; 3] = [0, 1, 3];
+const BACKOFFS_MS: [u64; 2] = [50, 300];
+const LONGEST_BACKOFFS_MS: [u64; 2] = [1000, 2000];

@@ -1,0 +1,274 @@
+//! The generator: a user who draws every call of the API at random, during the faults.
+//!
+//! It changes its own few topics, on which native calls, Kafka's calls, schedules, endpoints and backups
+//! meet, and it reads the topics of all users. Each call goes to any node, with any credential. The draws
+//! name every field of a call, so a new field does not compile until it is drawn. `model` judges the results.
+//!
+//! After the faults, it makes only the calls without which an event could not finish.
+
+mod access;
+mod cluster;
+mod consumers;
+mod events;
+mod kafka;
+mod memory;
+mod scene;
+mod schedules;
+mod table;
+mod topics;
+
+use std::collections::VecDeque;
+
+use chronon_broker::api::internal::{CallId, Credential, Item, Refused, Request, Response, Settle};
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::Disposition;
+use chronon_core::types::NodeId;
+
+use super::model::{Logs, chores};
+use super::names::{MIX_TOPICS, admin_token};
+use crate::config::GeneratorSetup;
+use crate::random::{Draw, Purpose, Randomness};
+use crate::time::{MILLISECOND, SECOND, WorldTime};
+use memory::Memory;
+use scene::Scene;
+pub(crate) use table::KINDS;
+use table::{Kind, kind_of, named};
+
+#[derive(Clone)]
+pub(crate) struct Generator {
+    every_ns: u64,
+    /// The calls of this run.
+    kinds: Vec<&'static Kind>,
+    nodes: Vec<NodeId>,
+    has_officer: bool,
+    memory: Memory,
+    focus: &'static str,
+    /// The time of the next call.
+    calls_at: WorldTime,
+    open: SortedMap<CallId, Planned>,
+    /// The calls that repeat one whose outcome is unknown.
+    retries: VecDeque<Planned>,
+}
+
+/// A call that the generator wants to make.
+#[derive(Clone)]
+pub(super) struct Planned {
+    pub request: Request,
+    pub credential: Credential,
+    /// The machine, if it matters.
+    pub machine: Option<usize>,
+    /// The time after which it cancels the call.
+    pub patience_ns: u64,
+    /// The pages of its listing so far.
+    page_count: u32,
+}
+
+/// The circumstances of one reaction.
+pub(super) struct Moment<'a> {
+    pub now: WorldTime,
+    pub wall_ms: i64,
+    pub is_healed: bool,
+    pub draw: &'a mut Draw,
+    pub logs: &'a Logs,
+}
+
+impl Generator {
+    pub(super) fn new(setup: &GeneratorSetup, nodes: &[NodeId], has_officer: bool) -> Self {
+        Self {
+            every_ns: setup.every_ns,
+            kinds: kinds_of(setup),
+            nodes: nodes.to_vec(),
+            has_officer,
+            memory: Memory::default(),
+            focus: MIX_TOPICS[0],
+            calls_at: WorldTime::ZERO,
+            open: SortedMap::new(),
+            retries: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn tick(&mut self, mut moment: Moment<'_>) -> Vec<Planned> {
+        // The older schemas promise less, and the scripted users cover them.
+        if moment.now < self.calls_at || !moment.logs.is_activated() {
+            return Vec::new();
+        }
+        if moment.is_healed {
+            return self.sweep(&moment);
+        }
+        self.calls_at = moment.now.after(moment.draw.below(2 * self.every_ns + 1));
+        if moment.draw.below(3) == 0 {
+            self.focus = *moment.draw.pick(&MIX_TOPICS);
+        }
+        let count = OPEN_MAX.saturating_sub(self.open.len()).min(*moment.draw.pick(&[1, 1, 1, 2, 3]));
+        (0..count).filter_map(|_| self.retries.pop_front().or_else(|| self.draw(&mut moment))).collect()
+    }
+
+    /// Records that a planned call has gone to a machine.
+    pub(super) fn called(&mut self, call: CallId, machine: usize, planned: Planned) {
+        if matches!(planned.request, Request::Subscribe(_) | Request::SubscribeTopics(_)) {
+            self.memory.subscriptions.push((call, machine));
+        }
+        self.open.insert(call, planned);
+    }
+
+    pub(super) fn receive(&mut self, item: &Item, draw: &mut Draw) {
+        if let Item::Deliveries(deliveries) = item {
+            self.memory.hold(deliveries, draw);
+        }
+    }
+
+    /// Takes the end of a call. Returns the call for its next page, which must follow at once.
+    pub(super) fn ended(
+        &mut self,
+        call: CallId,
+        items: Vec<Item>,
+        result: &Result<Response, Refused>,
+        draw: &mut Draw,
+    ) -> Option<Planned> {
+        let mut planned = self.open.remove(&call).expect("the call is open");
+        self.memory.subscriptions.retain(|(open, _)| *open != call);
+        let response = match result {
+            Ok(response) => response,
+            Err(refusal) => {
+                let is_repeatable = planned.page_count == 0 && !is_endless(&planned.request);
+                if matches!(refusal, Refused::Unavailable(_)) && is_repeatable && draw.below(3) == 0 {
+                    self.retries.push_back(planned);
+                }
+                return None;
+            }
+        };
+        self.memory.learn(&planned.request, items, response, draw);
+        let (page, next) = match (&mut planned.request, response) {
+            (Request::ListScheduled(call), Response::ListScheduled(reply)) => (&mut call.page, &reply.next),
+            (Request::ListDue(call), Response::ListDue(reply)) => (&mut call.page, &reply.next),
+            (Request::ListEvents(call), Response::ListEvents(reply)) => (&mut call.page, &reply.next),
+            (Request::ListDead(call), Response::ListDead(reply)) => (&mut call.page, &reply.next),
+            _ => return None,
+        };
+        page.clone_from(next);
+        planned.page_count += 1;
+        (!next.is_empty() && planned.page_count < PAGES_MAX).then_some(planned)
+    }
+
+    /// Returns true once every call has ended.
+    pub(super) fn is_idle(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    fn draw(&mut self, moment: &mut Moment<'_>) -> Option<Planned> {
+        let kind = self.next_kind(moment)?;
+        let mut scene = Scene {
+            draw: moment.draw,
+            wall_ms: moment.wall_ms,
+            logs: moment.logs,
+            memory: &mut self.memory,
+            focus: self.focus,
+            nodes: &self.nodes,
+            has_officer: self.has_officer,
+        };
+        let request = (kind.draw)(&mut scene)?;
+        assert_eq!(kind_of(&request).name, kind.name, "a row draws its own call");
+        let credential = access::credential(&mut scene);
+        let patience_ns = match scene.draw.below(12) {
+            _ if is_endless(&request) => scene.draw.below(3 * SECOND),
+            0 => scene.draw.below(30 * MILLISECOND),
+            _ => PATIENCE_NS,
+        };
+        // Only the node of a subscription knows it.
+        let subscription =
+            self.memory.subscriptions.last().filter(|_| matches!(request, Request::SetCredits(_)));
+        let machine = subscription.map(|(_, machine)| *machine);
+        Some(Planned { request, credential, machine, patience_ns, page_count: 0 })
+    }
+
+    fn next_kind(&mut self, moment: &mut Moment<'_>) -> Option<&'static Kind> {
+        self.memory.follow_ups.truncate(FOLLOW_UPS_MAX);
+        let is_absent = !moment.logs.catalog().topics.contains_key(self.focus);
+        let suggestion = match moment.draw.below(4) {
+            0 => None,
+            _ if self.memory.follow_ups.is_empty() && is_absent => Some("CreateTopic"),
+            _ => self.memory.follow_ups.pop_front(),
+        };
+        if let Some(kind) = suggestion.map(named)
+            && self.kinds.iter().any(|enabled| enabled.name == kind.name)
+        {
+            return Some(kind);
+        }
+        let mut point = moment.draw.below(self.kinds.iter().map(|kind| kind.weight).sum::<u64>().max(1));
+        for kind in &self.kinds {
+            if point < kind.weight {
+                return Some(kind);
+            }
+            point -= kind.weight;
+        }
+        None
+    }
+
+    /// Acknowledges what it holds, or else does the next round of chores.
+    fn sweep(&mut self, moment: &Moment<'_>) -> Vec<Planned> {
+        if !self.open.is_empty() {
+            return Vec::new();
+        }
+        let mut requests: Vec<Request> = Vec::new();
+        for delivered in self.memory.held.drain(..) {
+            let settlement = consumers::settlement(&delivered, Disposition::Ack);
+            match requests.last_mut() {
+                Some(Request::Settle(last)) if last.membership == *delivered.membership => {
+                    last.settlements.push(settlement)
+                }
+                _ => requests.push(
+                    Settle { membership: (*delivered.membership).clone(), settlements: vec![settlement] }
+                        .into(),
+                ),
+            }
+        }
+        if requests.is_empty() {
+            requests = chores(moment.logs);
+            self.calls_at = moment.now.after(SWEEP_EVERY_NS);
+        }
+        let credential = || Credential::Token(admin_token());
+        let plan = |request| Planned {
+            request,
+            credential: credential(),
+            machine: None,
+            patience_ns: PATIENCE_NS,
+            page_count: 0,
+        };
+        requests.into_iter().map(plan).collect()
+    }
+}
+
+/// Returns the calls of a run. A mix turns off some whole families and some single calls, so that the rest go deep.
+fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
+    let randomness = Randomness::new(setup.mix.into(), 0);
+    let is_off = |name: &str| {
+        randomness.draw(Purpose::Config, crc32c::crc32c(name.as_bytes()).into(), &[]).below(4) == 0
+    };
+    let is_drawn = |kind: &&Kind| {
+        setup.mix == 0 || ALWAYS_ON.contains(&kind.name) || !is_off(kind.family) && !is_off(kind.name)
+    };
+    KINDS.iter().filter(is_drawn).filter(|kind| !setup.without.iter().any(|name| name == kind.name)).collect()
+}
+
+/// Returns true for a stream that may stay open until its user cancels it.
+fn is_endless(request: &Request) -> bool {
+    use Request as R;
+    matches!(
+        request,
+        R::Subscribe(_)
+            | R::SubscribeTopics(_)
+            | R::WatchEvent(_)
+            | R::Tail(_)
+            | R::WatchCredential(_)
+            | R::Administer(_)
+    )
+}
+
+/// Without these, the other calls would have nothing to work on.
+const ALWAYS_ON: [&str; 4] = ["CreateTopic", "Publish", "Claim", "Settle"];
+const OPEN_MAX: usize = 8;
+const PAGES_MAX: u32 = 12;
+const FOLLOW_UPS_MAX: usize = 12;
+/// Longer than a broker retries a request.
+const PATIENCE_NS: u64 = 10 * SECOND;
+const SWEEP_EVERY_NS: u64 = 300 * MILLISECOND;

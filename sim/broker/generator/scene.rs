@@ -1,0 +1,191 @@
+//! The surroundings of one draw, and the draws of the arguments that many calls share.
+
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_core::coordinator::TopicPartition;
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName, Expires};
+use chronon_core::types::{Blob, Nanos, NodeId, Timestamp};
+
+use super::super::model::{Logs, Place, Window};
+use super::super::names::{BAD_PAGE, MIX_HOOK_TOPIC, MIX_TOPICS, NEVER_MS};
+use super::memory::Memory;
+use crate::random::Draw;
+use crate::time::MILLISECOND;
+
+pub(super) struct Scene<'a> {
+    pub draw: &'a mut Draw,
+    pub wall_ms: i64,
+    /// Only for choosing arguments that exist. A call may be refused nonetheless.
+    pub logs: &'a Logs,
+    pub memory: &'a mut Memory,
+    /// The topic that the call concerns. Successive calls often share it, and so race.
+    pub focus: &'static str,
+    pub nodes: &'a [NodeId],
+    /// True if a scripted user turns access control on, and relies on that.
+    pub has_officer: bool,
+}
+
+impl Scene<'_> {
+    /// Returns a topic that the generator may change.
+    pub(super) fn topic(&self) -> String {
+        self.focus.to_owned()
+    }
+
+    /// Like [`Self::topic`], but seldom the topic of the scheduled webhooks.
+    pub(super) fn topic_or_hooks(&mut self) -> String {
+        if self.one_in(12) { MIX_HOOK_TOPIC.to_owned() } else { self.topic() }
+    }
+
+    /// Like [`Self::topic`], but half of the time another one.
+    pub(super) fn nearby_topic(&mut self) -> String {
+        if self.draw.coin() { self.topic() } else { self.text(&MIX_TOPICS) }
+    }
+
+    /// Returns a topic to read, which may be that of any user.
+    pub(super) fn any_topic(&mut self) -> String {
+        let names: Vec<&String> = self.logs.catalog().topics.keys().collect();
+        if !names.is_empty() && self.one_in(6) { (*self.draw.pick(&names)).clone() } else { self.topic() }
+    }
+
+    /// Returns a partition of a topic, unless the topic is absent.
+    pub(super) fn place(&mut self, topic: &str) -> Option<Place> {
+        let places = self.present().places(topic);
+        (!places.is_empty()).then(|| self.draw.pick(&places).clone())
+    }
+
+    pub(super) fn partition_id(&mut self, topic: &str) -> i32 {
+        match self.place(topic) {
+            Some(place) if !self.one_in(20) => place.id,
+            _ => 999_999,
+        }
+    }
+
+    pub(super) fn log_partition(&mut self, topic: String) -> TopicPartition {
+        let position = self.place(&topic).filter(|_| !self.one_in(20)).map_or(7, |place| place.position());
+        (topic, position)
+    }
+
+    pub(super) fn present(&self) -> Window<'_> {
+        Window::present(self.logs)
+    }
+
+    /// Returns a consumer group for a consumer.
+    pub(super) fn group(&mut self) -> String {
+        self.text(&["red", "red", "green", "blue"])
+    }
+
+    /// Returns a consumer group for an operator, which may be that of an endpoint.
+    pub(super) fn any_group(&mut self) -> String {
+        if self.one_in(4) {
+            format!("{ENDPOINT_GROUP_PREFIX}{}", self.text(&ENDPOINTS))
+        } else {
+            self.group()
+        }
+    }
+
+    pub(super) fn event(&mut self) -> EventData {
+        let message_id =
+            if self.draw.coin() { self.event_name().message_id } else { format!("once-{}", self.serial()) };
+        EventData {
+            name: EventName { message_id, ..self.event_name() },
+            ordering_key: self.text(&["", "", "k0", "k1", "k2"]),
+            due: self.due(),
+            expires: self.expiry(),
+            payload: self.payload(),
+            meta: self.meta(),
+            allow_duplicate: self.one_in(10),
+            fields: None,
+        }
+    }
+
+    /// Returns one of a few names, so that calls meet.
+    pub(super) fn event_name(&mut self) -> EventName {
+        let partition_key = if self.one_in(10) { "part".to_owned() } else { String::new() };
+        EventName { partition_key, message_id: format!("id-{}", self.draw.below(6)) }
+    }
+
+    pub(super) fn due(&mut self) -> Due {
+        match self.draw.below(8) {
+            0..=2 => Due::In(0),
+            3 | 4 => Due::In(self.draw.below(3000)),
+            5 => Due::At(self.recent_ms() + 4000),
+            6 => Due::In(self.draw.below(20_000)),
+            _ => Due::At(NEVER_MS + self.draw.below(3) as i64),
+        }
+    }
+
+    pub(super) fn expiry(&mut self) -> Option<Expires> {
+        match self.draw.below(12) {
+            0 => Some(Expires::After(self.draw.between(100, 5000))),
+            1 => Some(Expires::At(self.recent_ms() + 8000)),
+            _ => None,
+        }
+    }
+
+    /// Returns bytes that no other payload has.
+    pub(super) fn payload(&mut self) -> Blob {
+        let padding = ".".repeat(*self.draw.pick(&[0, 0, 0, 20, 150]));
+        format!("#{}{padding}", self.serial()).into_bytes().into()
+    }
+
+    pub(super) fn meta(&mut self) -> Vec<(String, String)> {
+        let mut meta = self.filter(2);
+        if self.one_in(4) {
+            meta.push(("content-type".to_owned(), "text/plain".to_owned()));
+        }
+        meta
+    }
+
+    /// Returns a pair of meta once in `count` times, and else none.
+    pub(super) fn filter(&mut self, count: u64) -> Vec<(String, String)> {
+        if self.one_in(count) {
+            vec![("color".to_owned(), self.text(&["red", "red", "blue"]))]
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Returns a time within the last five seconds, in milliseconds since the Unix epoch.
+    pub(super) fn recent_ms(&mut self) -> i64 {
+        self.wall_ms - self.draw.below(5000) as i64
+    }
+
+    pub(super) fn recent_time(&mut self) -> Timestamp {
+        Timestamp::from_nanos(self.recent_ms() as u64 * MILLISECOND)
+    }
+
+    pub(super) fn row_limit(&mut self) -> u32 {
+        *self.draw.pick(&[0, 1, 2, 3, 10])
+    }
+
+    /// Returns the token of a first page, or seldom an invalid one.
+    pub(super) fn first_page(&mut self) -> String {
+        if self.one_in(20) { BAD_PAGE.to_owned() } else { String::new() }
+    }
+
+    pub(super) fn serial(&mut self) -> u64 {
+        self.memory.serial += 1;
+        self.memory.serial
+    }
+
+    pub(super) fn one_in(&mut self, count: u64) -> bool {
+        self.draw.below(count) == 0
+    }
+
+    pub(super) fn text(&mut self, choices: &[&str]) -> String {
+        (*self.draw.pick(choices)).to_owned()
+    }
+
+    /// Returns one of `choices` once in `count` times.
+    pub(super) fn maybe<T: Copy>(&mut self, count: u64, choices: &[T]) -> Option<T> {
+        self.one_in(count).then(|| *self.draw.pick(choices))
+    }
+
+    /// Like [`Self::maybe`], for a span in milliseconds.
+    pub(super) fn maybe_span(&mut self, count: u64, choices_ms: &[u64]) -> Option<Nanos> {
+        self.maybe(count, choices_ms).map(Nanos::from_millis)
+    }
+}
+
+/// The first posts to a URL, and the second forwards to a topic.
+pub(super) const ENDPOINTS: [&str; 2] = ["post", "copy"];

@@ -1,0 +1,36 @@
+//! A call of the generator, with all that the model needs to judge its end.
+
+use chronon_broker::api::internal::{CallId, Credential, Item, Request};
+
+use crate::time::WorldTime;
+
+#[derive(Clone)]
+pub(super) struct Call {
+    pub id: CallId,
+    pub request: Request,
+    pub credential: Credential,
+    pub machine: usize,
+    pub asked_at: WorldTime,
+    /// The items of a finite stream, and of a tail.
+    pub items: Vec<Item>,
+    /// The deliveries that a subscription has had.
+    pub delivery_count: u64,
+    /// The most credits that a subscription has been given.
+    pub credits_max: u32,
+    pub listing: Listing,
+}
+
+/// The pages that precede a call. All pages of a listing are judged as one long read.
+#[derive(Clone)]
+pub(super) struct Listing {
+    pub began_at: WorldTime,
+    pub rows: Vec<Row>,
+}
+
+/// A listed event. The rows of a listing ascend.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) struct Row {
+    pub rank: (i64, i64, u64),
+    pub partition_id: i32,
+    pub offset: u64,
+}

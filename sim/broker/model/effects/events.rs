@@ -1,0 +1,160 @@
+//! The causes of new events: publishes, replacements, restores and forwards.
+
+use chronon_broker::api::internal::{BackupRecord, IfKnown, Request};
+use chronon_core::catalog::TOPIC_SCHEME;
+use chronon_core::events::{
+    Due, EventName, EventState, EventsQuery, EventsView, Expires, Forwarded, NewEvent, Published, Source,
+};
+use chronon_core::types::Nanos;
+
+use super::super::intents::own_meta;
+use super::super::logs::{Content, Place, number_of};
+use super::super::window::Window;
+use super::Effects;
+
+impl Effects<'_> {
+    pub(super) fn published(&mut self, place: &Place, event: &NewEvent, result: &Published) {
+        self.note_verdict(place, event, result);
+        let Published::Accepted { offset, .. } = result else { return };
+        let is_caused = self.intents.charge(&place.topic, event).is_some() || self.is_triggered(place, event);
+        self.require(is_caused, || format!("partition {} has accepted {event:?}", place.id));
+        self.check_no_other_owner(place, event, *offset);
+    }
+
+    pub(super) fn replaced(&mut self, place: &Place, event: &NewEvent, rearms: bool, result: &Published) {
+        self.note_verdict(place, event, result);
+        if !matches!(result, Published::Accepted { .. }) {
+            return;
+        }
+        let is_caused = match self.intents.charge(&place.topic, event) {
+            Some((_, Request::ReplaceEvent(call))) => call.rearms == rearms,
+            Some((_, Request::ScheduleWebhook(call))) => call.if_known == IfKnown::Replace { rearms },
+            _ => false,
+        };
+        self.require(is_caused, || format!("partition {} has accepted the replacement {event:?}", place.id));
+    }
+
+    pub(super) fn restored(&mut self, place: &Place, event: &NewEvent, result: &Published) {
+        self.note_verdict(place, event, result);
+        let is_record = |record: &BackupRecord| {
+            let BackupRecord::Event(saved) = record else { return false };
+            saved.topic == place.topic
+                && saved.event.payload == event.payload
+                && saved.event.name == event.name
+                && saved.event.ordering_key == event.ordering_key
+                && own_meta(&saved.event.meta) == own_meta(&event.meta)
+        };
+        let is_restored = |request: &Request| matches!(request, Request::Restore(call) if call.records.iter().any(is_record));
+        // An occurrence passes the fence of a split in this command.
+        let is_caused = self.intents.any(is_restored) || self.is_triggered(place, event);
+        self.require(is_caused, || format!("partition {} has restored {event:?}", place.id));
+    }
+
+    pub(super) fn forwarded(
+        &mut self,
+        place: &Place,
+        source: &Source,
+        events: &[Forwarded],
+        results: &[Option<Published>],
+    ) {
+        let logs = self.window.logs;
+        let origin = logs.place(source.partition as i32).expect("the source is a partition");
+        let target = format!("{TOPIC_SCHEME}{}", place.topic);
+        let versions = logs.all_versions(&origin.topic);
+        let mut endpoints = versions.iter().flat_map(|entry| &entry.topic.endpoints);
+        let is_caused =
+            endpoints.any(|endpoint| endpoint.group() == source.group && endpoint.target == target);
+        self.require(is_caused, || format!("{source:?} has forwarded to topic {}", place.topic));
+
+        for (Forwarded { grant, event }, result) in events.iter().zip(results) {
+            if !matches!(result, Some(Published::Refused(_))) {
+                self.ledger.forwarded.insert((origin.id, source.group.clone(), grant.seq));
+            }
+            let Some(result) = result else { continue };
+            self.note_verdict(place, event, result);
+            let present = Window::present(logs);
+            // The source no longer has an event that a late attempt forwards.
+            let row = present.steady_place(origin.id).and_then(|_| present.kept_at(&origin, grant.seq));
+            let Some(content) = row.and_then(|row| logs.content(origin.group, row.stored)) else { continue };
+            let is_copy = match &content {
+                Content::Event(original) => {
+                    original.payload == event.payload
+                        && original.name == event.name
+                        && original.ordering_key == event.ordering_key
+                        && own_meta(&original.meta) == own_meta(&event.meta)
+                }
+                Content::Record(value) => value == event.payload.as_slice(),
+            };
+            self.require(is_copy, || format!("a forward of {source:?} has changed its event to {event:?}"));
+        }
+    }
+
+    pub(super) fn is_cancel_asked(&self, place: &Place, event: &EventName) -> bool {
+        self.intents.any(|request| match request {
+            Request::CancelEvents(call) => call.topic == place.topic && call.event == *event,
+            Request::ReplaceEvent(call) if call.topic == place.topic && call.event.name == *event => {
+                self.ledger.events.contains_key(call.event.payload.as_slice())
+            }
+            Request::ScheduleWebhook(call) => {
+                call.id == event.message_id && call.if_known != IfKnown::Duplicate
+            }
+            _ => false,
+        })
+    }
+
+    pub(super) fn is_reschedule_asked(&self, place: &Place, event: &EventName, due: Due) -> bool {
+        self.intents.any(|request| {
+            let Request::RescheduleEvents(call) = request else { return false };
+            call.topic == place.topic && call.event == *event && call.due == due
+        })
+    }
+
+    /// Checks that a reschedule moves the expiry only if the publisher gave a time to live.
+    pub(super) fn check_time_to_live(&mut self, place: &Place, offset: u64, ttl_ms: Option<u64>) {
+        let row = self.window.scheduled(place).into_iter().flatten().find(|row| row.offset == offset);
+        let content = row.and_then(|row| self.window.logs.content(place.group, row.stored));
+        let Some(Content::Event(event)) = content else { return };
+        let given = if let Some(Expires::After(ttl_ms)) = event.expires { Some(ttl_ms) } else { None };
+        self.require(ttl_ms == given, || {
+            format!("a reschedule has given the time to live {ttl_ms:?} to {event:?}")
+        });
+    }
+
+    pub(super) fn note_verdict(&mut self, place: &Place, event: &NewEvent, result: &Published) {
+        let payload = event.payload.as_slice().to_vec();
+        if matches!(result, Published::Accepted { .. }) {
+            let copies = self.ledger.events.entry(payload.clone()).or_default();
+            copies.push((place.topic.clone(), Some(event.clone())));
+        }
+        self.ledger.verdicts.entry(payload).or_default().push((place.id, result.clone()));
+    }
+
+    /// Checks that no other partition remembers an event of the same name and key, as the parent of a split
+    /// may. Each partition checks only its own ids.
+    fn check_no_other_owner(&mut self, place: &Place, event: &NewEvent, offset: u64) {
+        // Occurrences stay in the partition of their schedule.
+        if event.allow_duplicate || event.name.message_id.contains('@') {
+            return;
+        }
+        let key = (number_of(place.id), event.name.clone(), event.ordering_key.clone());
+        let former = self.ledger.owners.insert(key, (place.id, offset));
+        let Some((former_id, former_offset)) = former.filter(|(id, _)| *id != place.id) else { return };
+        let present = Window::present(self.window.logs);
+        let Some(former) = present.steady_place(former_id) else { return };
+        let query = EventsQuery::Event { topic: former.name.clone(), event: event.name.clone() };
+        let EventsView::Event(Some(view)) = &present.views(&former, &query)[0] else { return };
+        // A partition lists an id for a while after a short window has ended.
+        let versions = self.window.logs.all_versions(&place.topic);
+        let has_long_window =
+            versions.iter().all(|entry| entry.topic.config.dedup_window > Nanos::from_secs(3600));
+        let is_remembered =
+            view.offset == former_offset && (has_long_window || view.state == EventState::Scheduled);
+        self.findings.check("DedupHolds", !is_remembered, || {
+            format!(
+                "expected {:?} to be a duplicate of the event that partition {former_id} has, but partition {} \
+                 has accepted it",
+                event.name, place.id
+            )
+        });
+    }
+}

@@ -1,0 +1,127 @@
+//! The causes of changes to consumer groups and their deliveries.
+
+use chronon_broker::api::internal::{LetterId, RedriveMatching, Request, Resolution};
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_core::events::{DeadView, Deliveries, Disposition, EventsCommand, MemberId, Settled, Settlement};
+
+use super::super::logs::Place;
+use super::super::window::Window;
+use super::Effects;
+use crate::time::MILLISECOND;
+
+impl Effects<'_> {
+    pub(super) fn granted(&mut self, place: &Place, member: MemberId, granted: &Deliveries) {
+        if !granted.deliveries.is_empty() {
+            self.ledger
+                .grants
+                .entry((place.id, member))
+                .or_default()
+                .extend(granted.deliveries.iter().cloned());
+        }
+    }
+
+    pub(super) fn settled(
+        &mut self,
+        place: &Place,
+        (group, member): (&str, MemberId),
+        settlements: &[Settlement],
+        results: &[Settled],
+    ) {
+        for (settlement, _) in settlements.iter().zip(results).filter(|(_, result)| **result == Settled::Done)
+        {
+            let is_asked = self.intents.any(|request| {
+                let Request::Settle(call) = request else { return false };
+                let membership = &call.membership;
+                (membership.partition, membership.group.as_str(), membership.member)
+                    == (place.id, group, member)
+                    && call.settlements.contains(settlement)
+            });
+            let is_caused = is_asked || self.is_settled_by_broker(place, group, settlement);
+            self.require(is_caused, || {
+                format!("group {group} of partition {} has taken {settlement:?}", place.id)
+            });
+            self.ledger.settlements.entry((place.id, member)).or_default().push(settlement.clone());
+        }
+    }
+
+    /// Returns true if a broker has a reason of its own for a settlement.
+    fn is_settled_by_broker(&self, place: &Place, group: &str, settlement: &Settlement) -> bool {
+        let endpoint = group.strip_prefix(ENDPOINT_GROUP_PREFIX);
+        match settlement.disposition {
+            Disposition::InProgress | Disposition::Release => true,
+            Disposition::Nack { .. } | Disposition::Term { .. } => endpoint.is_some(),
+            Disposition::Ack => {
+                let row = self.window.kept_at(place, settlement.seq).expect("an open delivery has its event");
+                let content =
+                    self.window.logs.content(place.group, row.stored).expect("the log has the event");
+                if let Some(endpoint) = endpoint {
+                    let post = (place.topic.clone(), endpoint.to_owned(), content.payload().to_vec());
+                    return self.ledger.posted.contains(&post)
+                        || self.ledger.forwarded.contains(&(place.id, group.to_owned(), settlement.seq));
+                }
+                let mut views = self.window.groups(place, group).into_iter().flatten();
+                views.any(|view| !content.passes(&view.options.filter))
+            }
+        }
+    }
+
+    pub(super) fn is_asked_of_group(&self, place: &Place, command: &EventsCommand) -> bool {
+        use EventsCommand as C;
+        let topic = &place.topic;
+        let is_asked = self.intents.any(|request| match (command, request) {
+            (C::PauseGroup { group, pauses, .. }, Request::PauseGroup(call)) => {
+                (&call.topic, &call.group, call.pauses) == (topic, group, *pauses)
+            }
+            (C::AlterGroup { group, change, .. }, Request::AlterGroup(call)) => {
+                (&call.topic, &call.group, &call.change) == (topic, group, change)
+            }
+            (C::Seek { group, to, .. }, Request::SeekGroup(call)) => {
+                let is_here = |id| [-1, 0, place.id, place.position() as i32].contains(&id);
+                (&call.topic, &call.group, &call.to) == (topic, group, to)
+                    && call.partition_id.is_none_or(is_here)
+            }
+            (C::DeleteGroup { group, force, .. }, Request::DeleteGroup(call)) => {
+                (&call.topic, &call.group, call.force) == (topic, group, *force)
+            }
+            (
+                C::Redrive { group, letters, .. } | C::Discard { group, letters, .. },
+                Request::ResolveDead(call),
+            ) => {
+                let is_redrive = matches!(command, C::Redrive { .. });
+                (&call.topic, &call.group) == (topic, group)
+                    && is_redrive == (call.resolution == Resolution::Redrive)
+                    && letters.iter().all(|seq| is_named(&call.letters, place, *seq))
+            }
+            (C::Redrive { group, letters, .. }, Request::RedriveMatching(call)) => {
+                (&call.topic, &call.group) == (topic, group)
+                    && !call.dry_run
+                    && letters.iter().all(|seq| is_named(&call.letters, place, *seq))
+            }
+            _ => false,
+        });
+        // A broker pauses an endpoint's group after a 410, and gives it the endpoint's options.
+        is_asked
+            || matches!(command, C::PauseGroup { group, pauses: true, .. } | C::AlterGroup { group, .. }
+                if group.starts_with(ENDPOINT_GROUP_PREFIX))
+    }
+}
+
+/// Returns true if a dead letter meets every criterion of a redrive.
+pub(in super::super) fn is_chosen(
+    call: &RedriveMatching,
+    window: Window<'_>,
+    place: &Place,
+    row: &DeadView,
+) -> bool {
+    let died_ms = (row.letter.at.as_nanos() / MILLISECOND) as i64;
+    is_named(&call.letters, place, row.seq)
+        && row.letter.why.contains(&call.why_contains)
+        && call.died_from_ms.is_none_or(|from_ms| died_ms >= from_ms)
+        && call.died_before_ms.is_none_or(|before_ms| died_ms < before_ms)
+        && window.logs.content(place.group, row.stored).is_some_and(|content| content.passes(&call.filter))
+}
+
+/// An empty list names every letter.
+fn is_named(letters: &[LetterId], place: &Place, seq: u64) -> bool {
+    letters.is_empty() || letters.contains(&LetterId { partition_id: place.id, seq })
+}

@@ -1,0 +1,182 @@
+//! The causes of schedules and their occurrences.
+
+use chronon_broker::api::internal::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
+use chronon_core::events::internal::FieldTable;
+use chronon_core::events::{Due, EventsCommand, Expires, NewEvent, Published, Rule};
+
+use super::super::intents::own_meta;
+use super::super::ledger::Declared;
+use super::super::logs::Place;
+use super::Effects;
+
+impl Effects<'_> {
+    pub(super) fn declared(
+        &mut self,
+        place: &Place,
+        name: &str,
+        (rule, template): (&Rule, &NewEvent),
+        fields: &FieldTable,
+    ) {
+        let terms = fields.get(0).and_then(|fields| fields.schedule_terms).unwrap_or_default();
+        let declared = Declared { rule: rule.clone(), template: template.clone(), options: terms.options };
+        let before = self.ledger.versions(&place.topic, name).last();
+        let is_caused = self.intents.any(|request| match request {
+            Request::SetSchedule(call) => {
+                call.topic == place.topic && call.name == name && is_set_by(&declared, call)
+            }
+            Request::UpdateSchedule(call) if call.topic == place.topic && call.name == name => {
+                has_parts(&declared, call)
+                    && before.is_some_and(|before| keeps_the_rest(before, &declared, call))
+            }
+            Request::ScheduleWebhook(call) => match &call.timing {
+                WebhookTiming::Recurring { cron, zone, every_ms, options } => {
+                    call.body == template.payload
+                        && rule_of(cron, zone, *every_ms) == *rule
+                        && *options == declared.options
+                }
+                WebhookTiming::Once(_) => false,
+            },
+            _ => false,
+        });
+        self.require(is_caused, || format!("schedule {name} of {} has become {declared:?}", place.topic));
+        self.ledger.schedules.entry((place.topic.clone(), name.to_owned())).or_default().push(declared);
+    }
+
+    /// Checks a plan against the schedule's current version.
+    pub(super) fn planned(&mut self, place: &Place, name: &str, events: &[NewEvent], results: &[Published]) {
+        for (event, result) in events.iter().zip(results) {
+            self.note_verdict(place, event, result);
+            let declared = self.ledger.versions(&place.topic, name).last().cloned();
+            let is_caused = declared
+                .as_ref()
+                .is_some_and(|declared| is_occurrence(name, declared, event) && is_in_time(declared, event));
+            self.require(is_caused, || format!("the plan for {declared:?} has {event:?}"));
+        }
+    }
+
+    /// Returns true if the event is an occurrence that a call may publish outside a plan.
+    pub(super) fn is_triggered(&self, place: &Place, event: &NewEvent) -> bool {
+        let Some((name, _)) = event.name.message_id.rsplit_once('@') else { return false };
+        let is_it = |topic: &str, schedule: &str| topic == place.topic && schedule == name;
+        let is_asked = self.intents.any(|request| match request {
+            Request::TriggerSchedule(call) => is_it(&call.topic, &call.name),
+            Request::Backfill(call) => {
+                is_it(&call.topic, &call.name) && (call.from_ms..=call.to_ms).contains(&instant_ms(event))
+            }
+            // A change fires the occurrence that only its jitter holds back.
+            Request::SetSchedule(call) => is_it(&call.topic, &call.name),
+            Request::UpdateSchedule(call) => is_it(&call.topic, &call.name),
+            Request::ScheduleWebhook(call) => call.id == name,
+            _ => false,
+        });
+        is_asked
+            && self
+                .ledger
+                .versions(&place.topic, name)
+                .iter()
+                .any(|version| is_occurrence(name, version, event))
+    }
+
+    pub(super) fn is_stop_asked(&self, place: &Place, command: &EventsCommand) -> bool {
+        self.intents.any(|request| match (command, request) {
+            (EventsCommand::Pause { schedule, pauses, .. }, Request::PauseSchedule(call)) => {
+                (&call.topic, &call.name, call.pauses) == (&place.topic, schedule, *pauses)
+            }
+            (EventsCommand::Forget { schedule, .. }, Request::DeleteSchedule(call)) => {
+                (&call.topic, &call.name) == (&place.topic, schedule)
+            }
+            _ => false,
+        })
+    }
+}
+
+pub(in super::super) fn rule_of(cron: &str, zone: &str, every_ms: u64) -> Rule {
+    if every_ms > 0 {
+        return Rule::Every { ms: every_ms };
+    }
+    Rule::Cron { expression: cron.to_owned(), zone: if zone.is_empty() { "UTC" } else { zone }.to_owned() }
+}
+
+/// Returns true if a version has every part that an update gives.
+pub(in super::super) fn has_parts(version: &Declared, call: &UpdateSchedule) -> bool {
+    let Declared { rule, template, options } = version;
+    let has_rule = match rule {
+        Rule::Every { ms } => call.cron.is_none() && call.every_ms.is_none_or(|given| given == *ms),
+        Rule::Cron { expression, zone } => {
+            call.every_ms.is_none()
+                && call.cron.as_ref().is_none_or(|given| given == expression)
+                && call.zone.as_ref().is_none_or(|given| given == zone)
+        }
+    };
+    has_rule
+        && call.payload.as_ref().is_none_or(|(payload, _)| *payload == template.payload)
+        && call.ordering_key.as_ref().is_none_or(|key| *key == template.ordering_key)
+        && call.meta.iter().flatten().all(|pair| template.meta.contains(pair))
+        && call.ttl_ms.is_none_or(|ttl_ms| template.expires == Some(Expires::After(ttl_ms)))
+        && with_changes(*options, call) == *options
+}
+
+fn is_set_by(version: &Declared, call: &SetSchedule) -> bool {
+    // The call that a backup's record stands for has its options in the template.
+    let saved_terms = call.event.fields.as_ref().and_then(|fields| fields.schedule_terms);
+    version.rule == rule_of(&call.cron, &call.zone, call.every_ms)
+        && version.options == saved_terms.map_or(call.options, |terms| terms.options)
+        && version.template.payload == call.event.payload
+        && version.template.ordering_key == call.event.ordering_key
+        && version.template.expires == call.event.expires
+        && own_meta(&version.template.meta) == own_meta(&call.event.meta)
+}
+
+fn keeps_the_rest(before: &Declared, after: &Declared, call: &UpdateSchedule) -> bool {
+    let has_rule = call.cron.is_some() || call.every_ms.is_some() || call.zone.is_some();
+    // The policy that catches up with everything takes no grace period.
+    let options = ScheduleOptions { grace_ms: after.options.grace_ms, ..with_changes(before.options, call) };
+    (has_rule || before.rule == after.rule)
+        && (call.payload.is_some() || before.template.payload == after.template.payload)
+        && (call.ordering_key.is_some() || before.template.ordering_key == after.template.ordering_key)
+        && (call.ttl_ms.is_some() || before.template.expires == after.template.expires)
+        && (call.meta.is_some()
+            || call.payload.is_some()
+            || own_meta(&before.template.meta) == own_meta(&after.template.meta))
+        && options == after.options
+}
+
+fn with_changes(options: ScheduleOptions, call: &UpdateSchedule) -> ScheduleOptions {
+    let changes = &call.options;
+    ScheduleOptions {
+        start_ms: changes.start_ms.or(options.start_ms),
+        end_ms: changes.end_ms.or(options.end_ms),
+        count: changes.count.or(options.count),
+        jitter_ms: changes.jitter_ms.unwrap_or(options.jitter_ms),
+        catch_up: changes.catch_up.unwrap_or(options.catch_up),
+        grace_ms: changes.grace_ms.or(options.grace_ms),
+    }
+}
+
+fn is_occurrence(name: &str, version: &Declared, event: &NewEvent) -> bool {
+    let template = &version.template;
+    let key = if template.ordering_key.is_empty() { name } else { &template.ordering_key };
+    event.name.message_id.rsplit_once('@').is_some_and(|(schedule, _)| schedule == name)
+        && event.payload == template.payload
+        && event.ordering_key == key
+        && own_meta(&event.meta) == own_meta(&template.meta)
+        && event.expires.is_some() == template.expires.is_some()
+}
+
+fn is_in_time(version: &Declared, event: &NewEvent) -> bool {
+    let at_ms = instant_ms(event);
+    let options = version.options;
+    let is_instant = match version.rule {
+        Rule::Every { ms } => at_ms % ms as i64 == 0,
+        Rule::Cron { .. } => at_ms % 1000 == 0,
+    };
+    is_instant
+        && options.start_ms.is_none_or(|start_ms| at_ms >= start_ms)
+        && options.end_ms.is_none_or(|end_ms| at_ms <= end_ms)
+        && matches!(event.due, Due::At(due_ms) if (at_ms..=at_ms + options.jitter_ms as i64).contains(&due_ms))
+}
+
+fn instant_ms(occurrence: &NewEvent) -> i64 {
+    let (_, label) = occurrence.name.message_id.rsplit_once('@').expect("an occurrence names its instant");
+    label.parse::<jiff::Timestamp>().expect("the label is an instant").as_millisecond()
+}

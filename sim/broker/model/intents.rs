@@ -1,0 +1,144 @@
+//! The calls that may still change something: those that are open, and those whose outcome is unknown.
+
+use chronon_broker::api::internal::{
+    BackupRecord, CallId, ConfigureLog, CreateTopic, KafkaRecord, Refused, Request, Response, SplitTopic,
+    TruncateLog, WebhookTiming,
+};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{NewEvent, TopicConfig};
+use chronon_core::types::Blob;
+
+use super::super::names::{MIX_HOOK_TOPIC, MIX_META_KEYS};
+
+#[derive(Clone, Default)]
+pub(super) struct Intents(Vec<Intent>);
+
+#[derive(Clone)]
+struct Intent {
+    call: CallId,
+    request: Request,
+    /// The payloads of its events that a partition has accepted.
+    accepted: Vec<Blob>,
+}
+
+impl Intents {
+    /// Adds a call. A restore also stands for the calls that its records describe.
+    pub(super) fn add(&mut self, call: CallId, request: &Request) {
+        let mut requests = vec![request.clone()];
+        if let Request::Restore(restore) = request {
+            requests.extend(restore.records.iter().filter_map(request_of));
+        }
+        self.0.extend(requests.into_iter().map(|request| Intent { call, request, accepted: Vec::new() }));
+    }
+
+    /// Removes a call that can have no further effect.
+    pub(super) fn end(&mut self, call: CallId, request: &Request, result: &Result<Response, Refused>) {
+        let is_over = match result {
+            Ok(_) | Err(Refused::Unauthenticated(_) | Refused::Denied(_) | Refused::OverQuota { .. }) => true,
+            Err(Refused::Unavailable(_)) => false,
+            // Other calls go to several partitions, and report the first of their failures.
+            Err(_) => matches!(request, Request::Produce(_)) || !events_of(request).is_empty(),
+        };
+        if is_over {
+            self.0.retain(|intent| intent.call != call);
+        }
+    }
+
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Request> {
+        self.0.iter().map(|intent| &intent.request)
+    }
+
+    pub(super) fn any(&self, matches: impl Fn(&Request) -> bool) -> bool {
+        self.requests().any(matches)
+    }
+
+    /// Returns true if a call has an event, whether or not a partition has accepted it.
+    pub(super) fn has_event(&self, topic: &str, event: &NewEvent) -> bool {
+        self.any(|request| carries(request, topic, event))
+    }
+
+    /// Charges an accepted event to a call that has it. Returns that call, unless each has had its turn.
+    ///
+    /// A retry has the same event. The newest call ends first, so it is charged first.
+    pub(super) fn charge(&mut self, topic: &str, event: &NewEvent) -> Option<(CallId, &Request)> {
+        let is_free = |intent: &&mut Intent| {
+            !intent.accepted.contains(&event.payload) && carries(&intent.request, topic, event)
+        };
+        let intent = self.0.iter_mut().rfind(is_free)?;
+        intent.accepted.push(event.payload.clone());
+        Some((intent.call, &intent.request))
+    }
+
+    pub(super) fn request(&self, call: CallId) -> Option<&Request> {
+        self.0.iter().find(|intent| intent.call == call).map(|intent| &intent.request)
+    }
+}
+
+/// Returns the events that a call publishes, each with its topic.
+pub(super) fn events_of(request: &Request) -> Vec<(&String, &EventData)> {
+    let events = match request {
+        Request::Publish(call) => return vec![(&call.topic, &call.event)],
+        Request::ReplaceEvent(call) => return vec![(&call.topic, &call.event)],
+        Request::PublishBatch(call) => &call.events,
+        Request::Transact(call) => &call.events,
+        Request::Stage(call) => &call.work.events,
+        _ => return Vec::new(),
+    };
+    events.iter().map(|(topic, event)| (topic, event)).collect()
+}
+
+/// Returns the pairs that users wrote. Brokers add others for forwards, records and older schemas.
+pub(super) fn own_meta(meta: &[(String, String)]) -> Vec<&(String, String)> {
+    MIX_META_KEYS.iter().flat_map(|key| meta.iter().filter(move |pair| pair.0 == *key)).collect()
+}
+
+fn carries(request: &Request, topic: &str, logged: &NewEvent) -> bool {
+    if let Request::ScheduleWebhook(call) = request {
+        return topic == MIX_HOOK_TOPIC
+            && call.body == logged.payload
+            && call.expires == logged.expires
+            && (call.id.is_empty() || call.id == logged.name.message_id)
+            && matches!(call.timing, WebhookTiming::Once(due) if due == logged.due);
+    }
+    // A replacement is logged as a duplicate that is allowed, so that a restore accepts it.
+    let is_replacement = matches!(request, Request::ReplaceEvent(_));
+    events_of(request).into_iter().any(|(wanted_topic, sent)| {
+        wanted_topic == topic
+            && sent.payload == logged.payload
+            && sent.name == logged.name
+            && sent.ordering_key == logged.ordering_key
+            && sent.due == logged.due
+            && sent.expires == logged.expires
+            && sent.meta == logged.meta
+            && (is_replacement || sent.allow_duplicate == logged.allow_duplicate)
+    })
+}
+
+fn request_of(record: &BackupRecord) -> Option<Request> {
+    Some(match record.clone() {
+        BackupRecord::Topic { topic, .. } => {
+            CreateTopic { topic, partitions: 0, config: TopicConfig::default(), dedicated: None }.into()
+        }
+        BackupRecord::Limits(call) => call.into(),
+        BackupRecord::PausedTopic(call) => call.into(),
+        BackupRecord::Group(call) => call.into(),
+        BackupRecord::PausedGroup(call) => call.into(),
+        BackupRecord::Endpoint(call) => call.into(),
+        BackupRecord::Schedule(call) => call.into(),
+        BackupRecord::PausedSchedule(call) => call.into(),
+        BackupRecord::Split { topic, parent, moves_keys } => {
+            SplitTopic { topic, partition_ids: vec![parent as i32], moves_keys, from: None }.into()
+        }
+        BackupRecord::Kafka(KafkaRecord::Settings { topic, settings }) => {
+            let settings = settings.into_iter().map(|(key, value)| (key, Some(value))).collect();
+            ConfigureLog { topic, settings, replaces: true, validates_only: false }.into()
+        }
+        BackupRecord::Kafka(KafkaRecord::Bounds { partition, start, .. }) => {
+            TruncateLog { partition, below: Some(start) }.into()
+        }
+        BackupRecord::SchedulePosition { .. }
+        | BackupRecord::Event(_)
+        | BackupRecord::Ids { .. }
+        | BackupRecord::Kafka(KafkaRecord::Offsets { .. }) => return None,
+    })
+}

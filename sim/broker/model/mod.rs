@@ -1,0 +1,333 @@
+//! The reference model of the API. It judges every call of the generator by the committed logs.
+//!
+//! | Module | Rule |
+//! |---|---|
+//! | `logs`, `window` | The truth: the states that the logs produce, and those during one call |
+//! | `replies` | A reply or item shows a state of its window, and a change that succeeded is in the logs. |
+//! | `settings`, `effects` | Each change in the logs has a cause among the `intents`. |
+//! | `rights`, `refusals` | A call succeeds only with its rights, and each final refusal has a cause. |
+//! | `posts` | A post has the fields of its endpoint and its event. |
+//! | `chores` | After the faults, every change completes and every event finishes. |
+//!
+//! `Unavailable` and `Overloaded` need no cause.
+
+mod call;
+mod chores;
+mod effects;
+mod intents;
+mod ledger;
+mod logs;
+mod posts;
+mod refusals;
+mod replies;
+mod rights;
+mod settings;
+mod window;
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use chronon_broker::api::internal::{CallId, Credential, Item, Refused, Request, Response, ScheduleWebhook};
+use chronon_broker::io::{Post, PostOutcome};
+use chronon_core::catalog::access::Quota;
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::{Entry, GroupInit};
+
+use super::history::Findings;
+use super::names::START_MS;
+use super::tuning::ACCESS_AGE_MAX;
+use crate::time::{MILLISECOND, WorldTime};
+use call::{Call, Listing};
+pub(super) use chores::chores;
+use effects::Effects;
+use intents::Intents;
+use ledger::Ledger;
+use logs::Timeline;
+pub(super) use logs::{Logs, Place};
+use replies::Judge;
+use rights::{Verdict, Viewer};
+pub(super) use window::Window;
+
+#[derive(Clone)]
+pub(crate) struct Model {
+    logs: Logs,
+    ledger: Ledger,
+    intents: Intents,
+    calls: SortedMap<CallId, Call>,
+    /// The listing that the next call with a page token continues.
+    listing: Option<Listing>,
+    webhooks: Vec<ScheduleWebhook>,
+    /// The lead of each machine's wall clock over the true time, in milliseconds.
+    clock_leads: Vec<Timeline<i64>>,
+}
+
+impl Model {
+    pub(crate) fn new(groups: &[GroupInit], machines: usize) -> Self {
+        Self {
+            logs: Logs::new(groups),
+            ledger: Ledger::default(),
+            intents: Intents::default(),
+            calls: SortedMap::new(),
+            listing: None,
+            webhooks: Vec::new(),
+            clock_leads: vec![Timeline::new(0); machines],
+        }
+    }
+
+    pub(super) fn logs(&self) -> &Logs {
+        &self.logs
+    }
+
+    /// Checks a committed entry of one of the brokers' groups.
+    pub(crate) fn logged(
+        &mut self,
+        now: WorldTime,
+        init: &GroupInit,
+        entry: &Entry,
+        findings: &mut Findings,
+    ) {
+        let oldest = self.calls.values().map(|call| call.listing.began_at).min();
+        self.logs.forget_before(oldest.unwrap_or(now));
+        let before = Arc::clone(self.logs.catalog());
+        let executed = self.logs.apply(now, init, entry);
+        let after = self.logs.catalog();
+        if !Arc::ptr_eq(&before, after) {
+            settings::Change { intents: &self.intents, findings, before: &before, after }.check();
+        }
+        if init.group != self.logs.catalog_group {
+            let mut effects = Effects {
+                now,
+                group: init.group,
+                window: Window { logs: &self.logs, since: now },
+                intents: &mut self.intents,
+                ledger: &mut self.ledger,
+                findings,
+            };
+            executed.iter().for_each(|command| effects.check(command));
+        }
+    }
+
+    /// Records a broker's reading of its wall clock.
+    pub(crate) fn clock_read(&mut self, now: WorldTime, machine: usize, lead_ms: i64) {
+        let leads = &mut self.clock_leads[machine];
+        if (lead_ms - leads.last()).abs() >= CLOCK_STEP_MS {
+            leads.push(now, lead_ms);
+        }
+    }
+
+    pub(super) fn asked(
+        &mut self,
+        now: WorldTime,
+        id: CallId,
+        machine: usize,
+        credential: &Credential,
+        request: &Request,
+    ) {
+        let mut credits_max = 0;
+        match request {
+            Request::Subscribe(call) => credits_max = call.credits,
+            Request::SubscribeTopics(call) => credits_max = call.credits,
+            Request::ScheduleWebhook(call) => self.webhooks.push(call.clone()),
+            Request::SetCredits(call) => {
+                if let Some(subscription) = self.calls.get_mut(&call.subscription) {
+                    subscription.credits_max = subscription.credits_max.max(call.credits);
+                }
+            }
+            _ => {}
+        }
+        let listing = self.listing.take().filter(|_| replies::continues_a_listing(request));
+        let call = Call {
+            id,
+            request: request.clone(),
+            credential: credential.clone(),
+            machine,
+            asked_at: now,
+            items: Vec::new(),
+            delivery_count: 0,
+            credits_max,
+            listing: listing.unwrap_or(Listing { began_at: now, rows: Vec::new() }),
+        };
+        self.calls.insert(id, call);
+        self.intents.add(id, request);
+    }
+
+    /// Checks an item of a stream.
+    pub(super) fn streamed(&mut self, now: WorldTime, id: CallId, item: &Item, findings: &mut Findings) {
+        let mut call = self.calls.remove(&id).expect("the call is open");
+        // A broker judges its streams again, and a finite one only when it begins.
+        let is_endless = matches!(item, Item::Deliveries(_));
+        let viewers = self.viewers(now, &call, if is_endless { now } else { call.asked_at }, findings);
+        self.judge(now, &call, viewers, findings).item(item);
+        match item {
+            Item::Deliveries(deliveries) => call.delivery_count += deliveries.len() as u64,
+            Item::Replayed(_) | Item::Synced { .. } | Item::Redriven(_) => call.items.push(item.clone()),
+            Item::Opened | Item::Fate(_) | Item::MembershipStep(_) | Item::Record(_) => {}
+        }
+        self.calls.insert(id, call);
+    }
+
+    /// Checks the end of a call.
+    pub(super) fn answered(
+        &mut self,
+        now: WorldTime,
+        id: CallId,
+        result: &Result<Response, Refused>,
+        findings: &mut Findings,
+    ) {
+        let call = self.calls.remove(&id).expect("the call is open");
+        self.listing = match result {
+            Ok(response) => {
+                let viewers = self.viewers(now, &call, call.asked_at, findings);
+                self.judge(now, &call, viewers, findings).reply(response)
+            }
+            Err(refusal) => {
+                self.check_refusal(now, &call, refusal, findings);
+                self.judge(now, &call, Vec::new(), findings).interruption();
+                None
+            }
+        };
+        self.intents.end(id, &call.request, result);
+    }
+
+    pub(crate) fn posted(&mut self, post: &Post, outcome: &PostOutcome, findings: &mut Findings) {
+        let (topic, endpoint) = posts::check(post, &self.webhooks, (&self.logs, &self.ledger), findings);
+        if matches!(outcome, PostOutcome::Accepted { .. }) {
+            self.ledger.posted.insert((topic, endpoint, post.body.to_vec()));
+        }
+    }
+
+    pub(crate) fn owed(&self, findings: &mut Findings) {
+        chores::owed(&self.logs, &self.ledger, findings);
+        let chores = chores(&self.logs);
+        findings.check("UsersServed", chores.is_empty(), || {
+            format!("expected the brokers to serve {:?}, but the call keeps failing", chores[0])
+        });
+    }
+
+    fn judge<'a>(
+        &'a self,
+        now: WorldTime,
+        call: &'a Call,
+        viewers: Vec<Viewer>,
+        findings: &'a mut Findings,
+    ) -> Judge<'a> {
+        Judge {
+            call,
+            window: Window { logs: &self.logs, since: call.listing.began_at },
+            ledger: &self.ledger,
+            intents: &self.intents,
+            wall_ms: self.wall_range(now, call.machine, call.asked_at),
+            viewers,
+            findings,
+        }
+    }
+
+    /// Returns the callers as whom a broker may have admitted the call at `time` or later, and requires one.
+    fn viewers(&self, now: WorldTime, call: &Call, time: WorldTime, findings: &mut Findings) -> Vec<Viewer> {
+        let age_ns = ACCESS_AGE_MAX.as_nanos() as u64 + ACCESS_SLACK_NS;
+        let verdicts =
+            self.verdicts(now, call, WorldTime::from_nanos(time.as_nanos().saturating_sub(age_ns)));
+        let admitted = |verdict: &Verdict| {
+            if let Verdict::Admitted(viewer) = verdict { Some(viewer.clone()) } else { None }
+        };
+        let viewers: Vec<Viewer> = verdicts.iter().filter_map(admitted).collect();
+        findings.check("RightsHold", !viewers.is_empty(), || {
+            format!(
+                "expected {verdicts:?} for {:?} with {:?}, but a broker served it",
+                call.request, call.credential
+            )
+        });
+        viewers
+    }
+
+    /// Returns the verdicts of all access states from `time` on, by the earliest and the latest clock.
+    fn verdicts(&self, now: WorldTime, call: &Call, time: WorldTime) -> Vec<Verdict> {
+        let wall_ms = self.wall_range(now, call.machine, time);
+        let mut verdicts = Vec::new();
+        for catalog in (Window { logs: &self.logs, since: time }).catalogs() {
+            for at_ms in [*wall_ms.start(), wall_ms.start().midpoint(*wall_ms.end()), *wall_ms.end()] {
+                let verdict =
+                    rights::verdict((&call.credential, &call.request), &catalog.access, at_ms, &self.logs);
+                if !verdicts.contains(&verdict) {
+                    verdicts.push(verdict);
+                }
+            }
+        }
+        verdicts
+    }
+
+    /// Returns the bounds of a machine's wall clock from `time` on.
+    fn wall_range(&self, now: WorldTime, machine: usize, time: WorldTime) -> RangeInclusive<i64> {
+        let true_ms = |time: WorldTime| START_MS + (time.as_nanos() / MILLISECOND) as i64;
+        let leads = || self.clock_leads[machine].since(time).copied();
+        let earliest_ms = true_ms(time) + leads().min().unwrap_or_default() - CLOCK_STEP_MS;
+        let latest_ms = true_ms(now) + leads().max().unwrap_or_default() + CLOCK_STEP_MS;
+        earliest_ms..=latest_ms
+    }
+
+    fn check_refusal(&self, now: WorldTime, call: &Call, refusal: &Refused, findings: &mut Findings) {
+        let request = &call.request;
+        let window = Window { logs: &self.logs, since: call.asked_at };
+        let verdicts = || self.verdicts(now, call, call.asked_at);
+        let is_caused = match refusal {
+            Refused::Unavailable(_) | Refused::Overloaded(_) => return,
+            Refused::Unauthenticated(_) => verdicts().contains(&Verdict::Unauthenticated),
+            Refused::Denied(_) => {
+                verdicts().contains(&Verdict::Denied) || self.may_lack_further_right(now, call)
+            }
+            Refused::OverQuota { .. } => self.has_quota(now, call),
+            Refused::NotFound(_) => {
+                refusals::lacks_its_topic(request, window) || refusals::lacks_its_object(request, window)
+            }
+            Refused::Invalid(_) => {
+                let is_future = matches!(request, Request::Backfill(backfill)
+                    if backfill.to_ms > *self.wall_range(now, call.machine, call.asked_at).start());
+                let is_going = window
+                    .catalogs()
+                    .any(|catalog| catalog.topics.values().any(|entry| entry.topic.is_going));
+                refusals::is_malformed(request)
+                    || is_future
+                    || is_going && refusals::lacks_its_topic(request, window)
+                    || refusals::conflicts(request, window)
+            }
+            Refused::NotAMember => match request {
+                Request::Settle(settle) => refusals::lacks_member(window, &settle.membership),
+                // The model does not know the member id that a broker has chosen.
+                Request::Subscribe(_)
+                | Request::SubscribeTopics(_)
+                | Request::Claim(_)
+                | Request::ClaimTopics(_) => true,
+                _ => false,
+            },
+            Refused::Replaced => match request {
+                Request::Subscribe(subscribe) => !subscribe.subscription_id.is_empty(),
+                Request::SubscribeTopics(subscribe) => !subscribe.subscription_id.is_empty(),
+                _ => false,
+            },
+        };
+        findings.check("RefusalCaused", is_caused, || {
+            format!("expected a cause for {refusal:?}, but {request:?} with {:?} had none", call.credential)
+        });
+    }
+
+    /// Returns true for a caller whom the owner of a transaction, or the topics of a Kafka group, may shut out.
+    fn may_lack_further_right(&self, now: WorldTime, call: &Call) -> bool {
+        let has_further_check = rights::needs(&call.request)
+            .iter()
+            .any(|need| matches!(need, rights::Need::KafkaGroup(..) | rights::Need::Worker))
+            || matches!(call.request, Request::DescribeKafkaGroup(_));
+        let viewers = self.viewers(now, call, call.asked_at, &mut Findings::default());
+        has_further_check && viewers.iter().any(|viewer| !viewer.is_unrestricted())
+    }
+
+    fn has_quota(&self, now: WorldTime, call: &Call) -> bool {
+        let viewers = self.viewers(now, call, call.asked_at, &mut Findings::default());
+        let mut identities = viewers.iter().filter_map(|viewer| viewer.0.as_ref());
+        identities.any(|(_, identity)| identity.quota != Quota::default())
+    }
+}
+
+/// The precision with which the model follows a wall clock.
+const CLOCK_STEP_MS: i64 = 5;
+/// Allows for the drift of a monotonic clock, and for a broker's timer.
+const ACCESS_SLACK_NS: u64 = 100 * MILLISECOND;

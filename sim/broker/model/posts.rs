@@ -1,0 +1,66 @@
+//! Compares every field of a post with its endpoint, its event, and the call that scheduled it.
+
+use chronon_broker::api::internal::ScheduleWebhook;
+use chronon_broker::io::Post;
+use chronon_core::catalog::Endpoint;
+use chronon_core::events::NewEvent;
+
+use super::super::history::Findings;
+use super::super::names::MIX_HEADER;
+use super::ledger::Ledger;
+use super::logs::Logs;
+
+/// Checks a post. Returns its topic and the name of its endpoint.
+///
+/// Posts go on while the catalog is down, so any version of the endpoint may apply.
+pub(super) fn check(
+    post: &Post,
+    webhooks: &[ScheduleWebhook],
+    (logs, ledger): (&Logs, &Ledger),
+    findings: &mut Findings,
+) -> (String, String) {
+    let topic = header(post, "Chronon-Topic").unwrap_or_default();
+    let (_, name) = post.key.rsplit_once(':').unwrap_or_default();
+    let versions = logs.all_versions(topic);
+    let mut endpoints = versions.iter().flat_map(|entry| &entry.topic.endpoints);
+    let webhook = webhooks.iter().find(|call| call.body.as_slice() == &post.body[..]);
+    let is_endpoints = endpoints.any(|endpoint| endpoint.name == name && is_sent_by(post, endpoint, webhook));
+    findings.check("PostTrue", is_endpoints, || {
+        format!("expected the settings of a version of its endpoint, but a broker sent {post:?}")
+    });
+
+    let mut copies = ledger.events.get(&post.body[..]).into_iter().flatten();
+    let is_events = copies
+        .any(|(holder, event)| holder == topic && event.as_ref().is_none_or(|event| describes(post, event)));
+    findings.check("PostTrue", is_events, || {
+        format!("expected the content of an event of its topic, but a broker sent {post:?}")
+    });
+    (topic.to_owned(), name.to_owned())
+}
+
+fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&ScheduleWebhook>) -> bool {
+    let secrets = endpoint.decoded_secrets();
+    let mut target = &endpoint.target;
+    let mut custom = secrets.headers.iter().find(|(name, _)| *name == MIX_HEADER).map(|(_, value)| *value);
+    if endpoint.origin().is_some() {
+        let Some(call) = webhook else { return false };
+        target = &call.url;
+        custom = call.headers.first().map(|header| header.value.as_str()).or(custom);
+    }
+    post.target == *target
+        && post.timeout.as_nanos() == u128::from(endpoint.timeout.as_nanos())
+        && post.secrets == secrets.signing
+        && header(post, MIX_HEADER) == custom
+}
+
+fn describes(post: &Post, event: &NewEvent) -> bool {
+    let meta = |key: &str| event.meta.iter().find(|pair| pair.0 == key).map(|(_, value)| value.as_str());
+    header(post, "Chronon-Message-Id") == Some(&event.name.message_id)
+        && header(post, "Chronon-Ordering-Key").unwrap_or_default() == event.ordering_key
+        && header(post, "Chronon-Meta-color") == meta("color")
+        && post.content_type == meta("content-type").unwrap_or("application/octet-stream")
+}
+
+fn header<'a>(post: &'a Post, name: &str) -> Option<&'a str> {
+    post.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+}

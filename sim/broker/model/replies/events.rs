@@ -1,0 +1,266 @@
+//! The replies to calls that publish, change or describe the events of one id.
+
+use chronon_broker::api::internal::{
+    BackupRecord, CancelEvents, DescribeEvents, Described, Fate, FindEvents, GetScheduled, InspectEvent,
+    Inspected, Obstacle, Page, PublishBatch, Receipt, Refused, ReplaceEvent, Replaced, Request,
+    RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent,
+};
+use chronon_core::catalog::access::Action;
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{
+    EventName, EventStatus, EventsAnswer, EventsCommand, FateReport, Published, Stored,
+};
+use chronon_core::types::GroupId;
+
+use super::super::intents::own_meta;
+use super::super::logs::{Content, Place};
+use super::super::refusals::is_scheduled;
+use super::Judge;
+
+impl Judge<'_> {
+    pub(super) fn receipt(&mut self, event: &EventData, receipt: &Receipt) {
+        self.logged_verdict(event.payload.as_slice(), receipt);
+        if !receipt.was_cancelled {
+            return;
+        }
+        let Some(place) = self.window.steady_place(receipt.partition_id) else { return };
+        let is_cancelled = |report: &FateReport| report.statuses.event == EventStatus::Cancelled;
+        let is_true =
+            self.window.named(&place, &event.name).iter().any(|named| named.events.iter().all(is_cancelled));
+        self.expect(is_true, || format!("`was_cancelled` only for a cancelled event, not in {receipt:?}"));
+    }
+
+    pub(super) fn logged_verdict(&mut self, payload: &[u8], receipt: &Receipt) {
+        let verdicts = self.ledger.verdicts.get(payload).map_or(&[][..], Vec::as_slice);
+        self.expect(verdicts.contains(&(receipt.partition_id, receipt.published.clone())), || {
+            format!("one of the logged verdicts {verdicts:?}, not {receipt:?}")
+        });
+    }
+
+    pub(super) fn publish_batch(&mut self, call: &PublishBatch, results: &[Result<Receipt, Refused>]) {
+        self.expect(results.len() == call.events.len(), || {
+            format!("a result for each event, not {results:?}")
+        });
+        let mut accepted = Vec::new();
+        for ((topic, event), result) in call.events.iter().zip(results) {
+            match result {
+                Ok(receipt) => {
+                    self.receipt(event, receipt);
+                    if let Published::Accepted { offset, .. } = receipt.published {
+                        accepted.push((receipt.partition_id, &event.ordering_key, offset));
+                    }
+                }
+                Err(refusal) => {
+                    let is_caused = self.window.steady(topic).is_none();
+                    self.expect(is_caused, || format!("a cause for {refusal:?}"));
+                }
+            }
+        }
+        for (index, (partition_id, key, offset)) in accepted.iter().enumerate() {
+            let mut earlier =
+                accepted[..index].iter().filter(|other| (other.0, other.1) == (*partition_id, *key));
+            let is_in_order = key.is_empty() || earlier.all(|other| other.2 < *offset);
+            self.expect(is_in_order, || format!("the order of the batch, not {accepted:?}"));
+        }
+    }
+
+    pub(super) fn replace_event(&mut self, call: &ReplaceEvent, replaced: &Replaced) {
+        self.logged_verdict(call.event.payload.as_slice(), &replaced.receipt);
+        if matches!(replaced.receipt.published, Published::Accepted { .. }) {
+            self.none_stays_scheduled(&call.topic, &call.event.name);
+        }
+    }
+
+    pub(super) fn cancel_events(&mut self, call: &CancelEvents, offset: u64) {
+        self.none_stays_scheduled(&call.topic, &call.event);
+        self.logged_answer(&call.topic, &EventsAnswer::Cancelled { offset });
+    }
+
+    pub(super) fn reschedule_events(&mut self, call: &RescheduleEvents, moved: Rescheduled) {
+        self.logged_answer(
+            &call.topic,
+            &EventsAnswer::Rescheduled { offset: moved.offset, due_ms: moved.due_ms },
+        );
+        for (place, report) in self.window.lasting_events(&call.topic, &call.event, is_scheduled) {
+            let is_moved = self.acts(&place).any(|act| {
+                matches!(act.command, EventsCommand::Reschedule { due, .. } if due == call.due)
+                    && matches!(act.answer, EventsAnswer::Rescheduled { offset, .. } if offset == report.view.offset)
+            });
+            self.expect(is_moved, || {
+                format!("event {} of partition {} to move", report.view.offset, place.id)
+            });
+        }
+    }
+
+    pub(super) fn get_scheduled(&mut self, call: &GetScheduled, event: &StoredEvent) {
+        self.expect(event.event.name == call.event, || format!("the named event, not {event:?}"));
+        let Some(place) = self.place_of(&event.partition) else { return };
+        let mut rows = self.window.scheduled(&place).into_iter().flatten();
+        let row = rows.find(|row| (row.offset, row.due_ms) == (event.offset, event.due_ms));
+        self.expect(row.is_some(), || format!("a scheduled event, not {event:?}"));
+        if let Some(row) = row {
+            self.same_content(&event.event, place.group, row.stored);
+        }
+    }
+
+    pub(super) fn describe_events(&mut self, call: &DescribeEvents, described: &Described) {
+        self.fates(&call.topic, &call.event, &described.events);
+        let lasting_count = self.window.lasting_events(&call.topic, &call.event, |_| true).len();
+        let most = if call.in_full { 16 } else { 1 };
+        let is_whole = described.events.len() <= most
+            && described.events.len() >= lasting_count.min(most)
+            && (described.more || described.events.len() + described.others.len() >= lasting_count);
+        self.expect(is_whole, || format!("{lasting_count} events, not {described:?}"));
+    }
+
+    pub(super) fn inspect_event(&mut self, call: &InspectEvent, inspected: &Inspected) {
+        self.fates(&call.topic, &call.event, &inspected.fates);
+        let first = &inspected.fates[0];
+        self.expect(inspected.event.is_some() == first.report.view.open.is_some(), || {
+            format!("the content of a retained event, not {inspected:?}")
+        });
+        if let Some(event) = &inspected.event
+            && let Some((due_ms, stored)) = first.report.view.open
+        {
+            self.expect((event.offset, event.due_ms) == (first.report.view.offset, due_ms), || {
+                format!("the first event, not {event:?}")
+            });
+            self.same_content(&event.event, first.partition.group, stored);
+        }
+    }
+
+    pub(super) fn find_events(&mut self, call: &FindEvents, page: &Page<Fate>) {
+        for topic in self.window.logs.catalog().topics.keys() {
+            let fate = page.rows.iter().find(|fate| fate.partition.topic.name == *topic);
+            let is_asked = *topic > call.page;
+            if let Some(fate) = fate {
+                let is_allowed = is_asked && self.some_viewer(|viewer| viewer.may(Action::Read, topic, None));
+                self.expect(is_allowed, || format!("no event of topic {topic}"));
+                self.fates(topic, &call.event, std::slice::from_ref(fate));
+            } else if is_asked
+                && page.next.is_empty()
+                && self.all_viewers(|viewer| viewer.may(Action::Read, topic, None))
+            {
+                self.fates(topic, &call.event, &[]);
+            }
+        }
+    }
+
+    pub(super) fn watched(&mut self, fate: &Fate) {
+        let Request::WatchEvent(call) = &self.call.request else { unreachable!("only a watch has fates") };
+        self.fate(&call.event, fate);
+    }
+
+    pub(super) fn restore(&mut self, call: &Restore, progress: &RestoreProgress) {
+        let mut event_count = 0;
+        for record in &call.records {
+            let BackupRecord::Event(saved) = record else { continue };
+            event_count += 1;
+            // A schedule plans its future occurrences again.
+            let may_be_left_out = saved.expires_ms.is_some() || !saved.planned_by.is_empty();
+            let mut copies = self.ledger.events.get(saved.event.payload.as_slice()).into_iter().flatten();
+            let is_restored = copies.any(|(topic, _)| *topic == saved.topic);
+            self.expect(is_restored || may_be_left_out, || format!("the restore of {saved:?}"));
+        }
+        self.expect(progress.events + progress.expired <= event_count, || {
+            format!("at most {event_count} events, not {progress:?}")
+        });
+    }
+
+    /// Checks that a reply has an event as the log has it, and without secrets.
+    pub(super) fn same_content(&mut self, event: &EventData, group: GroupId, stored: Stored) {
+        let content = self.window.logs.content(group, stored);
+        let is_same = match &content {
+            Some(Content::Event(logged)) => {
+                logged.payload == event.payload
+                    && logged.name == event.name
+                    && logged.ordering_key == event.ordering_key
+                    && logged.expires == event.expires
+                    && own_meta(&logged.meta) == own_meta(&event.meta)
+            }
+            Some(Content::Record(value)) => value == event.payload.as_slice(),
+            None => false,
+        };
+        let has_secrets = event.fields.as_ref().is_some_and(|fields| fields.webhook_headers.is_some());
+        self.expect(is_same && !has_secrets, || {
+            format!("the event at {stored:?} of group {group}, not {event:?}")
+        });
+    }
+
+    /// Checks that some partition of a topic has given this answer during the call.
+    pub(super) fn logged_answer(&mut self, topic: &str, answer: &EventsAnswer) {
+        if self.window.steady(topic).is_some() {
+            let is_logged = self
+                .window
+                .places(topic)
+                .iter()
+                .any(|place| self.acts(place).any(|act| act.answer == *answer));
+            self.expect(is_logged, || format!("an answer from the log, not {answer:?}"));
+        }
+    }
+
+    fn none_stays_scheduled(&mut self, topic: &str, event: &EventName) {
+        let left = self.window.lasting_events(topic, event, is_scheduled);
+        self.expect(left.is_empty(), || format!("no earlier event to stay scheduled, as {left:?} does"));
+    }
+
+    /// Checks the first fates of a name. Scheduled events come first.
+    fn fates(&mut self, topic: &str, event: &EventName, fates: &[Fate]) {
+        fates.iter().for_each(|fate| self.fate(event, fate));
+        let first = fates.first().map(|fate| fate.report.statuses.event);
+        let is_known = !self.window.lasting_events(topic, event, |_| true).is_empty();
+        let is_waiting = !self.window.lasting_events(topic, event, is_scheduled).is_empty();
+        self.expect(
+            (!is_known || first.is_some()) && (!is_waiting || first == Some(EventStatus::Scheduled)),
+            || format!("the events of topic {topic}, scheduled ones first, not {fates:?}"),
+        );
+    }
+
+    fn fate(&mut self, event: &EventName, fate: &Fate) {
+        let Some(place) = self.place_of(&fate.partition) else { return };
+        let reports = self.window.named(&place, event).into_iter().flat_map(|named| named.events);
+        let mut reports = reports
+            .filter(|report| report.view == fate.report.view && report.attempts == fate.report.attempts);
+        let is_true = reports.any(|report| self.has_statuses(&place, &report, &fate.report));
+        self.expect(is_true, || format!("a fate from the time of the call, not {:?}", fate.report));
+
+        let views = self.window.partitions(&place);
+        let deliveries = fate.report.view.deliveries.iter().zip(&fate.report.statuses.deliveries);
+        for (((name, _), status), obstacle) in deliveries.zip(&fate.obstacles) {
+            let is_true = views.iter().flatten().any(|view| {
+                let group = view.groups.iter().find(|group| group.name == *name);
+                *obstacle
+                    == match group {
+                        _ if *status != EventStatus::Buffered => None,
+                        _ if view.config.is_paused => Some(Obstacle::TopicPaused),
+                        Some(group) if group.is_paused => Some(Obstacle::GroupPaused),
+                        Some(group) if group.members == 0 => Some(Obstacle::NoConsumer),
+                        _ => None,
+                    }
+            });
+            self.expect(is_true, || format!("the obstacle for group {name}, not {obstacle:?}"));
+        }
+    }
+
+    /// Returns true if a reply has the statuses of a report, with the verdicts of the groups' filters.
+    fn has_statuses(&self, place: &Place, logged: &FateReport, shown: &FateReport) -> bool {
+        let content = logged.view.open.and_then(|(_, stored)| self.window.logs.content(place.group, stored));
+        let statuses = logged.statuses.deliveries.iter().zip(&shown.statuses.deliveries);
+        let are_deliveries_true =
+            logged.view.deliveries.iter().zip(statuses).all(|((name, _), (logged, shown))| {
+                self.window.groups(place, name).into_iter().any(|group| {
+                    let is_passed_over = group
+                        .zip(content.as_ref())
+                        .is_some_and(|(group, content)| !content.passes(&group.options.filter));
+                    *shown
+                        == if is_passed_over && *logged != EventStatus::Skipped {
+                            EventStatus::Filtered
+                        } else {
+                            *logged
+                        }
+                })
+            });
+        let is_unfiltered = logged.statuses.deliveries == shown.statuses.deliveries;
+        are_deliveries_true && (logged.statuses.event == shown.statuses.event || !is_unfiltered)
+    }
+}

@@ -1,0 +1,271 @@
+//! Listings and streams of events. Each row must have existed during the call, and each row that has
+//! existed all the time must be there, once and in order.
+
+use chronon_broker::api::internal::{
+    Item, Letter, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page, Request, StoredEvent,
+};
+use chronon_core::catalog::access::Action;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::events::{EventStatus, KeptFrom, KeptView, Stored};
+use chronon_core::types::{GroupId, Timestamp};
+
+use super::super::call::{Listing, Row};
+use super::super::logs::Place;
+use super::Judge;
+
+/// The rows that a listing may have, and those that it must have.
+#[derive(Default)]
+struct Expected {
+    possible: SortedMap<Row, (GroupId, Stored)>,
+    required: SortedSet<Row>,
+}
+
+impl Expected {
+    /// Adds the rows of a partition in each of its states.
+    fn add(&mut self, place: &Place, is_required: bool, versions: Vec<Vec<(Row, Stored)>>) {
+        let mut counts: SortedMap<Row, usize> = SortedMap::new();
+        for (row, stored) in versions.iter().flatten() {
+            self.possible.insert(*row, (place.group, *stored));
+            *counts.entry(*row).or_default() += 1;
+        }
+        let lasting = counts.into_iter().filter(|(_, count)| is_required && *count == versions.len());
+        self.required.extend(lasting.map(|(row, _)| row));
+    }
+}
+
+impl Judge<'_> {
+    pub(super) fn list_scheduled(
+        &mut self,
+        call: &ListScheduled,
+        page: &Page<StoredEvent>,
+    ) -> Option<Listing> {
+        let mut expected = Expected::default();
+        self.add_scheduled(&mut expected, &call.topic, true, by_due_time);
+        let rows = page
+            .rows
+            .iter()
+            .map(|event| (by_due_time(event.partition.id, event.due_ms, event.offset), event));
+        self.page(&expected, rows.collect(), call.limit, &page.next)
+    }
+
+    pub(super) fn list_due(&mut self, call: &ListDue, page: &Page<StoredEvent>) -> Option<Listing> {
+        let mut expected = Expected::default();
+        for topic in self.window.logs.catalog().topics.keys() {
+            if self.some_viewer(|viewer| viewer.may(Action::Read, topic, None)) {
+                // The caller's rights may have changed since an earlier page.
+                let is_required =
+                    self.window.catalogs().all(|catalog| catalog.access == self.window.logs.catalog().access)
+                        && self.all_viewers(|viewer| viewer.may(Action::Read, topic, None));
+                self.add_scheduled(&mut expected, topic, is_required, by_due_time);
+            }
+        }
+        let rows = page
+            .rows
+            .iter()
+            .map(|event| (by_due_time(event.partition.id, event.due_ms, event.offset), event));
+        self.page(&expected, rows.collect(), call.limit, &page.next)
+    }
+
+    pub(super) fn list_events(&mut self, call: &ListEvents, page: &Page<ListedEvent>) -> Option<Listing> {
+        let mut expected = Expected::default();
+        match call.status {
+            EventStatus::Scheduled => self.add_scheduled(&mut expected, &call.topic, true, by_partition),
+            EventStatus::Dead => self.add_dead(&mut expected, &call.topic, &call.group),
+            status => self.add_kept(&mut expected, &call.topic, &call.group, |_, row, shown| match status {
+                EventStatus::Ready => !row.ended,
+                _ => shown == status,
+            }),
+        }
+        let row = |listed: &ListedEvent| match listed.seq {
+            Some(seq) => by_position(listed.event.partition.id, seq, listed.event.offset),
+            None => by_partition(listed.event.partition.id, listed.event.due_ms, listed.event.offset),
+        };
+        let rows = page.rows.iter().map(|listed| (row(listed), &listed.event));
+        self.page(&expected, rows.collect(), call.limit, &page.next)
+    }
+
+    pub(super) fn list_dead(&mut self, call: &ListDead, page: &Page<Letter>) -> Option<Listing> {
+        let mut expected = Expected::default();
+        self.add_dead(&mut expected, &call.topic, &call.group);
+        page.rows.iter().for_each(|letter| self.letter(&call.group, letter));
+        let row = |letter: &Letter| by_position(letter.event.partition.id, letter.seq, letter.event.offset);
+        let rows = page.rows.iter().map(|letter| (row(letter), &letter.event));
+        self.page(&expected, rows.collect(), call.limit, &page.next)
+    }
+
+    /// Checks the items of a replay, a tail or a sync. One that `has_ended` must have all of its events.
+    pub(super) fn replayed(&mut self, has_ended: bool) {
+        let mut rows = Vec::new();
+        for item in &self.call.items {
+            match item {
+                Item::Replayed(events) => rows.extend(events.iter().map(|(seq, event)| (Some(*seq), event))),
+                Item::Synced { events, .. } => rows.extend(events.iter().map(|event| (None, event))),
+                _ => {}
+            }
+        }
+        let payload_bytes: usize = rows.iter().map(|(_, event)| event.event.payload.as_slice().len()).sum();
+        let mut expected = Expected::default();
+        let is_cut = match &self.call.request {
+            Request::Replay(call) => {
+                self.add_kept(&mut expected, &call.topic, "", |place, row, _| {
+                    [-1, 0, place.id, place.position() as i32].contains(&call.partition_id)
+                        && is_from(row, call.from)
+                        && call.until.is_none_or(|until| row.at < until)
+                });
+                self.expect(rows.len() as u64 <= call.count, || format!("no {} events", rows.len()));
+                rows.len() as u64 == call.count
+            }
+            Request::Tail(call) => {
+                self.add_kept(&mut expected, &call.topic, "", |place, row, _| {
+                    is_from(row, tail_start(&call.next_seqs, call.since, place))
+                });
+                true
+            }
+            Request::SyncPartition(call) => {
+                let Some(synced) = self.window.logs.place(call.partition_id) else { return };
+                self.add_kept(&mut expected, &synced.topic, "", |place, row, _| {
+                    place.id == synced.id && row.seq >= call.from_seq
+                });
+                payload_bytes >= call.bytes_max
+            }
+            _ => unreachable!("only these calls replay"),
+        };
+
+        let mut last_rows: SortedMap<i32, Row> = SortedMap::new();
+        for (seq, event) in rows {
+            let mut candidates = expected.possible.keys();
+            let found =
+                candidates.find(|row| (row.partition_id, row.offset) == (event.partition.id, event.offset));
+            let seq = seq.or(found.map(|row| row.rank.2)).unwrap_or(u64::MAX);
+            let row = by_position(event.partition.id, seq, event.offset);
+            self.row(&expected, row, event);
+            let last = last_rows.insert(row.partition_id, row);
+            self.expect(last < Some(row), || format!("ascending positions, not {row:?} after {last:?}"));
+            expected.required.remove(&row);
+        }
+        let is_owed = |row: &&Row| has_ended && !is_cut || last_rows.get(&row.partition_id) > Some(row);
+        let missing = expected.required.iter().find(is_owed);
+        self.expect(missing.is_none(), || format!("the event {missing:?}"));
+    }
+
+    fn page(
+        &mut self,
+        expected: &Expected,
+        rows: Vec<(Row, &StoredEvent)>,
+        limit: u32,
+        next: &str,
+    ) -> Option<Listing> {
+        self.expect(limit == 0 || rows.len() <= limit as usize, || format!("no {} rows", rows.len()));
+        let mut listing = self.call.listing.clone();
+        for (row, event) in rows {
+            self.row(expected, row, event);
+            let last = listing.rows.last().copied();
+            self.expect(last < Some(row), || format!("ascending rows, not {row:?} after {last:?}"));
+            listing.rows.push(row);
+        }
+        let is_owed = |row: &&Row| next.is_empty() || listing.rows.last() > Some(row);
+        let missing = expected.required.iter().filter(is_owed).find(|row| !listing.rows.contains(row));
+        self.expect(missing.is_none(), || format!("the event {missing:?}"));
+        (!next.is_empty()).then_some(listing)
+    }
+
+    fn row(&mut self, expected: &Expected, row: Row, event: &StoredEvent) {
+        if self.place_of(&event.partition).is_none() {
+            return;
+        }
+        match expected.possible.get(&row) {
+            Some((group, stored)) => self.same_content(&event.event, *group, *stored),
+            None => self.expect(false, || format!("only the events that were asked for, not {row:?}")),
+        }
+    }
+
+    fn add_scheduled(
+        &self,
+        expected: &mut Expected,
+        topic: &str,
+        is_required: bool,
+        order: fn(i32, i64, u64) -> Row,
+    ) {
+        for (place, is_lasting) in self.listed_places(topic) {
+            let versions = self.window.scheduled(&place).into_iter().map(|rows| {
+                rows.iter().map(|row| (order(place.id, row.due_ms, row.offset), row.stored)).collect()
+            });
+            expected.add(&place, is_required && is_lasting, versions.collect());
+        }
+    }
+
+    fn add_dead(&self, expected: &mut Expected, topic: &str, group: &str) {
+        for (place, is_lasting) in self.listed_places(topic) {
+            let versions = self.window.dead(&place, group).into_iter().map(|rows| {
+                rows.iter().map(|row| (by_position(place.id, row.seq, row.offset), row.stored)).collect()
+            });
+            expected.add(&place, is_lasting, versions.collect());
+        }
+    }
+
+    /// `is_wanted` gets each event's status in `group`, or over all groups if that is empty.
+    fn add_kept(
+        &self,
+        expected: &mut Expected,
+        topic: &str,
+        group: &str,
+        is_wanted: impl Fn(&Place, &KeptView, EventStatus) -> bool,
+    ) {
+        for (place, is_lasting) in self.listed_places(topic) {
+            let mut versions = Vec::new();
+            for mut rows in self.window.kept(&place, group) {
+                rows.retain(|(row, statuses)| {
+                    is_wanted(&place, row, *statuses.deliveries.first().unwrap_or(&statuses.event))
+                });
+                versions.push(
+                    rows.iter()
+                        .map(|(row, _)| (by_position(place.id, row.seq, row.offset), row.stored))
+                        .collect(),
+                );
+            }
+            expected.add(&place, is_lasting, versions);
+        }
+    }
+
+    /// Returns the partitions of a topic, each with true if it has existed all the time.
+    fn listed_places(&self, topic: &str) -> Vec<(Place, bool)> {
+        let lasting_count = self.window.lasting_places(topic).len();
+        let places = self.window.places(topic).into_iter().enumerate();
+        places.map(|(index, place)| (place, index < lasting_count)).collect()
+    }
+}
+
+/// Returns true if a call asks for the next page of an earlier one.
+pub(in super::super) fn continues_a_listing(request: &Request) -> bool {
+    match request {
+        Request::ListScheduled(call) => !call.page.is_empty(),
+        Request::ListDue(call) => !call.page.is_empty(),
+        Request::ListEvents(call) => !call.page.is_empty(),
+        Request::ListDead(call) => !call.page.is_empty(),
+        _ => false,
+    }
+}
+
+fn by_due_time(partition_id: i32, due_ms: i64, offset: u64) -> Row {
+    Row { rank: (due_ms, partition_id.into(), offset), partition_id, offset }
+}
+
+fn by_partition(partition_id: i32, due_ms: i64, offset: u64) -> Row {
+    Row { rank: (partition_id.into(), due_ms, offset), partition_id, offset }
+}
+
+fn by_position(partition_id: i32, seq: u64, offset: u64) -> Row {
+    Row { rank: (partition_id.into(), 0, seq), partition_id, offset }
+}
+
+fn is_from(row: &KeptView, from: KeptFrom) -> bool {
+    match from {
+        KeptFrom::Seq(seq) => row.seq >= seq,
+        KeptFrom::Time(time) => row.at >= time,
+    }
+}
+
+fn tail_start(next_seqs: &[(i32, u64)], since: Timestamp, place: &Place) -> KeptFrom {
+    let next = next_seqs.iter().find(|(id, _)| *id == place.id);
+    next.map_or(KeptFrom::Time(since), |(_, seq)| KeptFrom::Seq(*seq))
+}

@@ -1,0 +1,161 @@
+//! The replies about recurring schedules and scheduled webhooks.
+
+use chronon_broker::api::internal::{
+    Backfill, Backfilled, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, Receipt, Schedule,
+    ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SetSchedule, TriggerSchedule, UpdateSchedule,
+    WebhookOutcome, WebhookTiming,
+};
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{EventsCommand, RecurringView, Rule};
+
+use super::super::super::names::MIX_HOOK_TOPIC;
+use super::super::effects::{has_parts, rule_of};
+use super::super::logs::{Content, Place};
+use super::Judge;
+
+impl Judge<'_> {
+    pub(super) fn set_schedule(&mut self, call: &SetSchedule, schedule: &Schedule) {
+        self.schedule(&call.topic, &call.name, schedule);
+        let rule = rule_of(&call.cron, &call.zone, call.every_ms);
+        let mut versions = self.ledger.versions(&call.topic, &call.name).iter();
+        let is_stored =
+            versions.any(|version| version.rule == rule && version.template.payload == call.event.payload);
+        self.expect(is_stored, || "the schedule in the log".to_owned());
+    }
+
+    pub(super) fn update_schedule(&mut self, call: &UpdateSchedule, schedule: &Schedule) {
+        self.schedule(&call.topic, &call.name, schedule);
+        let is_stored =
+            self.ledger.versions(&call.topic, &call.name).iter().any(|version| has_parts(version, call));
+        self.expect(is_stored, || "the change in the log".to_owned());
+    }
+
+    pub(super) fn get_schedule(&mut self, call: &GetSchedule, schedule: &Schedule, template: &EventData) {
+        self.schedule(&call.topic, &call.name, schedule);
+        let is_stored = self.stored_schedules(&call.topic, &call.name).iter().any(|(place, view)| {
+            let content = self.window.logs.content(place.group, view.made);
+            view.rule == schedule.rule
+                && content.is_some_and(|content| content.payload() == template.payload.as_slice())
+        });
+        let has_secrets = template.fields.as_ref().is_some_and(|fields| fields.webhook_headers.is_some());
+        self.expect((is_stored || self.window.steady(&call.topic).is_none()) && !has_secrets, || {
+            format!("the stored template without its secrets, not {template:?}")
+        });
+    }
+
+    pub(super) fn list_schedules(&mut self, call: &ListSchedules, schedules: &[Schedule]) {
+        schedules.iter().for_each(|schedule| self.schedule(&call.topic, &schedule.name, schedule));
+        let names: Vec<&String> = schedules.iter().map(|schedule| &schedule.name).collect();
+        self.expect(names.is_sorted_by(|name, next| name < next), || {
+            format!("an order by name, not {names:?}")
+        });
+        for place in self.window.lasting_places(&call.topic) {
+            let versions = self.window.schedules(&place);
+            for name in versions[0].iter().map(|view| &view.name) {
+                let is_lasting = versions.iter().all(|views| views.iter().any(|view| view.name == *name));
+                self.expect(!is_lasting || names.contains(&name), || {
+                    format!("schedule {name} among {names:?}")
+                });
+            }
+        }
+    }
+
+    pub(super) fn pause_schedule(&mut self, call: &PauseSchedule, schedule: &Schedule) {
+        self.schedule(&call.topic, &call.name, schedule);
+        self.in_some_partition(&call.topic, |command| {
+            matches!(command, EventsCommand::Pause { schedule, pauses, .. } if *schedule == call.name && *pauses == call.pauses)
+        });
+    }
+
+    pub(super) fn delete_schedule(&mut self, call: &DeleteSchedule) {
+        self.in_some_partition(
+            &call.topic,
+            |command| matches!(command, EventsCommand::Forget { schedule, .. } if *schedule == call.name),
+        );
+    }
+
+    pub(super) fn trigger_schedule(&mut self, call: &TriggerSchedule, receipt: &Receipt) {
+        let verdict = (receipt.partition_id, receipt.published.clone());
+        let payloads =
+            self.ledger.versions(&call.topic, &call.name).iter().map(|version| &version.template.payload);
+        let mut verdicts = payloads.filter_map(|payload| self.ledger.verdicts.get(payload.as_slice()));
+        let is_logged = verdicts.any(|verdicts| verdicts.contains(&verdict));
+        self.expect(is_logged, || format!("a verdict from the log, not {receipt:?}"));
+    }
+
+    pub(super) fn backfill(&mut self, call: &Backfill, backfilled: Backfilled) {
+        let count = i64::from(backfilled.published + backfilled.duplicates);
+        let is_count = |(_, view): &(Place, RecurringView)| match view.rule {
+            Rule::Every { ms } => count == call.to_ms / ms as i64 - (call.from_ms - 1) / ms as i64,
+            Rule::Cron { .. } => count <= (call.to_ms - call.from_ms) / 1000 + 1,
+        };
+        let is_true = self.stored_schedules(&call.topic, &call.name).iter().any(is_count);
+        self.expect(is_true || self.window.steady(&call.topic).is_none(), || {
+            format!("one occurrence for each instant, not {backfilled:?}")
+        });
+    }
+
+    pub(super) fn schedule_webhook(&mut self, call: &ScheduleWebhook, scheduled: &ScheduledWebhook) {
+        let is_named = !scheduled.id.is_empty() && (call.id.is_empty() || call.id == scheduled.id);
+        self.expect(scheduled.topic == MIX_HOOK_TOPIC && is_named, || {
+            format!("its topic and id, not {scheduled:?}")
+        });
+        match (&call.timing, &scheduled.outcome) {
+            (WebhookTiming::Once(_), WebhookOutcome::Once(replaced)) => {
+                self.logged_verdict(call.body.as_slice(), &replaced.receipt);
+            }
+            (WebhookTiming::Recurring { .. }, WebhookOutcome::Recurring(schedule)) => {
+                self.schedule(MIX_HOOK_TOPIC, &scheduled.id, schedule);
+            }
+            _ => self.expect(false, || format!("an outcome of its kind, not {scheduled:?}")),
+        }
+    }
+
+    fn schedule(&mut self, topic: &str, name: &str, schedule: &Schedule) {
+        let is_stored = self.stored_schedules(topic, name).iter().any(|(place, view)| {
+            let Some(Content::Event(template)) = self.window.logs.content(place.group, view.made) else {
+                return false;
+            };
+            let terms = template.fields.and_then(|fields| fields.schedule_terms).unwrap_or_default();
+            view.rule == schedule.rule
+                && view.is_paused == schedule.is_paused
+                && terms.options == schedule.options
+        });
+        let is_named = schedule.topic == topic && schedule.name == name;
+        self.expect(is_named && (is_stored || self.window.steady(topic).is_none()), || {
+            format!("a version of the schedule from the time of the call, not {schedule:?}")
+        });
+
+        let next_ms = &schedule.next_ms;
+        let is_next = match schedule.rule {
+            _ if schedule.is_paused => next_ms.is_empty(),
+            Rule::Every { ms } if schedule.options == ScheduleOptions::default() => {
+                let ms = ms as i64;
+                next_ms.len() == 3
+                    && next_ms[0] % ms == 0
+                    && next_ms[0] > *self.wall_ms.start()
+                    && next_ms.windows(2).all(|pair| pair[1] == pair[0] + ms)
+            }
+            _ => next_ms.len() <= 3,
+        };
+        self.expect(is_next, || format!("the next due times, not those of {schedule:?}"));
+    }
+
+    /// Returns the versions of a schedule during the call.
+    fn stored_schedules(&self, topic: &str, name: &str) -> Vec<(Place, RecurringView)> {
+        let mut versions = Vec::new();
+        for place in self.window.places(topic) {
+            let views = self.window.schedules(&place).into_iter().flatten().filter(|view| view.name == name);
+            versions.extend(views.map(|view| (place.clone(), view)));
+        }
+        versions.dedup();
+        versions
+    }
+
+    #[track_caller]
+    fn in_some_partition(&mut self, topic: &str, is_it: impl Fn(&EventsCommand) -> bool) {
+        let is_logged =
+            self.window.places(topic).iter().any(|place| self.acts(place).any(|act| is_it(&act.command)));
+        self.expect(is_logged || self.window.steady(topic).is_none(), || "the change in the log".to_owned());
+    }
+}

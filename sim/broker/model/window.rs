@@ -1,0 +1,216 @@
+//! The states that the cluster has had during a call. A linearizable read returns one of them.
+
+use chronon_core::builtin::{BuiltinQuery, BuiltinState};
+use chronon_core::catalog::{Endpoint, TopicEntry};
+use chronon_core::coordinator::{
+    CoordinatorAnswer, CoordinatorQuery, KafkaGroup, TransactionKey, TransactionView,
+};
+use chronon_core::events::{
+    DeadView, EventName, EventStatus, Events, EventsQuery, EventsState, EventsView, FateQuery, FateReport,
+    FateView, GroupView, KeptFrom, KeptView, LogId, LogPage, LogRead, NamedEvents, PartitionView,
+    RecurringView, ScheduledView, Statuses,
+};
+use chronon_core::kernel::{ChrApplication, QueryContext};
+use chronon_core::types::Op;
+
+use super::logs::{Catalog, Logs, Place, ask, number_of};
+use crate::time::WorldTime;
+
+/// The period from `since` until now. Each query returns one answer for each state, oldest first.
+#[derive(Clone, Copy)]
+pub(crate) struct Window<'a> {
+    pub logs: &'a Logs,
+    pub since: WorldTime,
+}
+
+impl<'a> Window<'a> {
+    /// Returns the window that has only the current state.
+    pub(crate) fn present(logs: &'a Logs) -> Self {
+        Self { logs, since: WorldTime::from_nanos(u64::MAX) }
+    }
+
+    pub(super) fn catalogs(self) -> impl Iterator<Item = &'a Catalog> {
+        self.logs.catalogs.since(self.since).map(|catalog| &**catalog)
+    }
+
+    /// Returns false if a change of the catalog may have been overwritten within its own entry.
+    pub(super) fn shows_every_change(self) -> bool {
+        self.catalogs().skip(1).all(|catalog| !catalog.is_batch)
+    }
+
+    /// Returns the versions of a topic, with `None` where it is absent or being deleted.
+    pub(super) fn versions(self, topic: &str) -> Vec<Option<&'a TopicEntry>> {
+        self.catalogs().map(|catalog| catalog.topic(topic)).collect()
+    }
+
+    /// Returns the first version of a topic, if the same topic has existed all the time.
+    pub(super) fn steady(self, topic: &str) -> Option<&'a TopicEntry> {
+        let versions = self.versions(topic);
+        let first = versions[0]?;
+        let is_same = |version: &Option<&TopicEntry>| {
+            version.is_some_and(|entry| entry.topic.number == first.topic.number)
+        };
+        versions.iter().all(is_same).then_some(first)
+    }
+
+    /// Returns the partitions that a topic has had all the time.
+    pub(super) fn lasting_places(self, topic: &str) -> Vec<Place> {
+        self.steady(topic).map(|entry| self.logs.open_places(entry)).unwrap_or_default()
+    }
+
+    /// Returns the partitions that a topic has now, with the children of pending splits.
+    pub(crate) fn places(self, topic: &str) -> Vec<Place> {
+        self.logs.catalog().topic(topic).map(|entry| self.logs.places(entry)).unwrap_or_default()
+    }
+
+    /// Returns a partition whose topic has existed all the time.
+    pub(super) fn steady_place(self, id: i32) -> Option<Place> {
+        let place = self.logs.place(id)?;
+        (self.steady(&place.topic)?.topic.number == number_of(id)).then_some(place)
+    }
+
+    pub(super) fn endpoints(self, topic: &str, name: &str) -> Vec<Option<&'a Endpoint>> {
+        let find =
+            |entry: &'a TopicEntry| entry.topic.endpoints.iter().find(|endpoint| endpoint.name == name);
+        self.versions(topic).into_iter().map(|version| version.and_then(find)).collect()
+    }
+
+    pub(super) fn views(self, place: &Place, query: &EventsQuery) -> Vec<EventsView> {
+        let view = |state| Events.query(state, query.clone(), &mut QueryContext { op: Op::GENESIS });
+        self.states(place).map(view).collect()
+    }
+
+    pub(crate) fn partitions(self, place: &Place) -> Vec<Option<PartitionView>> {
+        let views = self.views(place, &EventsQuery::Partition { topic: place.name.clone() });
+        let partition =
+            |view| if let EventsView::Partition(partition) = view { Some(partition) } else { None };
+        views.into_iter().map(partition).collect()
+    }
+
+    pub(super) fn groups(self, place: &Place, group: &str) -> Vec<Option<GroupView>> {
+        let find = |partition: PartitionView| partition.groups.into_iter().find(|view| view.name == group);
+        self.partitions(place).into_iter().map(|partition| partition.and_then(find)).collect()
+    }
+
+    /// Like [`Self::groups`], for all partitions of a topic.
+    pub(super) fn groups_in_topic(self, topic: &str, group: &str) -> Vec<Option<GroupView>> {
+        self.places(topic).iter().flat_map(|place| self.groups(place, group)).collect()
+    }
+
+    pub(super) fn scheduled(self, place: &Place) -> Vec<Vec<ScheduledView>> {
+        let views = self.views(place, &EventsQuery::Scheduled { topic: place.name.clone(), after: None });
+        let rows = |view| if let EventsView::Scheduled(rows) = view { rows } else { Vec::new() };
+        views.into_iter().map(rows).collect()
+    }
+
+    /// Returns the retained events, with their statuses in `group` unless that is empty.
+    pub(super) fn kept(self, place: &Place, group: &str) -> Vec<Vec<(KeptView, Statuses)>> {
+        let query =
+            EventsQuery::Kept { topic: place.name.clone(), group: group.to_owned(), from: KeptFrom::Seq(0) };
+        let rows = |view| match view {
+            FateView::Rows(EventsView::Kept { rows, .. }, statuses) => {
+                rows.into_iter().zip(statuses).collect()
+            }
+            _ => Vec::new(),
+        };
+        self.fates(place, &FateQuery::Rows(query)).into_iter().map(rows).collect()
+    }
+
+    /// Returns the last known row of the event at a position of the ready sequence.
+    pub(super) fn kept_at(self, place: &Place, seq: u64) -> Option<KeptView> {
+        let query =
+            EventsQuery::Kept { topic: place.name.clone(), group: String::new(), from: KeptFrom::Seq(seq) };
+        self.views(place, &query).into_iter().rev().find_map(|view| match view {
+            EventsView::Kept { rows, .. } => rows.into_iter().next().filter(|row| row.seq == seq),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn dead(self, place: &Place, group: &str) -> Vec<Vec<DeadView>> {
+        let query = EventsQuery::Dead { topic: place.name.clone(), group: group.to_owned(), from: 0 };
+        let rows = |view| if let EventsView::Dead(rows) = view { rows } else { Vec::new() };
+        self.views(place, &query).into_iter().map(rows).collect()
+    }
+
+    pub(crate) fn schedules(self, place: &Place) -> Vec<Vec<RecurringView>> {
+        let views = self.views(place, &EventsQuery::Recurring { topic: place.name.clone() });
+        let rows = |view| if let EventsView::Recurring(rows) = view { rows } else { Vec::new() };
+        views.into_iter().map(rows).collect()
+    }
+
+    pub(super) fn named(self, place: &Place, event: &EventName) -> Vec<NamedEvents> {
+        let views = self.fates(place, &FateQuery::Named { topic: place.name.clone(), event: event.clone() });
+        let named = |view| match view {
+            FateView::Named(named) => named,
+            _ => NamedEvents::default(),
+        };
+        views.into_iter().map(named).collect()
+    }
+
+    /// Returns the events of a name that have satisfied `is_wanted` all the time.
+    pub(super) fn lasting_events(
+        self,
+        topic: &str,
+        event: &EventName,
+        is_wanted: fn(EventStatus) -> bool,
+    ) -> Vec<(Place, FateReport)> {
+        let mut lasting = Vec::new();
+        for place in self.lasting_places(topic) {
+            let versions = self.named(&place, event);
+            for report in &versions[0].events {
+                let is_it = |other: &FateReport| {
+                    other.view.offset == report.view.offset && is_wanted(other.statuses.event)
+                };
+                if versions.iter().all(|version| version.events.iter().any(is_it)) {
+                    lasting.push((place.clone(), report.clone()));
+                }
+            }
+        }
+        lasting
+    }
+
+    /// Reads a partition as a Kafka log.
+    pub(crate) fn pages(self, place: &Place) -> Vec<LogPage> {
+        let log = LogId { topic: place.name.clone(), id: number_of(place.id) };
+        let reads = vec![LogRead { log, from: 0, since_ms: None, bytes_max: u32::MAX }];
+        let page =
+            |view| if let FateView::Logs(mut pages) = view { pages.remove(0) } else { LogPage::default() };
+        self.fates(place, &FateQuery::Logs { reads, bytes_max: u32::MAX }).into_iter().map(page).collect()
+    }
+
+    /// Asks the coordinator. A refusal is `None`.
+    pub(super) fn coordinator(self, query: &CoordinatorQuery) -> Vec<Option<CoordinatorAnswer>> {
+        let states = self.logs.states(self.logs.catalog_group, self.since).into_iter();
+        states.map(|state| ask(state, BuiltinQuery::coordinator(query)).coordinator()?.ok()).collect()
+    }
+
+    pub(super) fn kafka_groups(self, group: &str) -> Vec<Option<KafkaGroup>> {
+        let view = |answer| if let Some(CoordinatorAnswer::Group(view)) = answer { Some(view) } else { None };
+        self.coordinator(&CoordinatorQuery::Group(group.to_owned())).into_iter().map(view).collect()
+    }
+
+    pub(super) fn transactions(self, key: TransactionKey) -> Vec<Option<TransactionView>> {
+        let view =
+            |answer| if let Some(CoordinatorAnswer::Transaction(view)) = answer { Some(view) } else { None };
+        self.coordinator(&CoordinatorQuery::Transaction(key)).into_iter().map(view).collect()
+    }
+
+    fn fates(self, place: &Place, query: &FateQuery) -> Vec<FateView> {
+        self.states(place).map(|state| state.fates(query)).collect()
+    }
+
+    /// A group that has no entry yet is empty.
+    fn states(self, place: &Place) -> impl Iterator<Item = &'a EventsState> + use<'a> {
+        let mut states: Vec<&EventsState> = Vec::new();
+        for state in self.logs.states(place.group, self.since) {
+            let BuiltinState::Events(state) = state else {
+                unreachable!("a partition is in a group of events")
+            };
+            states.push(state);
+        }
+        if states.is_empty() {
+            states.push(&self.logs.empty);
+        }
+        states.into_iter()
+    }
+}

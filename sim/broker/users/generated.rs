@@ -1,0 +1,70 @@
+//! Connects the generator to the brokers, and shows its calls to the reference model.
+
+use chronon_broker::api::internal::{CallId, Item, Refused, Response};
+use chronon_core::types::{GroupInit, NodeId};
+
+use super::super::generator::{Generator, Moment, Planned};
+use super::super::history::Findings;
+use super::super::model::Model;
+use super::calls::{Caller, Turn};
+use crate::config::BrokerSetup;
+
+#[derive(Clone)]
+pub(crate) struct Generated {
+    generator: Generator,
+    pub model: Model,
+}
+
+impl Generated {
+    /// Returns `None` if the run has no generator. `groups` are those of the brokers.
+    pub(crate) fn new(setup: &BrokerSetup, groups: &[GroupInit], nodes: &[NodeId]) -> Option<Self> {
+        let generator = Generator::new(setup.generator.as_ref()?, nodes, setup.access);
+        Some(Self { generator, model: Model::new(groups, nodes.len()) })
+    }
+
+    pub(crate) fn owed(&self, findings: &mut Findings) {
+        self.model.owed(findings);
+        findings.check("UsersServed", self.generator.is_idle(), || {
+            "expected the generator to finish, but its calls go on".to_owned()
+        });
+    }
+
+    pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
+        let moment = Moment {
+            now: turn.now,
+            wall_ms: turn.wall_ms,
+            is_healed: turn.is_healed,
+            draw: turn.draw,
+            logs: self.model.logs(),
+        };
+        self.generator.tick(moment).into_iter().for_each(|planned| self.call(planned, turn));
+    }
+
+    pub(super) fn receive(&mut self, call: CallId, item: &Item, turn: &mut Turn<'_>) {
+        self.model.streamed(turn.now, call, item, &mut turn.history.findings);
+        self.generator.receive(item, turn.draw);
+    }
+
+    pub(super) fn ended(
+        &mut self,
+        call: CallId,
+        items: Vec<Item>,
+        result: &Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) {
+        self.model.answered(turn.now, call, result, &mut turn.history.findings);
+        if let Some(next_page) = self.generator.ended(call, items, result, turn.draw) {
+            self.call(next_page, turn);
+        }
+    }
+
+    fn call(&mut self, planned: Planned, turn: &mut Turn<'_>) {
+        let first = planned.machine.unwrap_or_else(|| turn.some_machine());
+        let machine = turn.serving_machine(first);
+        let caller = (Caller::Generator, planned.credential.clone());
+        turn.call_with(machine, caller, planned.request.clone(), planned.patience_ns);
+        let call = turn.calls.last();
+        self.model.asked(turn.now, call, machine, &planned.credential, &planned.request);
+        self.generator.called(call, machine, planned);
+    }
+}

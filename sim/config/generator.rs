@@ -1,0 +1,35 @@
+//! The settings of the generator of calls, and the seeds that have it.
+
+use super::{LARGE, RunConfig};
+use crate::random::{Purpose, Randomness};
+use crate::time::MILLISECOND;
+
+/// The user who draws every call of the API at random.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct GeneratorSetup {
+    /// The mean time between two bursts of one to three calls.
+    pub every_ns: u64,
+    /// The seed of the calls that are turned off. Zero leaves all on.
+    pub mix: u32,
+    /// The names of further calls that are turned off.
+    pub without: Vec<String>,
+}
+
+impl RunConfig {
+    /// Gives the generator to two in three of the seeds that have brokers.
+    pub(super) fn draw_generator(&mut self) {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[GENERATOR]);
+        if let Some(broker) = &mut self.broker
+            && draw.below(3) > 0
+            && !LARGE.contains(&self.seed)
+        {
+            let every_ns = draw.between(60, 200) * MILLISECOND;
+            broker.generator =
+                Some(GeneratorSetup { every_ns, mix: draw.between(1, 999_999) as u32, without: Vec::new() });
+        }
+    }
+}
+
+/// Draw key for the generator.
+const GENERATOR: u64 = 0xb9;
