@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use chronon_core::builtin::Builtin;
-use chronon_core::kernel::{Batch, Command, Executor, Outcome};
+use chronon_core::codec;
+use chronon_core::kernel::{Batch, Command, Executor, Outcome, Schema};
 use chronon_core::types::{
     Blob, ClientId, Entry, EntryHeader, EntryKind, GroupInit, NoMarks, RequestNumber, SessionId, Timestamp,
     View,
@@ -19,7 +20,7 @@ pub(crate) struct Scripted {
 
 impl Scripted {
     pub(crate) fn new(init: &GroupInit) -> Self {
-        let payload = batch(&Command::register(CLIENT));
+        let payload = batch(&[Command::register(CLIENT)]);
         let time = Timestamp::from_nanos(START_NS - 1);
         let registration = Entry::next(&init.genesis(), EntryKind::Commands, View::new(1), time, payload);
         let (executor, head) = (Executor::new(Builtin, init.clone()), init.genesis());
@@ -30,12 +31,28 @@ impl Scripted {
 
     /// Executes a command `at_ns` after the start.
     pub(crate) fn execute(&mut self, at_ns: u64, body: &[u8]) -> (Entry, Outcome) {
-        self.number += 1;
-        let (session, number) = (SessionId::new(1), RequestNumber::new(self.number));
-        let command = Command { client: CLIENT, session, number, body: Blob::from(body.to_vec()) };
-        let entry = self.next(at_ns, EntryKind::Commands, batch(&command));
-        let outcome = self.apply(&entry).expect("a command has an outcome");
-        (entry, outcome)
+        let (entry, mut outcomes) = self.execute_all(at_ns, vec![Blob::from(body.to_vec())]);
+        (entry, outcomes.pop().expect("a command has an outcome"))
+    }
+
+    /// Executes several commands in one entry.
+    pub(crate) fn execute_all(&mut self, at_ns: u64, bodies: Vec<Blob>) -> (Entry, Vec<Outcome>) {
+        let mut commands = Vec::new();
+        for body in bodies {
+            self.number += 1;
+            let number = RequestNumber::new(self.number);
+            commands.push(Command { client: CLIENT, session: SessionId::new(1), number, body });
+        }
+        let entry = self.next(at_ns, EntryKind::Commands, batch(&commands));
+        let outcomes = self.apply(&entry);
+        (entry, outcomes)
+    }
+
+    /// Activates a schema `at_ns` after the start.
+    pub(crate) fn activate(&mut self, at_ns: u64, schema: Schema) -> Entry {
+        let entry = self.next(at_ns, EntryKind::Activation, codec::encode(&schema).into());
+        self.apply(&entry);
+        entry
     }
 
     /// Fires the timers that are due `at_ns` after the start.
@@ -49,20 +66,20 @@ impl Scripted {
         Entry::next(&self.head, kind, View::new(1), Timestamp::from_nanos(START_NS + at_ns), payload)
     }
 
-    fn apply(&mut self, entry: &Entry) -> Option<Outcome> {
+    fn apply(&mut self, entry: &Entry) -> Vec<Outcome> {
         let mut executed = Vec::new();
         self.executor.apply(entry, &mut executed, &mut NoMarks).expect("the application does not halt");
         self.head = *entry.header();
-        executed.pop().map(|done| done.outcome)
+        executed.into_iter().map(|done| done.outcome).collect()
     }
 }
 
-fn batch(command: &Command) -> Bytes {
+fn batch(commands: &[Command]) -> Bytes {
     let mut batch = Batch::with_room(0);
-    batch.push(command);
+    commands.iter().for_each(|command| batch.push(command));
     batch.finish()
 }
 
 const CLIENT: ClientId = ClientId::new(1);
 /// The log's time at the start: 2026-01-01T00:00:00Z.
-const START_NS: u64 = 1_767_225_600_000_000_000;
+pub(crate) const START_NS: u64 = 1_767_225_600_000_000_000;

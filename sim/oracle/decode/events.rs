@@ -3,21 +3,30 @@
 use std::borrow::Cow;
 
 use chronon_core::codec;
-use chronon_core::events::EventsCommand;
+use chronon_core::events::{EventsCommand, LogCommand, LogId};
 use chronon_core::model::{PartitionName, Retention};
 
 /// The index of each event that has optional fields, with their size. That of an origin does not count.
 pub(crate) type FieldSizes = Vec<(usize, u64)>;
 
 /// Returns the folded form of the command in a body, without the optional fields of its events. A body
-/// without a whole envelope is returned as it is. So are the names in a command about Kafka logs.
+/// without a whole envelope is returned as it is.
 pub(crate) fn open(body: &[u8]) -> (Cow<'_, [u8]>, FieldSizes) {
     unwrap(body).unwrap_or((Cow::Borrowed(body), Vec::new()))
 }
 
-/// Returns true if a folded command is one about Kafka logs or transactions.
-pub(crate) fn is_about_logs(command: &[u8]) -> bool {
-    command.starts_with(&LOG)
+/// Like [`open`], for a valid command about Kafka logs or transactions.
+pub(crate) fn open_log(body: &[u8]) -> Option<(LogCommand, FieldSizes)> {
+    let (fields, positional) = body.strip_prefix(&TAGGED).map_or(Some((&[][..], body)), split_counted)?;
+    let mut command: LogCommand = codec::decode(positional.strip_prefix(&LOG)?).ok()?;
+    if let Some(positions) = field(fields, POSITIONS_FIELD) {
+        let positions: Vec<Option<u32>> = codec::decode(positions).ok()?;
+        for (log, position) in logs_of(&mut command).into_iter().zip(positions) {
+            log.topic = PartitionName { topic: &log.topic, position }.encode();
+        }
+    }
+    let sizes = field(fields, EVENTS_FIELD).map_or(Some(Vec::new()), field_sizes)?;
+    Some((command, sizes))
 }
 
 /// Returns true if a folded command is one about fates, schedules or splits.
@@ -28,7 +37,7 @@ pub(crate) fn is_extended(command: &[u8]) -> bool {
 fn unwrap(body: &[u8]) -> Option<(Cow<'_, [u8]>, FieldSizes)> {
     let (fields, positional) = split_counted(body.strip_prefix(&TAGGED)?)?;
     let mut command = Cow::Borrowed(positional);
-    if let Some(positions) = field(fields, POSITIONS_FIELD).filter(|_| !is_about_logs(positional)) {
+    if let Some(positions) = field(fields, POSITIONS_FIELD) {
         let [Some(position)] = codec::decode::<Vec<Option<u32>>>(positions).ok()?[..] else { return None };
         command = with_position(positional, position)?.into();
     }
@@ -41,6 +50,19 @@ fn unwrap(body: &[u8]) -> Option<(Cow<'_, [u8]>, FieldSizes)> {
     }
     let sizes = field(fields, EVENTS_FIELD).map_or(Some(Vec::new()), field_sizes)?;
     Some((command, sizes))
+}
+
+fn logs_of(command: &mut LogCommand) -> Vec<&mut LogId> {
+    use LogCommand as C;
+    match command {
+        C::Append { log, .. }
+        | C::Truncate { log, .. }
+        | C::Compact { log, .. }
+        | C::Cleaned { log, .. }
+        | C::Restore { log, .. } => vec![log],
+        C::Stage { parts, .. } => parts.iter_mut().map(|part| &mut part.log).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Every such command has its topic after its tag and its variant.

@@ -183,6 +183,23 @@ impl Attempts {
         Ok(())
     }
 
+    /// Records and checks an acknowledgement that a transaction has staged. It may not be late.
+    pub(super) fn staged(&mut self, ack: &Settlement, times: Times) -> Result<(), Broken> {
+        let recent = self.recent(ack.seq, times).filter(|recent| recent.latest.granted == ack.granted);
+        let Some(mut recent) = recent else { return Ok(()) };
+        if !matches!(recent.latest.state, State::Open | State::Unknown) {
+            let what = format!(
+                "expected a transaction not to take attempt {} of event {}, because the attempt has ended \
+                 ({:?}), but it did",
+                ack.attempt, ack.seq, recent.latest.state
+            );
+            return Err(Broken::new("LateAckHolds", what));
+        }
+        recent.latest.state = State::Closed;
+        self.events.insert(ack.seq, recent);
+        Ok(())
+    }
+
     /// Records a settlement that the group refused.
     pub(super) fn refused(
         &mut self,

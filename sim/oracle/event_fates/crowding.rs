@@ -1,5 +1,5 @@
-//! Tracks whether a topic's table of message ids may have been full, which lets it evict the ids of
-//! finished events within their window. `RetentionHolds` checks the evictions themselves.
+//! Tracks whether a topic may have forgotten the id of a finished event within its present window:
+//! because its table was full, or under an earlier window. `RetentionHolds` checks the evictions themselves.
 
 use chronon_core::events::TopicConfig;
 
@@ -9,14 +9,29 @@ pub(super) struct Crowding {
     ids: u64,
     /// The number of events that may share their id.
     duplicates: u64,
-    /// The last time at which an id may have been evicted early.
+    /// The ids that were accepted up to this time may have been evicted early.
     evicted_at: Option<u64>,
+    /// Likewise for the events that share their id, under an earlier limit.
+    duplicates_evicted_at: Option<u64>,
 }
 
 impl Crowding {
     /// Records the size of the table at the end of a log entry.
     pub(super) fn counted(&mut self, ids: u64) {
         self.ids = ids;
+    }
+
+    /// Returns an upper bound on the size of the table.
+    pub(super) fn ids_max(&self) -> u64 {
+        self.ids
+    }
+
+    /// Records the end of a configuration. Wider limits do not bring back what it let the topic forget.
+    pub(super) fn end_config(&mut self, config: &TopicConfig, now: u64) {
+        self.evicted_at = self.evicted_at.max(now.checked_sub(config.dedup_window.as_nanos()));
+        if self.duplicates > config.dedup_ids_max {
+            self.duplicates_evicted_at = Some(now);
+        }
     }
 
     /// Records an attempt to add an id. Returns true if the table may be full.
@@ -36,6 +51,8 @@ impl Crowding {
 
     /// Returns true if a finished event, which may share its id, may have been forgotten early.
     pub(super) fn may_have_forgotten(&self, config: &TopicConfig, accepted_at: u64) -> bool {
-        self.may_have_evicted(accepted_at) || self.duplicates > config.dedup_ids_max
+        self.may_have_evicted(accepted_at)
+            || self.duplicates > config.dedup_ids_max
+            || self.duplicates_evicted_at.is_some_and(|at| accepted_at <= at)
     }
 }

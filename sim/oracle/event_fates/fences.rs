@@ -6,6 +6,7 @@ use chronon_core::model::PublishOutcome;
 use chronon_core::types::Hash;
 
 use super::Compared;
+use super::arrivals::{IdUse, results};
 use super::broken::Broken;
 use super::topic::{Topic, ordering_key};
 
@@ -17,46 +18,38 @@ pub(super) fn check(
     now: u64,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
-    let (topic, results): (_, Vec<(&NewEvent, &Published)>) = match (command, answer) {
-        (EventsCommand::Publish { topic, events }, EventsAnswer::Published(results)) => {
-            (topic, events.iter().zip(results).collect())
-        }
-        (EventsCommand::Forward { topic, events, .. }, EventsAnswer::Forwarded(results)) => (
-            topic,
-            events
-                .iter()
-                .zip(results)
-                .filter_map(|(sent, result)| Some((&sent.event, result.as_ref()?)))
-                .collect(),
-        ),
-        _ => return Ok(()),
+    let (EventsCommand::Publish { topic, .. } | EventsCommand::Forward { topic, .. }) = command else {
+        return Ok(());
     };
     let Some(topic) = topics.get(topic) else { return Ok(()) };
-    for (event, result) in results {
-        let is_fenced = topic.fences.iter().any(|half| contains(*half, event));
-        let known = topic.names.get(&event.name);
+    let mut results = results(command, answer).into_iter();
+    results.try_for_each(|published| check_event(topic, published, extended.is_some(), now, compared))
+}
+
+/// Checks the result for one event that was routed to the topic by its key.
+pub(super) fn check_event(
+    topic: &Topic,
+    (event, result): (&NewEvent, &Published),
+    is_replacement: bool,
+    now: u64,
+    compared: &mut Compared,
+) -> Result<(), Broken> {
+    let is_fenced = topic.fences.iter().any(|half| contains(*half, event));
+    let id_use = || topic.id_use(&event.name, now);
+    compared.dedup += u64::from(is_fenced);
+    let (invariant, expected) = match PublishOutcome::from(result) {
         // A replacement stays with the earlier events of its id.
-        let may_stay = extended.is_some() && (known.is_some() || topic.unsure.contains(&event.name));
-        let is_duplicate = !event.allow_duplicate && known.is_some_and(|known| topic.remembers(known, now));
-        compared.dedup += u64::from(is_fenced);
-        let (invariant, expected) = match result {
-            Published::Accepted { .. } if is_fenced && !may_stay => {
-                ("DedupHolds", "to go to the child that has its key")
-            }
-            _ if PublishOutcome::from(result) == PublishOutcome::KeyMoved && !is_fenced => {
-                ("KeyOrder", "to stay, because no split has moved its key")
-            }
-            _ if PublishOutcome::from(result) == PublishOutcome::KeyMoved && is_duplicate => {
-                ("DedupHolds", "to be a duplicate of an event from before the split")
-            }
-            _ => continue,
-        };
-        return Err(Broken::new(
-            invariant,
-            format!("expected event {:?} {expected}, but the result is {result:?}", event.name),
-        ));
-    }
-    Ok(())
+        PublishOutcome::Accepted { .. } if is_fenced && (!is_replacement || id_use() == IdUse::Free) => {
+            ("DedupHolds", "to go to the child that has its key")
+        }
+        PublishOutcome::KeyMoved if !is_fenced => ("KeyOrder", "to stay, because no split has moved its key"),
+        PublishOutcome::KeyMoved if !event.allow_duplicate && id_use() == IdUse::Held => {
+            ("DedupHolds", "to be a duplicate of an event from before the split")
+        }
+        _ => return Ok(()),
+    };
+    let what = format!("expected event {:?} {expected}, but the result is {result:?}", event.name);
+    Err(Broken::new(invariant, what))
 }
 
 fn contains(half: KeyHalf, event: &NewEvent) -> bool {

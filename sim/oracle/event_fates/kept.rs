@@ -1,12 +1,58 @@
-//! Checks the listing of a topic's retained events (`KeptInOrder`).
+//! Checks the listing of a topic's retained events (`KeptInOrder`), and the records in it.
 
-use chronon_core::events::{EventsView, KeptFrom, PartitionView};
+use chronon_core::events::{DeliveryState, EventState, EventView, EventsView, KeptFrom, PartitionView};
+use chronon_core::types::Timestamp;
 
 use super::Compared;
 use super::broken::Broken;
+use super::times::Times;
 use super::topic::Topic;
 
 impl Topic {
+    /// Checks the deliveries of the records without a message id, which no lookup finds. `list` returns
+    /// the retained events of a consumer group.
+    pub(super) fn audit_records(
+        &mut self,
+        list: impl Fn(&str) -> EventsView,
+        partition: &PartitionView,
+        times: Times,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        if self.records.is_empty() || partition.groups.is_empty() {
+            return Ok(());
+        }
+        let mut listings = Vec::new();
+        let mut listed_below = u64::MAX;
+        for group in &partition.groups {
+            let EventsView::Kept { rows, is_end } = list(&group.name) else { continue };
+            if !is_end {
+                listed_below = rows.last().map_or(0, |row| row.seq);
+            }
+            listings.push((&group.name, rows));
+        }
+        for (offset, mut known) in std::mem::take(&mut self.records) {
+            if let Some(seq) = self.seqs.get(&offset).copied().filter(|seq| *seq < listed_below) {
+                let states = listings.iter().filter_map(|(group, rows)| {
+                    let index = rows.binary_search_by_key(&seq, |row| row.seq).ok()?;
+                    Some(((*group).clone(), rows[index].delivery.clone()?))
+                });
+                let deliveries: Vec<(String, DeliveryState)> = states.collect();
+                if deliveries.is_empty() {
+                    // `RetentionHolds` checks its removal.
+                    continue;
+                }
+                let has_expired = matches!(known.state, Some(EventState::Expired { .. }))
+                    || deliveries.iter().any(|(_, state)| *state == DeliveryState::Expired);
+                let state = if has_expired { EventState::Expired { seq } } else { EventState::Ready { seq } };
+                let accepted_at = Timestamp::from_nanos(known.accepted_at);
+                let view = EventView { offset, accepted_at, state, open: None, deliveries };
+                self.judge(&offset, &mut known, &view, times, compared)?;
+            }
+            self.records.insert(offset, known);
+        }
+        Ok(())
+    }
+
     /// Checks that the retained events are listed in ready order, and that lookups by time and by
     /// position agree.
     pub(super) fn audit_kept(

@@ -7,6 +7,7 @@
 //! commands and their results. It then compares the states that the application reports with that
 //! model.
 
+mod arrivals;
 mod attempts;
 mod broken;
 mod claims;
@@ -15,6 +16,7 @@ mod crowding;
 mod fate;
 mod fences;
 mod kept;
+mod logs;
 mod model;
 mod pauses;
 mod plans;
@@ -35,23 +37,27 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::events::internal::FamilyAnswer;
 use chronon_core::events::{
-    ALARMS_MAX, Events, EventsAnswer, EventsQuery, EventsState, EventsView, ExtendedAnswer, KeptFrom,
+    ALARMS_MAX, EventName, Events, EventsAnswer, EventsQuery, EventsState, EventsView, ExtendedAnswer,
+    FateQuery, FateView, KeptFrom, LogCommand, LogId, LogPage, LogRead,
 };
-use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, Schema, commands};
+use chronon_core::kernel::{
+    Batch, ChrApplication, Command, Executor, Outcome, QueryContext, Schema, commands,
+};
 use chronon_core::node::Answer;
 use chronon_core::types::{
-    ClientId, Entry, EntryKind, GroupId, GroupInit, NoMarks, Op, RequestNumber, Timestamp,
+    ClientId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, Op, RequestNumber, Timestamp,
 };
 
 use super::{Counts, Kind, Observed, Oracle, Violation};
 use crate::oracle::decode::archive;
-use crate::oracle::decode::events::{is_about_logs, is_extended, open};
+use crate::oracle::decode::events::{is_extended, open, open_log};
 use crate::oracle::summary;
 use crate::record::tally::Tally;
 use crate::time::WorldTime;
 use crate::workload::variant_name;
 use broken::Broken;
 pub use fate::EventFate;
+use logs::Logged;
 use model::Model;
 use steps::{Step, Steps};
 
@@ -111,6 +117,8 @@ impl Compared {
 #[derive(Clone)]
 struct Ledger {
     executor: Executor<Builtin>,
+    /// The header of the last entry that it has executed.
+    head: EntryHeader,
     model: Model,
     steps: Steps,
     /// The schema of the last activation in the log.
@@ -295,12 +303,9 @@ impl Oracle for EventFates {
     }
 }
 
-/// Returns a command's outcome in the folded form, which the models read. They know no command about Kafka logs.
+/// Returns a command's outcome in the folded form, which the models read.
 fn folded_outcome(command: &[u8], outcome: Outcome) -> Result<Outcome, Broken> {
     let Outcome::Done(answer) = &outcome else { return Ok(outcome) };
-    if is_about_logs(command) {
-        return Ok(outcome);
-    }
     let folded = if is_extended(command) {
         ExtendedAnswer::from_body(answer.as_slice()).map(|answer| codec::encode(&answer))
     } else {
@@ -315,7 +320,17 @@ impl Ledger {
     fn new(init: &GroupInit) -> Self {
         let executor = Executor::new(Builtin, init.clone());
         let (model, steps, states, outcomes, chunks) = Default::default();
-        Self { executor, model, steps, schema: Schema::FIRST, states, outcomes, chunks, rests: 0 }
+        Self {
+            executor,
+            head: init.genesis(),
+            model,
+            steps,
+            schema: Schema::FIRST,
+            states,
+            outcomes,
+            chunks,
+            rests: 0,
+        }
     }
 
     fn apply(&mut self, entry: &Entry, compared: &mut Compared) -> Result<(), Broken> {
@@ -324,6 +339,13 @@ impl Ledger {
             return Ok(());
         }
         let (now, kind) = (entry.header().timestamp(), entry.header().kind());
+        let payload = (kind == EntryKind::Commands).then(|| entry.payload());
+        let sent: Vec<Command> =
+            payload.into_iter().flat_map(|payload| commands(payload).map_while(Result::ok)).collect();
+        let about_logs: Vec<_> = sent.iter().map(|command| open_log(command.body.as_slice())).collect();
+        let has_ids = about_logs.iter().flatten().any(|(command, _)| has_record_with_id(command));
+        let executor_before = has_ids.then(|| self.executor.clone());
+        let head_before = std::mem::replace(&mut self.head, *entry.header());
         let mut executed = Vec::new();
         if self.executor.apply(entry, &mut executed, &mut NoMarks).is_err() {
             return Ok(());
@@ -333,20 +355,26 @@ impl Ledger {
             self.model.activated();
             self.schema = codec::decode(entry.payload()).expect("the executor has decoded the activation");
         }
-        if kind == EntryKind::Commands {
-            let commands = commands(entry.payload()).map_while(Result::ok);
-            for (index, (command, done)) in (0..).zip(commands.zip(executed)) {
-                let known = self.outcomes.entry((done.client, done.number)).or_default();
-                // A retry gets the outcome of the first execution, in this entry or an earlier one.
-                if known.iter().any(|(op, _)| *op == done.op) {
-                    continue;
-                }
-                known.push((done.op, done.outcome.clone()));
-                let (body, field_sizes) = open(command.body.as_slice());
-                let outcome = folded_outcome(&body, done.outcome)?;
-                self.steps.command(&body, &field_sizes, &outcome);
-                self.model.command(index, &body, &outcome, compared)?;
+        for (index, ((command, about_logs), done)) in (0..).zip(sent.iter().zip(&about_logs).zip(executed)) {
+            let known = self.outcomes.entry((done.client, done.number)).or_default();
+            // A retry gets the outcome of the first execution, in this entry or an earlier one.
+            if known.iter().any(|(op, _)| *op == done.op) {
+                continue;
             }
+            known.push((done.op, done.outcome.clone()));
+            if let Some((command, field_sizes)) = about_logs {
+                let holder_after = &|batch: usize, name: &EventName| {
+                    let before = (executor_before.as_ref()?, &head_before);
+                    holder_after(before, entry, &sent[..=index as usize], batch, name)
+                };
+                let logged = Logged { index, command, field_sizes, outcome: &done.outcome, holder_after };
+                self.steps.record(self.model.log_command(&logged, compared)?, field_sizes);
+                continue;
+            }
+            let (body, field_sizes) = open(command.body.as_slice());
+            let outcome = folded_outcome(&body, done.outcome)?;
+            self.steps.command(&body, &field_sizes, &outcome);
+            self.model.command(index, &body, &outcome, compared)?;
         }
         if let BuiltinState::Events(state) = self.executor.state() {
             self.states.push_back((entry.op(), state.clone()));
@@ -376,6 +404,7 @@ impl Ledger {
             ask_before: &|question| ask(before, question),
             ask: &|question| ask(after, question),
             is_ready: &|question| Events.is_query_ready(after, &question),
+            log_start: &|log| read_log(after, log, 0).start,
         };
         self.steps.entry(&step, compared)?;
         self.steps.ids().for_each(|(topic, ids)| self.model.counted_ids(topic, ids));
@@ -385,7 +414,15 @@ impl Ledger {
     /// Checks that the state asks the log to keep every payload that its listings refer to.
     fn check_references(&self, compared: &mut Compared) -> Result<(), Broken> {
         let oldest = Builtin.oldest_referenced_op(self.executor.state());
-        for topic in self.model.topics().chain(&self.model.logs) {
+        if let Some(staged) = self.model.logs.oldest_staged()
+            && oldest.is_none_or(|oldest| oldest > staged)
+        {
+            let what = format!(
+                "expected the log to be needed from op {staged}, which holds a staged event, but the state needs it from {oldest:?}"
+            );
+            return Err(Broken::new("PayloadKept", what));
+        }
+        for topic in self.model.topics() {
             let topic = || topic.clone();
             let questions = [
                 EventsQuery::Kept { topic: topic(), group: String::new(), from: KeptFrom::Seq(0) },
@@ -462,6 +499,8 @@ impl Ledger {
         let executor = &self.executor;
         self.model.audit(|question| ask(executor, question), compared)?;
         let BuiltinState::Events(state) = executor.state() else { return Ok(()) };
+        let read = |log| read_log(state, log, u32::MAX);
+        self.model.audit_logs(|question| ask(executor, question), read, compared)?;
         self.model.audit_fates(|question| state.fates(question), compared)
     }
 
@@ -470,8 +509,9 @@ impl Ledger {
     fn check_chunk_unreferenced(&self, chunk: u64, compared: &mut Compared) -> Result<(), Broken> {
         let Some(last) = self.chunks.get(&chunk) else { return Ok(()) };
         compared.payloads += 1;
+        let has_staged = self.model.logs.oldest_staged().is_some_and(|op| op.get() <= *last);
         match ask(&self.executor, EventsQuery::Held { below: Op::new(last + 1), after: None }) {
-            EventsView::Held { held, .. } if held.is_empty() => Ok(()),
+            EventsView::Held { held, .. } if held.is_empty() && !has_staged => Ok(()),
             _ => {
                 let what = format!(
                     "expected archive chunk {chunk}, which ends at op {last}, to be retained while \
@@ -480,6 +520,47 @@ impl Ledger {
                 Err(Broken::new("PayloadKept", what))
             }
         }
+    }
+}
+
+fn has_record_with_id(command: &LogCommand) -> bool {
+    let LogCommand::Append { batches, .. } = command else { return false };
+    batches.iter().flat_map(|batch| &batch.marked).any(|mark| mark.message_id.is_some())
+}
+
+/// Executes the first commands of an entry again, the last one only up to the batch with this index.
+/// Returns the offset of the event that then holds a message id.
+fn holder_after(
+    (executor, head): (&Executor<Builtin>, &EntryHeader),
+    entry: &Entry,
+    sent: &[Command],
+    batch: usize,
+    name: &EventName,
+) -> Option<u64> {
+    let (last, earlier) = sent.split_last()?;
+    let (LogCommand::Append { log, transaction, mut batches }, _) = open_log(last.body.as_slice())? else {
+        return None;
+    };
+    batches.truncate(batch + 1);
+    let question = EventsQuery::Event { topic: log.topic.clone(), event: name.clone() };
+    let body = LogCommand::Append { log, transaction, batches }.body().into();
+    let mut payload = Batch::default();
+    earlier.iter().for_each(|command| payload.push(command));
+    payload.push(&Command { body, ..last.clone() });
+    let header = entry.header();
+    let shortened = Entry::next(head, header.kind(), header.view(), header.timestamp(), payload.finish());
+    let mut executor = executor.clone();
+    executor.apply(&shortened, &mut Vec::new(), &mut NoMarks).expect("the whole entry was executed");
+    let EventsView::Event(view) = ask(&executor, question) else { return None };
+    view.map(|view| view.offset)
+}
+
+/// Reads a log from its start.
+fn read_log(state: &EventsState, log: LogId, bytes_max: u32) -> LogPage {
+    let reads = vec![LogRead { log, from: 0, since_ms: None, bytes_max }];
+    match state.fates(&FateQuery::Logs { reads, bytes_max }) {
+        FateView::Logs(mut pages) => pages.pop().unwrap_or_default(),
+        _ => LogPage::default(),
     }
 }
 

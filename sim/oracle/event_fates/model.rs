@@ -5,11 +5,11 @@
 
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
-use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::Declaration;
 use chronon_core::events::{
     Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
-    ExtendedCommand, FateQuery, FateView, Forwarded, Holder, Published, Stored,
+    ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, LogPage, Stored,
 };
 use chronon_core::kernel::{Outcome, Schema};
 use chronon_core::model::Feature;
@@ -20,20 +20,20 @@ use super::broken::Broken;
 use super::consumers::{Consumers, count};
 use super::fate::EventFate;
 use super::fences;
+use super::logs::{Execution, Logged, Logs};
 use super::plans::Plans;
 use super::reports::History;
+use super::steps::Act;
 use super::times::Times;
 use super::topic::{Topic, check_due, nanos};
-use crate::config::KAFKA_TOPICS;
 use crate::workload::extended::as_base;
 use crate::workload::variant_name;
 
 /// The model of all topics in one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
-    topics: SortedMap<String, Topic>,
-    /// The topics of the Kafka users. The model does not know `LogCommand`, so it has only their names.
-    pub logs: SortedSet<String>,
+    pub topics: SortedMap<String, Topic>,
+    pub logs: Logs,
     plans: Plans,
     histories: SortedMap<String, History>,
     /// A lower bound on the active schema.
@@ -121,6 +121,17 @@ impl Model {
         };
         let Ok(answer) = answer else { return Ok(()) };
         self.executed(index, (command, answer), None, compared)
+    }
+
+    /// Records and checks a command about logs or transactions. Returns its effects, by topic.
+    pub(super) fn log_command(
+        &mut self,
+        logged: &Logged<'_>,
+        compared: &mut Compared,
+    ) -> Result<Vec<(String, Act)>, Broken> {
+        let times = self.at();
+        let Self { logs, topics, histories, .. } = self;
+        Execution { logged, logs, topics, histories, times, compared, acts: Vec::new() }.run()
     }
 
     /// Makes the due events ready at a wake-up. `below` returns the position at which a topic stops,
@@ -215,7 +226,7 @@ impl Model {
                 self.topics.entry(topic.clone()).or_default().move_expiry(*offset, *ttl_ms, self.now);
                 Ok(())
             }
-            ExtendedCommand::Fence { topic, half, .. } if !self.logs.contains(topic) => {
+            ExtendedCommand::Fence { topic, half, .. } => {
                 self.topics.entry(topic.clone()).or_default().fences.push(*half);
                 Ok(())
             }
@@ -253,11 +264,11 @@ impl Model {
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let name = super::steps::topic_of(&command);
-        if name.starts_with(KAFKA_TOPICS) {
-            self.logs.insert(name.clone());
-            return Ok(());
+        if let Some(topic) = self.topics.get_mut(name) {
+            self.logs.check_staged_ids((name, topic), &command, &answer)?;
         }
         let times = self.at();
+        let stored = |item| Stored { op: times.op, index, item };
         if let Some(topic) = topic_of(&command) {
             let history = self.histories.entry(topic.clone()).or_default();
             history.record((&command, &answer), extended, (times.now, self.schema.has(Feature::Fates)));
@@ -277,20 +288,22 @@ impl Model {
                     }
                     *is_open = true;
                 }
-                let known = self.topics.entry(topic).or_default();
+                let known = self.topics.entry(topic).or_insert_with(|| Topic::new(id, config.clone()));
                 if known.config.revision < config.revision {
-                    if known.pauses.set_paused(self.op, config.is_paused) {
-                        compared.fate(EventFate::Paused);
-                    }
-                    known.config = config;
+                    known.configure(config, times.now);
+                }
+                if known.pauses.set_paused(self.op, known.config.is_paused) {
+                    compared.fate(EventFate::Paused);
                 }
                 Ok(())
             }
             (EventsCommand::Close { topic, id }, _) => {
                 let (closed, is_open) = self.closed.entry(topic.clone()).or_insert((0, false));
-                // A duplicate of the request may arrive after a new topic has taken the name.
-                if *closed < id {
-                    (*closed, *is_open) = (id, false);
+                *closed = id.max(*closed);
+                // The request, or a duplicate, may arrive after a new topic has taken the name.
+                *is_open = self.topics.get(&topic).is_some_and(|known| known.id != id);
+                if !*is_open && self.topics.contains_key(&topic) {
+                    self.logs.forget(&topic);
                     self.topics.remove(&topic);
                     self.histories.remove(&topic);
                     self.plans.forget(&topic);
@@ -304,25 +317,15 @@ impl Model {
                 EventsAnswer::Occurred { published: results, .. },
             ) => {
                 let topic = self.topics.entry(topic).or_default();
-                for (item, (event, result)) in (0..).zip(events.iter().zip(&results)) {
-                    if let Published::Accepted { offset, .. } = result {
-                        topic.stored.insert(*offset, Stored { op: self.op, index, item });
-                    }
-                    topic.published(event, result, times.now, compared)?;
+                for (item, published) in (0..).zip(events.iter().zip(&results)) {
+                    topic.published(published, stored(item), times.now, compared)?;
                 }
                 Ok(())
             }
             (EventsCommand::Restore { topic, events }, EventsAnswer::Published(results)) => {
                 let topic = self.topics.entry(topic).or_default();
-                for (item, (restored, result)) in (0..).zip(events.into_iter().zip(&results)) {
-                    topic.published(&restored.event, result, times.now, compared)?;
-                    if let Published::Accepted { offset, .. } = result {
-                        topic.stored.insert(*offset, Stored { op: self.op, index, item });
-                        // No consumer group can have settled an event that is still scheduled.
-                        if !topic.waited.contains(offset) {
-                            topic.endings.insert(*offset, restored.endings);
-                        }
-                    }
+                for (item, restored) in (0..).zip(events.iter().zip(&results)) {
+                    topic.restored(restored, stored(item), times.now, compared)?;
                 }
                 Ok(())
             }
@@ -339,10 +342,7 @@ impl Model {
                     let Forwarded { grant, event } = forwarded;
                     topic.sources.came(&source, settled, *grant, result.as_ref(), compared)?;
                     let Some(result) = result else { continue };
-                    if let Published::Accepted { offset, .. } = result {
-                        topic.stored.insert(*offset, Stored { op: self.op, index, item });
-                    }
-                    topic.published(event, result, times.now, compared)?;
+                    topic.published((event, result), stored(item), times.now, compared)?;
                 }
                 Ok(())
             }
@@ -350,7 +350,7 @@ impl Model {
                 let topic = self.topics.entry(topic).or_default();
                 let events = (0..).zip(&events).zip(moved).filter(|(_, moved)| *moved);
                 for ((item, Carried { holder, .. }), _) in events {
-                    let stored = Stored { op: self.op, index, item };
+                    let stored = stored(item);
                     compared.fate(EventFate::Carried);
                     match holder {
                         Holder::Recurring { .. } => {}
@@ -410,8 +410,9 @@ impl Model {
             (EventsCommand::Retain { topic, age, bytes, below }, EventsAnswer::Retained { .. }) => {
                 let topic = self.topics.entry(topic).or_default();
                 // `RetentionHolds` checks the bounds on age and bytes.
-                let below = if age.is_some() || bytes.is_some() { Some(topic.accepted) } else { below };
-                topic.deleted_below = topic.deleted_below.max(below.unwrap_or_default());
+                let below = if age.is_some() || bytes.is_some() { Some(u64::MAX) } else { below };
+                let below = below.unwrap_or_default().min(topic.order.next_seq());
+                topic.deleted_below = topic.deleted_below.max(below);
                 Ok(())
             }
             (command, answer) => self.consumed(command, answer, times, compared),
@@ -560,6 +561,14 @@ impl Model {
             for event in forgotten {
                 names.remove(&event);
             }
+            let list = |group: &str| {
+                ask(EventsQuery::Kept {
+                    topic: name.clone(),
+                    group: group.to_owned(),
+                    from: KeptFrom::Seq(0),
+                })
+            };
+            topic.audit_records(list, &partition, times, compared)?;
             topic.check_groups(&names, &partition, compared)?;
             topic.names = names;
         }
@@ -572,6 +581,16 @@ impl Model {
             ));
         };
         self.plans.audit(&unplanned, times.woken, compared)
+    }
+
+    /// Compares the logs that Kafka clients read with the model.
+    pub(super) fn audit_logs(
+        &self,
+        ask: impl Fn(EventsQuery) -> EventsView,
+        read: impl Fn(LogId) -> LogPage,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        self.logs.audit(&self.topics, ask, read, self.at(), compared)
     }
 
     /// Compares the reported fates with the histories.

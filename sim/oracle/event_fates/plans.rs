@@ -106,8 +106,22 @@ impl Plans {
                 let known = self.0.remove(&(topic.clone(), schedule.clone()));
                 known.map_or(Ok(()), |known| known.check_withdrawn(schedule, withdrawn, now))
             }
+            // A user may cancel or move a single occurrence.
+            (EventsCommand::Cancel { topic, .. }, EventsAnswer::Cancelled { offset }) => {
+                self.of_topic(topic).for_each(|known| _ = known.planned.remove(offset));
+                Ok(())
+            }
+            (EventsCommand::Reschedule { topic, .. }, EventsAnswer::Rescheduled { offset, due_ms }) => {
+                let dues = self.of_topic(topic).filter_map(|known| known.planned.get_mut(offset));
+                dues.for_each(|due| *due = nanos(*due_ms));
+                Ok(())
+            }
             _ => Ok(()),
         }
+    }
+
+    fn of_topic(&mut self, topic: &str) -> impl Iterator<Item = &mut Schedule> {
+        self.0.iter_mut().filter(move |((name, _), _)| name == topic).map(|(_, known)| known)
     }
 
     /// Checks that a declaration loses no occurrence, and forgets the `kept` offsets, which it need

@@ -11,6 +11,8 @@ pub(super) struct ReadyOrder {
     /// The due time of each scheduled event, by offset.
     due: SortedMap<u64, u64>,
     next_seq: u64,
+    /// The number of positions that restores have left unused.
+    skipped: u64,
     /// The positions and offsets that `take_new` has not returned yet.
     new: Vec<(u64, u64)>,
 }
@@ -24,6 +26,25 @@ impl ReadyOrder {
         }
         self.scheduled.insert((due, offset));
         self.due.insert(offset, due);
+    }
+
+    /// Leaves the positions below `seq` unused.
+    pub(super) fn skip_to(&mut self, seq: u64) {
+        self.skipped += seq.saturating_sub(self.next_seq);
+        self.next_seq = self.next_seq.max(seq);
+    }
+
+    pub(super) fn next_seq(&self) -> u64 {
+        self.next_seq
+    }
+
+    pub(super) fn skipped(&self) -> u64 {
+        self.skipped
+    }
+
+    /// Returns the number of scheduled events.
+    pub(super) fn scheduled(&self) -> u64 {
+        self.scheduled.len() as u64
     }
 
     /// Removes an event from the schedule, if it is there.

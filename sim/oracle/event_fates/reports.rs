@@ -60,11 +60,8 @@ impl History {
                 let due = nanos(*due_ms);
                 // Endings apply only to an event that is ready at once.
                 let restored = if due <= now { restored } else { SortedMap::new() };
-                self.events.insert(
-                    *offset,
-                    Event { accepted_at: now, due, is_cancelled: false, is_tracked, restored },
-                );
-                self.offsets.entry(event.name.clone()).or_default().insert(*offset);
+                let accepted = Event { accepted_at: now, due, is_cancelled: false, is_tracked, restored };
+                self.insert(&event.name, *offset, accepted);
             }
         };
         match (command, answer) {
@@ -83,7 +80,9 @@ impl History {
             (EventsCommand::Restore { events, .. }, EventsAnswer::Published(results)) => {
                 for (item, (restored, result)) in events.iter().zip(results).enumerate() {
                     let status = |place: usize| match extended {
-                        Some(ExtendedCommand::Restore { events, .. }) => events[item].1[place],
+                        Some(ExtendedCommand::Restore { events, .. }) => {
+                            events[item].1.get(place).copied().unwrap_or(EventStatus::Processed)
+                        }
                         _ => EventStatus::Processed,
                     };
                     let endings = restored.endings.iter().enumerate();
@@ -111,6 +110,31 @@ impl History {
         }
     }
 
+    /// Records a committed event, or a record with a message id.
+    pub(super) fn admit(&mut self, name: &EventName, offset: u64, due_ms: i64, now: u64) {
+        let restored = SortedMap::new();
+        let event =
+            Event { accepted_at: now, due: nanos(due_ms), is_cancelled: false, is_tracked: true, restored };
+        self.insert(name, offset, event);
+    }
+
+    /// Records that a ready event has given up its message id.
+    pub(super) fn untrack(&mut self, offset: u64) {
+        self.events.entry(offset).and_modify(|event| event.is_tracked = false);
+    }
+
+    /// Records that a consumer or a transaction has acknowledged a delivery.
+    pub(super) fn acknowledge(&mut self, seq: u64, group: &str) {
+        let delivery = self.delivery(seq, group);
+        delivery.acknowledged = true;
+        delivery.settled_as = Some(EventStatus::Processed);
+    }
+
+    fn insert(&mut self, name: &EventName, offset: u64, event: Event) {
+        self.events.insert(offset, event);
+        self.offsets.entry(name.clone()).or_default().insert(offset);
+    }
+
     fn record_consumption(
         &mut self,
         said: (&EventsCommand, &EventsAnswer),
@@ -125,15 +149,13 @@ impl History {
                     .filter(|(_, (_, result))| **result == Settled::Done);
                 for (place, (settlement, _)) in done {
                     let is_filtered = matches!(extended, Some(ExtendedCommand::Settle { settlements, .. }) if settlements[place].1);
-                    let delivery = self.delivery(settlement.seq, group);
                     match settlement.disposition {
                         Disposition::Ack if is_filtered => {
-                            (delivery.filtered, delivery.settled_as) = (true, Some(EventStatus::Filtered));
+                            let delivery = self.delivery(settlement.seq, group);
+                            delivery.filtered = true;
+                            delivery.settled_as = Some(EventStatus::Filtered);
                         }
-                        Disposition::Ack => {
-                            (delivery.acknowledged, delivery.settled_as) =
-                                (true, Some(EventStatus::Processed));
-                        }
+                        Disposition::Ack => self.acknowledge(settlement.seq, group),
                         Disposition::Term { .. }
                         | Disposition::Nack { .. }
                         | Disposition::InProgress

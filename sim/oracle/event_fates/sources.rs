@@ -1,7 +1,7 @@
 //! Checks that each event is forwarded from one topic to another exactly once (`ForwardedOnce`).
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{GrantId, Published, Source};
+use chronon_core::events::{EventName, EventsCommand, GrantId, Published, Source};
 use chronon_core::model::PublishOutcome;
 use chronon_core::types::Op;
 
@@ -26,6 +26,14 @@ struct Arrived {
 }
 
 impl Sources {
+    /// Returns true if the command forwards an event with this id by a delivery that was refused before.
+    pub(super) fn repeats_refusal(&self, command: &EventsCommand, name: &EventName) -> bool {
+        let EventsCommand::Forward { source, events, .. } = command else { return false };
+        let Some(known) = self.0.get(&(source.partition, source.group.clone())) else { return false };
+        let mut grants = events.iter().filter(|sent| sent.event.name == *name).map(|sent| sent.grant);
+        grants.any(|grant| known.refused.get(&grant.seq) == Some(&grant.op))
+    }
+
     /// Records and checks a delivery forwarded from `source`, whose progress is `settled`. `result`
     /// is `None` if the target treated it as already forwarded.
     pub(super) fn came(

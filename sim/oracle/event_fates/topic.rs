@@ -1,15 +1,17 @@
 //! A reference model of one topic: its events, their last observed states, and its consumer groups.
 
+use std::fmt::Debug;
+
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
-    Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, Expires, KeyHalf, MemberId,
-    NameHash, NewEvent, PartitionView, PastName, Published, Stored, TopicConfig,
+    Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, KeyHalf, MemberId, NameHash,
+    NewEvent, PartitionView, Stored, TopicConfig,
 };
 use chronon_core::types::Op;
 
 use super::Compared;
 use super::broken::Broken;
-use super::consumers::{Consumers, check_keys, is_in_progress};
+use super::consumers::{Consumers, check_keys, is_held, is_in_progress};
 use super::crowding::Crowding;
 use super::fate::EventFate;
 use super::pauses::Pauses;
@@ -19,14 +21,20 @@ use super::times::Times;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topic {
+    pub(super) id: u32,
     pub(super) config: TopicConfig,
+    /// The next offset.
     pub(super) accepted: u64,
     pub(super) names: SortedMap<EventName, Known>,
+    /// The records without a message id, by offset.
+    pub(super) records: SortedMap<u64, Known>,
+    /// By offset.
+    pub(super) contents: SortedMap<u64, Content>,
     /// Message ids restored from a backup without their events, each with its offset and acceptance
     /// time.
-    past: SortedMap<NameHash, (u64, u64)>,
-    /// Number of offsets assigned to those ids.
-    remembered: u64,
+    pub(super) past: SortedMap<NameHash, (u64, u64)>,
+    /// Number of offsets assigned to those ids, and to events that are staged or were aborted.
+    pub(super) unadmitted: u64,
     /// Message ids published with `allow_duplicate`. The model does not track which event owns such
     /// an id.
     pub(super) unsure: SortedSet<EventName>,
@@ -47,8 +55,12 @@ pub(super) struct Topic {
     pub(super) carried: SortedMap<u64, Stored>,
     /// The consumer groups that had finished each restored event, until the event is seen ready.
     pub(super) endings: SortedMap<u64, Vec<Ending>>,
-    /// The ready sequence position below which an operator has deleted events.
+    /// The position below which an operator, or an earlier limit on bytes, may have removed events.
     pub(super) deleted_below: u64,
+    /// An earlier limit on age may have removed the events that were ready by this time.
+    aged_until: Option<u64>,
+    /// The position below which an earlier configuration let retention remove unsettled events.
+    unprotected_below: u64,
     pub(super) groups: SortedMap<String, Consumers>,
     pub(super) pauses: Pauses,
     pub(super) sources: Sources,
@@ -57,17 +69,44 @@ pub(super) struct Topic {
     pub(super) fences: Vec<KeyHalf>,
 }
 
-/// The model of the event that owns a message id.
+/// The parts of an event that key compaction reads.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Content {
+    /// The hash of the key that Kafka clients see.
+    pub(super) key: Option<u64>,
+    pub(super) may_be_tombstone: bool,
+}
+
+/// The model of the event that owns a message id, or of a record without one.
 #[derive(Clone, Debug)]
 pub(super) struct Known {
     pub(super) offset: u64,
     pub(super) accepted_at: u64,
-    pub(super) key: String,
+    /// The hash of its ordering key.
+    pub(super) key: u64,
     pub(super) state: Option<EventState>,
     pub(super) seen: SortedMap<String, DeliveryState>,
 }
 
 impl Topic {
+    pub(super) fn new(id: u32, config: TopicConfig) -> Self {
+        Self { id, config, ..Self::default() }
+    }
+
+    /// Changes the configuration, and records what the previous one has allowed.
+    pub(super) fn configure(&mut self, config: TopicConfig, now: u64) {
+        let previous = std::mem::replace(&mut self.config, config);
+        self.crowding.end_config(&previous, now);
+        let aged_until = previous.retain_age.and_then(|age| now.checked_sub(age.as_nanos()));
+        self.aged_until = self.aged_until.max(aged_until);
+        if previous.retain_bytes.is_some() {
+            self.deleted_below = self.order.next_seq();
+        }
+        if previous.expires_unsettled {
+            self.unprotected_below = self.order.next_seq();
+        }
+    }
+
     /// Returns true if the event's message id must still be known: within the deduplication window,
     /// or while the event is scheduled.
     pub(super) fn remembers(&self, known: &Known, now: u64) -> bool {
@@ -85,131 +124,13 @@ impl Topic {
         }
     }
 
-    pub(super) fn published(
-        &mut self,
-        event: &NewEvent,
-        result: &Published,
-        now: u64,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
-        compared.dedup += 1;
-        self.crowding.add(&self.config, event.allow_duplicate, now);
-        let known = self.names.get(&event.name).cloned();
-        match result {
-            Published::Accepted { offset, due_ms } => {
-                if *offset != self.accepted {
-                    let what = format!(
-                        "expected the next event to get offset {}, but it got {offset}",
-                        self.accepted
-                    );
-                    return Err(Broken::new("FireOnce", what));
-                }
-                self.accepted += 1;
-                compared.fate(EventFate::Accepted);
-                check_due(event.due, *due_ms, now)?;
-                self.is_due_at(*offset, nanos(*due_ms), now);
-                self.note_expiry(event, *offset, *due_ms, now)?;
-                if event.allow_duplicate {
-                    self.names.remove(&event.name);
-                    self.unsure.insert(event.name.clone());
-                }
-                if self.unsure.contains(&event.name) {
-                    return Ok(());
-                }
-                let is_past = self
-                    .past
-                    .get(&NameHash::of(&event.name))
-                    .is_some_and(|(_, at)| self.is_protected(*at, now));
-                if is_past || known.is_some_and(|known| self.remembers(&known, now)) {
-                    return Err(Broken::new(
-                        "DedupHolds",
-                        format!(
-                            "expected the already used message id {:?} to be reported as a duplicate, but it was accepted again",
-                            event.name
-                        ),
-                    ));
-                }
-                let known = Known {
-                    offset: *offset,
-                    accepted_at: now,
-                    key: ordering_key(event).to_owned(),
-                    state: None,
-                    seen: SortedMap::new(),
-                };
-                self.names.insert(event.name.clone(), known);
-                Ok(())
-            }
-            Published::Duplicate { offset } => {
-                compared.fate(EventFate::Duplicate);
-                let is_past =
-                    self.past.get(&NameHash::of(&event.name)).is_some_and(|(past, _)| past == offset);
-                if is_past {
-                    compared.fate(EventFate::DuplicateOfABackup);
-                }
-                let is_other = !is_past && known.as_ref().is_none_or(|known| known.offset != *offset);
-                if is_other && !self.unsure.contains(&event.name) {
-                    let original =
-                        known.map_or_else(|| "unknown".to_owned(), |known| format!("event {}", known.offset));
-                    let what = format!(
-                        "expected the reply to a duplicate publish to name the original event, but for message \
-                         id {:?} it names event {offset} and the original is {original}",
-                        event.name
-                    );
-                    return Err(Broken::new("DedupHolds", what));
-                }
-                Ok(())
-            }
-            Published::Refused(_) => Ok(()),
-        }
-    }
-
-    /// Records and checks the restore of a message id. `taken` is its offset, or `None` if it was
-    /// rejected.
-    pub(super) fn remembered(
-        &mut self,
-        past: &PastName,
-        taken: Option<u64>,
-        now: u64,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
-        compared.dedup += 1;
-        let accepted_at = past.accepted_at.as_nanos().min(now);
-        let is_full = self.crowding.add(&self.config, false, now);
-        if let Some(offset) = taken {
-            if offset != self.accepted {
-                let what = format!(
-                    "expected a message id restored from a backup to get offset {}, but it got {offset}",
-                    self.accepted
-                );
-                return Err(Broken::new("FireOnce", what));
-            }
-            (self.accepted, self.remembered) = (self.accepted + 1, self.remembered + 1);
-            self.past.insert(past.name, (offset, accepted_at));
-            return Ok(());
-        }
-        let is_its = |name: &&EventName| NameHash::of(name) == past.name;
-        let is_known = self.past.contains_key(&past.name)
-            || self.names.keys().chain(&self.unsure).any(|name| is_its(&name));
-        if !is_known && !is_full && !self.is_over(accepted_at, now) {
-            return Err(Broken::new(
-                "DedupHolds",
-                format!(
-                    "expected the unused message id with hash {:?} to be restored from the backup, but \
-                     it was rejected",
-                    past.name
-                ),
-            ));
-        }
-        Ok(())
-    }
-
     /// Returns true if a message id is within its window, and the table has had no reason to evict it.
-    fn is_protected(&self, accepted_at: u64, now: u64) -> bool {
+    pub(super) fn is_protected(&self, accepted_at: u64, now: u64) -> bool {
         !self.is_over(accepted_at, now) && !self.crowding.may_have_evicted(accepted_at)
     }
 
     /// Returns true if the deduplication window of an event accepted at `accepted_at` has ended.
-    fn is_over(&self, accepted_at: u64, now: u64) -> bool {
+    pub(super) fn is_over(&self, accepted_at: u64, now: u64) -> bool {
         accepted_at.saturating_add(self.config.dedup_window.as_nanos()) <= now
     }
 
@@ -323,26 +244,6 @@ impl Topic {
         Ok(())
     }
 
-    fn note_expiry(&mut self, event: &NewEvent, offset: u64, due_ms: i64, now: u64) -> Result<(), Broken> {
-        let due = nanos(due_ms).max(now);
-        let expires = match event.expires {
-            None => return Ok(()),
-            Some(Expires::At(at)) => nanos(at),
-            Some(Expires::After(useful)) => {
-                due.div_ceil(NANOS_PER_MS).saturating_add(useful).saturating_mul(NANOS_PER_MS)
-            }
-        };
-        if expires <= due {
-            let what = format!(
-                "expected event {offset} to be rejected, because it expires at {expires} and is due at \
-                 {due}, but it was accepted"
-            );
-            return Err(Broken::new("ExpiryHolds", what));
-        }
-        self.expires.insert(offset, expires);
-        Ok(())
-    }
-
     /// Counts a rescheduled event's time to live from its new due time.
     pub(super) fn move_expiry(&mut self, offset: u64, ttl_ms: u64, now: u64) {
         let due = self.due.get(&offset).copied().unwrap_or_default().max(now);
@@ -368,7 +269,8 @@ impl Topic {
             return Ok(());
         }
         let ready_at = self.due.get(&known.offset).copied().unwrap_or_default().max(known.accepted_at);
-        let is_old = self.config.retain_age.is_some_and(|age| ready_at.saturating_add(age.as_nanos()) <= now);
+        let is_old = self.config.retain_age.is_some_and(|age| ready_at.saturating_add(age.as_nanos()) <= now)
+            || self.aged_until.is_some_and(|until| ready_at <= until);
         if !is_old && self.config.retain_bytes.is_none() && seq >= self.deleted_below {
             let what = format!(
                 "expected event {} to remain, because neither its expiry time nor a retention limit \
@@ -379,18 +281,18 @@ impl Topic {
         }
         if is_news {
             compared.fate(EventFate::LetGo);
-            self.check_settled_before_deletion(known)?;
+            self.check_settled_before_deletion(seq, known)?;
         }
         Ok(())
     }
 
     /// Checks that retention deletes no unsettled event, unless the topic sets `expires_unsettled`.
-    fn check_settled_before_deletion(&self, known: &Known) -> Result<(), Broken> {
+    fn check_settled_before_deletion(&self, seq: u64, known: &Known) -> Result<(), Broken> {
         let is_for = |(name, state): &(&String, &DeliveryState)| {
             **state != DeliveryState::Skipped && self.groups.get(*name).is_some_and(Consumers::is_the_first)
         };
         match known.seen.iter().find(is_for) {
-            Some((group, state)) if !self.config.expires_unsettled => {
+            Some((group, state)) if !self.config.expires_unsettled && seq >= self.unprotected_below => {
                 let what = format!(
                     "expected event {} to be retained until consumer group {group} finished it, but it \
                      was deleted in state {state:?}",
@@ -424,18 +326,15 @@ impl Topic {
         if partition.ready > 0 && partition.groups.iter().all(|group| group.members == 0) {
             compared.fate(EventFate::Unattended);
         }
-        let waited = self.accepted - self.remembered - partition.next_seq;
+        let ready = partition.next_seq.saturating_sub(self.order.skipped());
         let cancelled = self.cancelled.len() as u64;
-        if partition.next_offset != self.accepted || waited != partition.scheduled + cancelled {
+        let counted = self.unadmitted + ready + cancelled + partition.scheduled;
+        if partition.next_offset != self.accepted || counted != self.accepted {
             let what = format!(
                 "expected each accepted event of the topic to be counted exactly once, but the counts do \
-                 not add up: of {} accepted (next offset {}), {} are \
-                 restored message ids, {} became ready, {cancelled} were cancelled and {} are scheduled",
-                self.accepted,
-                partition.next_offset,
-                self.remembered,
-                partition.next_seq,
-                partition.scheduled
+                 not add up: of {} accepted (next offset {}), {} are staged, aborted or \
+                 restored message ids, {ready} became ready, {cancelled} were cancelled and {} are scheduled",
+                self.accepted, partition.next_offset, self.unadmitted, partition.scheduled
             );
             return Err(Broken::new("NeverSilent", what));
         }
@@ -445,7 +344,7 @@ impl Topic {
     /// Checks an event's reported state against the model and its last observed state.
     pub(super) fn judge(
         &mut self,
-        event: &EventName,
+        event: &dyn Debug,
         known: &mut Known,
         view: &EventView,
         times: Times,
@@ -492,7 +391,9 @@ impl Topic {
             );
             return Err(Broken::new("NeverSilent", what));
         }
-        let is_over = self.expires.get(&known.offset).is_some_and(|expires| *expires <= woken);
+        // A transaction may commit an event after its expiry time. The next wake-up then expires it.
+        let is_over =
+            self.expires.get(&known.offset).is_some_and(|expires| known.accepted_at.max(*expires) <= woken);
         let in_hand = |state: &DeliveryState| is_in_progress(state) || *state == DeliveryState::Buffered;
         if let Some((group, state)) = view.deliveries.iter().find(|(_, state)| is_over && in_hand(state)) {
             let what = format!(
@@ -544,11 +445,13 @@ impl Topic {
             group.check_counts(view, compared)?;
             let mut open: SortedMap<MemberId, u32> = SortedMap::new();
             // Sorted by key, then by ready sequence.
-            let mut keys: SortedMap<(&str, u64), &DeliveryState> = SortedMap::new();
-            for known in names.values() {
+            let mut keys: SortedMap<(u64, u64), &DeliveryState> = SortedMap::new();
+            for known in names.values().chain(self.records.values()) {
                 let Some(EventState::Ready { seq }) = known.state else { continue };
                 let Some(state) = known.seen.get(&view.name) else { continue };
-                if let DeliveryState::Processing { member, .. } = state {
+                if let DeliveryState::Processing { member, .. } = state
+                    && !is_held(state)
+                {
                     *open.entry(*member).or_default() += 1;
                 }
                 let revived = group.is_revived(seq);
@@ -564,7 +467,7 @@ impl Topic {
                     return Err(Broken::new("FloorContiguous", what));
                 }
                 if !revived {
-                    keys.insert((&known.key, seq), state);
+                    keys.insert((known.key, seq), state);
                 }
             }
             for (member, count) in open {
@@ -591,7 +494,7 @@ impl Topic {
     /// Forgets the delivery states observed for a group, which a seek or deletion has made
     /// irrelevant.
     pub(super) fn forget_states(&mut self, group: &str) {
-        for known in self.names.values_mut() {
+        for known in self.names.values_mut().chain(self.records.values_mut()) {
             known.seen.remove(group);
         }
         for endings in self.endings.values_mut() {

@@ -8,11 +8,12 @@ use chronon_core::events::{
 use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
 
-use super::Said;
+use super::acts::{Effect, Said};
 use super::picture::{Change, Picture, Step};
 use super::turns::{Grants, Turns};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
+use crate::oracle::event_fates::consumers::is_held;
 
 #[derive(Clone)]
 pub(super) struct Group {
@@ -48,10 +49,26 @@ struct Member {
 /// The expected state of a delivery. `None` is a value that the model has not seen.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Stage {
-    Waiting { attempts: Option<u32> },
-    Open { member: MemberId, attempt: u32, granted: Option<Op>, until: u64 },
-    Resting { attempts: u32, until: u64 },
-    Dead { attempts: u32 },
+    Waiting {
+        attempts: Option<u32>,
+    },
+    Open {
+        member: MemberId,
+        attempt: u32,
+        granted: Option<Op>,
+        until: u64,
+    },
+    /// A transaction holds the delivery.
+    Held {
+        attempt: u32,
+    },
+    Resting {
+        attempts: u32,
+        until: u64,
+    },
+    Dead {
+        attempts: u32,
+    },
 }
 
 /// Applies a command to the consumer group that it names. `before` is the state in which it ran, if
@@ -94,6 +111,34 @@ pub(super) fn command(
         (_, Err(_)) => {}
     }
     Ok(())
+}
+
+/// Applies a transaction's effect on a delivery.
+pub(super) fn effect(groups: &mut SortedMap<String, Group>, effect: &Effect, now: u64) {
+    let (name, seq) = match effect {
+        Effect::AckStaged { group, seq } | Effect::AckResolved { group, seq, .. } => (group, *seq),
+        Effect::AckRefused(ack) => (&ack.group, ack.grant.seq),
+        _ => return,
+    };
+    let Some(group) = groups.get_mut(name) else { return };
+    match (effect, group.stages.get(&seq).copied()) {
+        (Effect::AckStaged { .. }, Some(Stage::Open { attempt, .. })) => {
+            group.stages.insert(seq, Stage::Held { attempt });
+        }
+        (Effect::AckRefused(ack), Some(Stage::Open { member, attempt, granted, .. }))
+            if (member, attempt, granted) == (ack.member, ack.attempt, Some(ack.grant.op)) =>
+        {
+            group.refused.push(seq);
+        }
+        (Effect::AckResolved { commits: true, .. }, Some(Stage::Held { .. })) => {
+            group.stages.remove(&seq);
+        }
+        // An abort uses the attempt.
+        (Effect::AckResolved { commits: false, .. }, Some(Stage::Held { attempt })) => {
+            group.stages.insert(seq, failed(&group.options, attempt, None, now));
+        }
+        _ => {}
+    }
 }
 
 impl Group {
@@ -271,12 +316,12 @@ impl Group {
     }
 
     /// Compares the model with the group at position `index` of the topic's view. `key` returns the
-    /// ordering key of the event at an offset.
-    pub(super) fn check<'a>(
+    /// hash of the ordering key of the event at an offset.
+    pub(super) fn check(
         &mut self,
         index: usize,
         change: &Change<'_>,
-        key: impl Fn(u64) -> Option<&'a str>,
+        key: impl Fn(u64) -> Option<u64>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let (after, step) = (change.after, change.step);
@@ -286,7 +331,7 @@ impl Group {
         let may_expire = if step.wakes { self.wake(step) } else { Vec::new() };
         self.check_view(view, change, compared)?;
         let states = after.states.get(index).map_or(&[][..], Vec::as_slice);
-        let restores = change.said.iter().any(|said| matches!(said.0, EventsCommand::Restore { .. }));
+        let restores = change.said().any(|said| matches!(said.0, EventsCommand::Restore { .. }));
         let fresh_from = self.fresh_from.filter(|_| change.before.is_some() && !restores);
         let mut expected = std::mem::take(&mut self.stages);
         let letters = expected.values().filter(|stage| matches!(stage, Stage::Dead { .. })).count();
@@ -396,6 +441,7 @@ impl Group {
             }
             (Some(stage), Some(seen)) if stage.without_grant() == seen => return Ok(expected),
             _ if self.is_placed => "SettingsHold",
+            (Some(Stage::Held { .. }), _) | (_, Some(Stage::Held { .. })) => "OwnerOnly",
             (Some(Stage::Resting { .. }), _) | (_, Some(Stage::Resting { .. } | Stage::Dead { .. })) => {
                 "BackoffHolds"
             }
@@ -430,7 +476,7 @@ impl Group {
         let removed = gone.iter().filter(|(_, stage)| is_dead(stage) && !config.expires_unsettled);
         let Some(seq) = dropped.max(removed.map(|(seq, _)| *seq).max()) else { return Ok(()) };
         let mut kept = self.stages.iter().filter(|(_, stage)| is_dead(stage));
-        let is_alone = change.said.len() <= 1;
+        let is_alone = change.acts.len() <= 1;
         let has_older = kept.next().is_some_and(|(oldest, _)| *oldest < seq);
         if is_alone && (letters <= config.dead_max as usize || has_older) {
             let what = format!(
@@ -442,11 +488,11 @@ impl Group {
         Ok(())
     }
 
-    fn check_credits_used<'a>(
+    fn check_credits_used(
         &mut self,
         name: &str,
         change: &Change<'_>,
-        key: impl Fn(u64) -> Option<&'a str>,
+        key: impl Fn(u64) -> Option<u64>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let has_room =
@@ -456,7 +502,8 @@ impl Group {
         let key = |seq: &u64| change.after.row(*seq).and_then(|row| key(row.offset));
         let is_free = |seq: &u64| {
             let busy = |(other, stage): (&u64, &Stage)| {
-                matches!(stage, Stage::Open { .. } | Stage::Resting { .. }) && key(other) == key(seq)
+                matches!(stage, Stage::Open { .. } | Stage::Held { .. } | Stage::Resting { .. })
+                    && key(other) == key(seq)
             };
             self.options.mode == Mode::Shared || !self.stages.iter().any(busy)
         };
@@ -529,6 +576,7 @@ fn failed(options: &GroupOptions, attempts: u32, rest: Option<Nanos>, now: u64) 
 fn stage_of(state: &DeliveryState) -> Option<Stage> {
     Some(match *state {
         DeliveryState::Buffered => Stage::Waiting { attempts: None },
+        DeliveryState::Processing { attempt, .. } if is_held(state) => Stage::Held { attempt },
         DeliveryState::Processing { member, attempt, until } => {
             Stage::Open { member, attempt, granted: None, until: until.as_nanos() }
         }

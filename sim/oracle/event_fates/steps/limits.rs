@@ -2,15 +2,18 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    Due, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, KEY_BYTES_MAX, KeptView,
-    MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent, PastName, Published, Refusal, TopicConfig,
+    DeliveryState, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, KEY_BYTES_MAX,
+    KeptView, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent, PastName, Published, Refusal, TopicConfig,
+    ordering_hash,
 };
-use chronon_core::model::PublishOutcome;
+use chronon_core::model::{PublishOutcome, Rejection};
 use chronon_core::types::Nanos;
 
+use super::Ask;
+use super::acts::{Act, Effect, Said};
 use super::picture::{Change, Picture};
-use super::{Ask, Said};
 use crate::oracle::event_fates::Compared;
+use crate::oracle::event_fates::arrivals::{Arrival, due_ms, results};
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::topic::{nanos, ordering_key};
 use crate::time::MILLISECOND;
@@ -27,16 +30,23 @@ pub(super) struct Limits {
 
 #[derive(Clone)]
 struct Accepted {
-    key: String,
+    /// The hash of its ordering key.
+    key: u64,
     bytes: u64,
     /// The message id, until the event may have given it up.
     holds: Option<EventName>,
 }
 
 impl Limits {
-    /// Returns the ordering key of an event.
-    pub(super) fn key(&self, offset: u64) -> Option<&str> {
-        self.events.get(&offset).map(|event| event.key.as_str())
+    /// Returns the hash of an event's ordering key.
+    pub(super) fn key(&self, offset: u64) -> Option<u64> {
+        self.events.get(&offset).map(|event| event.key)
+    }
+
+    /// Records a record or a committed event.
+    pub(super) fn admit(&mut self, arrival: &Arrival, bytes: u64) {
+        let holds = arrival.name.clone().filter(|_| !arrival.shares_name && arrival.expires.is_none());
+        self.events.insert(arrival.offset, Accepted { key: arrival.key, bytes, holds });
     }
 
     /// Checks the result for each event of a command. `scheduled` is the number of scheduled events
@@ -92,8 +102,8 @@ impl Limits {
                 }
                 let holds = (!event.allow_duplicate && event.expires.is_none()).then(|| event.name.clone());
                 let field_bytes = self.field_bytes.get(offset).copied().unwrap_or(0);
-                let bytes = (event.payload.0.len() + meta_bytes(event)) as u64 + field_bytes;
-                self.events.insert(*offset, Accepted { key: ordering_key(event).to_owned(), bytes, holds });
+                let key = ordering_hash(ordering_key(event).as_bytes());
+                self.events.insert(*offset, Accepted { key, bytes: event_bytes(event) + field_bytes, holds });
             }
         }
         Ok(())
@@ -122,7 +132,7 @@ impl Limits {
             self.check_removed(before, change, compared)?;
             self.check_ids_held(before, change)?;
             check_ids(before, change, compared)?;
-            check_kept(change)?;
+            check_kept(before, change)?;
         }
         let is_unsure = change.before.is_none();
         for row in after.rows.iter().filter(|row| row.ended || is_unsure) {
@@ -146,28 +156,28 @@ impl Limits {
         let newcomers = after.rows.iter().filter(|row| row.seq >= before.view.next_seq).count() as u64;
         let has_unseen = newcomers < after.view.next_seq - before.view.next_seq;
         let largest = if has_unseen { u64::MAX } else { removed.iter().map(bytes).max().unwrap_or_default() };
-        // Finished events go first, while unfinished ones that are too old still count.
-        let old: u64 = removed.iter().filter(|row| is_old(row, config.retain_age, now)).map(bytes).sum();
+        // Finished events go first, while unfinished ones that are too old or truncated still count.
+        let is_stale = |row: &KeptView| is_old(row, config.retain_age, now) || row.seq < change.floor;
+        let old: u64 = removed.iter().filter(|row| is_stale(row)).map(bytes).sum();
         let is_big =
             |most: Option<u64>| most.is_some_and(|most| (kept_bytes + old).saturating_add(largest) > most);
         let ended = after.rows.iter().filter(|row| row.ended);
         for row in &removed {
             compared.retention += 1;
-            let is_ordered = change.said.iter().any(|(command, _)| match command {
+            let is_ordered = change.said().any(|(command, _)| match command {
                 EventsCommand::Retain { age, bytes, below, .. } => {
                     is_old(row, *age, now) || is_big(*bytes) || below.is_some_and(|below| row.seq < below)
                 }
                 EventsCommand::Carry { ended, .. } => ended.contains(&row.seq),
                 _ => false,
             });
-            let is_oldest = change.said.len() > 1
+            let is_obsolete = change.effects().any(
+                |effect| matches!(effect, Effect::Compacted { obsolete, .. } if obsolete.contains(&row.seq)),
+            );
+            let is_oldest = change.acts.len() > 1
                 || ended.clone().all(|other| other.seq > row.seq || !is_ended(before, other));
             let is_surplus = ended.clone().count() as u64 >= config.kept_max && is_oldest;
-            if !(is_ordered
-                || is_surplus
-                || is_old(row, config.retain_age, now)
-                || is_big(config.retain_bytes))
-            {
+            if !(is_ordered || is_surplus || is_obsolete || is_stale(row) || is_big(config.retain_bytes)) {
                 let what = format!(
                     "expected event {} (ready at {}) to be retained, but it was removed at time {now}, leaving {} finished events and {kept_bytes} bytes under {config:?}",
                     row.seq,
@@ -182,18 +192,22 @@ impl Limits {
 
     /// Checks that an unfinished event keeps its message id, however old it is.
     fn check_ids_held(&self, before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
-        let accepted = change.said.iter().flat_map(published);
-        let accepted = accepted
+        let events = change.said().flat_map(published);
+        let events = events
             .filter(|(event, result)| !event.allow_duplicate && matches!(result, Published::Accepted { .. }));
-        for (event, _) in accepted {
+        let admitted = change.effects().filter_map(|effect| match effect {
+            Effect::Admitted { arrival, .. } if !arrival.shares_name => arrival.name.as_ref(),
+            _ => None,
+        });
+        for name in events.map(|(event, _)| &event.name).chain(admitted) {
             let holds = |row: &&KeptView| {
-                self.events.get(&row.offset).is_some_and(|known| known.holds.as_ref() == Some(&event.name))
+                self.events.get(&row.offset).is_some_and(|known| known.holds.as_ref() == Some(name))
                     && change.after.row(row.seq).is_some_and(|row| !row.ended)
             };
             if let Some(row) = before.rows.iter().find(holds) {
                 let what = format!(
-                    "expected message id {:?} to be a duplicate of the unfinished event {}, but it was accepted again",
-                    event.name, row.offset
+                    "expected message id {name:?} to be a duplicate of the unfinished event {}, but it was accepted again",
+                    row.offset
                 );
                 return Err(Broken::new("DedupHolds", what));
             }
@@ -202,19 +216,25 @@ impl Limits {
     }
 }
 
-/// Checks that a publish or a settlement leaves no event that retention should have removed.
-fn check_kept(change: &Change<'_>) -> Result<(), Broken> {
+/// Checks that a command which applies retention leaves no event that it should have removed.
+fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
     let (after, config) = (change.after, change.config);
-    let retains =
-        |said: &Said| matches!(said, (EventsCommand::Publish { .. } | EventsCommand::Settle { .. }, Ok(_)));
-    if !change.said.last().is_some_and(retains) {
+    let retains = |act: &Act| match act.said() {
+        Some((EventsCommand::Publish { .. } | EventsCommand::Settle { .. }, Ok(_))) => true,
+        Some((EventsCommand::Open { .. }, Ok(_))) => before.view.config != *config,
+        _ => act.effects().iter().any(|effect| matches!(effect, Effect::Retained)),
+    };
+    if !change.acts.last().is_some_and(retains) {
         return Ok(());
     }
     let mut ended = after.rows.iter().filter(|row| row.ended);
     let is_big = config.retain_bytes.is_some_and(|most| after.view.kept_bytes > most);
     let surplus = ended.clone().nth(config.kept_max as usize);
-    let oldest = if config.expires_unsettled { after.rows.first() } else { ended.next() };
-    match surplus.or(oldest.filter(|row| is_big || is_old(row, config.retain_age, change.step.now))) {
+    let is_unwanted = after.states.iter().all(|states| states.first() == Some(&DeliveryState::Skipped));
+    let oldest = if config.expires_unsettled || is_unwanted { after.rows.first() } else { ended.next() };
+    let exceeds =
+        |row: &&KeptView| is_big || row.seq < change.floor || is_old(row, config.retain_age, change.step.now);
+    match surplus.or(oldest.filter(exceeds)) {
         None => Ok(()),
         Some(row) => {
             let what = format!(
@@ -228,12 +248,15 @@ fn check_kept(change: &Change<'_>) -> Result<(), Broken> {
 
 /// Checks the table of message ids after an entry with one `Publish`.
 fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> Result<(), Broken> {
-    let [(EventsCommand::Publish { events, .. }, Ok(EventsAnswer::Published(results)))] = change.said else {
+    let [act] = change.acts else { return Ok(()) };
+    let Some((EventsCommand::Publish { events, .. }, Ok(EventsAnswer::Published(results)))) = act.said()
+    else {
         return Ok(());
     };
     let (config, step, ids) = (change.config, change.step, (before.view.ids, change.after.view.ids));
-    let is_refused =
-        results.iter().any(|result| matches!(result, Published::Refused(Refusal::TooManyIds { .. })));
+    let is_refused = results
+        .iter()
+        .any(|result| matches!(result.into(), PublishOutcome::Refused(Rejection::TooManyIds(_))));
     let is_crowded = ids.0 + events.len() as u64 > config.dedup_ids_max;
     if !is_crowded && !is_refused {
         return Ok(());
@@ -242,8 +265,9 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
     let (was, is) = (past(change.topic, step.ask_before), past(change.topic, step.ask));
     let is_kept = |(offset, _): &&(u64, PastName)| is.iter().any(|(other, _)| other == offset);
     let evicted: Vec<_> = was.iter().skip_while(|id| !is_kept(id)).filter(|id| !is_kept(id)).collect();
-    let is_early =
-        |(_, id): &&(u64, PastName)| id.accepted_at.as_nanos() + config.dedup_window.as_nanos() > step.now;
+    let is_early = |(_, id): &&(u64, PastName)| {
+        id.accepted_at.as_nanos().saturating_add(config.dedup_window.as_nanos()) > step.now
+    };
     let early = was.iter().filter(|id| !is_kept(id)).filter(is_early).count() as u64;
     let room_needed = (ids.0 + events.len() as u64).saturating_sub(config.dedup_ids_max);
     // A replacement takes over an id, whatever its age.
@@ -292,27 +316,16 @@ pub(super) fn accepted_offset(said: &Said, item: usize) -> Option<u64> {
 }
 
 /// Returns the events of a command with their results.
-fn published(said: &Said) -> Vec<(&NewEvent, &Published)> {
-    use {EventsAnswer as A, EventsCommand as C};
-    match said {
-        (C::Publish { events, .. }, Ok(A::Published(results)))
-        | (C::Occur { events, .. }, Ok(A::Occurred { published: results, .. })) => {
-            events.iter().zip(results).collect()
-        }
-        (C::Restore { events, .. }, Ok(A::Published(results))) => {
-            events.iter().map(|restored| &restored.event).zip(results).collect()
-        }
-        (C::Forward { events, .. }, Ok(A::Forwarded(results))) => events
-            .iter()
-            .zip(results)
-            .filter_map(|(sent, result)| Some((&sent.event, result.as_ref()?)))
-            .collect(),
-        _ => Vec::new(),
-    }
+fn published((command, answer): &Said) -> Vec<(&NewEvent, &Published)> {
+    answer.as_ref().map_or(Vec::new(), |answer| results(command, answer))
 }
 
 /// Returns the refusal that an event earns by itself, if it becomes ready at `ready`.
-fn refusal(event: &NewEvent, config: &TopicConfig, ready: u64) -> Option<Refusal> {
+pub(in crate::oracle::event_fates) fn refusal(
+    event: &NewEvent,
+    config: &TopicConfig,
+    ready: u64,
+) -> Option<Refusal> {
     let exceeds = |len: usize, max: u32| len > max as usize;
     let expires_first = match event.expires {
         Some(Expires::At(at)) => nanos(at) <= ready,
@@ -334,15 +347,9 @@ fn refusal(event: &NewEvent, config: &TopicConfig, ready: u64) -> Option<Refusal
     }
 }
 
-/// Returns the documented due time: a delay ends with the first whole millisecond after it.
-fn due_ms(due: Due, now: u64) -> i64 {
-    match due {
-        Due::At(at) => at,
-        Due::In(delay) => {
-            let at = (now / MILLISECOND).saturating_add(delay).saturating_add(u64::from(delay > 0));
-            i64::try_from(at).unwrap_or(i64::MAX)
-        }
-    }
+/// Returns the size of an event without its optional fields.
+pub(in crate::oracle::event_fates) fn event_bytes(event: &NewEvent) -> u64 {
+    (event.payload.0.len() + meta_bytes(event)) as u64
 }
 
 fn meta_bytes(event: &NewEvent) -> usize {

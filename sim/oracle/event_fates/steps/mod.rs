@@ -4,6 +4,8 @@
 //! timeout, backoff, limit and retention rule acts exactly when the commands in the log say that it
 //! should. Expected values come from those commands and from the previous, already checked, state.
 
+mod acts;
+mod bounds;
 mod deliveries;
 mod limits;
 mod picture;
@@ -13,29 +15,27 @@ mod turns;
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
-    EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedCommand, TopicConfig,
-};
+use chronon_core::events::{EventsCommand, EventsQuery, EventsView, ExtendedCommand, LogId, TopicConfig};
 use chronon_core::kernel::Outcome;
 
 use super::Compared;
 use super::broken::Broken;
-use crate::config::KAFKA_TOPICS;
 use crate::workload::extended::as_base;
+use acts::Said;
+pub(super) use acts::{Act, Effect};
+use bounds::Bounds;
 use deliveries::Group;
 use limits::Limits;
+pub(super) use limits::{event_bytes, refusal};
 use picture::Picture;
 pub(super) use picture::Step;
-
-/// A command in its schema 1 form, with its result.
-type Said = (EventsCommand, Result<EventsAnswer, EventsError>);
 
 /// The step-by-step model of all topics in one partition.
 #[derive(Clone, Default)]
 pub(super) struct Steps {
     topics: SortedMap<String, Topic>,
     /// The commands of the current entry, by topic.
-    said: SortedMap<String, Vec<Said>>,
+    acts: SortedMap<String, Vec<Act>>,
     /// The sizes of optional fields that the current entry accepted, by topic and offset.
     field_bytes: SortedMap<String, SortedMap<u64, u64>>,
     /// True once an entry had more timers than it may fire. The model cannot tell which did.
@@ -48,6 +48,9 @@ struct Topic {
     config: TopicConfig,
     groups: SortedMap<String, Group>,
     limits: Limits,
+    /// The highest position below which its log was truncated.
+    floor: u64,
+    bounds: Option<Bounds>,
     before: Option<Picture>,
 }
 
@@ -69,13 +72,19 @@ impl Steps {
             },
             _ => Vec::new(),
         };
-        for said in said.into_iter().filter(|said| !topic_of(&said.0).starts_with(KAFKA_TOPICS)) {
+        let acts = said.into_iter().map(|said| (topic_of(&said.0).clone(), Act::Said(Box::new(said))));
+        self.record(acts.collect(), field_sizes);
+    }
+
+    /// Records the effects of a command of the current entry, by topic.
+    pub(super) fn record(&mut self, acts: Vec<(String, Act)>, field_sizes: &[(usize, u64)]) {
+        for (topic, act) in acts {
             for (item, bytes) in field_sizes {
-                if let Some(offset) = limits::accepted_offset(&said, *item) {
-                    self.field_bytes.entry(topic_of(&said.0).clone()).or_default().insert(offset, *bytes);
+                if let Some(offset) = act.said().and_then(|said| limits::accepted_offset(said, *item)) {
+                    self.field_bytes.entry(topic.clone()).or_default().insert(offset, *bytes);
                 }
             }
-            self.said.entry(topic_of(&said.0).clone()).or_default().push(said);
+            self.acts.entry(topic).or_default().push(act);
         }
     }
 
@@ -86,21 +95,21 @@ impl Steps {
 
     /// Checks the entry whose commands were recorded.
     pub(super) fn entry(&mut self, step: &Step<'_>, compared: &mut Compared) -> Result<(), Broken> {
-        let mut said = std::mem::take(&mut self.said);
+        let mut acts = std::mem::take(&mut self.acts);
         let mut field_bytes = std::mem::take(&mut self.field_bytes);
         self.is_blind |= step.wakes && step.is_timer_due;
         if step.wakes {
             for name in self.topics.keys() {
-                said.entry(name.clone()).or_default();
+                acts.entry(name.clone()).or_default();
             }
         }
-        for (name, said) in &said {
-            let said = self.open_and_close(name, said);
+        for (name, acts) in &acts {
+            let acts = self.open_and_close(name, acts);
             let Some(topic) = self.topics.get_mut(name) else { continue };
             let Some(after) = Picture::take(name, step.ask) else { continue };
             topic.limits.field_bytes = field_bytes.remove(name).unwrap_or_default();
             if !self.is_blind {
-                topic.check(name, (said, &after), step, compared)?;
+                topic.check(name, (acts, &after), step, compared)?;
             }
             topic.before = Some(after);
         }
@@ -108,22 +117,22 @@ impl Steps {
     }
 
     /// Creates and deletes a topic. Returns the commands that concern its last generation.
-    fn open_and_close<'a>(&mut self, name: &str, said: &'a [Said]) -> &'a [Said] {
+    fn open_and_close<'a>(&mut self, name: &str, acts: &'a [Act]) -> &'a [Act] {
         let mut from = 0;
-        for (index, one) in said.iter().enumerate() {
-            match one {
-                (EventsCommand::Open { config, id, .. }, Ok(_)) if !self.topics.contains_key(name) => {
+        for (index, act) in acts.iter().enumerate() {
+            match act.said() {
+                Some((EventsCommand::Open { config, id, .. }, Ok(_))) if !self.topics.contains_key(name) => {
                     let topic = Topic { id: *id, config: config.clone(), ..Topic::default() };
                     self.topics.insert(name.to_owned(), topic);
                     from = index;
                 }
-                (EventsCommand::Close { id, .. }, Ok(_)) => {
+                Some((EventsCommand::Close { id, .. }, Ok(_))) => {
                     self.topics.retain(|other, topic| other != name || topic.id != *id);
                 }
                 _ => {}
             }
         }
-        &said[from..]
+        &acts[from..]
     }
 }
 
@@ -131,25 +140,37 @@ impl Topic {
     fn check(
         &mut self,
         name: &str,
-        (said, after): (&[Said], &Picture),
+        (acts, after): (&[Act], &Picture),
         step: &Step<'_>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         // The states between the commands of an entry are not visible, and after an operator's
         // command they matter.
-        let is_clear = said.len() <= 1 || said.iter().all(|(command, _)| is_routine(command));
+        let is_clear = acts.len() <= 1 || acts.iter().all(Act::is_routine);
         let before = self.before.as_ref().filter(|before| is_clear && before.is_whole && after.is_whole);
-        let scheduled = self.before.as_ref().filter(|_| said.len() == 1).map(|before| before.view.scheduled);
-        for one in said {
-            if let (EventsCommand::Open { config, .. }, Ok(_)) = one
+        let scheduled = self.before.as_ref().filter(|_| acts.len() == 1).map(|before| before.view.scheduled);
+        for act in acts {
+            let Some(said) = act.said() else {
+                let first_seq = self.before.as_ref().map_or(0, |before| before.view.first_seq);
+                self.bounds.get_or_insert(Bounds::new(first_seq));
+                for effect in act.effects() {
+                    match effect {
+                        Effect::Admitted { arrival, bytes } => self.limits.admit(arrival, *bytes),
+                        Effect::Truncated { below, .. } => self.floor = self.floor.max(*below),
+                        _ => deliveries::effect(&mut self.groups, effect, step.now),
+                    }
+                }
+                continue;
+            };
+            if let (EventsCommand::Open { config, .. }, Ok(_)) = said
                 && self.config.revision < config.revision
             {
                 self.config = config.clone();
             }
-            ranges::check(one, |group| self.groups.contains_key(group))?;
-            self.limits.command(one, (&self.config, scheduled), step.now, compared)?;
-            let before = before.filter(|_| said.len() == 1);
-            deliveries::command(&mut self.groups, one, before, step, compared)?;
+            ranges::check(said, |group| self.groups.contains_key(group))?;
+            self.limits.command(said, (&self.config, scheduled), step.now, compared)?;
+            let before = before.filter(|_| acts.len() == 1);
+            deliveries::command(&mut self.groups, said, before, step, compared)?;
         }
         compared.settings += 1;
         let names = after.view.groups.iter().map(|view| &view.name);
@@ -166,30 +187,23 @@ impl Topic {
             );
             return Err(Broken::new("SettingsHold", what));
         }
-        let change = picture::Change { topic: name, config: &self.config, said, before, after, step };
+        let change = picture::Change {
+            topic: name,
+            config: &self.config,
+            floor: self.floor,
+            acts,
+            before,
+            after,
+            step,
+        };
         for (index, view) in after.view.groups.iter().enumerate() {
             let Some(group) = self.groups.get_mut(&view.name) else { continue };
             group.check(index, &change, |offset| self.limits.key(offset), compared)?;
         }
-        self.limits.check(&change, compared)
+        self.limits.check(&change, compared)?;
+        let Some(bounds) = &mut self.bounds else { return Ok(()) };
+        bounds.check((step.log_start)(LogId { topic: name.to_owned(), id: self.id }), &change, compared)
     }
-}
-
-/// Returns true for the commands of publishers and consumers whose effect on a delivery follows
-/// from their results alone.
-fn is_routine(command: &EventsCommand) -> bool {
-    use EventsCommand as C;
-    matches!(
-        command,
-        C::Publish { .. }
-            | C::Forward { .. }
-            | C::Occur { .. }
-            | C::Cancel { .. }
-            | C::Reschedule { .. }
-            | C::Attach { .. }
-            | C::Claim { .. }
-            | C::Settle { .. }
-    )
 }
 
 pub(super) fn topic_of(command: &EventsCommand) -> &String {

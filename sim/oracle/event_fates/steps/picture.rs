@@ -1,12 +1,13 @@
 //! The state of a topic between two log entries, as its queries report it.
 
 use chronon_core::events::{
-    DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, PartitionView, Start, TopicConfig,
+    DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, LogId, PartitionView, Start, TopicConfig,
 };
 use chronon_core::kernel::Schema;
 use chronon_core::types::Op;
 
-use super::{Ask, Said};
+use super::Ask;
+use super::acts::{Act, Effect, Said};
 
 /// One log entry, and the states around it.
 pub(in crate::oracle::event_fates) struct Step<'a> {
@@ -24,6 +25,8 @@ pub(in crate::oracle::event_fates) struct Step<'a> {
     pub ask: Ask<'a>,
     /// Returns true if a long poll with this query ends in the state after the entry.
     pub is_ready: &'a dyn Fn(EventsQuery) -> bool,
+    /// Returns the start of a log after the entry.
+    pub log_start: &'a dyn Fn(LogId) -> u64,
 }
 
 /// The effect of one entry on one topic.
@@ -31,7 +34,9 @@ pub(super) struct Change<'a> {
     pub topic: &'a str,
     /// The configuration that the commands asked for.
     pub config: &'a TopicConfig,
-    pub said: &'a [Said],
+    /// The highest position below which the log was truncated.
+    pub floor: u64,
+    pub acts: &'a [Act],
     /// `None` if the two states cannot be compared.
     pub before: Option<&'a Picture>,
     pub after: &'a Picture,
@@ -47,6 +52,16 @@ pub(super) struct Picture {
     pub rows: Vec<KeptView>,
     /// The state of each row, for each consumer group of `view`.
     pub states: Vec<Vec<DeliveryState>>,
+}
+
+impl Change<'_> {
+    pub(super) fn said(&self) -> impl Iterator<Item = &Said> {
+        self.acts.iter().filter_map(Act::said)
+    }
+
+    pub(super) fn effects(&self) -> impl Iterator<Item = &Effect> {
+        self.acts.iter().flat_map(Act::effects)
+    }
 }
 
 impl Picture {

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use chronon_core::events::{EventsCommand, EventsError, GroupOptions};
 use chronon_core::types::Nanos;
 
-use super::Said;
+use super::acts::Said;
 use crate::oracle::event_fates::broken::Broken;
 
 /// Checks the verdict on a command. `has_group` returns true if a consumer group exists, in which

@@ -5,7 +5,10 @@ mod backups;
 mod claims;
 mod generations;
 mod late;
+mod logs;
+mod mixes;
 mod plans;
+mod run;
 mod sources;
 mod steps;
 

@@ -1,5 +1,7 @@
 //! A reference model of one consumer group: its members, their deliveries and their settlements.
 
+mod staged;
+
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
     Deliveries, Delivery, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode,
@@ -35,6 +37,8 @@ pub(super) struct Consumers {
     /// The same for attempts that a detach released.
     left: SortedMap<u64, (Op, u32)>,
     acked: SortedSet<u64>,
+    /// The acknowledgements that wait for a decision, each with its transaction.
+    held: SortedMap<u64, (u64, Settlement)>,
     /// Events that the group had finished before they were backed up.
     had: SortedSet<u64>,
     /// Dead letters that an operator redrove or discarded. The model does not follow them further.
@@ -164,6 +168,7 @@ impl Consumers {
         self.released.clear();
         self.left.clear();
         self.acked.clear();
+        self.held.clear();
         self.had.clear();
         self.revived.clear();
         self.dropped.clear();
@@ -335,11 +340,8 @@ impl Consumers {
             } else {
                 self.ended.insert((*seq, *attempt));
             }
-            // Replies list every delivery beyond a member's credits. Any other may have timed out
-            // unseen, and then its acknowledgement frees nothing.
-            let is_listed = self.granted.get(seq).is_some_and(|(grant, ..)| grant.op == settlement.granted);
-            if let Some(known) = self.members.get_mut(&member).filter(|_| is_listed && !is_late) {
-                known.open_max = known.open_max.saturating_sub(1).max(known.credits);
+            if !is_late {
+                self.free_credit(member, settlement);
             }
             if *disposition == Disposition::Ack {
                 self.acked.insert(*seq);
@@ -347,6 +349,17 @@ impl Consumers {
             }
         }
         Ok(())
+    }
+
+    /// Records that a member no longer holds an open delivery.
+    fn free_credit(&mut self, member: MemberId, settlement: &Settlement) {
+        // Replies list every delivery beyond a member's credits. Any other may have timed out
+        // unseen, and then its acknowledgement frees nothing.
+        let is_listed =
+            self.granted.get(&settlement.seq).is_some_and(|(grant, ..)| grant.op == settlement.granted);
+        if let Some(known) = self.members.get_mut(&member).filter(|_| is_listed) {
+            known.open_max = known.open_max.saturating_sub(1).max(known.credits);
+        }
     }
 
     /// Returns true for the acknowledgement of an attempt that no reply has listed, if the attempt
@@ -381,8 +394,8 @@ impl Consumers {
         self.said.hear(in_hand);
     }
 
-    /// Checks that an accepted settlement's grant is neither from before a seek nor reported as
-    /// finished.
+    /// Checks that an accepted settlement's grant is not from before a seek, reported as finished, or
+    /// held by a transaction.
     fn check_not_void(&self, settlement: &Settlement, compared: &mut Compared) -> Result<(), Broken> {
         let Settlement { seq, attempt, granted, .. } = *settlement;
         compared.generation += 1;
@@ -394,6 +407,13 @@ impl Consumers {
                 self.since
             );
             return Err(Broken::new("GenerationHolds", what));
+        }
+        if let Some((transaction, _)) = self.held.get(&seq) {
+            let what = format!(
+                "expected only the decision of transaction {transaction} to end the delivery of event {seq}, \
+                 but an ack or nack of attempt {attempt} was accepted"
+            );
+            return Err(Broken::new("OwnerOnly", what));
         }
         if self.said.cover(GrantId { op: granted, seq }) {
             let what = format!(
@@ -464,6 +484,7 @@ impl Consumers {
         times: Times,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
+        self.check_held(seq, state)?;
         if self.is_revived(seq) {
             return Ok(());
         }
@@ -570,23 +591,23 @@ impl Consumers {
 /// waiting. `keys` is sorted by key, then by ready sequence.
 pub(super) fn check_keys(
     group: &str,
-    keys: &SortedMap<(&str, u64), &DeliveryState>,
+    keys: &SortedMap<(u64, u64), &DeliveryState>,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
-    let mut waiting: SortedMap<&str, u64> = SortedMap::new();
+    let mut waiting: SortedMap<u64, u64> = SortedMap::new();
     for ((key, seq), state) in keys {
         compared.key_order += 1;
         if is_in_progress(state)
             && let Some(earlier) = waiting.get(key)
         {
             let what = format!(
-                "expected event {earlier} of ordering key {key} to be finished first in consumer group \
-                 {group}, but the later event {seq} is already being delivered (state {state:?})"
+                "expected event {earlier} to be finished first in consumer group \
+                 {group}, but the later event {seq} of its key is already being delivered (state {state:?})"
             );
             return Err(Broken::new("KeyOrder", what));
         }
         if is_in_progress(state) || **state == DeliveryState::Buffered {
-            waiting.insert(key, *seq);
+            waiting.insert(*key, *seq);
         }
     }
     Ok(())
@@ -596,6 +617,11 @@ pub(super) fn check_keys(
 /// also has more credits than that.
 pub(super) fn count(deliveries: &Deliveries) -> u32 {
     u32::try_from(deliveries.deliveries.len()).unwrap_or(u32::MAX)
+}
+
+/// Returns true for a delivery that a transaction holds. Only such a one has no deadline.
+pub(super) fn is_held(state: &DeliveryState) -> bool {
+    matches!(state, DeliveryState::Processing { until, .. } if until.as_nanos() == u64::MAX)
 }
 
 pub(super) fn is_in_progress(state: &DeliveryState) -> bool {

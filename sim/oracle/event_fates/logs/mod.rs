@@ -1,0 +1,333 @@
+//! A reference model of record batches, transactions, truncation and key compaction.
+//!
+//! It follows each `LogCommand`, checks the answer, and passes the effects on to the models of the
+//! topics. A staged event or acknowledgement reaches those only when its transaction commits, so every
+//! earlier effect, and every effect after an abort, breaks one of their invariants.
+
+mod batches;
+mod cleaning;
+mod producers;
+mod staging;
+mod transactions;
+
+use chronon_core::builtin::BuiltinError;
+use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::FamilyAnswer;
+use chronon_core::events::{
+    Cleaning, EventName, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, LogAnswer, LogCommand,
+    LogId, NameHash, PlacedEvent, Published, Stored,
+};
+use chronon_core::kernel::Outcome;
+use chronon_core::model::{PublishOutcome, Rejection};
+use chronon_core::types::Op;
+
+use super::Compared;
+use super::arrivals::{Arrival, results};
+use super::broken::Broken;
+use super::reports::History;
+use super::steps::{Act, Effect};
+use super::times::Times;
+use super::topic::Topic;
+use crate::workload::variant_name;
+use producers::Producers;
+use transactions::Transactions;
+
+/// The state behind the commands about logs, for all topics of one consensus group.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Logs {
+    /// The topics that such a command has named.
+    logs: SortedMap<String, Log>,
+    transactions: Transactions,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Log {
+    producers: Producers,
+    /// The staged events with their sizes, by transaction and offset.
+    staged: SortedMap<(u64, u64), (Arrival, u64)>,
+    cleaning: Cleaning,
+}
+
+/// One command about logs in its log entry.
+pub(super) struct Logged<'a> {
+    /// Its position in the entry.
+    pub index: u32,
+    pub command: &'a LogCommand,
+    pub field_sizes: &'a [(usize, u64)],
+    pub outcome: &'a Outcome,
+    /// Returns the event that holds a message id after the batch with this index. The answer to a batch
+    /// does not name its duplicates, so the model asks this if the topic may have forgotten the id.
+    pub holder_after: &'a dyn Fn(usize, &EventName) -> Option<u64>,
+}
+
+/// The models on which one command acts.
+pub(super) struct Execution<'a> {
+    pub logged: &'a Logged<'a>,
+    pub logs: &'a mut Logs,
+    pub topics: &'a mut SortedMap<String, Topic>,
+    pub histories: &'a mut SortedMap<String, History>,
+    pub times: Times,
+    pub compared: &'a mut Compared,
+    /// The command's effects so far, by topic.
+    pub acts: Vec<(String, Act)>,
+}
+
+/// The same, for one of the topics that the command names.
+struct Target<'a> {
+    log: &'a mut Log,
+    topic: &'a mut Topic,
+    history: &'a mut History,
+    times: Times,
+    compared: &'a mut Compared,
+    effects: Vec<Effect>,
+}
+
+impl Logs {
+    /// Drops the state of a deleted topic.
+    pub(super) fn forget(&mut self, topic: &str) {
+        self.logs.remove(topic);
+    }
+
+    /// Returns the first op that holds the payload of a staged event.
+    pub(super) fn oldest_staged(&self) -> Option<Op> {
+        self.logs.values().flat_map(|log| log.staged.values()).map(|(arrival, _)| arrival.stored.op).min()
+    }
+
+    /// Checks a command outside transactions against the message ids that they have staged.
+    pub(super) fn check_staged_ids(
+        &self,
+        (name, topic): (&str, &mut Topic),
+        command: &EventsCommand,
+        answer: &EventsAnswer,
+    ) -> Result<(), Broken> {
+        let staged = || self.logs.get(name).into_iter().flat_map(|log| log.staged.values());
+        if let (EventsCommand::Remember { names, .. }, EventsAnswer::Remembered(taken)) = (command, answer) {
+            // A backup may bring an id that is staged. The staged event then shares it.
+            for (past, _) in names.iter().zip(taken).filter(|(_, offset)| offset.is_some()) {
+                let ids = staged().filter_map(|(arrival, _)| arrival.name.as_ref());
+                for id in ids.filter(|id| NameHash::of(id) == past.name) {
+                    topic.names.remove(id);
+                    topic.unsure.insert(id.clone());
+                }
+            }
+        }
+        for (event, result) in results(command, answer) {
+            let mut namesakes = staged().filter(|(arrival, _)| arrival.name.as_ref() == Some(&event.name));
+            let (invariant, expected) = match (PublishOutcome::from(result), namesakes.next()) {
+                (PublishOutcome::Accepted { .. }, Some((first, _)))
+                    if !event.allow_duplicate
+                        || !first.shares_name && !topic.unsure.contains(&event.name) =>
+                {
+                    ("DedupHolds", "to be refused, because a transaction has staged its message id")
+                }
+                (PublishOutcome::Refused(Rejection::IdInTransaction), None)
+                    if !topic.sources.repeats_refusal(command, &event.name) =>
+                {
+                    ("RefusalJustified", "not to wait, because no transaction has staged its message id")
+                }
+                _ => continue,
+            };
+            let what = format!("expected event {:?} {expected}, but the result is {result:?}", event.name);
+            return Err(Broken::new(invariant, what));
+        }
+        Ok(())
+    }
+}
+
+impl Execution<'_> {
+    /// Records and checks the command. Returns its effects, by topic.
+    pub(super) fn run(mut self) -> Result<Vec<(String, Act)>, Broken> {
+        let Logged { command, outcome, .. } = *self.logged;
+        let missing = logs_of(command).into_iter().find(|log| !self.has(log));
+        match outcome {
+            Outcome::Done(answer) => {
+                if let Some(log) = missing {
+                    let what = format!(
+                        "expected the command {} to be refused, because {log:?} does not exist, but it was executed",
+                        variant_name(command)
+                    );
+                    return Err(Broken::new("GenerationHolds", what));
+                }
+                let answer = LogAnswer::from_body(answer.as_slice()).map_err(|error| {
+                    let what =
+                        format!("expected a valid reply to a command, but it does not decode: {error}");
+                    Broken::new("FateIsTrue", what)
+                })?;
+                self.execute(command, &answer)?;
+            }
+            Outcome::Refused(error) => {
+                if let Ok(BuiltinError::Events(error)) = codec::decode(error.as_slice())
+                    && matches!(error, EventsError::UnknownTopic(_) | EventsError::OtherTopic { .. })
+                    && missing.is_none()
+                {
+                    let what = format!(
+                        "expected the command {} to find its topics, but it was refused: {error}",
+                        variant_name(command)
+                    );
+                    return Err(Broken::new("RefusalJustified", what));
+                }
+            }
+            _ => {}
+        }
+        Ok(self.acts)
+    }
+
+    fn execute(&mut self, command: &LogCommand, answer: &LogAnswer) -> Result<(), Broken> {
+        use {LogAnswer as A, LogCommand as C};
+        match (command, answer) {
+            (C::Append { log, transaction, batches }, A::Appended(results))
+                if batches.len() == results.len() =>
+            {
+                self.append(log, *transaction, batches, results)
+            }
+            (C::Stage { transaction, parts }, _) => self.stage(*transaction, parts, answer),
+            (C::Seal(transaction), _) => self.seal(*transaction, answer),
+            (C::Resolve { decisions, floor }, A::Done) => self.resolve(decisions, *floor),
+            (C::Truncate { log, below }, A::Truncated(start)) => {
+                self.act_on(log, |target| target.truncate(*below, *start))
+            }
+            (C::Compact { log, superseded, tombstones, retention }, A::Compacted(lowest)) => {
+                self.act_on(log, |target| target.compact(superseded, (tombstones, *retention), *lowest))
+            }
+            (C::Cleaned { log, below, has_tombstones, ended }, A::Done) => self.act_on(log, |target| {
+                target.note_cleaned(*below, *has_tombstones, *ended);
+                Ok(())
+            }),
+            (C::Restore { log, events, end }, A::Restored(results)) if events.len() == results.len() => {
+                self.restore(log, events, *end, results)
+            }
+            _ => Err(misfit(command, answer)),
+        }
+    }
+
+    fn restore(
+        &mut self,
+        log: &LogId,
+        events: &[PlacedEvent],
+        end: u64,
+        results: &[Published],
+    ) -> Result<(), Broken> {
+        let restored = events.iter().map(|placed| placed.restored.clone());
+        let statuses = events.iter().map(|placed| placed.statuses.clone());
+        let extended = ExtendedCommand::Restore {
+            topic: log.topic.clone(),
+            events: restored.clone().zip(statuses).collect(),
+        };
+        let command = EventsCommand::Restore { topic: log.topic.clone(), events: restored.collect() };
+        let answer = EventsAnswer::Published(results.to_vec());
+        let topic = self.topics.get_mut(&log.topic).expect("the command's topics exist");
+        self.logs.check_staged_ids((&log.topic, topic), &command, &answer)?;
+        let first = self.first_item();
+        self.act_on(log, |target| {
+            let Target { topic, history, times, compared, effects, .. } = target;
+            history.record((&command, &answer), Some(&extended), (times.now, true));
+            for (item, (placed, result)) in (0..).zip(events.iter().zip(results)) {
+                topic.order.skip_to(placed.seq);
+                topic.restored((&placed.restored, result), Stored { item, ..first }, times.now, compared)?;
+                // The id of such a record was made up. It is free again once the record is ready.
+                if let Published::Accepted { offset, .. } = result
+                    && !placed.is_named
+                    && !topic.waited.contains(offset)
+                {
+                    let known = topic.names.remove(&placed.restored.event.name);
+                    topic.records.extend(known.map(|known| (*offset, known)));
+                    history.untrack(*offset);
+                }
+            }
+            topic.order.skip_to(end);
+            effects.extend([Effect::Placed, Effect::Retained]);
+            Ok(())
+        })?;
+        if !events.is_empty() {
+            self.acts.push((log.topic.clone(), Act::Said(Box::new((command, Ok(answer))))));
+        }
+        Ok(())
+    }
+
+    /// Applies one step of the command to a topic that exists.
+    fn act_on(
+        &mut self,
+        log: &LogId,
+        step: impl FnOnce(&mut Target<'_>) -> Result<(), Broken>,
+    ) -> Result<(), Broken> {
+        let mut target = Target {
+            log: self.logs.logs.entry(log.topic.clone()).or_default(),
+            topic: self.topics.get_mut(&log.topic).expect("the command's topics exist"),
+            history: self.histories.entry(log.topic.clone()).or_default(),
+            times: self.times,
+            compared: self.compared,
+            effects: Vec::new(),
+        };
+        step(&mut target)?;
+        self.acts.push((log.topic.clone(), Act::Log(target.effects)));
+        Ok(())
+    }
+
+    fn has(&self, log: &LogId) -> bool {
+        self.topics.get(&log.topic).is_some_and(|topic| topic.id == log.id)
+    }
+
+    fn first_item(&self) -> Stored {
+        Stored { op: self.times.op, index: self.logged.index, item: 0 }
+    }
+}
+
+impl Log {
+    /// Returns the transaction and the offset of the first staged event with this message id.
+    fn staged_as(&self, name: &EventName) -> Option<(u64, u64)> {
+        self.staged.iter().find(|(_, (arrival, _))| arrival.name.as_ref() == Some(name)).map(|(key, _)| *key)
+    }
+}
+
+impl Target<'_> {
+    /// Makes a committed event, or a record outside transactions, scheduled or ready.
+    fn admit(&mut self, arrival: Arrival, bytes: u64) {
+        let now = self.times.now;
+        if let Some(name) = &arrival.name {
+            self.topic.crowding.add(&self.topic.config, arrival.shares_name, now);
+            self.history.admit(name, arrival.offset, arrival.due_ms, now);
+        }
+        self.effects.push(Effect::Admitted { arrival: Box::new(arrival.clone()), bytes });
+        self.topic.admit(arrival, now, self.compared);
+    }
+
+    /// Holds an event aside until its transaction is decided.
+    fn hold(&mut self, transaction: u64, arrival: Arrival, bytes: u64) {
+        self.topic.unadmitted += 1;
+        let earlier = self.log.staged.insert((transaction, arrival.offset), (arrival, bytes));
+        assert!(earlier.is_none(), "each staged event has its own offset");
+    }
+
+    /// Returns true if `count` more scheduled events exceed the limit. Each staged event counts as one.
+    fn exceeds_pending(&self, count: u64) -> bool {
+        let pending = self.topic.order.scheduled() + self.log.staged.len() as u64;
+        count > 0 && pending + count > self.topic.config.pending_max
+    }
+
+    /// Returns true if `count` more message ids may exceed the limit. Each staged event counts as one.
+    fn may_exceed_ids(&self, count: u64) -> bool {
+        let ids = self.topic.crowding.ids_max() + self.log.staged.len() as u64;
+        count > 0 && ids + count > self.topic.config.dedup_ids_max
+    }
+}
+
+fn logs_of(command: &LogCommand) -> Vec<&LogId> {
+    use LogCommand as C;
+    match command {
+        C::Append { log, .. }
+        | C::Truncate { log, .. }
+        | C::Compact { log, .. }
+        | C::Cleaned { log, .. }
+        | C::Restore { log, .. } => vec![log],
+        C::Stage { parts, .. } => parts.iter().map(|part| &part.log).collect(),
+        _ => Vec::new(),
+    }
+}
+
+#[track_caller]
+fn misfit(command: &LogCommand, answer: &LogAnswer) -> Broken {
+    let what =
+        format!("expected an answer that fits the command {}, but it is {answer:?}", variant_name(command));
+    Broken::new("FateIsTrue", what)
+}

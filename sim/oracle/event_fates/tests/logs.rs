@@ -1,0 +1,225 @@
+//! Tests that a doctored answer or state of a log or a transaction is reported.
+
+use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
+use chronon_core::codec;
+use chronon_core::events::{
+    AppendError, Due, EventsCommand, GrantId, LogAnswer, LogCommand, LogId, MarkedRecord, Mode,
+    ProducerSequence, Published, RecordBatch, Settled, StagedAck, StagedPart, TopicConfig,
+};
+use chronon_core::kernel::Outcome;
+use chronon_core::model::Form;
+use chronon_core::types::{Nanos, Op};
+
+use super::run::{Line, Order, Run};
+use super::{ANNE, MS, group, name_of, new_event, options, topic};
+use crate::oracle::event_fates::logs::Logged;
+
+/// Returns the batch of these keys and values, without a producer.
+pub(super) fn batch(records: &[(&str, Option<&str>)]) -> RecordBatch {
+    let mut writer = BatchWriter::new(0);
+    for (offset, (key, value)) in (0..).zip(records) {
+        let value = value.map(str::as_bytes);
+        writer
+            .push(offset, &Record { timestamp: 0, key: Some(key.as_bytes()), value, headers: Headers::NONE });
+    }
+    let mut bytes = Vec::new();
+    writer.finish(&mut bytes);
+    ProducedBatch::parse(&bytes.into()).expect("the batch is valid").batch
+}
+
+/// Returns the entries that open a topic and then execute `history`, one command in each millisecond.
+fn lines(history: &[Order]) -> Vec<Line> {
+    let open = Order::Base(EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 1 });
+    let orders = [open].into_iter().chain(history.iter().cloned());
+    (1..).zip(orders).map(|(ms, order)| Line { at_ns: ms * MS, orders: vec![order] }).collect()
+}
+
+/// Runs a history, which the oracle must accept.
+fn accepted(history: &[Order]) -> Run {
+    let mut run = Run::new(Form::Folded);
+    for line in lines(history) {
+        let (entry, _) = run.execute(&line);
+        assert_eq!(name_of(run.judge(&entry)), None, "{line:?}");
+    }
+    assert_eq!(name_of(run.audit()), None);
+    run
+}
+
+/// Returns the invariant that breaks if `command` gets this answer after `history`.
+fn broken_by_answer(history: &[Order], command: Order, answer: &LogAnswer) -> Option<&'static str> {
+    let Order::Log(command) = command else { panic!("{command:?} is not about logs") };
+    let mut run = accepted(history);
+    let outcome = &Outcome::Done(codec::encode(answer).into());
+    let logged =
+        Logged { index: 1, command: &command, field_sizes: &[], outcome, holder_after: &|_, _| None };
+    name_of(run.ledger.model.log_command(&logged, &mut run.compared).map(drop))
+}
+
+/// Returns the invariant that breaks if the state after `history` is as if its last command had been `instead`.
+fn broken_by_state(history: &[Order], instead: Order) -> Option<&'static str> {
+    let mut told = accepted(history);
+    let mut real = accepted(&[&history[..history.len() - 1], &[instead]].concat());
+    told.ledger.executor = real.scripted.executor.clone();
+    let (wakeup, _) = real.execute(&Line { at_ns: 100 * MS, orders: Vec::new() });
+    name_of(told.judge(&wakeup).and_then(|()| told.audit()))
+}
+
+fn log() -> LogId {
+    LogId { topic: topic(), id: 1 }
+}
+
+fn append(transaction: Option<u64>, batch: RecordBatch) -> Order {
+    Order::Log(LogCommand::Append { log: log(), transaction, batches: vec![batch] })
+}
+
+/// Appends two values of the key `a`, a tombstone of `b`, and a value of `c`.
+fn table() -> Order {
+    append(None, batch(&[("a", Some("1")), ("a", Some("2")), ("b", None), ("c", Some("3"))]))
+}
+
+fn produce(epoch: i16, first: i32) -> Order {
+    append(
+        None,
+        RecordBatch { producer: Some(ProducerSequence { id: 7, epoch, first }), ..batch(&[("a", None)]) },
+    )
+}
+
+fn named(transaction: Option<u64>) -> Order {
+    let marked = vec![MarkedRecord { index: 0, due: None, message_id: Some("x".to_owned()) }];
+    append(transaction, RecordBatch { marked, ..batch(&[("a", None)]) })
+}
+
+fn stage_event(transaction: Option<u64>) -> Order {
+    let parts =
+        vec![StagedPart { log: log(), events: vec![new_event("x", Due::At(1), None)], acks: Vec::new() }];
+    Order::Log(LogCommand::Stage { transaction, parts })
+}
+
+fn attach() -> Order {
+    let options = options(Mode::Shared);
+    let lease = Nanos::from_secs(10);
+    Order::Base(EventsCommand::Attach {
+        topic: topic(),
+        group: group(),
+        options,
+        insists: false,
+        member: ANNE,
+        credits: 1,
+        lease,
+    })
+}
+
+/// Stages the acknowledgement of the first event, which the second command of a history has granted.
+fn stage_ack(transaction: Option<u64>) -> Order {
+    let ack =
+        StagedAck { group: group(), member: ANNE, grant: GrantId { op: Op::new(5), seq: 0 }, attempt: 1 };
+    Order::Log(LogCommand::Stage {
+        transaction,
+        parts: vec![StagedPart { log: log(), events: Vec::new(), acks: vec![ack] }],
+    })
+}
+
+fn decide(commits: bool) -> Order {
+    Order::Log(LogCommand::Resolve { decisions: vec![(1, commits)], floor: 0 })
+}
+
+fn compact(superseded: &[u64], tombstones: &[u64]) -> Order {
+    let superseded = superseded.to_vec();
+    Order::Log(LogCommand::Compact {
+        log: log(),
+        superseded,
+        tombstones: tombstones.to_vec(),
+        retention: Nanos::default(),
+    })
+}
+
+fn truncate(below: u64) -> Order {
+    Order::Log(LogCommand::Truncate { log: log(), below: Some(below) })
+}
+
+fn appended(result: Result<Option<u64>, AppendError>) -> LogAnswer {
+    LogAnswer::Appended(vec![result])
+}
+
+#[test]
+fn a_producer_s_batches_are_appended_once_and_in_order() {
+    let verdict = |command, result| broken_by_answer(&[produce(1, 0)], command, &appended(result));
+    assert_eq!(verdict(produce(1, 0), Ok(Some(0))), None);
+    assert_eq!(verdict(produce(1, 0), Ok(Some(1))), Some("RecordOnce"));
+    assert_eq!(verdict(produce(1, 1), Ok(Some(1))), None);
+    assert_eq!(verdict(produce(1, 1), Ok(Some(2))), Some("FireOnce"));
+    assert_eq!(verdict(produce(1, 1), Err(AppendError::OutOfOrder)), Some("RefusalJustified"));
+    assert_eq!(verdict(produce(1, 2), Ok(Some(1))), Some("ProducerOrder"));
+    assert_eq!(verdict(produce(0, 1), Ok(Some(1))), Some("ProducerOrder"));
+    assert_eq!(broken_by_state(&[produce(1, 0), produce(1, 0)], produce(1, 1)), Some("NeverSilent"));
+}
+
+#[test]
+fn records_and_events_share_their_message_ids() {
+    assert_eq!(broken_by_answer(&[stage_event(None)], named(None), &appended(Ok(None))), None);
+    assert_eq!(broken_by_answer(&[stage_event(None)], named(None), &appended(Ok(Some(1)))), Some("FireOnce"));
+    assert_eq!(
+        broken_by_answer(&[stage_event(Some(1))], named(Some(2)), &appended(Ok(None))),
+        Some("DedupHolds")
+    );
+    let again = LogAnswer::Staged(vec![(vec![Published::Accepted { offset: 1, due_ms: 1 }], Vec::new())]);
+    assert_eq!(broken_by_answer(&[named(None)], stage_event(Some(1)), &again), Some("DedupHolds"));
+    assert_eq!(broken_by_answer(&[named(Some(2))], stage_event(Some(1)), &again), Some("DedupHolds"));
+    assert_eq!(broken_by_answer(&[named(Some(1)), decide(false)], stage_event(Some(2)), &again), None);
+}
+
+#[test]
+fn a_staged_event_takes_effect_exactly_with_its_commit() {
+    for stage in [stage_event, named] {
+        assert_eq!(broken_by_state(&[stage(Some(1))], stage(None)), Some("NeverSilent"));
+        assert_eq!(broken_by_state(&[stage(Some(1)), decide(false)], decide(true)), Some("NeverSilent"));
+        assert_eq!(broken_by_state(&[stage(Some(1)), decide(true)], decide(false)), Some("NeverSilent"));
+    }
+}
+
+#[test]
+fn a_staged_ack_takes_effect_exactly_with_its_commit() {
+    let staged = [attach(), named(None), stage_ack(Some(1))];
+    assert_eq!(broken_by_state(&staged, stage_ack(None)), Some("OwnerOnly"));
+    let decided = |commits| [&staged[..], &[decide(commits)]].concat();
+    assert_eq!(broken_by_state(&decided(false), decide(true)), Some("LeaseHolds"));
+    assert_eq!(broken_by_state(&decided(true), decide(false)), Some("LeaseHolds"));
+    let taken = LogAnswer::Staged(vec![(Vec::new(), vec![Settled::Done])]);
+    assert_eq!(broken_by_answer(&staged, stage_ack(Some(1)), &taken), None);
+    assert_eq!(broken_by_answer(&staged, stage_ack(Some(2)), &taken), Some("OwnerOnly"));
+}
+
+#[test]
+fn a_sealed_or_resolved_transaction_stages_nothing_more() {
+    let seal = || Order::Log(LogCommand::Seal(1));
+    for end in [seal(), decide(true), decide(false)] {
+        assert_eq!(broken_by_answer(&[end], named(Some(1)), &appended(Ok(None))), Some("TerminalStays"));
+    }
+    let refused = [stage_ack(Some(1))];
+    assert_eq!(broken_by_answer(&refused, seal(), &LogAnswer::Sealed(false)), None);
+    assert_eq!(broken_by_answer(&refused, seal(), &LogAnswer::Sealed(true)), Some("RefusalJustified"));
+}
+
+#[test]
+fn a_transaction_with_staged_work_is_not_complete_without_a_decision() {
+    let complete = Order::Log(LogCommand::Resolve { decisions: Vec::new(), floor: 2 });
+    assert_eq!(broken_by_answer(&[named(Some(1))], complete, &LogAnswer::Done), Some("NeverSilent"));
+}
+
+#[test]
+fn key_compaction_keeps_the_last_value_of_each_key() {
+    let verdict = |command| broken_by_answer(&[table()], command, &LogAnswer::Compacted(None));
+    assert_eq!(verdict(compact(&[0], &[2])), None);
+    assert_eq!(verdict(compact(&[1], &[])), Some("LastValueKept"));
+    assert_eq!(verdict(compact(&[], &[3])), Some("LastValueKept"));
+    assert_eq!(broken_by_state(&[table(), compact(&[], &[])], compact(&[0], &[])), Some("RetentionHolds"));
+}
+
+#[test]
+fn a_log_starts_where_it_was_truncated() {
+    assert_eq!(broken_by_state(&[table(), truncate(1)], truncate(2)), Some("RetentionHolds"));
+    let needed = [attach(), table(), truncate(1)];
+    assert_eq!(broken_by_state(&needed, truncate(2)), Some("LogStartJustified"));
+    let beyond = LogAnswer::Truncated(Some(5));
+    assert_eq!(broken_by_answer(&[table()], truncate(5), &beyond), Some("RefusalJustified"));
+}

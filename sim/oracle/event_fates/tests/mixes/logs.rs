@@ -1,0 +1,174 @@
+//! The commands of Kafka producers, transactions and key compaction.
+
+use chronon_core::builtin::BuiltinState;
+use chronon_core::events::{
+    AppendError, EventStatus, EventsQuery, EventsView, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord,
+    PlacedEvent, ProducerSequence, RecordBatch, Settled, StagedAck, StagedPart,
+};
+
+use super::Users;
+use crate::oracle::event_fates::read_log;
+use crate::oracle::event_fates::tests::logs::batch;
+use crate::oracle::event_fates::tests::run::Order;
+
+impl Users {
+    pub(super) fn append(&mut self) -> Option<Order> {
+        let transaction = self.one_in(3).then(|| self.transaction());
+        let batches = self.some(2, Self::batch);
+        Some(Order::Log(LogCommand::Append { log: self.log(), transaction, batches }))
+    }
+
+    pub(super) fn stage(&mut self) -> Option<Order> {
+        let transaction = (!self.one_in(3)).then(|| self.transaction());
+        let count = self.pick(&[1, 1, 1, 2]);
+        let parts = (0..count).map(|_| self.part()).collect();
+        Some(Order::Log(LogCommand::Stage { transaction, parts }))
+    }
+
+    pub(super) fn seal(&mut self) -> Option<Order> {
+        Some(Order::Log(LogCommand::Seal(self.transaction())))
+    }
+
+    /// Decides one or two transactions, or repeats a decision.
+    pub(super) fn resolve(&mut self) -> Option<Order> {
+        let mut decisions = self.some(2, |users| (users.transaction(), !users.one_in(3)));
+        if self.draw.coin() {
+            decisions.push((self.first_open, self.draw.coin()));
+            self.first_open += 1;
+        }
+        Some(Order::Log(LogCommand::Resolve { decisions, floor: self.first_open - self.draw.below(2) }))
+    }
+
+    pub(super) fn truncate(&mut self) -> Option<Order> {
+        let below = (!self.one_in(4)).then(|| self.seq());
+        Some(Order::Log(LogCommand::Truncate { log: self.log(), below }))
+    }
+
+    /// Removes some obsolete events, or ends a pass of key compaction.
+    pub(super) fn compact(&mut self) -> Option<Order> {
+        let log = self.log();
+        if self.one_in(3) {
+            let BuiltinState::Events(state) = self.run.scripted.executor.state() else { return None };
+            let ended = read_log(state, log.clone(), 0).cleaning.grace.filter(|_| self.draw.coin());
+            let has_tombstones = !self.one_in(4);
+            return Some(Order::Log(LogCommand::Cleaned { log, below: self.seq(), has_tombstones, ended }));
+        }
+        let question =
+            EventsQuery::Kept { topic: log.topic.clone(), group: String::new(), from: KeptFrom::Seq(0) };
+        let EventsView::Kept { rows, .. } = self.run.ask(question) else { return None };
+        let topic = self.run.ledger.model.topics.get(&log.topic).filter(|topic| topic.id == log.id)?;
+        let mut later_keys = Vec::new();
+        let mut superseded = Vec::new();
+        let mut tombstones = Vec::new();
+        for row in rows.iter().rev() {
+            let content = topic.contents[&row.offset];
+            let Some(key) = content.key else { continue };
+            if later_keys.contains(&key) {
+                superseded.extend(self.draw.coin().then_some(row.seq));
+            } else if content.may_be_tombstone {
+                tombstones.push(row.seq);
+            }
+            later_keys.push(key);
+        }
+        Some(Order::Log(LogCommand::Compact { log, superseded, tombstones, retention: self.span(&[0, 200]) }))
+    }
+
+    pub(super) fn restore_log(&mut self) -> Option<Order> {
+        let mut seq = self.next_seq().saturating_sub(1);
+        let mut events = self.some(3, |users| {
+            seq += users.draw.below(3);
+            let restored = users.restored_event();
+            let statuses = vec![EventStatus::Processed; restored.endings.len()];
+            PlacedEvent { seq, timestamp: 0, is_named: users.draw.coin(), restored, statuses }
+        });
+        events.pop();
+        Some(Order::Log(LogCommand::Restore { log: self.log(), events, end: seq }))
+    }
+
+    fn batch(&mut self) -> RecordBatch {
+        let (producer, count) = self.sequence();
+        let records: Vec<_> =
+            (0..count).map(|_| (self.pick(&["a", "b", "c"]), self.pick(&[None, Some("value")]))).collect();
+        let mut marked = Vec::new();
+        for index in 0..count as u32 {
+            let due = self.one_in(5).then(|| self.due());
+            let message_id = self.one_in(3).then(|| self.message_id());
+            if due.is_some() || message_id.is_some() {
+                marked.push(MarkedRecord { index, due, message_id });
+            }
+        }
+        RecordBatch { producer, marked, ..batch(&records) }
+    }
+
+    /// Returns the producer of a batch and its number of records. It follows or repeats a recent batch,
+    /// or begins an epoch.
+    fn sequence(&mut self) -> (Option<ProducerSequence>, usize) {
+        let count = self.draw.between(1, 3) as usize;
+        let fresh = ProducerSequence { id: self.draw.below(2) as i64, epoch: 0, first: 0 };
+        let own: Vec<_> = self.batches.iter().filter(|(sent, _)| sent.id == fresh.id).copied().collect();
+        let (last, last_count) = own.first().copied().unwrap_or((fresh, 0));
+        let sequence = match self.draw.below(12) {
+            0..4 => return (None, count),
+            4 | 5 if !own.is_empty() => {
+                let (repeated, count) = self.pick(&own);
+                return (Some(repeated), count);
+            }
+            6 => ProducerSequence { epoch: last.epoch + 1, ..fresh },
+            _ => ProducerSequence { first: last.first + last_count as i32, ..last },
+        };
+        self.batches.insert(0, (sequence, count));
+        self.batches.truncate(BATCHES_KEPT);
+        (Some(sequence), count)
+    }
+
+    fn part(&mut self) -> StagedPart {
+        let events = (0..self.draw.below(3)).map(|_| self.event()).collect();
+        let delivery = self.draw.coin().then(|| self.delivery()).flatten();
+        let acks = delivery.map(|(group, member, open)| StagedAck {
+            group,
+            member,
+            grant: open.grant,
+            attempt: open.attempt,
+        });
+        StagedPart { log: self.log(), events, acks: Vec::from_iter(acks) }
+    }
+
+    /// Returns a transaction. It may be decided already.
+    fn transaction(&mut self) -> u64 {
+        (self.first_open + self.pick(&[0, 1, 1, 1, 2, 2, 3, 3]) - 1).max(1)
+    }
+
+    fn log(&self) -> LogId {
+        LogId { topic: self.topic.clone(), id: self.topic_id }
+    }
+}
+
+/// Names the cases that an answer shows, of [`CASES`] in all.
+pub(super) fn cases(answer: &LogAnswer) -> Vec<&'static str> {
+    let appended = |result: &Result<Option<u64>, AppendError>| match result {
+        Ok(Some(_)) => "batch ready",
+        Ok(None) => "batch not ready",
+        Err(AppendError::OutOfOrder) => "out of order",
+        Err(AppendError::OldEpoch) => "old epoch",
+        Err(AppendError::UnknownProducer) => "unknown producer",
+        Err(AppendError::TransactionOver) => "late batch",
+        Err(_) => "batch refused",
+    };
+    let staged = |ack: &Settled| if *ack == Settled::Done { "ack staged" } else { "ack stale" };
+    match answer {
+        LogAnswer::Appended(results) => results.iter().map(appended).collect(),
+        LogAnswer::Staged(parts) => parts.iter().flat_map(|(_, acks)| acks).map(staged).collect(),
+        LogAnswer::TransactionOver => vec!["transaction over"],
+        LogAnswer::Sealed(true) => vec!["sealed"],
+        LogAnswer::Sealed(false) => vec!["sealed with a refusal"],
+        LogAnswer::Truncated(Some(_)) => vec!["truncated"],
+        LogAnswer::Truncated(None) => vec!["beyond the end"],
+        LogAnswer::Compacted(Some(_)) => vec!["compacted in part"],
+        LogAnswer::Compacted(None) => vec!["compacted"],
+        LogAnswer::Restored(_) => vec!["restored"],
+        _ => Vec::new(),
+    }
+}
+
+pub(super) const CASES: usize = 17;
+const BATCHES_KEPT: usize = 16;

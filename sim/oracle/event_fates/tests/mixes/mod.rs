@@ -1,0 +1,266 @@
+//! Runs random commands of every family on one topic, through the real executor and the oracle.
+//!
+//! A failure is a fault of the event database or a false alarm of the model. Its report has a shrunken history.
+
+mod consumers;
+mod logs;
+mod publishers;
+mod topic;
+
+use std::fmt::Write as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use chronon_core::builtin::Builtin;
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::FamilyAnswer;
+use chronon_core::events::{Delivery, EventsAnswer, EventsCommand, LogAnswer, MemberId, ProducerSequence};
+use chronon_core::kernel::{ChrApplication, Outcome};
+use chronon_core::model::{Form, PartitionName};
+
+use super::MS;
+use super::run::{Line, Order, Run};
+use crate::random::{Draw, Purpose, Randomness};
+use crate::workload::scripted::START_NS;
+
+/// The users of one topic, with what they remember.
+struct Users {
+    run: Run,
+    draw: Draw,
+    at_ns: u64,
+    topic: String,
+    topic_id: u32,
+    revision: u64,
+    /// Recent message ids, which later events may use again.
+    ids: Vec<String>,
+    /// The number of ids so far.
+    id_count: u64,
+    /// Recent deliveries with their consumer groups and members. Some have ended.
+    deliveries: Vec<(String, MemberId, Delivery)>,
+    /// Recent batches of idempotent producers, each with its number of records.
+    batches: Vec<(ProducerSequence, usize)>,
+    /// The first transaction that is not decided yet.
+    first_open: u64,
+    /// The next position at the source of forwarded events.
+    source_seq: u64,
+}
+
+/// Draws a command, unless the state has nothing for it to act on.
+type Action = fn(&mut Users) -> Option<Order>;
+
+impl Users {
+    fn new(seed: u64) -> Self {
+        let mut draw = Randomness::new(seed, 0).draw(Purpose::Workload, 0, &[]);
+        let position = draw.coin().then_some(1);
+        Self {
+            run: Run::new(form_of(seed)),
+            draw,
+            at_ns: 0,
+            topic: PartitionName { topic: "t", position }.encode(),
+            topic_id: 1,
+            revision: 0,
+            ids: Vec::new(),
+            id_count: 0,
+            deliveries: Vec::new(),
+            batches: Vec::new(),
+            first_open: 1,
+            source_seq: 0,
+        }
+    }
+
+    /// Draws the next entry. Timers fire late at times, and some entries have several commands.
+    fn next_line(&mut self, actions: &[Action]) -> Line {
+        self.at_ns += if self.one_in(2000) { DAY_NS } else { self.draw.between(1, 30 * MS) };
+        let wakeup = Builtin.next_wakeup(self.run.scripted.executor.state());
+        let mut orders = Vec::new();
+        if !self.has_topic() {
+            orders.extend(self.configure());
+        } else if wakeup.is_none_or(|at| at.as_nanos() > START_NS + self.at_ns) || self.one_in(3) {
+            for _ in 0..*self.draw.pick(&[1, 1, 1, 1, 2, 3]) {
+                let action = *self.draw.pick(actions);
+                orders.extend(action(self));
+            }
+        }
+        Line { at_ns: self.at_ns, orders }
+    }
+
+    fn one_in(&mut self, count: u64) -> bool {
+        self.draw.below(count) == 0
+    }
+
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        self.draw.pick(choices).clone()
+    }
+
+    /// Returns one to `most` drawn items.
+    fn some<T>(&mut self, most: u64, mut item: impl FnMut(&mut Self) -> T) -> Vec<T> {
+        (0..self.draw.between(1, most)).map(|_| item(self)).collect()
+    }
+
+    fn now_ms(&self) -> i64 {
+        ((START_NS + self.at_ns) / MS) as i64
+    }
+}
+
+fn form_of(seed: u64) -> Form {
+    if seed.is_multiple_of(4) { Form::Folded } else { Form::Tagged }
+}
+
+/// Applies one entry. Returns its outcomes, or the kind and the text of a failure.
+fn apply(run: &mut Run, line: &Line, audits: bool) -> Result<Vec<Outcome>, (String, String)> {
+    let judged = catch_unwind(AssertUnwindSafe(|| {
+        let (entry, outcomes) = run.execute(line);
+        run.judge(&entry).and_then(|()| if audits { run.audit() } else { Ok(()) }).map(|()| outcomes)
+    }));
+    let judged = judged.map_err(|_| ("a panic".to_owned(), String::new()))?;
+    judged.map_err(|broken| {
+        let violation = broken.violation();
+        (format!("{} at {}", violation.invariant, violation.site), violation.what)
+    })
+}
+
+/// Returns true if the seed audits the state after this entry, and not only at the oracle's own pace.
+fn audits(seed: u64, index: usize) -> bool {
+    seed.is_multiple_of(3) || index + 1 == ENTRIES
+}
+
+/// Runs a seed, and counts the answers about logs. Returns the kind of a failure, with its history.
+fn run_seed(seed: u64, answers: &mut SortedMap<&'static str, u64>) -> Option<(String, Vec<Line>)> {
+    let mut users = Users::new(seed);
+    // Each seed leaves out some commands, so that the others go deep.
+    let mut actions = vec![Users::publish as Action];
+    for (weight, action) in ACTIONS {
+        if !users.one_in(4) {
+            actions.extend(std::iter::repeat_n(*action, *weight));
+        }
+    }
+    let mut history = Vec::new();
+    for index in 0..ENTRIES {
+        let line = users.next_line(&actions);
+        let applied = apply(&mut users.run, &line, audits(seed, index));
+        for (order, outcome) in line.orders.iter().zip(applied.iter().flatten()) {
+            if let (Order::Log(_), Outcome::Done(answer)) = (order, outcome) {
+                let answer = LogAnswer::from_body(answer.as_slice()).expect("the oracle has decoded it");
+                logs::cases(&answer).into_iter().for_each(|case| *answers.entry(case).or_default() += 1);
+            }
+        }
+        history.push(line);
+        if let Err((kind, _)) = applied {
+            return Some((kind, history));
+        }
+        users.note_deliveries();
+    }
+    None
+}
+
+/// Replays a history. Returns its failure, and a text of its commands and answers.
+fn replay(seed: u64, history: &[Line], describes: bool) -> (Option<String>, String) {
+    let mut run = Run::new(form_of(seed));
+    let mut text = String::new();
+    for (index, line) in history.iter().enumerate() {
+        let applied = apply(&mut run, line, audits(seed, index) || index + 1 == history.len());
+        if describes && !is_filler(line) {
+            let answers: Vec<String> = applied.iter().flatten().map(describe).collect();
+            let op = run.scripted.executor.applied();
+            writeln!(text, "op {op} at {} ns: {:?} -> {answers:?}", line.at_ns, line.orders)
+                .expect("a string grows");
+        }
+        if let Err((kind, what)) = applied {
+            return (Some(kind), text + &what);
+        }
+    }
+    (None, text)
+}
+
+fn describe(outcome: &Outcome) -> String {
+    let Outcome::Done(answer) = outcome else { return "refused".to_owned() };
+    let base = EventsAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}"));
+    base.or_else(|_| LogAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}")))
+        .unwrap_or_default()
+}
+
+/// Blanks the entries and commands that the failure does not need. The others keep their ops.
+fn shrink(seed: u64, kind: &str, mut history: Vec<Line>) -> String {
+    let fails = |history: &[Line]| replay(seed, history, false).0.as_deref() == Some(kind);
+    for span in [16, 4, 1, 1] {
+        for from in (0..history.len()).step_by(span).rev() {
+            let mut shorter = history.clone();
+            let lines = shorter.iter_mut().skip(from).take(span).filter(|line| !is_filler(line));
+            if lines.map(|line| line.orders = vec![filler()]).count() > 0 && fails(&shorter) {
+                history = shorter;
+            }
+        }
+    }
+    for index in 0..history.len() {
+        for position in (0..history[index].orders.len()).rev() {
+            let mut shorter = history.clone();
+            shorter[index].orders.remove(position);
+            if !shorter[index].orders.is_empty() && fails(&shorter) {
+                history = shorter;
+            }
+        }
+    }
+    replay(seed, &history, true).1
+}
+
+/// Returns a command without an effect.
+fn filler() -> Order {
+    Order::Base(EventsCommand::Forget { topic: String::new(), schedule: String::new() })
+}
+
+fn is_filler(line: &Line) -> bool {
+    matches!(&line.orders[..], [Order::Base(EventsCommand::Forget { topic, .. })] if topic.is_empty())
+}
+
+#[test]
+fn the_oracle_accepts_every_mix_of_commands_on_one_topic() {
+    let mut answers = SortedMap::new();
+    let mut failures = SortedMap::<String, (u64, Vec<Line>)>::new();
+    let env = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap()); // SCRATCH
+    let mut counts = SortedMap::<String, Vec<u64>>::new(); // SCRATCH
+    for seed in env("FROM", 0)..env("TO", SEEDS) {
+        if let Some((kind, history)) = run_seed(seed, &mut answers) {
+            counts.entry(kind.clone()).or_default().push(seed); // SCRATCH
+            if failures.get(&kind).is_none_or(|(_, shortest)| history.len() < shortest.len()) {
+                failures.insert(kind, (seed, history));
+            }
+        }
+    }
+    println!("{counts:?} {answers:?}"); // SCRATCH
+    let report = |(kind, (seed, history)): (String, _)| {
+        format!("seed {seed}: {kind}\n{}", shrink(seed, &kind, history))
+    };
+    let reports: Vec<String> = failures.into_iter().map(report).collect();
+    assert!(reports.is_empty(), "{}", reports.join("\n\n"));
+    assert_eq!(answers.len(), logs::CASES, "every kind of answer occurs: {answers:?}");
+}
+
+/// Each command with its weight.
+const ACTIONS: &[(usize, Action)] = &[
+    (6, Users::publish),
+    (2, Users::replace),
+    (1, Users::cancel),
+    (1, Users::reschedule),
+    (2, Users::forward),
+    (1, Users::restore),
+    (1, Users::remember),
+    (3, Users::plan),
+    (6, Users::join),
+    (12, Users::settle),
+    (1, Users::detach),
+    (2, Users::revive),
+    (3, Users::administer_group),
+    (3, Users::configure),
+    (1, Users::retain),
+    (1, Users::carry),
+    (1, Users::split_or_delete),
+    (8, Users::append),
+    (8, Users::stage),
+    (1, Users::seal),
+    (4, Users::resolve),
+    (1, Users::truncate),
+    (3, Users::compact),
+    (1, Users::restore_log),
+];
+const SEEDS: u64 = 150;
+const ENTRIES: usize = 200;
+const DAY_NS: u64 = 24 * 3_600_000 * MS;

@@ -1,0 +1,110 @@
+//! The commands that change, shorten, split and delete the topic.
+
+use chronon_core::events::{
+    Carried, Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, Held, Holder, InheritedGroup,
+    KeyHalf, TopicConfig,
+};
+use chronon_core::model::Retention;
+use chronon_core::types::Timestamp;
+
+use super::Users;
+use crate::oracle::event_fates::tests::new_event;
+use crate::oracle::event_fates::tests::run::Order;
+
+impl Users {
+    /// Creates the topic, or draws all of its limits anew. Each is narrow at times.
+    pub(super) fn configure(&mut self) -> Option<Order> {
+        let mut config = TopicConfig {
+            revision: self.revision,
+            payload_bytes_max: self.pick(&[10, 1000, 1000, 1000, 1000]),
+            pending_max: self.pick(&[2, 1000, 1000]),
+            dedup_window: self.span(&[0, 50, 400, 3_600_000]),
+            dedup_ids_max: self.pick(&[3, 12, 1000, 1000]),
+            strict: self.one_in(4),
+            dead_max: self.pick(&[0, 2, 100]),
+            retain_age: self.one_in(3).then(|| self.span(&[100, 600])),
+            retain_bytes: self.pick(&[Some(60), None, None, None]),
+            expires_unsettled: self.one_in(3),
+            is_paused: self.one_in(10),
+            ..TopicConfig::default()
+        };
+        let retentions = [Retention::Queue(0), Retention::Queue(3), Retention::Log, Retention::Log];
+        config.set_retention(self.pick(&retentions));
+        self.revision += 1;
+        Some(Order::Base(EventsCommand::Open { topic: self.topic.clone(), config, id: self.topic_id }))
+    }
+
+    pub(super) fn retain(&mut self) -> Option<Order> {
+        Some(Order::Base(EventsCommand::Retain {
+            topic: self.topic.clone(),
+            age: self.one_in(3).then(|| self.span(&[200])),
+            bytes: self.one_in(3).then_some(50),
+            below: self.draw.coin().then(|| self.seq()),
+        }))
+    }
+
+    /// Frees the older half of the log, as archive compaction does.
+    pub(super) fn carry(&mut self) -> Option<Order> {
+        let below = self.run.scripted.executor.applied();
+        let EventsView::Held { held, .. } = self.run.ask(EventsQuery::Held { below, after: None }) else {
+            return None;
+        };
+        let mut events = Vec::new();
+        let mut ended = Vec::new();
+        for Held { holder, ended: has_ended, .. } in
+            held.iter().filter(|held| held.stored.op.get() < below.get() / 2)
+        {
+            match *holder {
+                Holder::Ready { seq } if *has_ended => ended.push(seq),
+                holder => {
+                    let event = new_event("copy", Due::In(0), None);
+                    events.push(Carried { holder, accepted_at: Timestamp::default(), event });
+                }
+            }
+        }
+        Some(Order::Base(EventsCommand::Carry {
+            topic: self.topic.clone(),
+            id: self.topic_id,
+            events,
+            ended,
+        }))
+    }
+
+    pub(super) fn split_or_delete(&mut self) -> Option<Order> {
+        let topic = self.topic.clone();
+        let id = self.topic_id;
+        Some(match self.draw.below(4) {
+            0 => {
+                let half = KeyHalf { bit: self.draw.below(2) as u8, moves_keys: self.draw.coin() };
+                Order::Extended(ExtendedCommand::Fence { topic, id, half })
+            }
+            1 => {
+                let group =
+                    InheritedGroup { name: self.group(), options: self.options(), is_paused: self.one_in(4) };
+                Order::Extended(ExtendedCommand::Inherit { topic, id, groups: vec![group] })
+            }
+            // The deletion of the previous topic arrives late.
+            2 => Order::Base(EventsCommand::Close { topic, id: id - 1 }),
+            _ => {
+                self.topic_id += 2;
+                Order::Base(EventsCommand::Close { topic, id })
+            }
+        })
+    }
+
+    pub(super) fn has_topic(&self) -> bool {
+        self.run.ask(EventsQuery::Partition { topic: self.topic.clone() }) != EventsView::Unknown
+    }
+
+    pub(super) fn next_seq(&self) -> u64 {
+        match self.run.ask(EventsQuery::Partition { topic: self.topic.clone() }) {
+            EventsView::Partition(partition) => partition.next_seq,
+            _ => 0,
+        }
+    }
+
+    /// Returns a position near the end of the ready sequence. It may be beyond the end.
+    pub(super) fn seq(&mut self) -> u64 {
+        (self.next_seq() + 1).saturating_sub(self.draw.below(12))
+    }
+}

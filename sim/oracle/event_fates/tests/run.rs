@@ -1,0 +1,87 @@
+//! Drives the real executor and the oracle with the same entries, without a cluster.
+
+use chronon_core::events::internal::Encoding;
+use chronon_core::events::{EventsCommand, EventsQuery, EventsView, ExtendedCommand, LogCommand};
+use chronon_core::kernel::{Outcome, Schema};
+use chronon_core::model::{Feature, Form};
+use chronon_core::types::{Blob, Entry};
+
+use crate::oracle::event_fates::broken::Broken;
+use crate::oracle::event_fates::{Compared, Ledger, ask};
+use crate::scenario::{nodes_up_to, quiet_config};
+use crate::workload::scripted::Scripted;
+
+/// A command of any family.
+#[derive(Clone, Debug)]
+pub(super) enum Order {
+    Base(EventsCommand),
+    Extended(ExtendedCommand),
+    Log(LogCommand),
+}
+
+/// A log entry. Without commands, it is a wake-up.
+#[derive(Clone, Debug)]
+pub(super) struct Line {
+    /// Its time after the start.
+    pub at_ns: u64,
+    pub orders: Vec<Order>,
+}
+
+pub(super) struct Run {
+    pub scripted: Scripted,
+    pub ledger: Ledger,
+    pub compared: Compared,
+    form: Form,
+}
+
+impl Run {
+    /// Starts a group with the first schema that has logs and this form of commands.
+    pub(super) fn new(form: Form) -> Self {
+        let init = &quiet_config(&nodes_up_to(1), &["events"]).groups[0];
+        let mut run = Self {
+            scripted: Scripted::new(init),
+            ledger: Ledger::new(init),
+            compared: Compared::default(),
+            form,
+        };
+        let feature = if form == Form::Tagged { Feature::TaggedForm } else { Feature::Logs };
+        for entry in
+            [run.scripted.registration.clone(), run.scripted.activate(0, Schema::introducing(feature))]
+        {
+            run.judge(&entry).expect("an empty group breaks nothing");
+        }
+        run
+    }
+
+    /// Executes an entry without showing it to the oracle.
+    pub(super) fn execute(&mut self, line: &Line) -> (Entry, Vec<Outcome>) {
+        if line.orders.is_empty() {
+            return (self.scripted.wake(line.at_ns), Vec::new());
+        }
+        let bodies = line.orders.iter().map(|order| order.body(self.form)).collect();
+        self.scripted.execute_all(line.at_ns, bodies)
+    }
+
+    pub(super) fn judge(&mut self, entry: &Entry) -> Result<(), Broken> {
+        self.ledger.apply(entry, &mut self.compared)
+    }
+
+    pub(super) fn audit(&mut self) -> Result<(), Broken> {
+        self.ledger.audit(&mut self.compared)
+    }
+
+    pub(super) fn ask(&self, question: EventsQuery) -> EventsView {
+        ask(&self.scripted.executor, question)
+    }
+}
+
+impl Order {
+    fn body(&self, form: Form) -> Blob {
+        let encoding = Encoding::from(form);
+        match self.clone() {
+            Self::Base(command) => encoding.encode(command),
+            Self::Extended(command) => encoding.encode(command),
+            Self::Log(command) => encoding.encode(command),
+        }
+    }
+}
