@@ -81,6 +81,11 @@ impl Attempts {
         });
     }
 
+    /// Returns the deadline of an attempt that is renewed at `now`.
+    pub(super) fn deadline_from(&self, now: u64) -> u64 {
+        now + self.limits.map_or(0, |limits| limits.ack_timeout)
+    }
+
     /// Forgets every attempt, after a seek.
     pub(super) fn clear(&mut self) {
         self.events.clear();
@@ -169,9 +174,7 @@ impl Attempts {
                 return Err(Broken::new("LateAckHolds", what));
             }
             match disposition {
-                Disposition::InProgress => {
-                    latest.deadline = times.now + self.limits.map_or(0, |limits| limits.ack_timeout);
-                }
+                Disposition::InProgress => latest.deadline = self.deadline_from(times.now),
                 Disposition::Release => latest.release(times),
                 _ => latest.state = State::Closed,
             }

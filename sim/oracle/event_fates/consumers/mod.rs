@@ -36,6 +36,8 @@ pub(super) struct Consumers {
     released: SortedMap<u64, (Op, u32)>,
     /// The same for attempts that a detach released.
     left: SortedMap<u64, (Op, u32)>,
+    /// The deadlines of renewed attempts. Under a lowered ack timeout, a renewal makes the deadline earlier.
+    renewed: SortedMap<(u64, u32), u64>,
     acked: SortedSet<u64>,
     /// The acknowledgements that wait for a decision, each with its transaction.
     held: SortedMap<u64, (u64, Settlement)>,
@@ -167,6 +169,7 @@ impl Consumers {
         self.unbegun.clear();
         self.released.clear();
         self.left.clear();
+        self.renewed.clear();
         self.acked.clear();
         self.held.clear();
         self.had.clear();
@@ -331,6 +334,7 @@ impl Consumers {
             }
             self.attempts.accepted(member, settlement, times, compared)?;
             if *disposition == Disposition::InProgress {
+                self.renewed.insert((*seq, *attempt), self.attempts.deadline_from(times.now));
                 continue;
             }
             if *disposition == Disposition::Release {
@@ -508,12 +512,13 @@ impl Consumers {
         let goes_on = matches!(state, DeliveryState::Processing { attempt: open, .. } if open == attempt);
         let has_left = self.members.get(member).is_none_or(|known| known.since > times.audited);
         let has_ended = [&self.ended, &self.unbegun].iter().any(|over| over.contains(&(seq, *attempt)));
-        let is_over = has_ended || until.as_nanos() <= times.woken || has_left;
+        let deadline = self.renewed.get(&(seq, *attempt)).copied().unwrap_or(until.as_nanos());
+        let is_over = has_ended || deadline <= times.woken || has_left;
         let has_expired = *state == DeliveryState::Expired;
         if !goes_on && !is_over && !has_expired {
             let what = format!(
                 "expected unacknowledged delivery attempt {attempt} of event {seq} to stay with its \
-                 consumer until its deadline {until}, but it ended early and is now in state {state:?}"
+                 consumer until its deadline {deadline}, but it ended early and is now in state {state:?}"
             );
             return Err(Broken::new("OwnerOnly", what));
         }

@@ -49,7 +49,8 @@ impl Execution<'_> {
         let number = transaction.unwrap_or(AT_ONCE);
         let field_sizes = self.logged.field_sizes;
         let mut stored = self.first_item();
-        for (part, (published, settled)) in parts.iter().zip(results) {
+        for (index, (part, (published, settled))) in parts.iter().zip(results).enumerate() {
+            let follows_retention = logs().take(index).any(|log| *log == part.log);
             self.act_on(&part.log, |target| {
                 for (event, result) in part.events.iter().zip(published) {
                     let fields = field_sizes.iter().find(|(item, _)| *item == stored.item as usize);
@@ -59,7 +60,9 @@ impl Execution<'_> {
                 }
                 for (ack, result) in part.acks.iter().zip(settled) {
                     if *result != Settled::Done {
-                        target.effects.push(Effect::AckRefused(ack.clone()));
+                        // Retention after an earlier part may have expired the event, which the rollback hides.
+                        let is_hidden = is_void && follows_retention && target.topic.config.expires_unsettled;
+                        target.effects.extend((!is_hidden).then(|| Effect::AckRefused(ack.clone())));
                     } else if !is_void {
                         target.stage_ack(number, ack)?;
                     }

@@ -154,10 +154,16 @@ impl Limits {
         let kept_bytes: u64 = after.rows.iter().map(|row| bytes(&row)).sum();
         // An event can be removed by the entry that makes it ready, and no listing shows its size.
         let newcomers = after.rows.iter().filter(|row| row.seq >= before.view.next_seq).count() as u64;
-        let has_unseen = newcomers < after.view.next_seq - before.view.next_seq;
+        let has_unseen = before.view.next_seq + newcomers < after.view.next_seq;
         let largest = if has_unseen { u64::MAX } else { removed.iter().map(bytes).max().unwrap_or_default() };
-        // Finished events go first, while unfinished ones that are too old or truncated still count.
-        let is_stale = |row: &KeptView| is_old(row, config.retain_age, now) || row.seq < change.floor;
+        // Finished events go first, while unfinished ones that exceed another bound still count.
+        let is_stale = |row: &KeptView| {
+            let is_ordered = change.said().any(|(command, _)| {
+                matches!(command, EventsCommand::Retain { age, below, .. }
+                    if is_old(row, *age, now) || row.seq < below.unwrap_or_default())
+            });
+            is_ordered || is_old(row, config.retain_age, now) || row.seq < change.floor
+        };
         let old: u64 = removed.iter().filter(|row| is_stale(row)).map(bytes).sum();
         let is_big =
             |most: Option<u64>| most.is_some_and(|most| (kept_bytes + old).saturating_add(largest) > most);
@@ -165,9 +171,7 @@ impl Limits {
         for row in &removed {
             compared.retention += 1;
             let is_ordered = change.said().any(|(command, _)| match command {
-                EventsCommand::Retain { age, bytes, below, .. } => {
-                    is_old(row, *age, now) || is_big(*bytes) || below.is_some_and(|below| row.seq < below)
-                }
+                EventsCommand::Retain { bytes, .. } => is_big(*bytes),
                 EventsCommand::Carry { ended, .. } => ended.contains(&row.seq),
                 _ => false,
             });

@@ -1,10 +1,12 @@
-//! Tests that a doctored answer or state of a log or a transaction is reported.
+//! Tests that a doctored answer or state of a log or a transaction is reported, and that rare correct
+//! histories are not.
 
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::codec;
 use chronon_core::events::{
-    AppendError, Due, EventsCommand, GrantId, LogAnswer, LogCommand, LogId, MarkedRecord, Mode,
-    ProducerSequence, Published, RecordBatch, Settled, StagedAck, StagedPart, TopicConfig,
+    AppendError, Disposition, Due, EventsCommand, GrantId, GroupChange, GroupOptions, LogAnswer, LogCommand,
+    LogId, MarkedRecord, Mode, ProducerSequence, Published, RecordBatch, Settled, Settlement, StagedAck,
+    StagedPart, Start, TopicConfig,
 };
 use chronon_core::kernel::Outcome;
 use chronon_core::model::Form;
@@ -95,8 +97,8 @@ fn stage_event(transaction: Option<u64>) -> Order {
     Order::Log(LogCommand::Stage { transaction, parts })
 }
 
-fn attach() -> Order {
-    let options = options(Mode::Shared);
+fn attach(start: Start) -> Order {
+    let options = GroupOptions { start, ..options(Mode::Shared) };
     let lease = Nanos::from_secs(10);
     Order::Base(EventsCommand::Attach {
         topic: topic(),
@@ -116,6 +118,18 @@ fn stage_ack(transaction: Option<u64>) -> Order {
     Order::Log(LogCommand::Stage {
         transaction,
         parts: vec![StagedPart { log: log(), events: Vec::new(), acks: vec![ack] }],
+    })
+}
+
+/// Settles the first attempt of an event, which this op has granted.
+fn settle(seq: u64, granted: u64, disposition: Disposition) -> Order {
+    let settlements = vec![Settlement { seq, attempt: 1, granted: Op::new(granted), disposition }];
+    Order::Base(EventsCommand::Settle {
+        topic: topic(),
+        group: group(),
+        member: ANNE,
+        settlements,
+        after: None,
     })
 }
 
@@ -179,7 +193,7 @@ fn a_staged_event_takes_effect_exactly_with_its_commit() {
 
 #[test]
 fn a_staged_ack_takes_effect_exactly_with_its_commit() {
-    let staged = [attach(), named(None), stage_ack(Some(1))];
+    let staged = [attach(Start::Earliest), named(None), stage_ack(Some(1))];
     assert_eq!(broken_by_state(&staged, stage_ack(None)), Some("OwnerOnly"));
     let decided = |commits| [&staged[..], &[decide(commits)]].concat();
     assert_eq!(broken_by_state(&decided(false), decide(true)), Some("LeaseHolds"));
@@ -218,8 +232,28 @@ fn key_compaction_keeps_the_last_value_of_each_key() {
 #[test]
 fn a_log_starts_where_it_was_truncated() {
     assert_eq!(broken_by_state(&[table(), truncate(1)], truncate(2)), Some("RetentionHolds"));
-    let needed = [attach(), table(), truncate(1)];
+    let needed = [attach(Start::Earliest), table(), truncate(1)];
     assert_eq!(broken_by_state(&needed, truncate(2)), Some("LogStartJustified"));
     let beyond = LogAnswer::Truncated(Some(5));
     assert_eq!(broken_by_answer(&[table()], truncate(5), &beyond), Some("RefusalJustified"));
+}
+
+#[test]
+fn a_renewal_under_a_lowered_ack_timeout_makes_the_deadline_earlier() {
+    let change = GroupChange { ack_timeout: Some(Nanos::from_millis(10)), ..GroupChange::default() };
+    let alter = Order::Base(EventsCommand::AlterGroup { topic: topic(), group: group(), change });
+    let mut run = accepted(&[attach(Start::Earliest), named(None), alter]);
+    for (ms, orders) in [(10, vec![settle(0, 5, Disposition::InProgress)]), (20, Vec::new())] {
+        let (entry, _) = run.execute(&Line { at_ns: ms * MS, orders });
+        assert_eq!(name_of(run.judge(&entry)), None);
+    }
+    assert_eq!(name_of(run.audit()), None);
+}
+
+#[test]
+fn events_below_an_operator_s_position_count_towards_its_bound_on_bytes() {
+    let retain = EventsCommand::Retain { topic: topic(), age: None, bytes: Some(30), below: Some(4) };
+    let history =
+        [table(), attach(Start::Latest), named(None), settle(4, 6, Disposition::Ack), Order::Base(retain)];
+    assert!(accepted(&history).compared.retention >= 5, "all five events are removed");
 }

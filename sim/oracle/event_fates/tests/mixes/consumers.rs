@@ -123,7 +123,7 @@ impl Users {
     /// Returns a recent delivery. The consumer mostly forgets it then, but may settle it again.
     pub(super) fn delivery(&mut self) -> Option<(String, MemberId, Delivery)> {
         let last = self.deliveries.len().checked_sub(1)?;
-        let index = self.draw.between(0, last as u64) as usize;
+        let index = self.draw.between(0, last as u64).min(self.draw.between(0, last as u64)) as usize;
         Some(if self.one_in(3) { self.deliveries[index].clone() } else { self.deliveries.remove(index) })
     }
 

@@ -29,14 +29,24 @@ impl Users {
         Some(Order::Log(LogCommand::Seal(self.transaction())))
     }
 
-    /// Decides one or two transactions, or repeats a decision.
+    /// Decides the oldest open transaction. At times it also decides another, or repeats a decision.
     pub(super) fn resolve(&mut self) -> Option<Order> {
-        let mut decisions = self.some(2, |users| (users.transaction(), !users.one_in(3)));
-        if self.draw.coin() {
-            decisions.push((self.first_open, self.draw.coin()));
-            self.first_open += 1;
-        }
+        let mut decisions = Vec::from_iter(self.one_in(4).then(|| (self.transaction(), self.draw.coin())));
+        decisions.push((self.first_open, !self.one_in(3)));
+        self.first_open += 1;
         Some(Order::Log(LogCommand::Resolve { decisions, floor: self.first_open - self.draw.below(2) }))
+    }
+
+    /// Mostly lets a producer use the sequence numbers of a refused batch again.
+    pub(super) fn note_answer(&mut self, command: &LogCommand, answer: &LogAnswer) {
+        let (LogCommand::Append { batches, .. }, LogAnswer::Appended(results)) = (command, answer) else {
+            return;
+        };
+        for (batch, result) in batches.iter().zip(results) {
+            if result.is_err() && !self.one_in(10) {
+                self.batches.retain(|(sent, _)| Some(*sent) != batch.producer);
+            }
+        }
     }
 
     pub(super) fn truncate(&mut self) -> Option<Order> {
@@ -135,7 +145,7 @@ impl Users {
 
     /// Returns a transaction. It may be decided already.
     fn transaction(&mut self) -> u64 {
-        (self.first_open + self.pick(&[0, 1, 1, 1, 2, 2, 3, 3]) - 1).max(1)
+        (self.first_open + self.pick(&[0, 1, 1, 1, 1, 1, 2, 2, 2, 3]) - 1).max(1)
     }
 
     fn log(&self) -> LogId {

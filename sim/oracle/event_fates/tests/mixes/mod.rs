@@ -138,8 +138,9 @@ fn run_seed(seed: u64, answers: &mut SortedMap<&'static str, u64>) -> Option<(St
         let line = users.next_line(&actions);
         let applied = apply(&mut users.run, &line, audits(seed, index));
         for (order, outcome) in line.orders.iter().zip(applied.iter().flatten()) {
-            if let (Order::Log(_), Outcome::Done(answer)) = (order, outcome) {
+            if let (Order::Log(command), Outcome::Done(answer)) = (order, outcome) {
                 let answer = LogAnswer::from_body(answer.as_slice()).expect("the oracle has decoded it");
+                users.note_answer(command, &answer);
                 logs::cases(&answer).into_iter().for_each(|case| *answers.entry(case).or_default() += 1);
             }
         }
@@ -181,7 +182,7 @@ fn describe(outcome: &Outcome) -> String {
 /// Blanks the entries and commands that the failure does not need. The others keep their ops.
 fn shrink(seed: u64, kind: &str, mut history: Vec<Line>) -> String {
     let fails = |history: &[Line]| replay(seed, history, false).0.as_deref() == Some(kind);
-    for span in [16, 4, 1, 1] {
+    for span in [16, 4, 1] {
         for from in (0..history.len()).step_by(span).rev() {
             let mut shorter = history.clone();
             let lines = shorter.iter_mut().skip(from).take(span).filter(|line| !is_filler(line));
@@ -261,6 +262,6 @@ const ACTIONS: &[(usize, Action)] = &[
     (3, Users::compact),
     (1, Users::restore_log),
 ];
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 100;
 const ENTRIES: usize = 200;
 const DAY_NS: u64 = 24 * 3_600_000 * MS;

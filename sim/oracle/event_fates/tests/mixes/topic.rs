@@ -43,7 +43,7 @@ impl Users {
         }))
     }
 
-    /// Frees the older half of the log, as archive compaction does.
+    /// Frees the older half of the archive, as its compaction does.
     pub(super) fn carry(&mut self) -> Option<Order> {
         let below = self.run.scripted.executor.applied();
         let EventsView::Held { held, .. } = self.run.ask(EventsQuery::Held { below, after: None }) else {
