@@ -81,6 +81,11 @@ impl Attempts {
         });
     }
 
+    /// Returns the deadline of an attempt that is renewed at `now`.
+    pub(super) fn deadline_from(&self, now: u64) -> u64 {
+        now + self.limits.map_or(0, |limits| limits.ack_timeout)
+    }
+
     /// Forgets every attempt, after a seek.
     pub(super) fn clear(&mut self) {
         self.events.clear();
@@ -169,9 +174,7 @@ impl Attempts {
                 return Err(Broken::new("LateAckHolds", what));
             }
             match disposition {
-                Disposition::InProgress => {
-                    latest.deadline = times.now + self.limits.map_or(0, |limits| limits.ack_timeout);
-                }
+                Disposition::InProgress => latest.deadline = self.deadline_from(times.now),
                 Disposition::Release => latest.release(times),
                 _ => latest.state = State::Closed,
             }
@@ -180,6 +183,23 @@ impl Attempts {
             recent.excuse();
         }
         self.events.insert(*seq, recent);
+        Ok(())
+    }
+
+    /// Records and checks an acknowledgement that a transaction has staged. It may not be late.
+    pub(super) fn staged(&mut self, ack: &Settlement, times: Times) -> Result<(), Broken> {
+        let recent = self.recent(ack.seq, times).filter(|recent| recent.latest.granted == ack.granted);
+        let Some(mut recent) = recent else { return Ok(()) };
+        if !matches!(recent.latest.state, State::Open | State::Unknown) {
+            let what = format!(
+                "expected a transaction not to take attempt {} of event {}, because the attempt has ended \
+                 ({:?}), but it did",
+                ack.attempt, ack.seq, recent.latest.state
+            );
+            return Err(Broken::new("LateAckHolds", what));
+        }
+        recent.latest.state = State::Closed;
+        self.events.insert(ack.seq, recent);
         Ok(())
     }
 
