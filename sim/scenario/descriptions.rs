@@ -21,6 +21,7 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
     ("publish = [{ }]", PUBLISH),
     ("schedules = [{ }]", SCHEDULE),
     ("node_changes = [{ }]", NODE_CHANGE),
+    ("generator = { }", GENERATOR),
     ("[placement]", PLACEMENT),
     ("steps = [{ }]", STEP),
     ("[topics]", TOPICS),
@@ -624,6 +625,13 @@ const BROKER: &[Description] = &[
         "users: producer, reader, member, transformer, writer, worker, compaction, retention, resizer",
     ),
     ("kafka_late", "share", "0.0", "fraction of their requests that are repeated while still on their way"),
+    ("generator", "{ every, ... }", "(none)", "adds a user who draws every call of the API at random"),
+];
+
+const GENERATOR: &[Description] = &[
+    ("every", "span", "", "mean time between two bursts of one to three calls"),
+    ("mix", "number", "0", "seed of the calls that are turned off; zero leaves all on"),
+    ("without", "[text]", "[]", "names of further calls to leave out, such as \"DeleteTopic\""),
 ];
 
 const PUBLISH: &[Description] = &[

@@ -39,10 +39,17 @@ pub(crate) struct Generator {
     every_ns: u64,
     /// The calls of this run.
     kinds: Vec<&'static Kind>,
+    /// The calls that are drawn, and then left out.
+    without: Vec<String>,
     nodes: Vec<NodeId>,
     has_officer: bool,
     memory: Memory,
     focus: &'static str,
+    /// The source of its draws, from its first tick on. They do not depend on the steps of other users, so
+    /// a run without some calls keeps the others.
+    randomness: Option<Randomness>,
+    /// The number of draws of calls so far.
+    draw_count: u64,
     /// The time of the next call.
     calls_at: WorldTime,
     open: SortedMap<CallId, Planned>,
@@ -55,12 +62,13 @@ pub(crate) struct Generator {
 pub(super) struct Planned {
     pub request: Request,
     pub credential: Credential,
-    /// The machine, if it matters.
-    pub machine: Option<usize>,
+    pub machine: usize,
     /// The time after which it cancels the call.
     pub patience_ns: u64,
     /// The pages of its listing so far.
     page_count: u32,
+    /// The draws about its results.
+    draw: Draw,
 }
 
 /// The circumstances of one reaction.
@@ -77,6 +85,9 @@ impl Generator {
         Self {
             every_ns: setup.every_ns,
             kinds: kinds_of(setup),
+            without: setup.without.clone(),
+            randomness: None,
+            draw_count: 0,
             nodes: nodes.to_vec(),
             has_officer,
             memory: Memory::default(),
@@ -87,20 +98,32 @@ impl Generator {
         }
     }
 
-    pub(super) fn tick(&mut self, mut moment: Moment<'_>) -> Vec<Planned> {
+    pub(super) fn tick(&mut self, moment: Moment<'_>) -> Vec<Planned> {
         // The older schemas promise less, and the scripted users cover them.
         if moment.now < self.calls_at || !moment.logs.is_activated() {
             return Vec::new();
         }
         if moment.is_healed {
-            return self.sweep(&moment);
+            return self.sweep(moment);
         }
-        self.calls_at = moment.now.after(moment.draw.below(2 * self.every_ns + 1));
-        if moment.draw.below(3) == 0 {
-            self.focus = *moment.draw.pick(&MIX_TOPICS);
+        if self.randomness.is_none() {
+            self.calls_at = moment.now;
         }
-        let count = OPEN_MAX.saturating_sub(self.open.len()).min(*moment.draw.pick(&[1, 1, 1, 2, 3]));
-        (0..count).filter_map(|_| self.retries.pop_front().or_else(|| self.draw(&mut moment))).collect()
+        let randomness = *self.randomness.get_or_insert_with(|| Randomness::new(moment.draw.word(), 0));
+        let mut draw = randomness.draw(Purpose::Workload, self.draw_count, &[]);
+        self.calls_at = self.calls_at.after(draw.below(2 * self.every_ns + 1));
+        if draw.below(3) == 0 {
+            self.focus = *draw.pick(&MIX_TOPICS);
+        }
+        let mut calls: Vec<Planned> = self.retries.drain(..).collect();
+        for _ in 0..*draw.pick(&[1, 1, 1, 2, 3]) {
+            self.draw_count += 1;
+            let draw = randomness.draw(Purpose::Workload, self.draw_count, &[1]);
+            if self.open.len() + calls.len() < OPEN_MAX {
+                calls.extend(self.draw(&moment, draw));
+            }
+        }
+        calls
     }
 
     /// Records that a planned call has gone to a machine.
@@ -111,9 +134,9 @@ impl Generator {
         self.open.insert(call, planned);
     }
 
-    pub(super) fn receive(&mut self, item: &Item, draw: &mut Draw) {
+    pub(super) fn receive(&mut self, call: CallId, item: &Item) {
         if let Item::Deliveries(deliveries) = item {
-            self.memory.hold(deliveries, draw);
+            self.memory.hold(deliveries, &mut self.open.get_mut(&call).expect("the call is open").draw);
         }
     }
 
@@ -123,7 +146,6 @@ impl Generator {
         call: CallId,
         items: Vec<Item>,
         result: &Result<Response, Refused>,
-        draw: &mut Draw,
     ) -> Option<Planned> {
         let mut planned = self.open.remove(&call).expect("the call is open");
         self.memory.subscriptions.retain(|(open, _)| *open != call);
@@ -131,13 +153,14 @@ impl Generator {
             Ok(response) => response,
             Err(refusal) => {
                 let is_repeatable = planned.page_count == 0 && !is_endless(&planned.request);
-                if matches!(refusal, Refused::Unavailable(_)) && is_repeatable && draw.below(3) == 0 {
+                if matches!(refusal, Refused::Unavailable(_)) && is_repeatable && planned.draw.below(3) == 0 {
+                    planned.machine = planned.draw.below(self.nodes.len() as u64) as usize;
                     self.retries.push_back(planned);
                 }
                 return None;
             }
         };
-        self.memory.learn(&planned.request, items, response, draw);
+        self.memory.learn(&planned.request, items, response, &mut planned.draw);
         let (page, next) = match (&mut planned.request, response) {
             (Request::ListScheduled(call), Response::ListScheduled(reply)) => (&mut call.page, &reply.next),
             (Request::ListDue(call), Response::ListDue(reply)) => (&mut call.page, &reply.next),
@@ -155,10 +178,10 @@ impl Generator {
         self.open.is_empty()
     }
 
-    fn draw(&mut self, moment: &mut Moment<'_>) -> Option<Planned> {
-        let kind = self.next_kind(moment)?;
+    fn draw(&mut self, moment: &Moment<'_>, mut draw: Draw) -> Option<Planned> {
+        let kind = self.next_kind(moment.logs, &mut draw)?;
         let mut scene = Scene {
-            draw: moment.draw,
+            draw: &mut draw,
             wall_ms: moment.wall_ms,
             logs: moment.logs,
             memory: &mut self.memory,
@@ -177,14 +200,16 @@ impl Generator {
         // Only the node of a subscription knows it.
         let subscription =
             self.memory.subscriptions.last().filter(|_| matches!(request, Request::SetCredits(_)));
-        let machine = subscription.map(|(_, machine)| *machine);
-        Some(Planned { request, credential, machine, patience_ns, page_count: 0 })
+        let any_machine = draw.below(self.nodes.len() as u64) as usize;
+        let machine = subscription.map_or(any_machine, |(_, machine)| *machine);
+        let is_left_out = self.without.iter().any(|name| name == kind.name);
+        (!is_left_out).then_some(Planned { request, credential, machine, patience_ns, page_count: 0, draw })
     }
 
-    fn next_kind(&mut self, moment: &mut Moment<'_>) -> Option<&'static Kind> {
+    fn next_kind(&mut self, logs: &Logs, draw: &mut Draw) -> Option<&'static Kind> {
         self.memory.follow_ups.truncate(FOLLOW_UPS_MAX);
-        let is_absent = !moment.logs.catalog().topics.contains_key(self.focus);
-        let suggestion = match moment.draw.below(4) {
+        let is_absent = !logs.catalog().topics.contains_key(self.focus);
+        let suggestion = match draw.below(4) {
             0 => None,
             _ if self.memory.follow_ups.is_empty() && is_absent => Some("CreateTopic"),
             _ => self.memory.follow_ups.pop_front(),
@@ -194,7 +219,7 @@ impl Generator {
         {
             return Some(kind);
         }
-        let mut point = moment.draw.below(self.kinds.iter().map(|kind| kind.weight).sum::<u64>().max(1));
+        let mut point = draw.below(self.kinds.iter().map(|kind| kind.weight).sum::<u64>().max(1));
         for kind in &self.kinds {
             if point < kind.weight {
                 return Some(kind);
@@ -205,7 +230,7 @@ impl Generator {
     }
 
     /// Acknowledges what it holds, or else does the next round of chores.
-    fn sweep(&mut self, moment: &Moment<'_>) -> Vec<Planned> {
+    fn sweep(&mut self, moment: Moment<'_>) -> Vec<Planned> {
         if !self.open.is_empty() {
             return Vec::new();
         }
@@ -230,7 +255,8 @@ impl Generator {
         let plan = |request| Planned {
             request,
             credential: credential(),
-            machine: None,
+            machine: moment.draw.below(self.nodes.len() as u64) as usize,
+            draw: moment.draw.clone(),
             patience_ns: PATIENCE_NS,
             page_count: 0,
         };
@@ -239,7 +265,7 @@ impl Generator {
 }
 
 /// Returns the calls of a run. A mix turns off some whole families and some single calls, so that the rest go deep.
-fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
+pub(crate) fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
     let randomness = Randomness::new(setup.mix.into(), 0);
     let is_off = |name: &str| {
         randomness.draw(Purpose::Config, crc32c::crc32c(name.as_bytes()).into(), &[]).below(4) == 0
@@ -247,7 +273,7 @@ fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
     let is_drawn = |kind: &&Kind| {
         setup.mix == 0 || ALWAYS_ON.contains(&kind.name) || !is_off(kind.family) && !is_off(kind.name)
     };
-    KINDS.iter().filter(is_drawn).filter(|kind| !setup.without.iter().any(|name| name == kind.name)).collect()
+    KINDS.iter().filter(is_drawn).collect()
 }
 
 /// Returns true for a stream that may stay open until its user cancels it.
@@ -266,7 +292,7 @@ fn is_endless(request: &Request) -> bool {
 
 /// Without these, the other calls would have nothing to work on.
 const ALWAYS_ON: [&str; 4] = ["CreateTopic", "Publish", "Claim", "Settle"];
-const OPEN_MAX: usize = 8;
+const OPEN_MAX: usize = 10;
 const PAGES_MAX: u32 = 12;
 const FOLLOW_UPS_MAX: usize = 12;
 /// Longer than a broker retries a request.

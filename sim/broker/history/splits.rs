@@ -4,7 +4,7 @@ use chronon_broker::api::internal::{Partition, Refused, Request, Response, Topic
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::types::GroupId;
 
-use super::super::names::VAULT;
+use super::super::names::{VAULT, is_generated};
 use super::findings::Findings;
 
 #[derive(Clone, Default)]
@@ -82,8 +82,10 @@ impl Splits {
                     .for_each(|of| self.seen(&of.partition, findings));
                 if let Some(confirmed) = self.describing.take() {
                     self.is_unsettled &= states.iter().any(|state| !state.topic.layout.pending.is_empty());
-                    // A restore repeats the vault's splits one by one, and its own part checks them.
-                    for state in states.iter().filter(|state| state.topic.name != VAULT) {
+                    // A restore repeats the vault's splits one by one, and its own part checks them. The reference
+                    // model checks the generator's.
+                    let is_counted = |name: &str| name != VAULT && !is_generated(name);
+                    for state in states.iter().filter(|state| is_counted(&state.topic.name)) {
                         self.check_count(state, &confirmed, findings);
                     }
                 }

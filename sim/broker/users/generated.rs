@@ -42,7 +42,7 @@ impl Generated {
 
     pub(super) fn receive(&mut self, call: CallId, item: &Item, turn: &mut Turn<'_>) {
         self.model.streamed(turn.now, call, item, &mut turn.history.findings);
-        self.generator.receive(item, turn.draw);
+        self.generator.receive(call, item);
     }
 
     pub(super) fn ended(
@@ -53,14 +53,13 @@ impl Generated {
         turn: &mut Turn<'_>,
     ) {
         self.model.answered(turn.now, call, result, &mut turn.history.findings);
-        if let Some(next_page) = self.generator.ended(call, items, result, turn.draw) {
+        if let Some(next_page) = self.generator.ended(call, items, result) {
             self.call(next_page, turn);
         }
     }
 
     fn call(&mut self, planned: Planned, turn: &mut Turn<'_>) {
-        let first = planned.machine.unwrap_or_else(|| turn.some_machine());
-        let machine = turn.serving_machine(first);
+        let machine = turn.serving_machine(planned.machine);
         let caller = (Caller::Generator, planned.credential.clone());
         turn.call_with(machine, caller, planned.request.clone(), planned.patience_ns);
         let call = turn.calls.last();

@@ -1,5 +1,6 @@
 //! Generators of smaller runs for the shrinker to try. Each returns its smallest candidate first.
 
+use crate::broker::generator::kinds_of;
 use crate::config::{Asks, BrokerSetup, ClientModel, RunConfig};
 use crate::faults::plan::kind::{FaultKind, sort_plan};
 use crate::scenario::quiet_run;
@@ -96,6 +97,24 @@ pub(super) fn fewer_changes(config: &RunConfig) -> Vec<RunConfig> {
     shorter.chain(one_less).collect()
 }
 
+/// Returns runs in which the generator leaves out a family of calls, and then runs without one call.
+pub(super) fn fewer_calls(config: &RunConfig) -> Vec<RunConfig> {
+    let Some(setup) = config.broker.as_ref().and_then(|broker| broker.generator.as_ref()) else {
+        return Vec::new();
+    };
+    let mut kinds = kinds_of(setup);
+    kinds.retain(|kind| setup.without.iter().all(|name| name != kind.name));
+    let families = kinds.chunk_by(|kind, next| kind.family == next.family).filter(|family| family.len() > 1);
+    let mut tries = Vec::new();
+    for left_out in families.chain(kinds.chunks(1)) {
+        let mut smaller = config.clone();
+        let generators = smaller.broker.iter_mut().flat_map(|broker| &mut broker.generator);
+        generators.for_each(|setup| setup.without.extend(left_out.iter().map(|kind| kind.name.to_owned())));
+        tries.push(smaller);
+    }
+    tries
+}
+
 /// A function that resets one setting of a run to its default.
 type Reset = fn(&RunConfig) -> RunConfig;
 
@@ -120,6 +139,7 @@ pub(super) fn resets(config: &RunConfig) -> Vec<Reset> {
                 }
             })
         },
+        |config| with_brokers(config, |brokers| brokers.generator = None),
         |config| with_brokers(config, |brokers| brokers.edge_events = 0),
         |config| with_brokers(config, |own| own.splits = 0),
         |config| with_brokers(config, |own| own.tuning = 0),

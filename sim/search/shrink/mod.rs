@@ -226,6 +226,7 @@ impl Search<'_> {
             return true;
         }
         self.sweep(&|config| latest_first(config).flat_map(|place| weaken::weaker(config, place)).collect());
+        self.sweep(&candidates::fewer_calls);
         self.adopt_first_failing(candidates::fewer_requests(&self.config));
         self.sweep(&candidates::earlier);
         self.config != before

@@ -79,7 +79,8 @@ impl Effects<'_> {
             let is_copy = match &content {
                 Content::Event(original) => {
                     original.payload == event.payload
-                        && original.name == event.name
+                        && event.name.message_id.ends_with(&format!(":{}", original.name.message_id))
+                        && original.name.partition_key == event.name.partition_key
                         && original.ordering_key == event.ordering_key
                         && own_meta(&original.meta) == own_meta(&event.meta)
                 }
