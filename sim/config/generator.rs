@@ -1,6 +1,6 @@
 //! The settings of the generator of calls, and the seeds that have it.
 
-use super::{LARGE, RunConfig};
+use super::RunConfig;
 use crate::random::{Purpose, Randomness};
 use crate::time::MILLISECOND;
 
@@ -17,12 +17,12 @@ pub struct GeneratorSetup {
 }
 
 impl RunConfig {
-    /// Gives the generator to two in three of the seeds that have brokers.
+    /// Gives the generator to two in three of the seeds that have brokers and few nodes.
     pub(super) fn draw_generator(&mut self) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[GENERATOR]);
         if let Some(broker) = &mut self.broker
             && draw.below(3) > 0
-            && !LARGE.contains(&self.seed)
+            && self.nodes.len() <= NODES_MAX
         {
             let every_ns = draw.between(60, 200) * MILLISECOND;
             broker.generator =
@@ -31,5 +31,7 @@ impl RunConfig {
     }
 }
 
+/// Each further node adds much to the time of a run, and little to what the generator can find.
+const NODES_MAX: usize = 5;
 /// Draw key for the generator.
 const GENERATOR: u64 = 0xb9;

@@ -116,7 +116,12 @@ impl Generator {
             self.focus = *draw.pick(&MIX_TOPICS);
         }
         let mut calls: Vec<Planned> = self.retries.drain(..).collect();
-        for _ in 0..*draw.pick(&[1, 1, 1, 2, 3]) {
+        let count = *draw.pick(&[1, 1, 1, 2, 3]);
+        if count > 1 && draw.coin() {
+            let rivals = *draw.pick(&RIVALS);
+            (0..count).for_each(|_| self.memory.follow_ups.push_front(draw.pick(rivals)));
+        }
+        for _ in 0..count {
             self.draw_count += 1;
             let draw = randomness.draw(Purpose::Workload, self.draw_count, &[1]);
             if self.open.len() + calls.len() < OPEN_MAX {
@@ -292,6 +297,16 @@ fn is_endless(request: &Request) -> bool {
 
 /// Without these, the other calls would have nothing to work on.
 const ALWAYS_ON: [&str; 4] = ["CreateTopic", "Publish", "Claim", "Settle"];
+/// Calls that change the same object. A burst often takes all of its calls from one set, so that they race.
+const RIVALS: [&[&str]; 7] = [
+    &["AlterTopic", "AlterTopic", "PauseTopic", "ConfigureLog", "SetEndpoint"],
+    &["SetEndpoint", "SetEndpoint", "RemoveEndpoint", "DeleteGroup", "SplitTopic"],
+    &["SplitTopic", "GrowLog", "PublishBatch", "ReplaceEvent", "Transact", "CreateGroup", "SetSchedule"],
+    &["DeleteTopic", "CreateTopic", "PublishBatch", "Subscribe", "Transact", "Backup", "Produce"],
+    &["Publish", "ReplaceEvent", "CancelEvents", "RescheduleEvents", "Transact"],
+    &["CreateGroup", "AlterGroup", "SeekGroup", "DeleteGroup", "Claim", "Settle", "ResolveDead"],
+    &["SetSchedule", "UpdateSchedule", "UpdateSchedule", "PauseSchedule", "DeleteSchedule", "Backfill"],
+];
 const OPEN_MAX: usize = 10;
 const PAGES_MAX: u32 = 12;
 const FOLLOW_UPS_MAX: usize = 12;

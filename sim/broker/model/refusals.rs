@@ -109,6 +109,8 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
             lacks_id(&call.topic, call.partition_id) || lacks_group(&call.topic, &call.group)
         }
         R::Claim(call) => lacks_group(&call.topic, &call.group),
+        R::SubscribeTopics(call) => matching(window, &call.topics).any(|name| lacks_group(name, &call.group)),
+        R::ClaimTopics(call) => matching(window, &call.topics).any(|name| lacks_group(name, &call.group)),
         R::AlterGroup(call) => lacks_group(&call.topic, &call.group),
         R::PauseGroup(call) => lacks_group(&call.topic, &call.group),
         R::DeleteGroup(call) => lacks_group(&call.topic, &call.group),
@@ -178,11 +180,7 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         })
     };
     let in_any_topic = |patterns: &[String], group: &str, options: &GroupRequest| {
-        let mut names = window.logs.catalog().topics.keys();
-        names.any(|name| {
-            patterns.iter().any(|pattern| matches_pattern(pattern, name))
-                && has_other_options(window, name, group, options)
-        })
+        matching(window, patterns).any(|name| has_other_options(window, name, group, options))
     };
     let is_endpoints = |group: &str| group.starts_with(ENDPOINT_GROUP_PREFIX);
     let is_uneven =
@@ -320,6 +318,12 @@ pub(super) fn has_options(options: &GroupOptions, request: &GroupRequest) -> boo
 
 pub(super) fn is_scheduled(status: EventStatus) -> bool {
     status == EventStatus::Scheduled
+}
+
+/// Returns the topics that match one of the patterns.
+fn matching<'a>(window: Window<'a>, patterns: &'a [String]) -> impl Iterator<Item = &'a String> {
+    let names = window.logs.catalog().topics.keys();
+    names.filter(|name| patterns.iter().any(|pattern| matches_pattern(pattern, name)))
 }
 
 /// Returns true if the group differs from the request, or between partitions or times.

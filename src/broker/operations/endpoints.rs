@@ -81,6 +81,9 @@ fn change(
         let request = SetEndpoint { target: target(before)?, ..request.clone() };
         check(&request)?;
         let endpoint = request.resolve(before);
+        if before.is_none() {
+            groups::check_left_over(cx, &request.topic, &endpoint)?;
+        }
         let has_headers = !endpoint.decoded_secrets().headers.is_empty();
         if has_headers {
             check_headers_fit(&request, before)?;

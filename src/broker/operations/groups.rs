@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
 use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView};
 
 use crate::api::internal::{
@@ -108,6 +108,23 @@ pub(super) fn make(
 ) -> Step<()> {
     let make = |topic| EventsCommand::MakeGroup { topic, group: group.to_owned(), options: options.clone() };
     topics::commands(cx, partitions, make).map(drop)
+}
+
+/// Refuses a new endpoint if an earlier one of its name has left a group with another ordering mode. The
+/// endpoint would post in that group's mode.
+pub(super) fn check_left_over(cx: &mut Context<'_>, topic: &str, endpoint: &Endpoint) -> Step<()> {
+    let known = topics::existing(cx, topic)?;
+    let group = endpoint.group();
+    let mode = endpoint.group_options().mode;
+    let views = views(cx, &known, &group)?;
+    if views.iter().filter_map(|(_, view)| view.as_ref()).all(|view| view.options.mode == mode) {
+        return Ok(());
+    }
+    Err(Refused::invalid(format!(
+        "consumer group {group} is left from an earlier endpoint with another ordering mode; delete the group \
+         first, or choose another name"
+    ))
+    .into())
 }
 
 /// Returns the partitions that have the group, or those that lack it.

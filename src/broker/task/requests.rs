@@ -370,6 +370,7 @@ pub(crate) fn refused(failure: &Failure) -> Refused {
                     EventsError::UnknownTopic(_)
                     | EventsError::TopicDeleted(_)
                     | EventsError::UnknownGroup(_)
+                    | EventsError::UnknownSchedule(_)
                     | EventsError::UnknownEvent(_),
                 )),
             ) => Refused::NotFound(error_text::of_error(&error)),

@@ -213,6 +213,14 @@ class Requests(EndpointTest):
         self.create()
         self.assertEqual(self.api.put(self.endpoint, {"rate": 5})["target"], f"{self.url}/in")
 
+    def test_a_new_endpoint_cannot_take_over_a_group_with_another_order(self) -> None:
+        self.create()
+        self.assertLess(self.api.send("DELETE", self.endpoint).status, 300)
+        ordered = {"target": f"{self.url}/in", "ordered": True}
+        self.assertIn("another ordering mode", self.api.put(self.endpoint, ordered, 400)["detail"])
+        self.assertEqual(self.api.send("GET", self.endpoint).status, 404)
+        self.create()
+
     def test_events_with_one_id_have_different_keys_also_after_a_restore(self) -> None:
         def post_to_both_endpoints() -> None:
             count = len(self.posts)
