@@ -187,7 +187,7 @@ fn a_staged_event_takes_effect_exactly_with_its_commit() {
     for stage in [stage_event, named] {
         assert_eq!(broken_by_state(&[stage(Some(1))], stage(None)), Some("NeverSilent"));
         assert_eq!(broken_by_state(&[stage(Some(1)), decide(false)], decide(true)), Some("NeverSilent"));
-        assert_eq!(broken_by_state(&[stage(Some(1)), decide(true)], decide(false)), Some("NeverSilent"));
+        assert_eq!(broken_by_state(&[stage(Some(1)), decide(true)], decide(false)), Some("RetentionHolds"));
     }
 }
 

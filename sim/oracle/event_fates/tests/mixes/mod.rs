@@ -216,17 +216,13 @@ fn is_filler(line: &Line) -> bool {
 fn the_oracle_accepts_every_mix_of_commands_on_one_topic() {
     let mut answers = SortedMap::new();
     let mut failures = SortedMap::<String, (u64, Vec<Line>)>::new();
-    let env = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap()); // SCRATCH
-    let mut counts = SortedMap::<String, Vec<u64>>::new(); // SCRATCH
-    for seed in env("FROM", 0)..env("TO", SEEDS) {
+    for seed in 0..SEEDS {
         if let Some((kind, history)) = run_seed(seed, &mut answers) {
-            counts.entry(kind.clone()).or_default().push(seed); // SCRATCH
             if failures.get(&kind).is_none_or(|(_, shortest)| history.len() < shortest.len()) {
                 failures.insert(kind, (seed, history));
             }
         }
     }
-    println!("{counts:?} {answers:?}"); // SCRATCH
     let report = |(kind, (seed, history)): (String, _)| {
         format!("seed {seed}: {kind}\n{}", shrink(seed, &kind, history))
     };
