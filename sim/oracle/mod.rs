@@ -22,6 +22,7 @@ mod storage;
 pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
+mod world_invariants;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -50,6 +51,7 @@ pub use storage::archives::Archives;
 pub use storage::manifests::ManifestFresh;
 pub use storage::scrub::RotRepaired;
 pub use storage::snapshots::SnapshotAtomic;
+pub(crate) use world_invariants::OF_THE_WORLD;
 
 use crate::env::disk::DiskImage;
 use crate::env::sink::Verdict;
@@ -437,95 +439,6 @@ impl Counts {
         self.0.get(GIVEN_UP).copied().unwrap_or_default()
     }
 }
-
-/// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 85] = [
-    "AcceptedArrives",
-    "AckEndsDelivery",
-    "AcknowledgedRead",
-    "Addressed",
-    "ApplyPure",
-    "AttemptsTrue",
-    "BalanceRests",
-    "BoundsNeverFall",
-    "BuffersBounded",
-    "ClientsRecover",
-    "Codec",
-    "CompactionEnds",
-    "CompactionKeeps",
-    "ConnectionOrder",
-    "ConsumersProgress",
-    "CronOnce",
-    "DeadOnRequest",
-    "DrainEnds",
-    "DropOnlyWhenReplaced",
-    "DroppedNeverVotes",
-    "EndpointLimits",
-    "ErrorCodeTrue",
-    "ErrorKeepsState",
-    "EventLimits",
-    "FailureIsFinal",
-    "FateTrue",
-    "FetchFits",
-    "FilterExact",
-    "ForwardArrivesOnce",
-    "FoundedOnce",
-    "GonePauses",
-    "Heals",
-    "KeyPlacement",
-    "LastValueKept",
-    "LateEndRefused",
-    "LoadKept",
-    "LogStartJustified",
-    "NeverPanics",
-    "NoWriteCycle",
-    "NodeChangeHolds",
-    "NodeLeaves",
-    "NodeRefusalTrue",
-    "NotBeforeDue",
-    "OffsetOnce",
-    "OffsetsKept",
-    "OneMoveAGroup",
-    "OneOwner",
-    "OneWebhookKey",
-    "OnlyCommittedRead",
-    "PanicHalts",
-    "PartitionsConverge",
-    "PatternExact",
-    "PayloadIntact",
-    "PlacementSettles",
-    "ProducerOrder",
-    "PublishOnce",
-    "ReadsComplete",
-    "ReadsInOrder",
-    "RecordIntact",
-    "RecordOnce",
-    "RepliesFollow",
-    "RestoreContinues",
-    "RestoreEqualsBackup",
-    "RestoreKeepsState",
-    "RetiredEmpty",
-    "RetryAfterRests",
-    "RightsNeeded",
-    "RightsSuffice",
-    "RouteStable",
-    "ScheduleOptionsHold",
-    "SecretsHidden",
-    "SpaceReturns",
-    "TimeSearchExact",
-    "TopicPauseHolds",
-    "TransactionWhole",
-    "TransformedOnce",
-    "UsersServed",
-    "ValidAccepted",
-    "WakeupMovesOn",
-    "WebhookAsAsked",
-    "WindowHolds",
-    "WithdrawnStays",
-    "Workload",
-    "ZombieFenced",
-    "ZonesApart",
-];
 
 /// The key under which [`Counts`] records linearizability searches without a verdict.
 pub(crate) const GIVEN_UP: &str = "Linearizable (given up)";

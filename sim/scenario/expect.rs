@@ -222,7 +222,7 @@ fn mark(text: &Spanned<String>) -> Result<&'static str, Located> {
 }
 
 fn invariant(name: &str) -> Result<&'static str, Located> {
-    OF_THE_WORLD.into_iter().find(|known| *known == name).ok_or_else(|| {
+    OF_THE_WORLD.iter().copied().find(|known| *known == name).ok_or_else(|| {
         Located::nowhere(format!("checks_min: {name:?} is not an end-to-end invariant, such as OneOwner"))
     })
 }

@@ -103,7 +103,7 @@ impl Builder<'_> {
             ),
             (_, "attempts_min") => counts(words::<Verdict>()),
             (_, "fates_min") => counts(words::<EventFate>()),
-            (_, "checks_min") => counts(json!({ "enum": crate::oracle::OF_THE_WORLD[..] })),
+            (_, "checks_min") => counts(json!({ "enum": crate::oracle::OF_THE_WORLD })),
             (_, "kafka") => list(words::<KafkaUser>()),
             ("word", "kind") => {
                 let raft = RaftKind::WORDS.iter().map(|(_, word)| *word);
