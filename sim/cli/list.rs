@@ -65,7 +65,7 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
                 "workloads": kinds,
                 "faults": faults::words().map(|(word, _)| word).collect::<Vec<_>>(),
                 "messages": messages,
-                "oracles": oracles.iter().chain(&world_oracles).collect::<Vec<_>>(),
+                "oracles": oracles.iter().chain(world_oracles).collect::<Vec<_>>(),
                 "marks": marks,
                 "scenarios": scenarios,
             })
@@ -81,7 +81,7 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
         println!("  {key:<21}{meaning}{alias}");
     }
     println!("messages: {}", messages.join(", "));
-    println!("oracles: {}", oracles.iter().chain(&world_oracles).copied().collect::<Vec<_>>().join(", "));
+    println!("oracles: {}", oracles.iter().chain(world_oracles).copied().collect::<Vec<_>>().join(", "));
     if !is_custom() {
         println!("marks:");
         marks.iter().for_each(|text| println!("  {text}"));
