@@ -13,9 +13,6 @@ use crate::random::{Draw, Purpose, Randomness};
 pub(crate) fn config(setup: &BrokerSetup, world: &RunConfig, node: NodeId) -> Config {
     let groups = world.groups.iter().filter(|init| setup.groups.contains(&init.group));
     let mut config = Config::new(node, groups.cloned().collect(), TopicPolicy::default());
-    config.assumes_no_access_control = !setup.access && setup.kafka.is_empty();
-    config.assumes_no_placement = setup.placement.is_none();
-    config.assumes_no_coordinator = setup.kafka.is_empty();
     if setup.tuning != 0 {
         let draw = &mut draw(setup, 0);
         config.policy.key_hash = *draw.pick(&[KeyHash::Blake3, KeyHash::Fnv1a]);

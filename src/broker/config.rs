@@ -19,12 +19,11 @@ pub struct Config {
     pub buffers: Buffers,
     pub limits: Limits,
     pub timeouts: Timeouts,
-    /// True if the cluster is known never to enable access control, which spares the broker its first
-    /// read of the access state. Only the simulator can know that.
+    /// Has no effect. The field remains for programs that set it.
     pub assumes_no_access_control: bool,
-    /// Likewise, true if the cluster is known never to turn placement on.
+    /// Has no effect, likewise.
     pub assumes_no_placement: bool,
-    /// Likewise, true if it is known to have no Kafka clients and no transactions.
+    /// Has no effect, likewise.
     pub assumes_no_coordinator: bool,
     /// Set on a development node, whose time may be advanced: the sum of the advances before this start.
     /// The driver passes the machine's time, and the broker adds the advances.
@@ -83,7 +82,8 @@ pub struct Limits {
     pub lookups: usize,
     /// Bytes that a sequential reader reads beyond the entry that it needs.
     pub read_ahead_bytes: u32,
-    /// Publishes, settlements or forwards that are combined into one command.
+    /// Publishes, settlements or forwards that are combined into one command. It also limits the rows of
+    /// a page, and the items in one step of a job.
     pub batch_items: usize,
     /// The size of such a command. A single item may be larger.
     pub batch_bytes: usize,
@@ -197,6 +197,13 @@ impl Buffers {
             responses: bytes / 4,
             posts: bytes / 16,
         }
+    }
+}
+
+impl Limits {
+    /// Returns the items in a page or a step that has at most `most`. The default limit lowers none.
+    pub(crate) fn page_items(&self, most: usize) -> usize {
+        most.min(self.batch_items)
     }
 }
 

@@ -83,9 +83,6 @@ pub(crate) fn change(cx: &mut Context<'_>, change: &Change) -> Step<PlacementRep
 
 /// Makes all brokers depend on the catalog's access state. Returns a node that has yet to confirm.
 pub(crate) fn guard_access(cx: &mut Context<'_>) -> Step<Option<NodeId>> {
-    if cx.config().assumes_no_placement {
-        return Ok(None);
-    }
     execute(cx, &PlacementCommand::GuardAccess)?;
     let map = &read(cx)?.map;
     let lagging = map.nodes.iter().find(|(_, entry)| !entry.is_current() && !entry.has_lost_disk);

@@ -40,15 +40,11 @@ impl Controllers {
         tasks.spawn(shared, topic::survey, |ended| ended);
         tasks.spawn(shared, schema::upgrade_catalog, |ended| ended);
         tasks.spawn(shared, balancer::run, |ended| ended);
-        if !shared.config.assumes_no_placement {
-            for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
-                tasks.spawn(shared, task, |ended| ended);
-            }
+        for task in [placement::follow, placement::report, placement::control, schema::follow_forms] {
+            tasks.spawn(shared, task, |ended| ended);
         }
-        if !shared.config.assumes_no_coordinator {
-            for task in [coordinator::resolve, coordinator::advertise] {
-                tasks.spawn(shared, task, |ended| ended);
-            }
+        for task in [coordinator::resolve, coordinator::advertise] {
+            tasks.spawn(shared, task, |ended| ended);
         }
         let mut controllers = Self { tasks, of_groups: SortedMap::new(), version: None };
         controllers.follow_groups(shared);
@@ -71,9 +67,8 @@ impl Controllers {
                 compaction::run,
                 cleaner::run,
             ];
-            let wanted = all.into_iter().take(all.len() - usize::from(shared.config.assumes_no_coordinator));
             self.of_groups.entry(group).or_insert_with(|| {
-                wanted.map(|run| self.tasks.spawn(shared, move |cx| run(cx, group), |ended| ended)).collect()
+                all.map(|run| self.tasks.spawn(shared, move |cx| run(cx, group), |ended| ended)).into()
             });
         }
     }

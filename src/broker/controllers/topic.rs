@@ -126,9 +126,7 @@ type Seen = (Option<u64>, Option<(bool, u64)>);
 /// Returns a value that changes soon after any topic does. That is the catalog's op, until the heartbeats
 /// and offsets of Kafka groups begin to raise it all the time.
 fn catalog_version(cx: &mut Context<'_>, (op, version): &mut Seen) -> Step<Option<(bool, u64)>> {
-    let (applied, asks) = cx.once(|shared| {
-        (shared.catalog_op(), shared.access.is_active && !shared.config.assumes_no_coordinator)
-    })?;
+    let (applied, asks) = cx.once(|shared| (shared.catalog_op(), shared.access.is_active))?;
     if std::mem::replace(op, applied) != applied {
         let summary = if asks {
             cx.attempt("read the catalog", |cx| coordination::summary(cx, Freshness::Stale))?

@@ -26,9 +26,6 @@ pub(super) fn committed_offsets(
     cx: &mut Context<'_>,
     topics: &[Arc<KnownTopic>],
 ) -> Step<Arc<Vec<KafkaRecord>>> {
-    if cx.config().assumes_no_coordinator {
-        return Ok(Arc::default());
-    }
     cx.scope(|cx| {
         let all = cx.scope(|cx| groups::list(cx, &Viewer::default()).map(Arc::new))?;
         let records = cx.each(&all, |cx, group| {

@@ -31,6 +31,7 @@ pub(crate) fn redrive(cx: &mut Context<'_>, call: CallId, request: &RedriveMatch
     report(cx, call, RedriveProgress { matched, ..RedriveProgress::default() })?;
 
     let (step_letters, per_letter) = pace(request.rate_per_s);
+    let step_letters = cx.config().limits.page_items(step_letters);
     cx.repeat((0, 0, Duration::ZERO), |cx, (done, redriven, next_at)| {
         let rest = &chosen[*done..];
         let Some(first) = rest.first() else { return Ok(Next::Done) };

@@ -127,7 +127,9 @@ pub(crate) fn sync(cx: &mut Context<'_>, call: CallId, request: &SyncPartition) 
         let ((_, bytes), events) = cx.collect((PageSize::default(), 0), |cx, (size, bytes), events| {
             let Some(row) = cursor.rows().get(events.len()) else { return Ok(Next::Done) };
             let length = found(&partition, row).read(cx)?.0.event.payload.as_slice().len();
-            if !events.is_empty() && *bytes + length > PAGE_BYTES.min(*room) {
+            if !events.is_empty()
+                && *bytes + length > PAGE_BYTES.min(cx.config().limits.page_bytes).min(*room)
+            {
                 return Ok(Next::Done);
             }
             let Some(event) = size.add(cx, call, found(&partition, row), 0)? else { return Ok(Next::Done) };

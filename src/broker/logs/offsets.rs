@@ -6,6 +6,7 @@ use super::scan::map_records;
 use crate::api::internal::{ListOffset, Partition, SoughtOffset};
 use crate::task::{Context, Next, Patience, Step};
 use crate::topics;
+use crate::units::u32_of;
 
 pub(crate) fn list_offset(cx: &mut Context<'_>, call: &ListOffset) -> Step<Option<(u64, i64)>> {
     let partition = topics::at_position(cx, &call.partition)?;
@@ -36,6 +37,7 @@ fn search(
     since: i64,
     is_newest: bool,
 ) -> Step<Option<(u64, i64)>> {
+    let page_bytes = PAGE_BYTES.min(u32_of(cx.config().limits.page_bytes));
     let (_, found) = cx.repeat((0, None::<(u64, i64)>), |cx, (from, found)| {
         // The index has the negative due times of events whose timestamp is 0.
         let since_ms =
@@ -43,7 +45,7 @@ fn search(
         let page = topics::read_log(
             cx,
             partition.group,
-            LogRead { since_ms, ..topics::log_read(partition, *from, PAGE_BYTES) },
+            LogRead { since_ms, ..topics::log_read(partition, *from, page_bytes) },
         )?;
         for &(offset, at) in map_records(cx, partition.group, &page.runs, |record| record.timestamp)?.iter() {
             if found.map_or(at >= since, |(_, best)| is_newest && at > best) {

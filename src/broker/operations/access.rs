@@ -74,7 +74,7 @@ pub(crate) fn list_identities(
 ) -> Step<Page<(String, Identity)>> {
     let state = refresh(cx)?.state;
     let mut rest = state.identities().range(Bound::Excluded(&request.page));
-    let page = rest.by_ref().take(IDENTITIES_PER_PAGE);
+    let page = rest.by_ref().take(cx.config().limits.page_items(IDENTITIES_PER_PAGE));
     let rows: Vec<_> = page.map(|(name, identity)| (name.clone(), identity.clone())).collect();
     let next = rest.next().and(rows.last()).map(|(name, _)| name.clone()).unwrap_or_default();
     Ok(Page { rows, next })

@@ -18,7 +18,8 @@ type Cursor = (usize, u64);
 
 pub(crate) fn list(cx: &mut Context<'_>, call: CallId, request: &ListDead) -> Step<Page<Letter>> {
     let ListDead { topic, group, limit, page } = request;
-    let (limit, first) = (row_limit(*limit, ROWS_MAX), read_page(page)?);
+    let limit = row_limit(cx, *limit, ROWS_MAX);
+    let first = read_page(page)?;
     let known = topics::existing(cx, topic)?;
     let partitions = cx.placement().partitions(&known);
     let start = first.map_or((0, 0), |(id, seq)| {

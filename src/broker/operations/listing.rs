@@ -60,11 +60,13 @@ pub(super) fn scheduled_in(
     limit: u32,
     page: &str,
 ) -> Step<Page<StoredEvent>> {
-    let (limit, last) = (row_limit(limit, ROWS_MAX), read_last(page)?);
+    let limit = row_limit(cx, limit, ROWS_MAX);
+    let last = read_last(page)?;
+    let at_once = cx.config().limits.page_items(PARTITIONS_AT_ONCE);
     let partitions: Arc<[Partition]> =
         cx.once(|shared| all.iter().flat_map(|known| shared.placement.partitions(known)).collect())?;
     let (_, rows) = cx.repeat((0, Arc::new(Vec::new())), |cx, (index, earliest)| {
-        let Some(partitions) = partitions.chunks(PARTITIONS_AT_ONCE).nth(*index) else {
+        let Some(partitions) = partitions.chunks(at_once).nth(*index) else {
             return Ok(Next::Done);
         };
         let views = topics::views(cx, partitions, |partition, topic| EventsQuery::Scheduled {
@@ -95,12 +97,14 @@ pub(super) fn scheduled_in(
 }
 
 pub(crate) fn by_status(cx: &mut Context<'_>, call: CallId, request: &ListEvents) -> Step<Page<ListedEvent>> {
-    let (limit, start) = (row_limit(request.limit, ROWS_DEFAULT), Cursor::read(&request.page)?);
+    let limit = row_limit(cx, request.limit, ROWS_DEFAULT);
+    let start = Cursor::read(&request.page)?;
+    let reads_max = cx.config().limits.page_items(READS_MAX);
     let known = topics::existing(cx, &request.topic)?;
     let partitions = cx.placement().partitions(&known);
     let ((cursor, ..), events) =
         cx.collect((start, PageSize::default(), 0), |cx, (cursor, size, reads), events| {
-            let Some(partition) = partitions.get(cursor.index).filter(|_| *reads < READS_MAX) else {
+            let Some(partition) = partitions.get(cursor.index).filter(|_| *reads < reads_max) else {
                 return Ok(Next::Done);
             };
             let scanned = cx.scope(|cx| Ok(read_rows(cx, partition, request, cursor.last)?.map(Arc::new)))?;

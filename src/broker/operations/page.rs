@@ -63,8 +63,9 @@ impl PageSize {
 }
 
 /// Returns the number of rows that a call asks for, where 0 means `default`.
-pub(super) fn row_limit(limit: u32, default: usize) -> usize {
-    if limit == 0 { default } else { crate::units::usize_of(limit).min(ROWS_MAX) }
+pub(super) fn row_limit(cx: &Context<'_>, limit: u32, default: usize) -> usize {
+    let wanted = if limit == 0 { default } else { crate::units::usize_of(limit).min(ROWS_MAX) };
+    cx.config().limits.page_items(wanted)
 }
 
 /// The maximum number of rows in a page. A partition lists as many at once.

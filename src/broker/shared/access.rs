@@ -43,10 +43,6 @@ pub(crate) enum AccessUse {
 }
 
 impl AccessCopy {
-    pub(crate) fn new(current_at: Option<Duration>) -> Self {
-        Self { current_at, ..Self::default() }
-    }
-
     /// Records a linearizable read that began at `started`.
     pub(crate) fn note_read(&mut self, started: Duration, state: &Arc<AccessState>, is_active: bool) {
         if state.revision() > self.state.revision() {

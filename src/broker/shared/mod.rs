@@ -99,7 +99,7 @@ impl Shared {
             router: Router::new(Arc::clone(&config)),
             status: LocalStatus::default(),
             catalog: Catalog::default(),
-            access: AccessCopy::new(config.assumes_no_access_control.then_some(Duration::ZERO)),
+            access: AccessCopy::default(),
             survey: Default::default(),
             payloads: PayloadCache::new(config.buffers.cache),
             responses: Responses::new(&config),

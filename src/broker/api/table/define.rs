@@ -46,6 +46,9 @@ macro_rules! calls {
         }
 
         impl Request {
+            /// The names of all calls, in the order of the table.
+            pub const NAMES: &[&str] = &[$(stringify!($call),)*];
+
             /// Returns the name of the call's type.
             pub fn name(&self) -> &'static str {
                 match self {

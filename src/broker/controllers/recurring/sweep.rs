@@ -52,7 +52,7 @@ impl Sweep {
     ) -> Step<Progress> {
         let freshness = if self.cursor.is_some() { Freshness::Stale } else { freshness };
         let after = self.cursor.unwrap_or_default();
-        let count = u32_of(cx.config().limits.batch_items.min(PAGE_SCHEDULES));
+        let count = u32_of(cx.config().limits.page_items(PAGE_SCHEDULES));
         let query = FateQuery::Unplanned { after, count, now_ms: cx.wall_ms()? };
         let view = topics::fates_as(cx, group, freshness, &query)?;
         let FateView::Unplanned(page) = &*view else { return Err(Refused::unexpected(&view).into()) };

@@ -172,8 +172,9 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
     let (partition, schedule) = existing(cx, topic, name)?;
     let template = cx.event(partition.group, schedule.made)?;
     let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
+    let at_once = cx.config().limits.page_items(BACKFILLED_AT_ONCE);
     let (_, total) = cx.repeat((from_ms - 1, Backfilled::default()), |cx, (after_ms, total)| {
-        let instants = cx.once(|_| recurrence::instants(&schedule.rule, &zone, *after_ms, BACKFILLED_AT_ONCE))?;
+        let instants = cx.once(|_| recurrence::instants(&schedule.rule, &zone, *after_ms, at_once))?;
         let instants: Vec<i64> = instants.map_err(Refused::invalid)?.into_iter().filter(|at| at <= to_ms).collect();
         let Some(last) = instants.last() else { return Ok(Next::Done) };
         if total.published + total.duplicates >= BACKFILLED_MAX {
