@@ -94,7 +94,7 @@ step_swarm() {
 }
 
 step_kafka_swarm() {
-  simulator swarm --start "$KAFKA_START" --seeds 200 --check-determinism
+  simulator swarm --profile kafka --start 1000 --seeds 200 --check-determinism
 }
 
 step_all_scenarios() {

@@ -14,8 +14,8 @@ readonly SIMULATOR=target/debug/chronon-sim
 CORES=$(getconf _NPROCESSORS_ONLN)
 readonly CORES
 readonly SUITE_SECONDS_MAX=900
-# The seeds from here on have Kafka clients and transactions.
-readonly KAFKA_START=0xcafca00000000000
+# Short seeds that have every feature between them. A unit test of the simulator checks that.
+readonly SMOKE_SEEDS=(3 4 5 6 7 8)
 
 # Every cargo command resolves the same features, so that each crate is compiled once. For that it
 # must also name a test or an example, because dev-dependencies add features.
@@ -156,9 +156,7 @@ step_seeds() {
 }
 
 step_smoke() {
-  # Seeds 1 and 2 are among the longest.
-  "$SIMULATOR" swarm --start 3 --seeds 6 --check-determinism
-  "$SIMULATOR" swarm --start "$KAFKA_START" --seeds 4 --check-determinism
+  printf '%s\0' "${SMOKE_SEEDS[@]}" | xargs -0 -n 1 -P "$CORES" "$SIMULATOR" swarm --seeds 1 --check-determinism --start
 }
 
 # Runs ruff on all Python but the files that ruff.toml names, and mypy on Python that is not a test.

@@ -39,13 +39,45 @@ pub(crate) fn config(setup: &BrokerSetup, world: &RunConfig, node: NodeId) -> Co
         config.policy.numbers_from_zero = false;
         // Key compaction runs at this interval, and a tombstone needs several passes.
         config.timeouts.survey /= 3;
-        config.timeouts.access_refresh = ACCESS_AGE_MAX / 2;
+        if !setup.access {
+            config.timeouts.access_refresh = ACCESS_AGE_MAX / 2;
+        }
     }
     config.timeouts.balance = balance(setup).unwrap_or(config.timeouts.balance);
     // A simulated node takes much shorter commands than a real one.
     let fitting = world.limits.command_bytes_max as usize / 2;
     config.limits.batch_bytes = config.limits.batch_bytes.min(fitting);
     config
+}
+
+/// Lowers each limit to 1, 2 or 3 with a chance of a third. Such a broker may refuse most of its work.
+pub(crate) fn tighten(limits: &mut Limits, draw: &mut Draw) {
+    // No field is left out, so a new limit does not compile until it is listed.
+    let Limits {
+        calls,
+        sessions,
+        lookups,
+        read_ahead_bytes,
+        batch_items,
+        batch_bytes,
+        settlements,
+        members,
+        long_polls,
+        event_watchers,
+        posts,
+        stream_window_bytes,
+        page_bytes,
+    } = limits;
+    let counts =
+        [calls, sessions, lookups, batch_items, settlements, members, long_polls, event_watchers, posts];
+    for limit in counts.into_iter().chain([batch_bytes, stream_window_bytes, page_bytes]) {
+        if draw.below(3) == 0 {
+            *limit = draw.between(1, 3) as usize;
+        }
+    }
+    if draw.below(3) == 0 {
+        *read_ahead_bytes = draw.between(1, 3) as u32;
+    }
 }
 
 /// Returns the draw for one part of the tuning. It is the same in every branch of a run.

@@ -9,7 +9,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
 use clap::Args;
 
-use crate::config::{Ahead, RunConfig};
+use crate::config::{Ahead, Feature, RunConfig};
 use crate::run::{Cause, Future, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::scenario::files::current_path;
@@ -31,6 +31,9 @@ pub(super) struct SubjectArgs {
     /// Run all groups under this protocol [default: as the seed draws or the file says, else vsr].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
+    /// Add this feature if the seed does not draw it, as `swarm --profile` does.
+    #[arg(long, value_name = "NAME")]
+    profile: Option<Feature>,
     /// Fork the run after STEP node steps, or just before a simulated time such as 2.5s.
     ///
     /// From there on all random choices differ, and so do the remaining faults of a seed. A
@@ -103,6 +106,7 @@ pub(super) struct Subject {
     /// True if `--seed` replaced the scenario's seed.
     is_reseeded: bool,
     consensus: Option<Protocol>,
+    profile: Option<Feature>,
     future: Option<Future>,
     scenario: Option<Scenario>,
 }
@@ -139,8 +143,12 @@ impl SubjectArgs {
         &self,
         simulation: &Simulation<A, W>,
     ) -> Result<Subject, String> {
-        let (what, Self { seed, consensus, fork_at, branch, .. }) = (self.what()?, self.clone());
+        let what = self.what()?;
+        let Self { seed, consensus, profile, fork_at, branch, .. } = *self;
         let looks_like_a_file = Path::new(what).exists() || what.ends_with(".toml") || what.contains('/');
+        if looks_like_a_file && profile.is_some() {
+            return Err(format!("--profile only applies to a seed, and `{what}` is a scenario file"));
+        }
         let mut subject = if looks_like_a_file {
             let scenario = Scenario::load(Path::new(what), simulation.kinds())?;
             let mut name = scenario.name.clone();
@@ -156,6 +164,7 @@ impl SubjectArgs {
                 what: what.clone(),
                 is_reseeded,
                 consensus,
+                profile,
                 future: None,
                 scenario,
             }
@@ -163,8 +172,8 @@ impl SubjectArgs {
             return Err(format!("--seed only applies to a scenario file, and `{what}` is none"));
         } else {
             let seed = parse_seed(what).map_err(|error| format!("{error}; there is no such file either"))?;
-            let (name, config) =
-                (format!("seed {seed}"), simulation.with_consensus(consensus).draw_run(seed));
+            let name = format!("seed {seed}");
+            let config = simulation.with_consensus(consensus).with_profile(profile)?.draw_run(seed);
             Subject {
                 name,
                 config,
@@ -172,6 +181,7 @@ impl SubjectArgs {
                 what: what.clone(),
                 is_reseeded: false,
                 consensus,
+                profile,
                 future: None,
                 scenario: None,
             }
@@ -229,7 +239,7 @@ impl Subject {
             Some(_) => Record::of_scenario(report, &self.name, &self.what),
             None => Record::of_seed(report),
         };
-        record.under(self.consensus)
+        record.under(self.consensus).with_profile(self.profile)
     }
 }
 

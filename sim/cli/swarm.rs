@@ -11,7 +11,7 @@ use clap::Args;
 use super::interrupt::{self, INTERRUPTED};
 use super::print_record;
 use super::progress::Progress;
-use crate::config::BEYOND_BUDGET;
+use crate::config::{BEYOND_BUDGET, Feature};
 use crate::run::{Report, Simulation};
 use crate::scenario::{Scenario, text_of_run};
 use crate::search::results_file::{Results, ResultsError};
@@ -53,6 +53,9 @@ pub(super) struct SwarmArgs {
     /// Run all groups under this protocol [default: each seed draws one, or one per group].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
+    /// Add this feature to the seeds that do not draw it. They draw the other features as usual.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "beyond_budget"])]
+    profile: Option<Feature>,
     /// Number of threads [default: one per core].
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
@@ -64,8 +67,8 @@ pub(super) struct SwarmArgs {
     out: Option<PathBuf>,
     /// Skip the seeds that already have a result in DIR.
     ///
-    /// If given, --start, --seeds, --shard, --consensus and --check-determinism must match the
-    /// earlier swarm. Its FILE must be given again. If DIR has no results, a new swarm starts.
+    /// If given, --start, --seeds, --shard, --consensus, --profile and --check-determinism must match
+    /// the earlier swarm. Its FILE must be given again. If DIR has no results, a new swarm starts.
     #[arg(long, requires = "out")]
     resume: bool,
     /// Run every seed twice and report the first difference.
@@ -91,6 +94,7 @@ where
     let scenario = args.file.as_deref().map(|file| Scenario::load(file, simulation.kinds())).transpose()?;
     let (mut results, past) = open(args).map_err(|error| error.to_string())?;
     let header = header_of(args, scenario.as_ref(), past.as_ref())?;
+    let simulation = &simulation.with_consensus(header.consensus).with_profile(header.profile)?;
     if let Some(results) = &mut results {
         let ready = match &past {
             Some(past) => results.go_on(past),
@@ -102,7 +106,6 @@ where
     let plan = plan_of(args, &header, past.as_ref(), &mut summary)?;
     let stop = interrupt::flag()?;
     let began = Instant::now();
-    let simulation = &simulation.with_consensus(header.consensus);
     let scenario = scenario.as_ref().zip(args.file.as_deref());
     let broken = run_plan(simulation, scenario, &plan, &stop, results.as_mut(), &mut summary, json);
     let wall = began.elapsed().as_secs_f64();
@@ -153,6 +156,7 @@ fn header_of(args: &SwarmArgs, scenario: Option<&Scenario>, past: Option<&Past>)
             format!("cannot read this executable, whose hash identifies its results: {error}")
         })?;
         header.consensus = args.consensus.or(past.and_then(|past| past.header.consensus));
+        header.profile = args.profile.or(past.and_then(|past| past.header.profile));
         header.scenario = scenario.map(hash_of);
         Ok(header)
     };
@@ -265,7 +269,7 @@ where
             }
             None => Record::of_seed(report),
         };
-        let record = record.under(simulation.consensus());
+        let record = record.under(simulation.consensus()).with_profile(simulation.profile());
         if let Some(results) = &mut results
             && broken.is_none()
             && let Err(error) = results.add(&record)

@@ -196,6 +196,52 @@ fn man_writes_one_page_per_command() {
 }
 
 #[test]
+fn the_replay_command_of_a_swarm_with_a_profile_repeats_its_run() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let out = folder.path().to_str().expect("a plain path");
+    let simulation = standard::simulation();
+    let is_small = |run: &crate::config::RunConfig| run.nodes.len() == 1 && run.broker.is_none();
+    let seed = (1..).find(|seed| is_small(&simulation.draw_run(*seed))).expect("a seed").to_string();
+    let swarm = |profile| {
+        let words = [
+            "sim",
+            "swarm",
+            "--start",
+            &seed,
+            "--seeds",
+            "1",
+            "--resume",
+            "--out",
+            out,
+            "--profile",
+            profile,
+        ];
+        super::run_one(
+            &simulation,
+            &REPLAYER,
+            CustomCli::try_parse_from(words).expect("a swarm").command,
+            false,
+        )
+    };
+    assert_eq!(swarm("cron"), Ok(0));
+    assert!(swarm("kafka").is_err_and(|error| error.contains("--profile cron, not")));
+    let past = crate::search::swarm::read(folder.path()).expect("results").expect("a header");
+    let [record] = &past.records[..] else { panic!("one run") };
+    assert!(record.replay.ends_with(" --trace --profile cron"), "{}", record.replay);
+
+    #[derive(clap::Parser)]
+    struct Replay {
+        #[command(flatten)]
+        subject: super::subject::SubjectArgs,
+        #[arg(long, group = "ways")]
+        trace: bool,
+    }
+    let replay = Replay::try_parse_from(record.replay.split(' ').skip(1)).expect("a replay");
+    let subject = replay.subject.find(&simulation).expect("a seed");
+    assert_eq!(simulation.execute(subject.config, None).hash.to_string(), record.trace);
+}
+
+#[test]
 fn a_resumed_swarm_keeps_its_protocol_in_results_and_replay_commands() {
     let folder = tempfile::tempdir().expect("a folder");
     let swarm = |more: &[&str]| {

@@ -5,8 +5,9 @@ use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, GroupId, GroupInit};
 
 use super::cron::{Cron, SimZone};
-use super::kafka::{KAFKA, KafkaUser};
-use super::{LONG_COMMAND_BYTES, NODE_CHANGES, NodeStep, PlacementSetup, RunConfig};
+use super::features::{Feature, Features};
+use super::kafka::KafkaUser;
+use super::{LONG_COMMAND_BYTES, NodeStep, PlacementSetup, RunConfig};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -21,6 +22,9 @@ pub struct BrokerSetup {
     /// The seed of the brokers' limits, buffers and timeouts, and of the options of topics and
     /// consumers. Zero gives the brokers their shipped defaults.
     pub tuning: u32,
+    /// True if some brokers have limits and page sizes of 1 to 3 during the fault phase. They restart
+    /// without those when it ends.
+    pub tight_limits: bool,
     /// The partitions of the main topics, which may exceed the `events` groups. With zero, the tuning
     /// gives each topic one partition, or one in each group.
     pub partitions: u32,
@@ -91,30 +95,29 @@ pub struct TimedPublish {
 }
 
 impl BrokerSetup {
-    /// Gives about a third of all seeds brokers, and adds their groups to `world`.
-    pub(super) fn draw(world: &mut RunConfig) -> Option<Self> {
+    /// Draws the brokers and the users of `features`, and adds their groups to `world`.
+    pub(super) fn draw(world: &mut RunConfig, features: &Features) -> Self {
         let mut draw = Randomness::new(world.seed, 0).draw(Purpose::Config, 0, &[BROKERS]);
-        // A broker expects a replica of each of its groups on its node.
-        let has_fixed_members = world.groups.iter().all(|init| !world.changes_members_of(init.group));
-        let is_kafka = KAFKA.contains(&world.seed);
-        let needs_brokers = world.is_placed_seed() || is_kafka || NODE_CHANGES.contains(&world.seed);
-        if draw.coin() && !needs_brokers || !has_fixed_members || world.beyond_budget {
-            return None;
-        }
         make_room(world);
         let groups = add_groups(world, &mut draw);
-        let remove_node = world.nodes.len() >= 3 && draw.below(5) == 0;
+        let rivals = [Feature::Placement, Feature::NodeChanges, Feature::Wipes, Feature::Corruption];
+        let may_remove = world.nodes.len() >= 3 && !rivals.iter().any(|feature| features.has(*feature));
+        let remove_node = draw.below(3) == 0 && may_remove;
         if remove_node {
             // The fault budget could leave the only intact copy of an entry on that node.
             world.plan.retain(|fault| fault.what.keeps_data());
         }
-        let schedules = (0..draw.below(3)).map(|_| draw_cron(&mut draw)).collect();
+        let schedule_count = if features.has(Feature::Cron) { draw.between(1, 2) } else { 0 };
+        let schedules = (0..schedule_count).map(|_| draw_cron(&mut draw)).collect();
+        let kafka =
+            KafkaUser::draw(&mut draw, features.has(Feature::Kafka), features.has(Feature::Transactions));
         let mut setup = Self {
             placement: None,
             groups,
             partitions: 0,
             splits: 0,
             tuning: if draw.below(5) == 0 { 0 } else { draw.between(1, 999_999) as u32 },
+            tight_limits: draw.below(4) == 0,
             publish_every_ns: draw.between(400, 2000) * MILLISECOND,
             publishes: Vec::new(),
             schedules,
@@ -125,51 +128,33 @@ impl BrokerSetup {
             workers: draw.below(3) as u32,
             filter: draw.coin(),
             forward: draw.coin(),
-            webhook: draw.below(3) > 0,
+            webhook: features.has(Feature::Webhooks),
             webhook_fail_ppm: *draw.pick(&[0, 100_000, 500_000]),
             operator_every_ns: *draw.pick(&[0, SECOND, 4 * SECOND]),
-            restore: draw.coin(),
+            restore: features.has(Feature::Backup) || features.has(Feature::Restore),
             edits: draw.below(4) > 0,
             drain_every_ns: *draw.pick(&[0, 0, 10 * SECOND]),
-            outage_every_ns: *draw.pick(&[0, 5 * SECOND, 20 * SECOND]),
+            outage_every_ns: *draw.pick(&[0, 0, 5 * SECOND, 20 * SECOND]),
             remove_node,
             node_changes: Vec::new(),
             edge_events: 0,
-            access: draw.below(6) == 0,
-            // Nodes of an older build refuse the customer's features.
-            customer: draw.below(4) == 0 && world.protocol == ProtocolVersion::LATEST,
-            kafka: Vec::new(),
-            kafka_late_ppm: 0,
+            access: features.has(Feature::Access),
+            customer: draw.below(4) == 0 && !features.keeps_old_builds,
+            kafka_late_ppm: if kafka.is_empty() { 0 } else { *draw.pick(&[20_000, 100_000, 250_000]) },
+            kafka,
         };
-        if is_kafka {
-            return Some(setup.for_kafka(&mut draw));
-        }
-        // They also refuse more partitions than groups.
+        // Nodes of an older build refuse more partitions than groups.
         if draw.below(3) == 0 && world.protocol == ProtocolVersion::LATEST {
             setup.partitions = setup.groups.len() as u32 + draw.below(4) as u32;
-            world.limits.queue_requests_max = world.limits.queue_requests_max.max(64 * setup.partitions);
         }
-        if (draw.coin() || world.is_placed_seed()) && world.protocol == ProtocolVersion::LATEST {
-            setup.splits = draw.between(1, 4) as u32;
+        if features.has(Feature::Splits) {
+            setup.splits = draw.between(2, 4) as u32;
+        }
+        if setup.partitions > 0 || setup.splits > 0 {
             world.limits.queue_requests_max =
                 world.limits.queue_requests_max.max(64 * setup.partitions_max());
         }
-        Some(setup)
-    }
-
-    /// Keeps the groups, the tuning and the faults, and replaces the users.
-    fn for_kafka(self, draw: &mut Draw) -> Self {
-        let Self { groups, tuning, drain_every_ns, remove_node, .. } = self;
-        Self {
-            groups,
-            tuning,
-            drain_every_ns,
-            remove_node,
-            outage_every_ns: *draw.pick(&[0, 0, 15 * SECOND]),
-            kafka: KafkaUser::draw(draw),
-            kafka_late_ppm: *draw.pick(&[20_000, 100_000, 250_000]),
-            ..Self::default()
-        }
+        setup
     }
 
     /// Returns an upper bound on the partitions of a main topic in up to three `events` groups.
@@ -206,26 +191,10 @@ impl BrokerSetup {
 }
 
 impl RunConfig {
-    /// Leaves a run one idle client and a quarter of its fault phase, and draws its timed faults again.
-    pub(super) fn shorten_for_brokers(&mut self) {
-        self.groups.truncate(1);
-        "register".clone_into(&mut self.groups[0].kind);
-        ["post", "events"].iter().for_each(|kind| self.forget_unused(kind));
-        self.asking.truncate(1);
-        self.groups[0].voters.clone_from(&self.nodes);
-        self.faults_ns /= 4;
-        self.operations_min = 0;
-        self.clients.think_ns = 2 * SECOND;
-        self.changes.clear();
-        self.beyond_budget = false;
-        self.protocol = ProtocolVersion::LATEST;
-        self.plan = self.plan_of_branch(0);
-    }
-
     /// Gives a quarter of the seeds with brokers an event on each side of every limit.
     pub(super) fn draw_edge_events(&mut self) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[EDGE_EVENTS]);
-        if let Some(broker) = self.broker.as_mut().filter(|broker| broker.kafka.is_empty())
+        if let Some(broker) = &mut self.broker
             && draw.below(4) == 0
         {
             broker.edge_events = 14;

@@ -5,7 +5,7 @@ use super::staged::draw_staged;
 use super::{Fork, RunConfig};
 use crate::faults::plan::PlanShape;
 use crate::faults::plan::draw::draw_plan;
-use crate::faults::plan::kind::{Fault, FaultKind, sort_plan};
+use crate::faults::plan::kind::{Fault, sort_plan};
 use crate::random::Randomness;
 
 /// The source of the faults after a fork.
@@ -48,6 +48,10 @@ impl RunConfig {
             // branch.
             later.extend(self.plan.iter().filter(|fault| fault.what.loses_a_disk()).cloned());
         }
+        if self.broker.is_some() {
+            // So does an upgrade, because users wait for its end.
+            later.extend(self.plan.iter().filter(|fault| fault.what.installs()).cloned());
+        }
         later.retain(|fault| fault.at > fork.at);
         sort_plan(&mut later);
         // Faults that have begun are identified by their index, so they stay in place.
@@ -57,12 +61,14 @@ impl RunConfig {
 
     fn draw_after_fork(&self, branch: u64) -> Vec<Fault> {
         let mut plan = self.plan_of_branch(branch);
-        if self.broker.as_ref().is_some_and(|broker| !broker.kafka.is_empty()) {
-            plan.retain(suits_kafka);
-        }
-        if self.placement().is_some() {
-            // Placement needs the latest build on every node.
-            plan.retain(|fault| !matches!(fault.what, FaultKind::Install { .. }));
+        if let Some(broker) = &self.broker {
+            // The only intact copy of an entry must not be on a node that leaves.
+            let keeps_copies = match &broker.placement {
+                Some(placement) => placement.keeps_copies(),
+                None => !broker.remove_node && broker.node_changes.is_empty(),
+            };
+            plan.retain(|fault| !fault.what.installs() && (keeps_copies || fault.what.keeps_data()));
+            plan.retain(|fault| broker.kafka.is_empty() || suits_kafka(fault));
         }
         plan.extend(draw_staged(&Randomness::new(self.seed, branch), self));
         plan

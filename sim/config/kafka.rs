@@ -2,12 +2,11 @@
 
 use std::ops::Range;
 
-use super::RunConfig;
 use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::Draw;
 use crate::time::SECOND;
 
-/// The seeds that have [`KafkaUser`]s. No other seed has them.
+/// The seeds that always have [`KafkaUser`]s, with transactions and compaction.
 pub const KAFKA: Range<u64> = 0xcafc_a000_0000_0000..0xcafc_b000_0000_0000;
 
 /// The start of the names of their topics.
@@ -54,13 +53,21 @@ impl KafkaUser {
         Self::WORDS[self as usize].1
     }
 
-    /// Every seed has Kafka transactions and compaction.
-    pub(super) fn draw(draw: &mut Draw) -> Vec<Self> {
+    pub(super) fn transacts(self) -> bool {
+        matches!(self, Self::Transformer | Self::Writer | Self::Worker)
+    }
+
+    /// Draws the users of logs, of transactions, or of both. Transactions without the others are native.
+    pub(super) fn draw(draw: &mut Draw, has_logs: bool, has_transactions: bool) -> Vec<Self> {
+        if !has_logs {
+            let workers = vec![Self::Worker; draw.between(1, 2) as usize];
+            return if has_transactions { [vec![Self::Producer], workers].concat() } else { Vec::new() };
+        }
         let (transformers, writers) = *draw.pick(&[(2, 0), (2, 0), (1, 2), (0, 3), (3, 1)]);
         let counts = [
             (Self::Producer, *draw.pick(&[1, 1, 2])),
             (Self::Reader, 1),
-            (Self::Member, *draw.pick(&[0, 0, 0, 3])),
+            (Self::Member, *draw.pick(if has_transactions { &[0, 0, 0, 3] } else { &[0, 2, 3, 3] })),
             (Self::Transformer, transformers),
             (Self::Writer, writers),
             (Self::Worker, *draw.pick(&[0, 0, 1, 2])),
@@ -68,39 +75,14 @@ impl KafkaUser {
             (Self::Retention, *draw.pick(&[0, 0, 1])),
             (Self::Resizer, *draw.pick(&[0, 1])),
         ];
-        counts.into_iter().flat_map(|(user, count)| vec![user; count]).collect()
+        let wanted = counts.into_iter().filter(|(user, _)| has_transactions || !user.transacts());
+        wanted.flat_map(|(user, count)| vec![user; count]).collect()
     }
 }
 
-impl RunConfig {
-    /// Gives a seed of [`KAFKA`] a short fault phase, and little work besides that of its users.
-    pub(crate) fn prepare_for_kafka(&mut self) {
-        if !KAFKA.contains(&self.seed) {
-            return;
-        }
-        self.nodes.truncate(NODES_MAX);
-        self.shorten_for_brokers();
-        self.plan.retain(suits_kafka);
-        // Under all faults a short run commits little, so odd seeds get a third of them.
-        self.plan = self.plan.drain(..).step_by(if self.seed % 2 == 1 { 3 } else { 1 }).collect();
-        if !self.seed.is_multiple_of(8) {
-            self.faults_ns += SETUP_NS;
-            self.plan.iter_mut().for_each(|fault| fault.at = fault.at.after(SETUP_NS));
-        }
-    }
-}
-
-/// Returns false for an older build, which has no coordinator, and for a jump of the clock after which the
-/// coordinator may rightly have forgotten a group.
+/// Returns false for a jump of the clock after which the coordinator may rightly have forgotten a group.
 pub(super) fn suits_kafka(fault: &Fault) -> bool {
-    match fault.what {
-        FaultKind::Install { .. } => false,
-        FaultKind::ClockJump { by_ns, .. } => by_ns.unsigned_abs() <= JUMP_NS_MAX,
-        _ => true,
-    }
+    !matches!(fault.what, FaultKind::ClockJump { by_ns, .. } if by_ns.unsigned_abs() > JUMP_NS_MAX)
 }
 
-const NODES_MAX: usize = 5;
 const JUMP_NS_MAX: u64 = 20 * SECOND;
-/// The time in which most seeds can create their topics, which needs all nodes.
-const SETUP_NS: u64 = 2 * SECOND;

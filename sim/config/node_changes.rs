@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{GroupId, NodeId};
 
@@ -13,7 +12,7 @@ use crate::faults::staged::Moment;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-/// The seeds that always have [`NodeStep`]s, in a short run. About one in twenty other seeds has some.
+/// The seeds that always have [`NodeStep`]s.
 pub(crate) const NODE_CHANGES: Range<u64> = 0xadd0_0000_0000_0000..0xadd1_0000_0000_0000;
 
 /// A change that an operator asks a broker for. It may be one that the broker must refuse.
@@ -68,29 +67,10 @@ impl RunConfig {
         })
     }
 
-    /// Gives a seed of [`NODE_CHANGES`] nodes to spare, and little work besides that of the brokers.
-    pub(crate) fn prepare_for_node_changes(&mut self) {
-        if !NODE_CHANGES.contains(&self.seed) {
-            return;
-        }
-        let count = Randomness::new(self.seed, 0).draw(Purpose::Config, 1, &[CHANGES]).between(3, 5);
-        self.nodes = (1..=count).map(NodeId::new).collect();
-        self.shorten_for_brokers();
-        self.plan.retain(|fault| !matches!(fault.what, FaultKind::Install { .. }));
-    }
-
-    /// Gives node changes to some of the seeds that have brokers.
+    /// Draws the changes that the operator asks the brokers for.
     pub(super) fn draw_node_changes(&mut self) {
         let Some(mut broker) = self.broker.clone() else { return };
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[CHANGES]);
-        let is_suitable = self.nodes.len() >= 2
-            && self.protocol == ProtocolVersion::LATEST
-            && !broker.remove_node
-            && broker.kafka.is_empty()
-            && !super::LARGE.contains(&self.seed);
-        if !(NODE_CHANGES.contains(&self.seed) || is_suitable && draw.below(4) == 0) {
-            return;
-        }
         let mut steps = match &mut broker.placement {
             Some(placement) => take_from_placement(&mut draw, self, placement),
             None => self.draw_group_changes(&mut draw, &broker.groups),
@@ -104,13 +84,15 @@ impl RunConfig {
         sort_plan(&mut self.plan);
         add_futile_steps(&mut draw, self, &mut steps);
         broker.node_changes = steps;
-        broker.remove_node = false;
         self.broker = Some(broker);
     }
 
     /// Takes one or two nodes out of the founders of `groups`, and draws changes that are valid in turn.
     fn draw_group_changes(&mut self, draw: &mut Draw, groups: &[GroupId]) -> Steps {
-        let spare_count = if self.nodes.len() >= 5 || self.nodes.len() >= 3 && draw.coin() { 2 } else { 1 };
+        // A disk may be lost only if its node is then replaced, and leaves two other voters.
+        let loses_a_disk = self.nodes.len() >= 4 && self.plan.iter().any(|fault| fault.what.loses_a_disk());
+        let may_spare_two = self.nodes.len() >= 3 && !loses_a_disk;
+        let spare_count = if self.nodes.len() >= 5 || may_spare_two && draw.coin() { 2 } else { 1 };
         let mut voters = self.nodes.clone();
         let mut spares = voters.split_off(voters.len() - spare_count);
         for init in self.groups.iter_mut().filter(|init| groups.contains(&init.group)) {
@@ -119,12 +101,16 @@ impl RunConfig {
         // The fault budget could leave the only intact copy of an entry on a node that leaves.
         self.plan.retain(|fault| fault.what.keeps_data());
 
-        let mut times: Vec<u64> = (0..draw.between(2, 4)).map(|_| draw.below(self.faults_ns)).collect();
+        let mut times: Vec<u64> =
+            (0..draw.between(2, 4)).map(|_| draw.between(self.faults_ns / 8, self.faults_ns - 1)).collect();
         times.order();
         let mut learners = Vec::new();
         let mut steps = Steps::new();
         for at_ns in times {
-            let choices = possible(draw, &voters, &learners, &spares);
+            let mut choices = possible(draw, &voters, &learners, &spares);
+            if loses_a_disk && steps.is_empty() {
+                choices.retain(|step| matches!(step, NodeStep::Replace { .. }));
+            }
             if choices.is_empty() {
                 break;
             }
@@ -148,7 +134,7 @@ impl RunConfig {
         }
         if let (at, NodeStep::Replace { node, .. }) = steps[0]
             && at.as_nanos() > SECOND
-            && draw.coin()
+            && (loses_a_disk || draw.coin())
         {
             let what = FaultKind::Wipe { node, down_ns: draw.tailed(400 * MILLISECOND) };
             let wiped_at = WorldTime::from_nanos(draw.between(SECOND, at.as_nanos() - 1));

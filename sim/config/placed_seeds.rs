@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
@@ -12,45 +11,19 @@ use crate::faults::plan::kind::{Fault, FaultKind};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-/// The seeds that always use placement. About one in twenty other seeds does.
+/// The seeds that always use placement.
 pub const PLACED: Range<u64> = 0x91ac_0000_0000_0000..0x91ad_0000_0000_0000;
 
 impl RunConfig {
-    pub(super) fn is_placed_seed(&self) -> bool {
-        PLACED.contains(&self.seed) || LARGE.contains(&self.seed)
-    }
-
-    /// Gives a seed of [`PLACED`] or [`LARGE`] its nodes, and faults that brokers can run under.
-    pub(crate) fn prepare_for_placement(&mut self) {
-        if !self.is_placed_seed() {
-            return;
-        }
-        let mut count = Randomness::new(self.seed, 0).draw(Purpose::Config, 1, &[PLACEMENT]).between(4, 7);
-        // The brokers are the subject, so the run does not wait for the other clients.
-        (self.faults_ns, self.operations_min) = (self.faults_ns / 2, 0);
-        if LARGE.contains(&self.seed) {
-            (count, self.faults_ns) = (30, 15 * SECOND);
-        }
-        self.nodes = (1..=count.max(self.nodes.len() as u64)).map(NodeId::new).collect();
-        (self.changes, self.beyond_budget, self.protocol) = (Vec::new(), false, ProtocolVersion::LATEST);
-        self.plan = self.plan_of_branch(0);
-        self.plan.retain(|fault| !matches!(fault.what, FaultKind::Install { .. }));
-    }
-
     /// Returns the step limit of a run with placement, in which a node has many peers and groups.
     pub(crate) fn placed_steps_max(&self) -> u64 {
         self.nodes.len() as u64 * 1_000_000
     }
 
-    /// Turns placement on in some of the seeds that have brokers.
+    /// Turns placement on.
     pub(super) fn draw_placement(&mut self) {
         let Some(mut broker) = self.broker.clone() else { return };
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[PLACEMENT]);
-        let is_suitable =
-            self.nodes.len() >= 3 && self.protocol == ProtocolVersion::LATEST && !broker.remove_node;
-        if !(self.is_placed_seed() || is_suitable && draw.below(3) == 0) {
-            return;
-        }
         let is_large = LARGE.contains(&self.seed);
         let founders = if is_large { 3 } else { self.nodes.len().min(*draw.pick(&[1, 2, 3, 3, 3, 3, 4, 7])) };
         for init in self.groups.iter_mut().filter(|init| broker.groups.contains(&init.group)) {
@@ -66,7 +39,7 @@ impl RunConfig {
             fault.what.keeps_data() || placement.keeps_copies() && !fault.what.loses_a_disk()
         });
         self.steps_max = self.placed_steps_max();
-        self.broker = Some(BrokerSetup { remove_node: false, placement: Some(placement), ..broker });
+        self.broker = Some(BrokerSetup { placement: Some(placement), ..broker });
     }
 }
 
@@ -101,11 +74,14 @@ fn draw_departures(draw: &mut Draw, world: &RunConfig, placement: &mut Placement
     let earliest_ns = placement.users_at.as_nanos().max(world.faults_ns / 2);
     let mut nodes = world.nodes.clone();
     draw.shuffle(&mut nodes);
+    // Under placement a disk is lost only with its machine.
+    let loses_a_disk = world.plan.iter().any(|fault| fault.what.loses_a_disk());
     for node in nodes.into_iter().take(spare.min(draw.between(1, 3) as usize)) {
         let at = WorldTime::from_nanos(draw.between(earliest_ns, world.faults_ns - 1));
         let is_expendable = world.hosted_by(node).all(|init| init.voters.len() >= 3);
+        let may_destroy = is_expendable && placement.keeps_copies();
         match draw.below(5) {
-            0 | 1 if is_expendable && placement.keeps_copies() => {
+            choice if may_destroy && (choice < 2 || loses_a_disk) => {
                 placement.steps.push((at, PlacementStep::Destroy(node)))
             }
             2 => placement.steps.push((at, PlacementStep::Decommission(node))),

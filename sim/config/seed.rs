@@ -10,8 +10,8 @@ use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, Nanos, NodeI
 
 use super::staged::draw_staged;
 use super::{
-    Asks, BEYOND_BUDGET, BrokerSetup, ClientModel, ClockModel, EventsModel, GROUPS_MAX, Habits,
-    LONG_COMMAND_BYTES, NODES_MAX, OPERATIONS_MIN, OperatorModel, RARE_KIND_EVERY, RunConfig, TopicModel,
+    Asks, BEYOND_BUDGET, ClientModel, ClockModel, EventsModel, GROUPS_MAX, Habits, LONG_COMMAND_BYTES,
+    NODES_MAX, OPERATIONS_MIN, OperatorModel, RARE_KIND_EVERY, RunConfig, TopicModel,
 };
 use crate::env::disk::DiskModel;
 use crate::env::net::NetModel;
@@ -61,14 +61,6 @@ impl RunConfig {
             }
         }
         setup
-    }
-
-    /// Gives the run brokers if its seed draws them.
-    pub(crate) fn draw_brokers(&mut self) {
-        self.broker = BrokerSetup::draw(self);
-        self.draw_placement();
-        self.draw_node_changes();
-        self.draw_edge_events();
     }
 
     /// Changes one group to `kind`, in one of [`RARE_KIND_EVERY`] seeds.
@@ -223,8 +215,8 @@ fn draw_corruption_and_crash(draw: &mut Draw, node: NodeId, at: WorldTime) -> [F
 }
 
 /// Starts on the older protocol version if the plan installs another build.
-fn draw_protocol(plan: &[Fault]) -> ProtocolVersion {
-    let installs = plan.iter().any(|fault| matches!(fault.what, FaultKind::Install { .. }));
+pub(super) fn draw_protocol(plan: &[Fault]) -> ProtocolVersion {
+    let installs = plan.iter().any(|fault| fault.what.installs());
     if installs { ProtocolVersion::V1 } else { ProtocolVersion::LATEST }
 }
 

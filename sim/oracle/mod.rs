@@ -56,6 +56,7 @@ pub(crate) use world_invariants::OF_THE_WORLD;
 use crate::env::disk::DiskImage;
 use crate::env::sink::Verdict;
 use crate::record::tally::Tally;
+use crate::record::usage::Usage;
 use crate::time::WorldTime;
 
 /// An event in the simulated world, as passed to oracles.
@@ -409,34 +410,49 @@ impl Violation {
 
 /// Number of checks made for each invariant, by name. A run that checked nothing fails.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Counts(BTreeMap<Cow<'static, str>, u64>);
+#[serde(transparent)]
+pub struct Counts {
+    checks: BTreeMap<Cow<'static, str>, u64>,
+    /// A results file has this beside the counts.
+    #[serde(skip)]
+    pub(crate) usage: Usage,
+}
 
 impl Counts {
     /// Adds `count` comparisons under `invariant`.
     pub fn add(&mut self, invariant: &'static str, count: u64) {
-        *self.0.entry(Cow::Borrowed(invariant)).or_default() += count;
+        *self.checks.entry(Cow::Borrowed(invariant)).or_default() += count;
+    }
+
+    /// Records `count` times that a check was switched off or excused. `waiver` names the check and the
+    /// reason, as in `FateTrue: the event was replaced`.
+    pub(crate) fn waive(&mut self, waiver: &'static str, count: u64) {
+        if count > 0 {
+            *self.usage.waivers.entry(Cow::Borrowed(waiver)).or_default() += count;
+        }
     }
 
     /// Adds all of `other`.
     pub fn merge(&mut self, other: &Self) {
-        for (invariant, count) in &other.0 {
-            *self.0.entry(invariant.clone()).or_default() += count;
+        self.usage.merge(&other.usage);
+        for (invariant, count) in &other.checks {
+            *self.checks.entry(invariant.clone()).or_default() += count;
         }
     }
 
     /// Returns each reported invariant's name and number of checks, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.0.iter().map(|(invariant, count)| (invariant.as_ref(), *count))
+        self.checks.iter().map(|(invariant, count)| (invariant.as_ref(), *count))
     }
 
     /// Returns the total number of checks.
     pub fn total(&self) -> u64 {
-        self.0.values().sum::<u64>() - self.given_up()
+        self.checks.values().sum::<u64>() - self.given_up()
     }
 
     /// Returns the number of object histories whose linearizability search ended without a verdict.
     pub fn given_up(&self) -> u64 {
-        self.0.get(GIVEN_UP).copied().unwrap_or_default()
+        self.checks.get(GIVEN_UP).copied().unwrap_or_default()
     }
 }
 

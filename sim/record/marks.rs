@@ -15,7 +15,8 @@ use serde_json::{Map, Value};
 const CORE_COUNT: usize = Mark::ALL.len() + RaftMark::ALL.len();
 const COUNT: usize = CORE_COUNT + BrokerMark::ALL.len();
 
-/// A rare outcome of a call to a broker. The broker has no recorder, so the history notes these.
+/// A rare path of the broker, or of the applications behind it. Those have no recorder, so the simulator
+/// notes these from replies and reports.
 #[derive(Clone, Copy)]
 pub(crate) enum BrokerMark {
     NodeChangeResumed,
@@ -25,11 +26,40 @@ pub(crate) enum BrokerMark {
     ReplacedInMap,
     AtLimitStored,
     BeyondLimitRefused,
+    Overloaded,
+    PageContinued,
+    BreakerOpened,
+    BreakerClosed,
+    EndpointRests,
+    EndpointGone,
+    ConsumerSlowed,
+    PartitionReconciled,
+    LeaderMoved,
+    AccessStale,
+    DuplicateKnown,
+    Redelivered,
+    Compacted,
+    OccurrencesMissed,
+    OffsetOutOfRange,
+    GroupsFounded,
+    GroupsRetired,
+    MoveFinished,
+    NodeFailed,
+    NodeRevived,
+    NodeForgotten,
+    Rebalancing,
+    MemberUnknown,
+    GenerationOld,
+    InstanceFenced,
+    ProducerFenced,
+    TransactionBusy,
+    LinkStale,
+    WrongPhase,
 }
 
 impl BrokerMark {
     /// The marks and their texts, in the order of the variants.
-    pub(crate) const ALL: [(Self, &'static str); 7] = [
+    pub(crate) const ALL: &[(Self, &str)] = &[
         (Self::NodeChangeResumed, "broker: interrupted node change completed"),
         (Self::NodeChangeNeedless, "broker: node change needed no step"),
         (Self::NodeChangeRefused, "broker: node change refused"),
@@ -37,6 +67,35 @@ impl BrokerMark {
         (Self::ReplacedInMap, "broker: node replaced in the placement map"),
         (Self::AtLimitStored, "broker: event at a limit stored"),
         (Self::BeyondLimitRefused, "broker: event beyond a limit refused"),
+        (Self::Overloaded, "broker: call refused at a limit"),
+        (Self::PageContinued, "broker: listing needs another page"),
+        (Self::BreakerOpened, "broker: circuit breaker opened"),
+        (Self::BreakerClosed, "broker: circuit breaker closed"),
+        (Self::EndpointRests, "broker: endpoint rests as its receiver asks"),
+        (Self::EndpointGone, "broker: endpoint paused by a 410"),
+        (Self::ConsumerSlowed, "broker: window of a slow consumer narrowed"),
+        (Self::PartitionReconciled, "broker: interrupted change of a partition finished"),
+        (Self::LeaderMoved, "broker: balancer moved a primary"),
+        (Self::AccessStale, "broker: call refused for a stale access state"),
+        (Self::DuplicateKnown, "events: repeated publish recognized"),
+        (Self::Redelivered, "events: event delivered again"),
+        (Self::Compacted, "events: compaction moved events"),
+        (Self::OccurrencesMissed, "events: catch-up policy skipped occurrences"),
+        (Self::OffsetOutOfRange, "events: fetch outside the log"),
+        (Self::GroupsFounded, "placement: groups founded"),
+        (Self::GroupsRetired, "placement: spare groups retired"),
+        (Self::MoveFinished, "placement: move finished"),
+        (Self::NodeFailed, "placement: silent node declared dead"),
+        (Self::NodeRevived, "placement: dead node revived"),
+        (Self::NodeForgotten, "placement: empty node removed"),
+        (Self::Rebalancing, "coordinator: call met a rebalance"),
+        (Self::MemberUnknown, "coordinator: former member refused"),
+        (Self::GenerationOld, "coordinator: earlier generation refused"),
+        (Self::InstanceFenced, "coordinator: replaced static member fenced"),
+        (Self::ProducerFenced, "coordinator: producer fenced"),
+        (Self::TransactionBusy, "coordinator: call met a change of its transaction"),
+        (Self::LinkStale, "coordinator: request of an earlier connection refused"),
+        (Self::WrongPhase, "coordinator: transaction is in another phase"),
     ];
 }
 

@@ -4,3 +4,4 @@ pub(crate) mod chronicle;
 pub mod marks;
 pub mod tally;
 pub mod trace;
+pub(crate) mod usage;

@@ -17,7 +17,7 @@ use chronon_core::engine::FormatError;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{Hash, Protocol};
 
-use crate::config::RunConfig;
+use crate::config::{Feature, RunConfig};
 use crate::oracle::{self, Counts, Oracle, Violation};
 use crate::panics::{self, Caught};
 use crate::record::chronicle::Chronicle;
@@ -36,6 +36,8 @@ pub struct Simulation<A, W> {
     oracles: fn() -> Vec<Box<dyn Oracle>>,
     /// The protocol of all groups of a seed, or `None` if the seed draws them.
     consensus: Option<Protocol>,
+    /// The feature that every seed has.
+    profile: Option<Feature>,
 }
 
 /// The identity of one fork of a run.
@@ -306,7 +308,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Creates a simulation that checks `application` with all oracles.
     pub fn new(application: A, workload: W) -> Self {
         let kinds = workload.kinds().iter().copied().chain(workload.rare_kind()).collect();
-        Self { application, workload, kinds, oracles: oracle::all, consensus: None }
+        Self { application, workload, kinds, oracles: oracle::all, consensus: None, profile: None }
     }
 
     /// Returns a simulation whose seeds run all groups under `consensus`. With `None`, which is the
@@ -315,9 +317,25 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     pub fn with_consensus(&self, consensus: Option<Protocol>) -> Self {
         Self {
             consensus,
+            profile: self.profile,
             oracles: self.oracles,
             ..Self::new(self.application.clone(), self.workload.clone())
         }
+    }
+
+    /// Returns this simulation with `profile` forced on in every seed.
+    ///
+    /// # Errors
+    /// If the workload has no brokers, which a profile adds.
+    pub(crate) fn with_profile(self, profile: Option<Feature>) -> Result<Self, String> {
+        if profile.is_some() && !self.workload.has_brokers() {
+            return Err("--profile needs Chronon's brokers, which this application lacks; omit it".to_owned());
+        }
+        Ok(Self { profile, ..self })
+    }
+
+    pub(crate) fn profile(&self) -> Option<Feature> {
+        self.profile
     }
 
     /// Returns the protocol that [`Self::with_consensus`] has set.
@@ -332,16 +350,12 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
 
     /// Draws the run of `seed` for this workload, as `swarm` and `replay` do.
     pub(crate) fn draw_run(&self, seed: u64) -> RunConfig {
-        let mut world = self.draw_base(seed);
-        if self.workload.has_brokers() {
-            world.prepare_for_placement();
-            world.prepare_for_kafka();
-            world.prepare_for_node_changes();
-        }
-        let mut setup = RunConfig::drawn(world);
-        if self.workload.has_brokers() {
-            setup.draw_brokers();
-        }
+        let base = self.draw_base(seed);
+        let mut setup = if self.workload.has_brokers() {
+            base.with_features(self.profile)
+        } else {
+            RunConfig::drawn(base)
+        };
         setup.draw_consensus(self.consensus);
         setup
     }

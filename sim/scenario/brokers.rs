@@ -18,6 +18,8 @@ pub(super) struct BrokerShape {
     groups: Spanned<Vec<u32>>,
     #[serde(default)]
     tuning: u32,
+    #[serde(default)]
+    tight_limits: bool,
     partitions: Option<Number<0, 1000>>,
     splits: Option<Number<0, 100>>,
     publish_every: Option<Ns>,
@@ -116,6 +118,7 @@ impl BrokerShape {
             placement: None,
             groups: self.groups(world, is_placed)?,
             tuning: self.tuning,
+            tight_limits: self.tight_limits,
             partitions: self.partitions.map_or(0, Number::get),
             splits: self.splits.map_or(0, Number::get),
             publish_every_ns: span(self.publish_every),
@@ -245,6 +248,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         writeln!(f, "{key} = {number}")?;
     }
     let flags = [
+        ("tight_limits", setup.tight_limits),
         ("filter", filter),
         ("forward", forward),
         ("webhook", webhook),

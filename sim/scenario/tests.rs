@@ -102,11 +102,11 @@ fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
 }
 
 #[test]
-fn a_third_of_the_seeds_have_brokers_and_are_saved_with_them() {
+fn half_of_the_seeds_have_brokers_and_are_saved_with_them() {
     let simulation = standard::simulation();
     let all = (0..200).map(|seed| simulation.draw_run(seed));
     let with_brokers: Vec<RunConfig> = all.filter(|drawn| drawn.broker.is_some()).collect();
-    assert!((50..=85).contains(&with_brokers.len()), "{} of 200 seeds have brokers", with_brokers.len());
+    assert!((90..=130).contains(&with_brokers.len()), "{} of 200 seeds have brokers", with_brokers.len());
     let changing = crate::config::NODE_CHANGES.take(40).map(|seed| simulation.draw_run(seed));
     for drawn in with_brokers.into_iter().chain(changing) {
         let text = text_of_run("brokers", &drawn);

@@ -10,7 +10,7 @@ use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::EventsCommand;
 
 use super::{StandardWorkload, simulation};
-use crate::config::RunConfig;
+use crate::config::{Feature, KAFKA, NODE_CHANGES, PLACED, RunConfig};
 use crate::faults::plan::kind::{FaultKind, STAGED_WORDS};
 use crate::faults::staged::{Moment, Strike, Target};
 use crate::random::{Purpose, Randomness};
@@ -65,10 +65,7 @@ fn a_field_with_one_value_is_found_at_any_depth() {
 #[test]
 fn seeds_vary_every_setting() {
     let mut values = Values::default();
-    let special = crate::config::PLACED.take(10).chain(crate::config::KAFKA.take(10));
-    let special = special.chain(crate::config::NODE_CHANGES.take(10));
-    let placed = special.map(|seed| simulation().draw_run(seed));
-    for mut setup in setups(80).chain(placed) {
+    for mut setup in setups(120) {
         (setup.plan, setup.changes) = Default::default();
         values.note("setup", &setup);
     }
@@ -87,6 +84,66 @@ fn seeds_vary_every_setting() {
     let mut constant = values.constant();
     constant.retain(|path| !exempt.contains(path));
     assert_eq!(constant, [""; 0], "no seed varies these settings");
+}
+
+/// The pairs of features that no seed may have together, each with the reason.
+const APART: &[(Feature, Feature, &str)] = &[];
+
+#[test]
+fn every_pair_of_features_meets_in_the_first_300_seeds() {
+    let all: Vec<RunConfig> = setups(300).collect();
+    for first in Feature::all() {
+        let with_first: Vec<&RunConfig> = all.iter().filter(|setup| setup.has(first)).collect();
+        assert!(with_first.len() >= 50, "only {} seeds have {first}", with_first.len());
+        for second in Feature::all().filter(|second| first < *second) {
+            let meetings = with_first.iter().filter(|setup| setup.has(second)).count();
+            match APART.iter().find(|(left, right, _)| (*left, *right) == (first, second)) {
+                Some((.., reason)) => assert_eq!(meetings, 0, "{first} meets {second}, although {reason}"),
+                None => assert!(meetings >= 2, "{first} meets {second} in {meetings} seeds"),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_profile_adds_its_feature_and_leaves_the_seeds_that_have_it() {
+    for feature in Feature::all() {
+        let forcing = simulation().with_profile(Some(feature)).expect("the workload has brokers");
+        for usual in setups(30) {
+            let forced = forcing.draw_run(usual.seed);
+            assert!(forced.has(feature), "seed {} lacks {feature}", usual.seed);
+            assert_eq!(forced == usual, usual.has(feature), "seed {} with {feature}", usual.seed);
+            assert_eq!(forced.check_changes(), Ok(()));
+        }
+    }
+}
+
+#[test]
+fn the_ranges_of_seeds_keep_their_features() {
+    let ranges = [
+        (KAFKA, Feature::Kafka),
+        (KAFKA, Feature::Transactions),
+        (PLACED, Feature::Placement),
+        (PLACED, Feature::Splits),
+        (NODE_CHANGES, Feature::NodeChanges),
+    ];
+    for (range, feature) in ranges {
+        for seed in range.take(30) {
+            assert!(simulation().draw_run(seed).has(feature), "seed {seed:#x} lacks {feature}");
+        }
+    }
+}
+
+#[test]
+fn the_smoke_swarm_has_every_feature() {
+    let steps =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/steps.sh")).expect("a file");
+    let list = steps.lines().find_map(|line| line.strip_prefix("readonly SMOKE_SEEDS=")).expect("the seeds");
+    let seeds = list.trim_matches(['(', ')']).split(' ').map(|seed| seed.parse().expect("a seed"));
+    let runs: Vec<RunConfig> = seeds.map(|seed| simulation().draw_run(seed)).collect();
+    let missing: Vec<Feature> =
+        Feature::all().filter(|feature| !runs.iter().any(|run| run.has(*feature))).collect();
+    assert_eq!(missing, [], "choose other seeds for SMOKE_SEEDS in .ci/steps.sh");
 }
 
 #[test]

@@ -421,6 +421,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         counts.add("ConfigEqualsLog", self.memberships.iter().map(|known| known.compared).sum());
         self.brokers.iter().for_each(|brokers| brokers.count(&mut counts));
         counts.add("Heals", u64::from(self.stage == Stage::Over));
+        counts.waive("Heals: beyond the fault budget", self.tally.stalled);
+        counts.usage.features.extend(self.struck_features());
         counts
     }
 

@@ -65,8 +65,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.skip_disarmed_faults();
         self.note_faults_cut_short();
         self.oracles.see(self.now, &Observed::Healed);
-        self.heal_brokers();
         self.stage = Stage::GoingOn;
+        self.heal_brokers();
         self.check();
     }
 

@@ -209,6 +209,17 @@ class References(unittest.TestCase):
                 if difference := "\n".join(difflib.unified_diff(stored, current, lineterm="", n=0)):
                     self.fail(f"{name} is out of date; run ./fix\n{difference}")
 
+    def test_each_guarantee_names_its_invariants(self) -> None:
+        reference = (ROOT / "docs/reference/invariants.md").read_text()
+        known = set(re.findall(r"^\| `(\w+)` \|", reference, re.MULTILINE))
+        page = (ROOT / "docs/concepts/guarantees.md").read_text()
+        self.assertEqual(set(re.findall(r"`([A-Z][a-z]\w*)`", page)) - known, set())
+        guarantees = [text for text in page.split("\n## ")[0].split("\n\n") if "**" in text]
+        self.assertGreater(len(guarantees), 5)
+        for text in guarantees:
+            self.assertEqual(text.count("**"), 2, f"a paragraph has one guarantee:\n{text}")
+            self.assertRegex(text, r"Invariants:\s`\w+`|No invariant")
+
     def test_the_http_page_has_every_error_code(self) -> None:
         source = (ROOT / "src/frontend/http/api/problem.rs").read_text()
         variants = re.findall(r"(\w+),\n", source.split("enum Code {")[1].split("}")[0])

@@ -59,6 +59,8 @@ impl Access {
             findings.check("UsersServed", self.enabled_ms.is_some(), || {
                 "expected the officer to enable access control, but the call keeps failing".to_owned()
             });
+        } else if self.is_wanted && self.enabled_ms.is_none() {
+            findings.waive("UsersServed: a lost disk or an old build keeps access control off");
         }
     }
 
@@ -89,6 +91,7 @@ impl Access {
         findings: &mut Findings,
     ) {
         let (_, token) = self.calls[&call];
+        self.waive_for_skew(now_ms, token, findings);
         findings.check("RightsNeeded", self.may_succeed(now_ms, token, request), || {
             format!(
                 "expected a stream to end with the right of {}, but it goes on: {request:?}",
@@ -119,6 +122,7 @@ impl Access {
         findings: &mut Findings,
     ) {
         let (started_ms, token) = self.calls.remove(&call).expect("a call is asked before it is answered");
+        self.waive_for_skew(now_ms, token, findings);
         match result {
             Ok(_) => findings.check("RightsNeeded", self.may_succeed(started_ms, token, request), || {
                 format!(
@@ -167,6 +171,14 @@ impl Access {
                 }
             }
             (_, Err(_)) => {}
+        }
+    }
+
+    /// Counts a check that leaves open whether a token has expired, because some clock has been wrong.
+    fn waive_for_skew(&self, at_ms: i64, token: Option<Hash>, findings: &mut Findings) {
+        let expires_ms = token.and_then(|hash| self.grants.get(&hash)?.expires_ms);
+        if expires_ms.is_some_and(|expires_ms| (at_ms - expires_ms).abs() < self.skew_ms) {
+            findings.waive("expiry of a token: within the largest error of a clock");
         }
     }
 

@@ -81,6 +81,9 @@ impl Cluster {
                 format!("expected the balancer to come to rest, but it moved a group at {moved_at}")
             });
         }
+        if self.rest_ns.is_some() && !is_whole {
+            findings.waive("BalanceRests: a disk was lost");
+        }
         if let Some(remaining) = self.remaining {
             findings.check("UsersServed", self.is_removal_confirmed, || {
                 "expected the operator to remove a node, but the call keeps failing".to_owned()

@@ -19,4 +19,9 @@ impl Findings {
             self.violations.push(Violation::new(invariant, in_words(&what())));
         }
     }
+
+    /// Counts a check that was switched off or excused. `waiver` names the check and the reason.
+    pub(crate) fn waive(&mut self, waiver: &'static str) {
+        self.counts.waive(waiver, 1);
+    }
 }

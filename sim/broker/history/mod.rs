@@ -143,6 +143,8 @@ impl History {
         self.access.owed(placement.is_whole && self.has_fates(), &mut findings);
         if self.has_auditor && self.has_fates() {
             self.ledger.owed(&mut findings);
+        } else if self.has_auditor {
+            findings.waive("auditor's duties: schema 2 is not active");
         }
         self.customer.owed(&mut findings);
         self.kafka.owed(&mut findings);

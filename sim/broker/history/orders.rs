@@ -207,7 +207,7 @@ impl Orders {
     pub(super) fn told(&mut self, call: CallId, name: &EventName, fate: &Fate, findings: &mut Findings) {
         let (sent, id, report) = (self.original(name), &name.message_id, &fate.report);
         if sent.is_replaced {
-            return;
+            return findings.waive("FateTrue: the event was replaced");
         }
         let (status, may_expire) = (report.statuses.event, sent.event.expires.is_some());
         let is_true = match status {

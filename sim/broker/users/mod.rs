@@ -53,6 +53,8 @@ use tenants::Tenants;
 #[derive(Clone)]
 pub(crate) struct Users {
     pub history: History,
+    /// True while the users of features that an old build lacks wait for an upgrade to end.
+    pub is_upgrading: bool,
     calls: Calls,
     machines: usize,
     is_healed: bool,
@@ -103,6 +105,7 @@ impl Users {
         let machines = nodes.len();
         Self {
             history: History::new(setup, catalog, machines),
+            is_upgrading: false,
             calls: Calls::default(),
             machines,
             is_healed: false,
@@ -153,6 +156,7 @@ impl Users {
     ) -> Vec<(usize, Input)> {
         let Self {
             history,
+            is_upgrading,
             calls,
             machines,
             is_healed,
@@ -202,7 +206,7 @@ impl Users {
             kafka,
         };
         match stimulus {
-            Stimulus::Tick => scene.tick(),
+            Stimulus::Tick => scene.tick(*is_upgrading),
             Stimulus::Item { call, item, bytes } => scene.item(call, item, bytes),
             Stimulus::Reply { call, result, bytes } => scene.end(call, *result, bytes),
             Stimulus::Disconnect(call) => scene.cancel(call),
@@ -214,6 +218,10 @@ impl Users {
             }
         }
         std::mem::take(&mut self.calls.outbox)
+    }
+
+    pub(crate) fn has_set_up(&self) -> bool {
+        self.operator.has_set_up()
     }
 
     /// Takes a machine out of the users' rotation or puts it back, as a health check does.
@@ -255,7 +263,7 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    fn tick(&mut self) {
+    fn tick(&mut self, is_upgrading: bool) {
         let now = self.turn.now;
         for call in self.calls_where(|open| open.until <= now) {
             if let Some(open) = self.turn.calls.open.get(&call).filter(|open| open.caller == Caller::Auditor)
@@ -270,22 +278,28 @@ impl Scene<'_> {
             self.cancel(call);
         }
         self.read_vault();
-        self.placer.tick(&mut self.turn);
-        if !self.placer.is_turning_on() {
-            self.node_operator.tick(&mut self.turn);
+        if !is_upgrading {
+            self.placer.tick(&mut self.turn);
+            if !self.placer.is_turning_on() {
+                self.node_operator.tick(&mut self.turn);
+            }
         }
-        if now < self.placer.users_at {
+        if now < self.placer.users_at || is_upgrading && self.operator.needs_latest_build {
             return;
         }
         self.load.tick(&mut self.turn);
-        self.dedicated.tick(&mut self.turn);
-        self.kafka.tick(&mut self.turn);
+        if !is_upgrading {
+            self.dedicated.tick(&mut self.turn);
+            self.kafka.tick(&mut self.turn);
+        }
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
             self.edge_publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
-            self.splitter.tick(self.publisher, &mut self.turn);
+            if !is_upgrading {
+                self.splitter.tick(self.publisher, &mut self.turn);
+            }
             // A split must not reach the vault between its last backup and the check of its restore.
             if !self.turn.is_healed || self.turn.history.splits.are_over() {
                 self.keeper.tick(&mut self.turn);

@@ -30,6 +30,8 @@ pub(super) struct Operator {
     has_set_up: bool,
     /// True if the run has users who need the latest schema.
     needs_activation: bool,
+    /// True if an old build would refuse its set-up, which then has the customer's settings.
+    pub needs_latest_build: bool,
     every_ns: u64,
     /// The partitions of [`SCRATCH`].
     partitions: u32,
@@ -66,6 +68,7 @@ impl Operator {
             repairs: VecDeque::new(),
             has_set_up: false,
             needs_activation: setup.customer || setup.partitions > 0 || !setup.kafka.is_empty(),
+            needs_latest_build: setup.customer,
             every_ns: setup.operator_every_ns,
             partitions: setup.partitions,
             interest,

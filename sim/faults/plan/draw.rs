@@ -203,10 +203,7 @@ fn draw_lost_disk(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
     if shape.nodes < 3 || draw.below(4) > 0 {
         return;
     }
-    let rots = |what: &FaultKind| {
-        matches!(what, FaultKind::Rot { .. } | FaultKind::RotSnapshot { .. } | FaultKind::RotArchive { .. })
-    };
-    plan.retain(|fault| !rots(&fault.what));
+    plan.retain(|fault| !fault.what.corrupts());
     let node = some_node(&mut draw, shape);
     let at = draw.between(shape.until_ns / 20, shape.until_ns / 2);
     let down_ns = draw.tailed(400 * MILLISECOND);

@@ -239,10 +239,19 @@ impl FaultKind {
         matches!(self, Self::Wipe { .. } | Self::PutBack { .. })
     }
 
+    /// Returns true if the fault damages a journal, a snapshot or an archive.
+    pub(crate) fn corrupts(&self) -> bool {
+        matches!(self, Self::Rot { .. } | Self::RotArchive { .. } | Self::RotSnapshot { .. })
+    }
+
+    /// Returns true if the fault is a step of an upgrade or a downgrade.
+    pub(crate) fn installs(&self) -> bool {
+        matches!(self, Self::Install { .. })
+    }
+
     /// Returns true if the fault leaves all stored data as it was written.
     pub(crate) fn keeps_data(&self) -> bool {
-        use FaultKind::{PutBack, Rot, RotArchive, RotSnapshot, Wipe};
-        !matches!(self, Rot { .. } | RotArchive { .. } | RotSnapshot { .. } | Wipe { .. } | PutBack { .. })
+        !self.corrupts() && !self.loses_a_disk()
     }
 
     /// Returns the name used in scenarios and summaries.

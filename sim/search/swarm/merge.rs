@@ -9,6 +9,7 @@ use super::ranges::Ranges;
 use super::record::{Record, program};
 use super::results::{Header, Past, RESULTS, read};
 use super::summary::Summary;
+use crate::config::{Feature, profile_option};
 use crate::run::{ALL_HELD, Cause, CauseKey};
 use crate::search::consensus_text;
 use crate::search::results_file::ResultsError;
@@ -30,7 +31,7 @@ pub struct Merged {
     series: Vec<Series>,
 }
 
-/// The results of one scenario, or of random clusters, under one `--consensus` option. Results of
+/// The results of one scenario, or of random clusters, under one `--consensus` and `--profile`. Results of
 /// another series cannot fill its gaps.
 #[derive(Clone, Debug, Eq, PartialEq)]
 struct Series {
@@ -55,7 +56,7 @@ struct Part {
 /// directory named `lost+found` without readable results is skipped: `merge /results/*` names it on
 /// an ext4 volume, where only root may read it.
 ///
-/// Runs of one seed with different `--consensus` options or scenarios are different runs, and all
+/// Runs of one seed with different `--consensus` options, profiles or scenarios are different runs, and all
 /// count. Each swarm must be complete by itself: a shard of another one does not stand in for its own.
 ///
 /// # Errors
@@ -84,7 +85,7 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
     for past in &pasts {
         for record in &past.records {
             let (first, path) = *results
-                .entry((record.seed, record.consensus, &past.header.scenario))
+                .entry((record.seed, record.consensus, past.header.profile, &past.header.scenario))
                 .or_insert((record, &past.path));
             if std::ptr::eq(first, record) {
                 summary.add(record);
@@ -92,7 +93,7 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
             }
             twice.insert(record.seed);
             if first.trace != record.trace {
-                differs(&mut summary, (first, path), (record, &past.path));
+                differs(&mut summary, past.header.profile, (first, path), (record, &past.path));
             } else if first.exit == ALL_HELD && record.exit != ALL_HELD {
                 // The traces are equal, but only this run's checks found the failure.
                 summary.add_failure(record);
@@ -123,15 +124,15 @@ fn is_lost_and_found(dir: &Path) -> bool {
 }
 
 /// Records a failure for two runs of one seed with different traces.
-fn differs(summary: &mut Summary, one: (&Record, &Path), other: (&Record, &Path)) {
+fn differs(summary: &mut Summary, profile: Option<Feature>, one: (&Record, &Path), other: (&Record, &Path)) {
     let (seed, [this, that]) = (one.0.seed, [one, other].map(|(run, path)| (&run.trace, path.display())));
     let what = format!("seed {seed} has trace {} in {}, and {} in {}", this.0, this.1, that.0, that.1);
     let cause = Cause::NotDeterministic { what, beside: None };
     let key = CauseKey { site: "results put together".to_owned(), ..cause.key() };
-    let consensus = consensus_text::option(one.0.consensus);
+    let options = consensus_text::option(one.0.consensus) + &profile_option(profile);
     let replay = match one.0.replay.rsplit_once(" --trace").filter(|_| one.0.name.is_some()) {
         Some((command, options)) => format!("{command} --check-determinism{options}"),
-        None => format!("{} replay {seed} --check-determinism{consensus}", program()),
+        None => format!("{} replay {seed} --check-determinism{options}", program()),
     };
     summary.fail(key, seed, cause.to_string(), replay);
 }
@@ -139,14 +140,19 @@ fn differs(summary: &mut Summary, one: (&Record, &Path), other: (&Record, &Path)
 fn series_of(pasts: &[Past]) -> Vec<Series> {
     let mut members: SortedMap<_, Vec<&Past>> = SortedMap::new();
     for past in pasts {
-        members.entry((&past.header.scenario, past.header.consensus)).or_default().push(past);
+        members
+            .entry((&past.header.scenario, past.header.consensus, past.header.profile))
+            .or_default()
+            .push(past);
     }
     let series = members.values().map(|pasts| {
         let seeds = pasts.iter().flat_map(|past| &past.records).map(|record| record.seed);
         let covered = Ranges::of(seeds.collect::<SortedSet<_>>());
         let header = &pasts[0].header;
         Series {
-            name: subject(header) + &consensus_text::option(header.consensus),
+            name: subject(header)
+                + &consensus_text::option(header.consensus)
+                + &profile_option(header.profile),
             gaps: span(pasts).map_or_else(Ranges::default, |(first, last)| covered.gaps(first, last)),
             has_end: pasts.iter().all(|past| past.header.seeds.is_some()),
         }

@@ -5,9 +5,11 @@ use std::sync::OnceLock;
 use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 
+use crate::config::{Feature, profile_option};
 use crate::oracle::Counts;
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
+use crate::record::usage::Usage;
 use crate::run::{ALL_HELD, Cause, CauseKey, Future, Report};
 use crate::search::consensus_text;
 use crate::search::results_file::{LineError, read_json};
@@ -63,6 +65,8 @@ pub struct Record {
     pub compared: Counts,
     /// Hit counts of the coverage marks.
     pub marks: MarkCounts,
+    #[serde(default)]
+    pub(crate) usage: Usage,
     /// The command that replays the run.
     pub replay: String,
 }
@@ -93,6 +97,11 @@ impl Record {
         Self { consensus, replay: self.replay + &consensus_text::option(consensus), ..self }
     }
 
+    /// Notes the run's profile in the replay command.
+    pub(crate) fn with_profile(self, profile: Option<Feature>) -> Self {
+        Self { replay: self.replay + &profile_option(profile), ..self }
+    }
+
     /// Notes in the replay command that the run's seed replaced that of its scenario.
     pub(crate) fn reseeded(self) -> Self {
         Self { replay: format!("{} --seed {}", self.replay, self.seed), ..self }
@@ -101,6 +110,8 @@ impl Record {
     fn new(report: &Report, what: &str) -> Self {
         let key = report.cause.as_ref().map(Cause::key);
         let (kind, site) = key.map(|key| (key.kind, key.site)).unzip();
+        let mut compared = report.counts.clone();
+        let usage = std::mem::take(&mut compared.usage);
         Self {
             line: LineOfRun::Run,
             name: None,
@@ -120,7 +131,8 @@ impl Record {
             deviations: Vec::new(),
             idle_changes: Vec::new(),
             tally: report.tally.clone(),
-            compared: report.counts.clone(),
+            compared,
+            usage,
             marks: report.marks.clone(),
             replay: replay_of(what, report),
         }

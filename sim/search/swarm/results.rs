@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::Record;
 use super::seeds::Seeds;
+use crate::config::{Feature, profile_option};
 use crate::search::consensus_text;
 use crate::search::results_file::{self, LineError, Results, ResultsError, read_json, read_lines};
 use crate::units::Shard;
@@ -30,6 +31,9 @@ pub struct Header {
     /// The protocol that was selected for all groups, as by `--consensus`.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "consensus_text")]
     pub consensus: Option<Protocol>,
+    /// The feature that `--profile` forced on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) profile: Option<Feature>,
     /// The hash of the scenario that ran under each seed, or `None` for random clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) scenario: Option<String>,
@@ -65,6 +69,7 @@ impl Header {
             shard,
             check_determinism,
             consensus: None,
+            profile: None,
             scenario: None,
             version,
             program,
@@ -97,7 +102,7 @@ impl Header {
         if self.check_determinism {
             text += " --check-determinism";
         }
-        text + &consensus_text::option(self.consensus)
+        text + &consensus_text::option(self.consensus) + &profile_option(self.profile)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::config::OPERATIONS_MIN;
 use crate::oracle::{Counts, GIVEN_UP};
 use crate::record::marks::{AnyMark, MarkTally};
 use crate::record::tally::Tally;
+use crate::record::usage::UsageTally;
 use crate::run::{CauseKey, NOTHING_COMPARED, gravest, gravity};
 use crate::units::plural;
 
@@ -30,6 +31,7 @@ pub struct Summary {
     /// Number of runs in which each invariant compared something.
     comparing: SortedMap<String, u64>,
     marks: MarkTally,
+    usage: UsageTally,
     /// A description of the planned shards or seeds that have no results.
     pub(super) missing: Option<String>,
 }
@@ -60,6 +62,7 @@ impl Summary {
             *self.comparing.entry(invariant.to_owned()).or_default() += u64::from(count > 0);
         }
         self.marks.add(&record.marks);
+        self.usage.add(&record.usage);
         self.add_failure(record)
     }
 
@@ -146,6 +149,8 @@ impl Summary {
             self.counts.iter().map(|(name, count)| (name.to_owned(), count.into())).collect();
         let shares: serde_json::Map<_, _> =
             self.shares().into_iter().map(|(name, share)| (name.to_owned(), share.into())).collect();
+        let feature_shares: serde_json::Map<_, _> =
+            self.usage.feature_shares().map(|(feature, share)| (feature.to_string(), share.into())).collect();
         serde_json::json!({
             "type": "summary",
             "runs": self.runs,
@@ -166,6 +171,9 @@ impl Summary {
             "fates": &self.tally.fates,
             "compared": compared,
             "compared_share": shares,
+            "feature_share": feature_shares,
+            "calls_never_under_faults": self.usage.unused_calls(),
+            "waivers": self.usage.waivers(),
             "marks": self.marks.to_json(),
             "failures": failures,
         })
@@ -227,6 +235,11 @@ impl fmt::Display for Summary {
         writeln!(f, "compared:{}", listed(self.counts.iter()))?;
         writeln!(f, "share of seeds that compared:{}", self.listed_shares(usize::MAX))?;
         if !is_custom() {
+            self.write_feature_shares(f)?;
+            writeln!(f, "calls never under faults: {}", self.usage.unused_calls().join(" "))?;
+            for (waiver, count) in self.usage.waivers() {
+                writeln!(f, "waived {count} x {waiver}")?;
+            }
             writeln!(f, "{}", self.marks)?;
         }
         self.write_verdict(f)
@@ -234,7 +247,7 @@ impl fmt::Display for Summary {
 }
 
 impl Summary {
-    /// Returns the short form of the summary: four lines of totals, the failures, and the verdict.
+    /// Returns the short form of the summary: a few lines of totals, the failures, and the verdict.
     pub(crate) fn brief(&self) -> impl fmt::Display {
         fmt::from_fn(|f| {
             let Tally { committed, crashes, view_changes, faults, .. } = &self.tally;
@@ -251,10 +264,22 @@ impl Summary {
                 return self.write_verdict(f);
             }
             writeln!(f, "; in the fewest seeds:{}", self.listed_shares(SHARES_SHOWN))?;
+            self.write_feature_shares(f)?;
+            let unused_calls = self.usage.unused_calls().len();
+            let waived: u64 = self.usage.waivers().values().sum();
+            writeln!(f, "calls never under faults: {unused_calls}, checks waived: {waived}")?;
             let (all, never) = (AnyMark::all().len(), self.marks.unreached().count());
             writeln!(f, "marks: {} of {all} reached (--verbose prints the details)", all - never)?;
             self.write_verdict(f)
         })
+    }
+
+    fn write_feature_shares(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "worked under faults:")?;
+        for (feature, share) in self.usage.feature_shares() {
+            write!(f, " {feature} {:.0}%", share * 100.0)?;
+        }
+        writeln!(f)
     }
 
     /// Writes the failures by cause, and then the last line.

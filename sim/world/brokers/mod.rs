@@ -3,12 +3,14 @@
 //!
 //! The brokers stop once they owe their users nothing more, so that the replicas can converge.
 
+mod coverage;
 mod outages;
 mod placement;
 mod requests;
 mod step;
 
 use chronon_broker::io::{Input, NodeRequest};
+use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Role;
@@ -38,6 +40,8 @@ pub(super) struct Brokers {
     hosts: Vec<Option<Host>>,
     /// The number of times that each machine's broker has started.
     boots: Vec<u64>,
+    /// True for each broker that last started with tight limits.
+    are_tight: Vec<bool>,
     users: Users,
     placed: Option<PlacementHistory>,
     /// The routes of the commands and remote queries that have reached a node.
@@ -80,6 +84,7 @@ impl Brokers {
         Self {
             hosts,
             boots: vec![0; nodes.len()],
+            are_tight: vec![false; nodes.len()],
             placed: setup.placement.is_some().then(|| PlacementHistory::new(catalog, own)),
             users,
             commands: SortedSet::new(),
@@ -118,11 +123,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         match event {
             BrokerEvent::Tick => {
                 self.destroy_due_machines();
+                self.note_upgrade();
                 self.stimulate(Stimulus::Tick);
                 let pause_ns = self.broker_draw().between(MILLISECOND, TICK_NS_MAX);
                 self.put_broker_event(pause_ns, BrokerEvent::Tick);
-                self.drain_at_random(pause_ns);
-                self.start_outage_at_random(pause_ns);
+                if !self.is_setting_up() {
+                    self.drain_at_random(pause_ns);
+                    self.start_outage_at_random(pause_ns);
+                }
             }
             BrokerEvent::Status { machine, boot } if self.host(machine, boot).is_some() => {
                 if let Some(status) = self.local_status(machine) {
@@ -159,7 +167,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         brokers.boots[machine] += 1;
         let (node, boot) = (self.machines[machine].node, brokers.boots[machine]);
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot, 1]).bytes32();
-        let host = Host::new(setup, tuning::config(setup, &self.config, node), entropy);
+        let mut config = tuning::config(setup, &self.config, node);
+        let mut draw = self.randomness.draw(Purpose::Config, node.get(), &[boot, TIGHT_LIMITS]);
+        brokers.are_tight[machine] = setup.tight_limits && self.stage == Stage::Faults && draw.coin();
+        if brokers.are_tight[machine] {
+            tuning::tighten(&mut config.limits, &mut draw);
+        }
+        let host = Host::new(setup, config, entropy);
         brokers.hosts[machine] = Some(host.unwrap_or_else(|error| panic!("{error}")));
         self.feed_broker(machine, 0, Input::ZoneTable("simulated".to_owned()));
         self.put_broker_event(0, BrokerEvent::Status { machine, boot });
@@ -187,6 +201,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         brokers.users.heal(self.now, &wiped.collect::<Vec<_>>());
         let lead_ns = brokers.users.history.log_lead_ms(wall_ms(self.now)).max(0) as u64 * MILLISECOND;
         brokers.delay_ns = lead_ns.min(DELAY_NS_MAX);
+        let is_tight = |machine: &usize| brokers.are_tight[*machine] && brokers.hosts[*machine].is_some();
+        let tight: Vec<usize> = (0..self.machines.len()).filter(is_tight).collect();
+        tight.into_iter().for_each(|machine| self.restart_broker(machine));
     }
 
     /// Stops the brokers if they owe nothing more, and reports what they owe when three quarters of
@@ -215,7 +232,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         match owed.violations.into_iter().next() {
             None => brokers.users.history.findings.counts.merge(&owed.counts),
-            Some(_) if cannot_wait && is_placed || is_late && self.config.beyond_budget => {}
+            Some(_) if cannot_wait && is_placed => {
+                brokers.users.history.findings.waive("brokers' duties: a log is a minute ahead");
+            }
+            Some(_) if is_late && self.config.beyond_budget => {
+                brokers.users.history.findings.waive("brokers' duties: beyond the fault budget");
+            }
             Some(violation) if is_late => self.oracles.report(violation),
             Some(_) => return false,
         }
@@ -232,6 +254,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     fn broker_boot(&self, machine: usize) -> u64 {
         self.brokers.as_ref().map_or(0, |brokers| brokers.boots[machine])
+    }
+
+    fn note_upgrade(&mut self) {
+        let has_old_build = self.machines.iter().any(|machine| machine.speaks < ProtocolVersion::LATEST);
+        if let Some(brokers) = &mut self.brokers {
+            brokers.users.is_upgrading = has_old_build && self.stage == Stage::Faults;
+        }
+    }
+
+    /// Returns true while the operator creates the topics in the time before the first planned fault.
+    fn is_setting_up(&self) -> bool {
+        self.brokers.as_ref().is_some_and(|brokers| !brokers.users.has_set_up())
+            && self.config.plan.first().is_some_and(|fault| self.now < fault.at)
     }
 
     /// Tells a random broker to shut down, as often as the setup asks for `elapsed_ns`.
@@ -306,6 +341,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
 /// The entity of the users' draws, which no client or group has.
 const USERS: u64 = 1 << 48;
+/// Draw key for the tight limits of a broker.
+const TIGHT_LIMITS: u64 = 0xb5;
 const STATUS_NS: u64 = 100 * MILLISECOND;
 const TICK_NS_MAX: u64 = 60 * MILLISECOND;
 /// The time from a user to a broker.

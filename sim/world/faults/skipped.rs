@@ -10,6 +10,7 @@ use std::sync::Arc;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::kernel::ChrApplication;
 
+use crate::config::Feature;
 use crate::faults::plan::kind::FaultKind;
 use crate::released;
 use crate::workload::Workload;
@@ -120,6 +121,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for place in over.collect::<Vec<_>>() {
             self.note_fault(place, Injection::Skipped(why.to_owned()));
         }
+    }
+
+    /// Returns the features that are faults, if those have struck.
+    pub(in crate::world) fn struck_features(&self) -> impl Iterator<Item = Feature> {
+        let has_struck = |is_of_kind: fn(&FaultKind) -> bool| {
+            let planned = self.config.plan.iter().map(|fault| &fault.what);
+            planned.filter(|what| is_of_kind(what)).any(|what| self.tally.faults.contains_key(what.word()))
+        };
+        let features = [
+            has_struck(FaultKind::installs).then_some(Feature::Upgrades),
+            has_struck(FaultKind::corrupts).then_some(Feature::Corruption),
+            (self.tally.disks_lost > 0).then_some(Feature::Wipes),
+        ];
+        features.into_iter().flatten()
     }
 
     /// Returns the faults so far that were not injected as planned, in the order in which this
