@@ -246,7 +246,7 @@ fn a_resumed_swarm_keeps_its_protocol_in_results_and_replay_commands() {
     let folder = tempfile::tempdir().expect("a folder");
     let swarm = |more: &[&str]| {
         let out = folder.path().to_str().expect("a plain path");
-        let words = ["sim", "swarm", "--start", "5", "--seeds", "1", "--resume", "--out", out];
+        let words = ["sim", "swarm", "--start", "10", "--seeds", "1", "--resume", "--out", out];
         let cli = CustomCli::try_parse_from(words.iter().chain(more)).expect("a swarm");
         super::run_one(&standard::simulation(), &REPLAYER, cli.command, false)
     };
@@ -255,7 +255,7 @@ fn a_resumed_swarm_keeps_its_protocol_in_results_and_replay_commands() {
     assert!(swarm(&["--consensus", "vsr"]).is_err_and(|error| error.contains("--consensus raft, not")));
     let past = crate::search::swarm::read(folder.path()).expect("results").expect("a header");
     let [record] = &past.records[..] else { panic!("one run") };
-    assert!(record.replay.ends_with("replay 5 --trace --consensus raft"), "{}", record.replay);
+    assert!(record.replay.ends_with("replay 10 --trace --consensus raft"), "{}", record.replay);
     assert!(record.compared.iter().any(|(invariant, count)| invariant == "OwnTermCommit" && count > 0));
 }
 

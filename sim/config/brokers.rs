@@ -22,8 +22,8 @@ pub struct BrokerSetup {
     /// The seed of the brokers' limits, buffers and timeouts, and of the options of topics and
     /// consumers. Zero gives the brokers their shipped defaults.
     pub tuning: u32,
-    /// True if some brokers have limits and page sizes of 1 to 3 during the fault phase. They restart
-    /// without those when it ends.
+    /// True if half of the brokers that restart during the fault phase get limits and page sizes of 1 to 3.
+    /// They restart without those when it ends.
     pub tight_limits: bool,
     /// The partitions of the main topics, which may exceed the `events` groups. With zero, the tuning
     /// gives each topic one partition, or one in each group.

@@ -14,6 +14,7 @@ mod node_changes;
 mod placed_seeds;
 mod placement;
 mod seed;
+mod shaping;
 mod staged;
 
 use std::num::{NonZeroU32, NonZeroU64};

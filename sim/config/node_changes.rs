@@ -101,8 +101,9 @@ impl RunConfig {
         // The fault budget could leave the only intact copy of an entry on a node that leaves.
         self.plan.retain(|fault| fault.what.keeps_data());
 
-        let mut times: Vec<u64> =
-            (0..draw.between(2, 4)).map(|_| draw.between(self.faults_ns / 8, self.faults_ns - 1)).collect();
+        let mut times: Vec<u64> = (0..draw.between(2, 4))
+            .map(|_| draw.between(self.faults_ns / 8, self.faults_ns / 3 * 2))
+            .collect();
         times.order();
         let mut learners = Vec::new();
         let mut steps = Steps::new();

@@ -615,7 +615,7 @@ const BROKER: &[Description] = &[
     ("remove_node", "bool", "false", "removes a node from the brokers' groups after the faults"),
     ("node_changes", "[{ at, ... }]", "[]", "changes that an operator asks any broker for, one at a time"),
     ("edge_events", "count", "0", "events at a limit or one byte beyond it; 14 try every limit"),
-    ("tight_limits", "bool", "false", "gives some brokers limits of 1 to 3 until the faults end"),
+    ("tight_limits", "bool", "false", "gives some restarted brokers limits of 1 to 3 under faults"),
     ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
     ("customer", "bool", "false", "adds a user of scheduled webhooks, schedule options and a pattern"),
     (

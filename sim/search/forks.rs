@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn a_fork_is_reproduced_from_its_seed_step_and_branch() {
         let simulation = standard::simulation();
-        let config = simulation.draw_run(5);
+        let config = simulation.draw_run(10);
         let all = simulation
             .execute_forks(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false)
             .expect("the run reaches the fork step");

@@ -138,6 +138,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let is_alone = known.is_alone(node);
         known.shown.push(membership.clone());
         self.members_changed = self.now;
+        self.note_change_of_members(id);
         self.brokers.iter_mut().for_each(|brokers| brokers.entered(self.now, id, &membership));
         // A sole voter may have started its view in the same step.
         let led = before.filter(|before| before.role == Role::Primary || is_alone);

@@ -10,11 +10,34 @@ use chronon_broker::io::Effect;
 use chronon_broker::report::{EndpointChange, Report, ScheduleNotice};
 use chronon_core::coordinator::CoordinatorError;
 use chronon_core::events::Published;
+use chronon_core::kernel::ChrApplication;
 use chronon_core::placement::PlacementCommand;
+use chronon_core::types::GroupId;
 
 use super::Brokers;
 use crate::config::Feature;
 use crate::record::marks::BrokerMark;
+use crate::workload::Workload;
+use crate::world::World;
+use crate::world::settle::Stage;
+
+impl<A: ChrApplication, W: Workload<A>> World<A, W> {
+    pub(super) fn is_under_faults(&self) -> bool {
+        self.stage == Stage::Faults && !self.tally.faults.is_empty()
+    }
+
+    /// Counts a new epoch of `group` as the work of the feature that asked for it. The call itself may
+    /// be interrupted, and succeed only after the faults.
+    pub(in crate::world) fn note_change_of_members(&mut self, group: GroupId) {
+        if !self.is_under_faults() || !self.is_moved_by_brokers(group) {
+            return;
+        }
+        let feature = if self.is_placed(group) { Feature::Placement } else { Feature::NodeChanges };
+        if let Some(brokers) = &mut self.brokers {
+            brokers.users.history.findings.counts.usage.features.insert(feature);
+        }
+    }
+}
 
 impl Brokers {
     pub(super) fn note_coverage(&mut self, effect: &Effect, is_under_faults: bool) {

@@ -169,7 +169,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot, 1]).bytes32();
         let mut config = tuning::config(setup, &self.config, node);
         let mut draw = self.randomness.draw(Purpose::Config, node.get(), &[boot, TIGHT_LIMITS]);
-        brokers.are_tight[machine] = setup.tight_limits && self.stage == Stage::Faults && draw.coin();
+        // At its first start a broker must serve the set-up.
+        let may_be_tight = setup.tight_limits && self.stage == Stage::Faults && boot > 1;
+        brokers.are_tight[machine] = may_be_tight && draw.coin();
         if brokers.are_tight[machine] {
             tuning::tighten(&mut config.limits, &mut draw);
         }

@@ -73,8 +73,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     fn carry_out_for_broker(&mut self, machine: usize, effect: Effect) {
         let config = Arc::clone(&self.config);
+        let is_under_faults = self.is_under_faults();
         let (Some(brokers), Some(setup)) = (&mut self.brokers, &config.broker) else { return };
-        brokers.note_coverage(&effect, self.stage == Stage::Faults && !self.tally.faults.is_empty());
+        brokers.note_coverage(&effect, is_under_faults);
         match effect {
             // The user has cancelled the call.
             Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. }
