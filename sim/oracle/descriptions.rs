@@ -316,6 +316,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a consumer gets no further attempt of an event after its acknowledgement was confirmed",
     ),
     ("AttemptsTrue", "the attempts that a fate lists are those that the receiver saw, with their statuses"),
+    ("BackupIsCut", "a backup equals the cluster at one instant, and tears no transaction or forward"),
     ("BalanceRests", "the balancer spreads the primaries evenly and then stops, once the faults have ended"),
     ("BuffersBounded", "a broker's responses, publishes and posts stay within their limits"),
     (

@@ -439,13 +439,14 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 85] = [
+pub(crate) const OF_THE_WORLD: [&str; 86] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "AcknowledgedRead",
     "Addressed",
     "ApplyPure",
     "AttemptsTrue",
+    "BackupIsCut",
     "BalanceRests",
     "BoundsNeverFall",
     "BuffersBounded",

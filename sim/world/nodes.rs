@@ -247,7 +247,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             found.extend(self.executions[group].show(node, status, entry, &mut applied));
             for entry in &applied {
                 self.oracles.see(self.now, &Observed::Applied { group: status.group, entry });
-                self.brokers.iter_mut().for_each(|brokers| brokers.logged(status.group, entry));
+                self.brokers.iter_mut().for_each(|brokers| brokers.logged(&self.groups[group], entry));
             }
             if !applied.is_empty()
                 && let Some((op, needed)) = self.executions[group].needs()

@@ -79,4 +79,4 @@ impl LogTimes {
 }
 
 /// The lowest id of a group that placement founds. All of those hold events of the brokers.
-const FIRST_FOUNDED: GroupId = GroupId::new(100);
+pub(super) const FIRST_FOUNDED: GroupId = GroupId::new(100);

@@ -6,6 +6,7 @@
 mod access;
 mod cluster;
 mod customer;
+mod cuts;
 mod deliveries;
 pub(super) mod event_limits;
 mod findings;
@@ -35,6 +36,7 @@ use access::Access;
 use cluster::Cluster;
 pub(crate) use cluster::Placement;
 use customer::Customer;
+use cuts::Cuts;
 use deliveries::Deliveries;
 use event_limits::EventLimits;
 pub(crate) use findings::Findings;
@@ -70,6 +72,8 @@ pub(crate) struct History {
     /// The part for the events at the limits, likewise.
     pub limits: EventLimits,
     pub splits: Splits,
+    /// The part for the backups of all users.
+    pub cuts: Cuts,
     logs: LogTimes,
     orders: Orders,
     deliveries: Deliveries,
@@ -92,6 +96,7 @@ impl History {
             kafka: Kafka::new(setup),
             ledger: Ledger::default(),
             splits: Splits::default(),
+            cuts: Cuts::new(setup, catalog.group),
             has_auditor: setup.edits,
             logs: LogTimes::new(&setup.groups, catalog.group),
             orders: Orders::new(setup),
@@ -295,7 +300,8 @@ fn topic_of(request: &Request) -> Option<&str> {
         Request::SetSchedule(call) => &call.topic,
         Request::PauseSchedule(call) => &call.topic,
         Request::Backfill(call) => &call.topic,
-        Request::Backup(_) | Request::Restore(_) => VAULT,
+        Request::Backup(call) if call.topics == [VAULT] => VAULT,
+        Request::Restore(_) => VAULT,
         Request::Claim(call) if call.topic == VAULT => VAULT,
         Request::AlterTopic(call) => &call.topic,
         Request::PauseTopic(call) => &call.topic,

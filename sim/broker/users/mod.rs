@@ -4,6 +4,7 @@
 //! go on, and the operator resumes and redrives whatever is paused or dead.
 
 mod auditor;
+mod backup_user;
 mod calls;
 mod consumer;
 mod customer;
@@ -32,6 +33,7 @@ use crate::env::clock::SimClock;
 use crate::random::Draw;
 use crate::time::{MILLISECOND, WorldTime};
 use auditor::Auditor;
+use backup_user::BackupUser;
 use calls::{Caller, Calls, Turn};
 use consumer::Consumer;
 use customer::Customer;
@@ -66,6 +68,7 @@ pub(crate) struct Users {
     editor: Editor,
     splitter: Splitter,
     keeper: Keeper,
+    backup_user: BackupUser,
     auditor: Auditor,
     consumers: Vec<Consumer>,
     officer: Officer,
@@ -116,6 +119,7 @@ impl Users {
             editor: Editor::new(setup),
             splitter: Splitter::new(setup),
             keeper: Keeper::new(setup),
+            backup_user: BackupUser::new(setup),
             auditor: Auditor::new(setup),
             consumers: Consumer::all(setup),
             officer: Officer::new(setup),
@@ -166,6 +170,7 @@ impl Users {
             editor,
             splitter,
             keeper,
+            backup_user,
             auditor,
             consumers,
             officer,
@@ -194,6 +199,7 @@ impl Users {
             editor,
             splitter,
             keeper,
+            backup_user,
             auditor,
             consumers,
             officer,
@@ -246,6 +252,7 @@ struct Scene<'a> {
     editor: &'a mut Editor,
     splitter: &'a mut Splitter,
     keeper: &'a mut Keeper,
+    backup_user: &'a mut BackupUser,
     auditor: &'a mut Auditor,
     consumers: &'a mut [Consumer],
     officer: &'a mut Officer,
@@ -280,6 +287,7 @@ impl Scene<'_> {
         self.load.tick(&mut self.turn);
         self.dedicated.tick(&mut self.turn);
         self.kafka.tick(&mut self.turn);
+        self.backup_user.tick(&mut self.turn);
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
@@ -303,8 +311,9 @@ impl Scene<'_> {
     /// The reader of backups reads only at ticks, so a broker has to wait for it.
     fn read_vault(&mut self) {
         let Calls { open, outbox, .. } = &mut *self.turn.calls;
-        for (call, open) in
-            open.iter_mut().filter(|(_, of)| of.caller == Caller::VaultReader && of.unread > 0)
+        for (call, open) in open
+            .iter_mut()
+            .filter(|(_, of)| matches!(of.caller, Caller::VaultReader | Caller::BackupUser) && of.unread > 0)
         {
             outbox.push((
                 open.machine,
@@ -325,6 +334,7 @@ impl Scene<'_> {
             );
         }
         if caller == Caller::VaultReader
+            || caller == Caller::BackupUser && self.backup_user.is_slow(self.turn.now)
             || matches!(caller, Caller::Consumer(index) if !self.consumers[index].reads())
         {
             open.unread += bytes;
@@ -350,7 +360,9 @@ impl Scene<'_> {
             (_, Request::WatchEvent(watch), Item::Fate(Some(fate))) => {
                 self.turn.history.watched(call, &watch.event, &fate);
             }
-            (Caller::VaultReader | Caller::Auditor, _, item) => open.items.push(item),
+            (Caller::VaultReader | Caller::Auditor, _, item) | (_, Request::Backup(_), item) => {
+                open.items.push(item)
+            }
             _ => {}
         }
     }
@@ -368,6 +380,7 @@ impl Scene<'_> {
             self.turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
         }
         let (turn, request) = (&mut self.turn, open.request);
+        turn.history.cuts.answered((call, &request), &open.items, &result, &mut turn.history.findings);
         if matches!(open.caller, Caller::Officer | Caller::Tenant) {
             turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
         } else if open.caller == Caller::Auditor {
@@ -381,7 +394,10 @@ impl Scene<'_> {
         } else if open.caller == Caller::EdgePublisher {
             let History { limits, findings, marks, .. } = &mut *turn.history;
             limits.answered(&request, &result, findings, marks);
-        } else if !matches!(open.caller, Caller::Placer | Caller::Load | Caller::Dedicated) {
+        } else if !matches!(
+            open.caller,
+            Caller::Placer | Caller::Load | Caller::Dedicated | Caller::BackupUser
+        ) {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
         match open.caller {
@@ -404,6 +420,7 @@ impl Scene<'_> {
             }
             Caller::VaultWriter => self.keeper.wrote(&request, result, turn),
             Caller::VaultReader => self.keeper.read(&request, open.items, result, turn),
+            Caller::BackupUser => self.backup_user.ended(turn),
             Caller::Consumer(index) => self.consumers[index].ended(result, turn),
             Caller::Auditor => self.auditor.ended(request, result, turn),
             Caller::Officer => self.officer.ended(&result, turn),

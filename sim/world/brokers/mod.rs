@@ -12,7 +12,7 @@ use chronon_broker::io::{Input, NodeRequest};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Role;
-use chronon_core::types::{Entry, GroupId, GroupInit, NodeId};
+use chronon_core::types::{Entry, GroupInit, NodeId};
 
 use self::outages::Outage;
 pub(super) use self::requests::Asker;
@@ -100,8 +100,10 @@ impl Brokers {
         sum.merge(&self.users.history.marks);
     }
 
-    pub(super) fn logged(&mut self, group: GroupId, entry: &Entry) {
+    pub(super) fn logged(&mut self, init: &GroupInit, entry: &Entry) {
+        let group = init.group;
         self.users.history.logged(group, entry);
+        self.users.history.cuts.logged(init, entry);
         if let Some(placed) = &mut self.placed {
             let history = &mut self.users.history;
             placed.logged(group, entry, &mut history.findings);
