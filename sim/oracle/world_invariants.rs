@@ -8,6 +8,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "Addressed",
     "ApplyPure",
     "AttemptsTrue",
+    "BackupIsCut",
     "BalanceRests",
     "BoundsNeverFall",
     "BuffersBounded",

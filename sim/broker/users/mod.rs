@@ -4,6 +4,7 @@
 //! go on, and the operator resumes and redrives whatever is paused or dead.
 
 mod auditor;
+mod backup_user;
 mod calls;
 mod consumer;
 mod customer;
@@ -34,6 +35,7 @@ use crate::env::clock::SimClock;
 use crate::random::Draw;
 use crate::time::{MILLISECOND, WorldTime};
 use auditor::Auditor;
+use backup_user::BackupUser;
 use calls::{Caller, Calls, Turn};
 use consumer::Consumer;
 use customer::Customer;
@@ -72,6 +74,7 @@ pub(crate) struct Users {
     editor: Editor,
     splitter: Splitter,
     keeper: Keeper,
+    backup_user: BackupUser,
     auditor: Auditor,
     consumers: Vec<Consumer>,
     officer: Officer,
@@ -124,6 +127,7 @@ impl Users {
             editor: Editor::new(setup),
             splitter: Splitter::new(setup),
             keeper: Keeper::new(setup),
+            backup_user: BackupUser::new(setup),
             auditor: Auditor::new(setup),
             consumers: Consumer::all(setup),
             officer: Officer::new(setup),
@@ -184,6 +188,7 @@ impl Users {
             editor,
             splitter,
             keeper,
+            backup_user,
             auditor,
             consumers,
             officer,
@@ -213,6 +218,7 @@ impl Users {
             editor,
             splitter,
             keeper,
+            backup_user,
             auditor,
             consumers,
             officer,
@@ -270,6 +276,7 @@ struct Scene<'a> {
     editor: &'a mut Editor,
     splitter: &'a mut Splitter,
     keeper: &'a mut Keeper,
+    backup_user: &'a mut BackupUser,
     auditor: &'a mut Auditor,
     consumers: &'a mut [Consumer],
     officer: &'a mut Officer,
@@ -309,6 +316,7 @@ impl Scene<'_> {
             self.dedicated.tick(&mut self.turn);
             self.kafka.tick(&mut self.turn);
         }
+        self.backup_user.tick(&mut self.turn);
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
@@ -334,8 +342,9 @@ impl Scene<'_> {
     /// The reader of backups reads only at ticks, so a broker has to wait for it.
     fn read_vault(&mut self) {
         let Calls { open, outbox, .. } = &mut *self.turn.calls;
-        for (call, open) in
-            open.iter_mut().filter(|(_, of)| of.caller == Caller::VaultReader && of.unread > 0)
+        for (call, open) in open
+            .iter_mut()
+            .filter(|(_, of)| matches!(of.caller, Caller::VaultReader | Caller::BackupUser) && of.unread > 0)
         {
             outbox.push((
                 open.machine,
@@ -356,6 +365,7 @@ impl Scene<'_> {
             );
         }
         if caller == Caller::VaultReader
+            || caller == Caller::BackupUser && self.backup_user.is_slow(self.turn.now)
             || matches!(caller, Caller::Consumer(index) if !self.consumers[index].reads())
         {
             open.unread += bytes;
@@ -389,7 +399,9 @@ impl Scene<'_> {
             (_, Request::WatchEvent(watch), Item::Fate(Some(fate))) => {
                 self.turn.history.watched(call, &watch.event, &fate);
             }
-            (Caller::VaultReader | Caller::Auditor, _, item) => open.items.push(item),
+            (Caller::VaultReader | Caller::Auditor, _, item) | (_, Request::Backup(_), item) => {
+                open.items.push(item)
+            }
             _ => {}
         }
     }
@@ -407,6 +419,7 @@ impl Scene<'_> {
             self.turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
         }
         let (turn, request) = (&mut self.turn, open.request);
+        turn.history.cuts.answered((call, &request), &open.items, &result, &mut turn.history.findings);
         if matches!(open.caller, Caller::Officer | Caller::Tenant) {
             turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
         } else if open.caller == Caller::Auditor {
@@ -422,7 +435,7 @@ impl Scene<'_> {
             limits.answered(&request, &result, findings, marks);
         } else if !matches!(
             open.caller,
-            Caller::Placer | Caller::Load | Caller::Dedicated | Caller::Generator
+            Caller::Placer | Caller::Load | Caller::Dedicated | Caller::Generator | Caller::BackupUser
         ) {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
@@ -446,6 +459,7 @@ impl Scene<'_> {
             }
             Caller::VaultWriter => self.keeper.wrote(&request, result, turn),
             Caller::VaultReader => self.keeper.read(&request, open.items, result, turn),
+            Caller::BackupUser => self.backup_user.ended(turn),
             Caller::Consumer(index) => self.consumers[index].ended(result, turn),
             Caller::Auditor => self.auditor.ended(request, result, turn),
             Caller::Officer => self.officer.ended(&result, turn),
