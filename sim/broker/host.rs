@@ -15,7 +15,7 @@ use chronon_core::node::Role;
 use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
-use super::names::CUSTOMER_URLS;
+use super::names::{CAMPAIGN_URL, CUSTOMER_URLS};
 use super::tuning;
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -80,6 +80,10 @@ impl Host {
 
     pub(crate) fn deadline(&self) -> Option<Monotonic> {
         self.broker.deadline()
+    }
+
+    pub(crate) fn led(&self) -> &[u32] {
+        &self.led
     }
 
     /// Feeds one input, and returns the effects.
@@ -175,8 +179,9 @@ impl Host {
             Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. } => {
                 self.buffer(*call, *bytes, false, findings);
             }
-            // The customer's endpoints have limits and rests of their own.
-            Effect::Post { post, .. } if post.target.starts_with(CUSTOMER_URLS) => {}
+            // These endpoints have limits and rests of their own.
+            Effect::Post { post, .. }
+                if post.target.starts_with(CUSTOMER_URLS) || post.target == CAMPAIGN_URL => {}
             Effect::Post { id, post } => self.see_post(at, *id, post, findings),
             Effect::Serving(_) => (self.changed_at, self.rests_until) = (at, None),
             _ => {}
@@ -208,7 +213,7 @@ impl Host {
             findings.check("EndpointLimits", open <= concurrency, || {
                 format!("expected at most {concurrency} posts of a partition at once, but there are {open}")
             });
-            // The token bucket holds a tenth of a second.
+            // The token bucket holds a tenth of a second. `Rates` judges the sum over all nodes.
             findings.check("EndpointLimits", rate == 0 || count <= rate + rate / 10 + 1, || {
                 format!("expected at most {rate} posts a second, but there were {count}")
             });

@@ -10,6 +10,10 @@ pub(super) const ORDERS: &str = "orders";
 pub(super) const MIRROR: &str = "mirror";
 /// The topic of the recurring schedules.
 pub(super) const TICKS: &str = "ticks";
+/// The ordering keys of its schedules and of its single events. With the first, a schedule's name is its key.
+pub(super) const TICK_KEYS: [&str; 5] = ["", "a", "b", "c", "cron-0"];
+/// The start of the ids of its single events.
+pub(super) const BY_HAND: &str = "by-hand-";
 /// The topic that is read, backed up and restored. Nobody finishes its events.
 pub(super) const VAULT: &str = "vault";
 /// The topic that the operator creates and deletes at random.
@@ -31,8 +35,12 @@ pub(super) const WORKERS: &str = "workers";
 pub(super) const FILTERED: &str = "filtered";
 pub(super) const RED: (&str, &str) = ("color", "red");
 
-/// The webhook endpoint.
+/// The webhook endpoint, and its URL.
 pub(super) const HOOK: &str = "hook";
+pub(super) const RECEIVER: &str = "http://receiver.invalid/";
+/// The topic whose events wait for a rate, and its receiver, which never fails.
+pub(super) const CAMPAIGN: &str = "campaign";
+pub(super) const CAMPAIGN_URL: &str = "http://campaign.invalid/";
 /// The forwarding endpoint.
 pub(super) const COPY: &str = "copy";
 /// The consumer groups of the two endpoints.

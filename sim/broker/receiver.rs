@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::types::Hash;
 
-use super::names::DEAD_ORIGIN;
+use super::names::{CAMPAIGN_URL, DEAD_ORIGIN};
 use crate::random::Draw;
 use crate::time::MILLISECOND;
 
@@ -21,6 +21,7 @@ pub(crate) struct Handling {
 /// Handles a post, which fails with a probability of `fail_ppm` parts per million. Unless that is zero,
 /// the receiver also has bad events.
 pub(crate) fn handle(post: &Post, fail_ppm: u32, draw: &mut Draw) -> Handling {
+    let fail_ppm = if post.target == CAMPAIGN_URL { 0 } else { fail_ppm };
     let timeout_ns = post.timeout.as_nanos() as u64;
     let after_ns = draw.tailed(10 * MILLISECOND).min(timeout_ns);
     if post.target.starts_with(DEAD_ORIGIN) {

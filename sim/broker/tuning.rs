@@ -67,6 +67,11 @@ pub(super) fn hook(setup: &BrokerSetup) -> (u32, u32) {
     (*draw.pick(&[1, 2, 8]), *draw.pick(&[0, 0, 8, 20]))
 }
 
+/// Returns the rate of the campaign's endpoint, if the run has one.
+pub(super) fn campaign_rate(setup: &BrokerSetup) -> Option<u32> {
+    (*draw(setup, 79).pick(&[None, Some(5), Some(8)])).filter(|_| setup.webhook && setup.tuning != 0)
+}
+
 /// The settings of the Kafka users' topics.
 #[derive(Clone, Copy)]
 pub(crate) struct LogTuning {

@@ -328,6 +328,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("DeadOnRequest", "without an attempt limit, only a consumer's request makes a dead letter"),
     ("DrainEnds", "a draining broker starts no delivery or post, and finishes draining"),
     ("EndpointLimits", "a broker keeps to an endpoint's concurrency and rate, and no 422 opens its breaker"),
+    ("EndpointRate", "all nodes together keep to an endpoint's rate, and serve a backlog near that rate"),
     (
         "FateTrue",
         "a broker knows every accepted event, and tells users a status that agrees with what they saw \
@@ -341,7 +342,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("EventLimits", "an event beyond a documented limit is refused, and never stored"),
     ("GonePauses", "a 410 stops the posts of an endpoint until an operator resumes it"),
-    ("KeyPlacement", "the events of a key go to one partition, and a batch keeps its order there"),
+    (
+        "KeyPlacement",
+        "the events and occurrences of a key go to one partition, and a batch keeps its order there",
+    ),
     (
         "NodeChangeHolds",
         "a confirmed change of nodes is in force in every group or in the placement map, and none happens unasked",

@@ -439,7 +439,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 85] = [
+pub(crate) const OF_THE_WORLD: [&str; 86] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "AcknowledgedRead",
@@ -461,6 +461,7 @@ pub(crate) const OF_THE_WORLD: [&str; 85] = [
     "DropOnlyWhenReplaced",
     "DroppedNeverVotes",
     "EndpointLimits",
+    "EndpointRate",
     "ErrorCodeTrue",
     "ErrorKeepsState",
     "EventLimits",

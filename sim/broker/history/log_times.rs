@@ -62,6 +62,12 @@ impl LogTimes {
         self.ends.values().map(|(_, ms)| *ms).max().unwrap_or_default()
     }
 
+    /// Returns the earliest time among the logs that have grown since they ended at these ops.
+    pub(super) fn earliest_ms_of_grown(&self, before: &SortedMap<GroupId, Op>) -> i64 {
+        let grown = self.ends.iter().filter(|(group, (op, _))| before.get(group) != Some(op));
+        grown.map(|(_, (_, ms))| *ms).min().unwrap_or_default()
+    }
+
     pub(super) fn ops(&self) -> SortedMap<GroupId, Op> {
         self.ends.iter().map(|(group, (op, _))| (*group, *op)).collect()
     }

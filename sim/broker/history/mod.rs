@@ -11,10 +11,12 @@ pub(super) mod event_limits;
 mod findings;
 mod journeys;
 pub(super) mod kafka;
+mod keys;
 mod ledger;
 mod log_times;
 mod node_changes;
 mod orders;
+mod rates;
 mod restores;
 mod schedules;
 mod splits;
@@ -27,7 +29,7 @@ use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::events::EventName;
 use chronon_core::types::{Entry, GroupId, GroupInit, Membership, Op};
 
-use super::names::{CUSTOMER_URLS, HOOK, ORDERS, TICKS, VAULT};
+use super::names::{CAMPAIGN_URL, CUSTOMER_URLS, HOOK, ORDERS, TICKS, VAULT};
 use crate::config::BrokerSetup;
 use crate::record::marks::MarkCounts;
 use crate::time::WorldTime;
@@ -40,11 +42,13 @@ use event_limits::EventLimits;
 pub(crate) use findings::Findings;
 pub(crate) use journeys::Journeys;
 use kafka::{Kafka, Outcome};
+use keys::Keys;
 use ledger::Ledger;
 use log_times::LogTimes;
 use node_changes::NodeChanges;
 pub(super) use node_changes::is_definite;
 use orders::Orders;
+use rates::Rates;
 use schedules::Schedules;
 use splits::Splits;
 use topics::Topics;
@@ -70,6 +74,8 @@ pub(crate) struct History {
     /// The part for the events at the limits, likewise.
     pub limits: EventLimits,
     pub splits: Splits,
+    pub rates: Rates,
+    keys: Keys,
     logs: LogTimes,
     orders: Orders,
     deliveries: Deliveries,
@@ -92,6 +98,8 @@ impl History {
             kafka: Kafka::new(setup),
             ledger: Ledger::default(),
             splits: Splits::default(),
+            rates: Rates::new(setup, machines),
+            keys: Keys::default(),
             has_auditor: setup.edits,
             logs: LogTimes::new(&setup.groups, catalog.group),
             orders: Orders::new(setup),
@@ -106,6 +114,7 @@ impl History {
     /// Records a committed entry.
     pub(crate) fn logged(&mut self, group: GroupId, entry: &Entry) {
         self.logs.note(group, entry);
+        self.keys.logged(&self.logs);
         self.vault.committed(self.logs.ms(group));
         self.customer.logged(group, entry);
     }
@@ -121,6 +130,7 @@ impl History {
         self.schedules.healed(wall_ms);
         self.customer.healed(wall_ms);
         self.topics.healed();
+        self.rates.healed(now);
         self.cluster.healed(now);
     }
 
@@ -147,6 +157,10 @@ impl History {
         self.customer.owed(&mut findings);
         self.kafka.owed(&mut findings);
         self.limits.owed(&mut findings);
+        // Beside a node of an earlier release, each node keeps to its fixed share.
+        if self.logs.have_all_schema_3() {
+            self.rates.owed(&mut findings);
+        }
         self.cluster.owed(now, placement, &mut findings);
         findings
     }
@@ -164,6 +178,16 @@ impl History {
     /// Returns the events whose fate only a query can tell.
     pub(super) fn undecided(&self) -> Vec<EventName> {
         self.orders.undecided()
+    }
+
+    /// Records the start of a call of any user.
+    pub(super) fn anyone_asked(&mut self, request: &Request) {
+        self.keys.asked(request, &self.logs);
+    }
+
+    /// Checks deliveries to any user.
+    pub(super) fn anyone_received(&mut self, deliveries: &[Delivered]) {
+        deliveries.iter().for_each(|delivered| self.keys.delivered(delivered, &mut self.findings));
     }
 
     /// Records the start of a call.
@@ -249,6 +273,10 @@ impl History {
     /// Checks a webhook request.
     pub(crate) fn posted(&mut self, now: WorldTime, post: &Post, is_processed: bool, outcome: &PostOutcome) {
         let Self { findings, logs, .. } = self;
+        self.rates.posted(now, post, findings);
+        if post.target == CAMPAIGN_URL {
+            return;
+        }
         if post.target.starts_with(CUSTOMER_URLS) {
             return self.customer.posted(post, outcome, logs, findings);
         }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use chronon_broker::api::internal::{Backfill, Delivered, PauseSchedule, Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::types::GroupId;
+use chronon_core::types::{GroupId, Op};
 
 use super::super::names;
 use super::findings::Findings;
@@ -29,8 +29,8 @@ struct Schedule {
     /// True if a call to pause it has failed, and may take effect at any time.
     is_pause_in_doubt: bool,
     backfilled: Option<RangeInclusive<i64>>,
-    /// The group of its partition, once a delivery has shown it.
-    group: Option<GroupId>,
+    /// The ends of the logs when a user first asked for its pause. The log that has the schedule grows after that.
+    ops_before_pause: Option<SortedMap<GroupId, Op>>,
     /// The partition and offset of each instant that has occurred.
     occurred: SortedMap<i64, (i32, u64)>,
 }
@@ -43,7 +43,7 @@ impl Schedules {
             paused: None,
             is_pause_in_doubt: false,
             backfilled: None,
-            group: None,
+            ops_before_pause: None,
             occurred: SortedMap::new(),
         };
         let all = setup.schedules.iter().enumerate().map(|(index, cron)| (names::schedule(index), of(cron)));
@@ -77,8 +77,10 @@ impl Schedules {
         if *pauses {
             // A pause also drops the instants that were overdue and not planned yet.
             schedule.runs_from_ms = None;
+            schedule.ops_before_pause.get_or_insert_with(|| logs.ops());
         } else if let Some((_, to_ms)) = &mut schedule.paused {
-            *to_ms = schedule.group.map_or(0, |group| logs.ms(group)).min(*to_ms);
+            let before = schedule.ops_before_pause.as_ref().expect("a confirmed pause was asked for");
+            *to_ms = logs.earliest_ms_of_grown(before).min(*to_ms);
         }
     }
 
@@ -121,6 +123,9 @@ impl Schedules {
         findings: &mut Findings,
     ) -> Option<String> {
         let id = &event.name.message_id;
+        if id.starts_with(names::BY_HAND) {
+            return Some(id.clone());
+        }
         let (name, label) = id.split_once('@').unwrap_or_default();
         let at_ms = label.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_millisecond);
         let found = self.by_name.get_mut(name).zip(at_ms);
@@ -133,7 +138,6 @@ impl Schedules {
         });
         let (schedule, at_ms) = found?;
         logs.check_due(id, at_ms, Some(partition.group), findings);
-        schedule.group = Some(partition.group);
         let place = (partition.shown_id, delivery.offset);
         let first = *schedule.occurred.entry(at_ms).or_insert(place);
         findings.check("CronOnce", first == place, || {

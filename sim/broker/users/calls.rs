@@ -21,6 +21,7 @@ pub(super) enum Caller {
     EdgePublisher,
     Load,
     Dedicated,
+    Campaign,
     Splitter,
     /// The two users of the topic that is backed up.
     VaultWriter,
@@ -118,12 +119,14 @@ impl Turn<'_> {
         self.calls.count += 1;
         let call = CallId(self.calls.count);
         let machine = self.serving_machine(first);
+        self.history.anyone_asked(&request);
         match caller {
             Caller::Officer | Caller::Tenant => {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)
             }
             Caller::Placer | Caller::NodeOperator => self.history.nodes.asked(&request),
-            Caller::Auditor | Caller::Load | Caller::Dedicated | Caller::EdgePublisher => {}
+            Caller::Auditor | Caller::Load | Caller::Dedicated | Caller::Campaign | Caller::EdgePublisher => {
+            }
             Caller::Kafka => self.history.kafka_asked(call, &request),
             Caller::Customer => self.history.customer.asked(&request),
             _ => self.history.asked(self.now, call, &request),

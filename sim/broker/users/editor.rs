@@ -9,9 +9,9 @@ use chronon_broker::api::internal::{
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventName, Published};
 
-use super::super::names::{self, NEVER_MS, ORDERS, START_MS, TICKS};
+use super::super::names::{self, BY_HAND, NEVER_MS, ORDERS, START_MS, TICK_KEYS, TICKS};
 use super::calls::{Caller, Turn};
-use super::publisher::with_content;
+use super::publisher::{event, with_content};
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -22,8 +22,9 @@ pub(super) struct Editor {
     planned: Vec<(WorldTime, Request)>,
     /// The time at which it next asks for the fates that it does not know.
     inquires_at: WorldTime,
-    /// The time of its next edit of the first schedule, if it makes any.
+    /// The time of its next edit of a schedule, if it makes any.
     updates_at: Option<WorldTime>,
+    schedules: u64,
 }
 
 impl Editor {
@@ -42,7 +43,13 @@ impl Editor {
             ));
         }
         let updates_at = (setup.edits && !setup.schedules.is_empty()).then_some(WorldTime::ZERO);
-        Self { is_active: setup.edits, planned, inquires_at: WorldTime::ZERO, updates_at }
+        Self {
+            is_active: setup.edits,
+            planned,
+            inquires_at: WorldTime::ZERO,
+            updates_at,
+            schedules: setup.schedules.len() as u64,
+        }
     }
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
@@ -52,15 +59,10 @@ impl Editor {
         }
         if !turn.is_healed && turn.history.has_lossless_edits() && self.updates_at.is_some_and(|at| now >= at)
         {
-            self.updates_at = Some(turn.in_about(4 * SECOND));
-            let meta = Some(vec![("edited".to_owned(), turn.wall_ms.to_string())]);
-            let update = UpdateSchedule {
-                topic: TICKS.to_owned(),
-                name: names::schedule(0),
-                meta,
-                ..UpdateSchedule::default()
-            };
-            turn.call(Caller::Nobody, update);
+            self.updates_at = Some(turn.in_about(3 * SECOND));
+            let name = names::schedule(turn.draw.below(self.schedules) as usize);
+            // A second edit races the first.
+            (0..turn.draw.between(1, 2)).for_each(|_| edit_schedule(&name, turn));
         }
         if turn.is_healed && now >= self.inquires_at {
             self.inquires_at = now.after(SECOND);
@@ -126,6 +128,22 @@ impl Editor {
         };
         self.planned.push((turn.in_about(pause_ns), next));
     }
+}
+
+/// Changes a schedule's meta and perhaps its key, and publishes a single event with that key.
+fn edit_schedule(name: &str, turn: &mut Turn<'_>) {
+    let ordering_key = (*turn.draw.pick(&TICK_KEYS)).to_owned();
+    let update = UpdateSchedule {
+        topic: TICKS.to_owned(),
+        name: name.to_owned(),
+        meta: Some(vec![("edited".to_owned(), turn.wall_ms.to_string())]),
+        ordering_key: (turn.draw.below(4) > 0).then(|| ordering_key.clone()),
+        ..UpdateSchedule::default()
+    };
+    turn.call(Caller::Nobody, update);
+    let id = format!("{BY_HAND}{}", turn.calls.last().0);
+    let event = EventData { ordering_key, ..event(id, 1, "single") };
+    turn.call(Caller::Nobody, Publish { topic: TICKS.to_owned(), event, when_full: WhenFull::Wait });
 }
 
 /// Draws the change of an event. One that is never due always gets one.

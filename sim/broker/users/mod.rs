@@ -5,6 +5,7 @@
 
 mod auditor;
 mod calls;
+mod campaign;
 mod consumer;
 mod customer;
 mod dedicated;
@@ -33,6 +34,7 @@ use crate::random::Draw;
 use crate::time::{MILLISECOND, WorldTime};
 use auditor::Auditor;
 use calls::{Caller, Calls, Turn};
+use campaign::Campaign;
 use consumer::Consumer;
 use customer::Customer;
 use dedicated::DedicatedUser;
@@ -61,6 +63,7 @@ pub(crate) struct Users {
     edge_publisher: EdgePublisher,
     load: Load,
     dedicated: DedicatedUser,
+    campaign: Campaign,
     operator: Operator,
     publisher: Publisher,
     editor: Editor,
@@ -111,6 +114,7 @@ impl Users {
             edge_publisher: EdgePublisher::new(setup),
             load: Load::new(setup),
             dedicated: DedicatedUser::new(setup),
+            campaign: Campaign::new(setup),
             operator: Operator::new(setup, nodes),
             publisher: Publisher::new(setup),
             editor: Editor::new(setup),
@@ -161,6 +165,7 @@ impl Users {
             edge_publisher,
             load,
             dedicated,
+            campaign,
             operator,
             publisher,
             editor,
@@ -189,6 +194,7 @@ impl Users {
             edge_publisher,
             load,
             dedicated,
+            campaign,
             operator,
             publisher,
             editor,
@@ -241,6 +247,7 @@ struct Scene<'a> {
     edge_publisher: &'a mut EdgePublisher,
     load: &'a mut Load,
     dedicated: &'a mut DedicatedUser,
+    campaign: &'a mut Campaign,
     operator: &'a mut Operator,
     publisher: &'a mut Publisher,
     editor: &'a mut Editor,
@@ -285,6 +292,7 @@ impl Scene<'_> {
             self.publisher.tick(&mut self.turn);
             self.edge_publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
+            self.campaign.tick(&mut self.turn);
             self.splitter.tick(self.publisher, &mut self.turn);
             // A split must not reach the vault between its last backup and the check of its restore.
             if !self.turn.is_healed || self.turn.history.splits.are_over() {
@@ -331,6 +339,9 @@ impl Scene<'_> {
         } else if bytes > 0 {
             self.turn.calls.outbox.push((machine, Input::Consumed { call, bytes }));
         }
+        if let Item::Deliveries(deliveries) = &item {
+            self.turn.history.anyone_received(deliveries);
+        }
         match (caller, &open.request, item) {
             (Caller::Consumer(index), _, Item::Deliveries(all)) => {
                 self.consumers[index].receive(all, &mut self.turn)
@@ -368,6 +379,9 @@ impl Scene<'_> {
             self.turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
         }
         let (turn, request) = (&mut self.turn, open.request);
+        if let Ok(Response::Claim(claimed) | Response::ClaimTopics(claimed)) = &result {
+            turn.history.anyone_received(&claimed.deliveries);
+        }
         if matches!(open.caller, Caller::Officer | Caller::Tenant) {
             turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
         } else if open.caller == Caller::Auditor {
@@ -381,7 +395,8 @@ impl Scene<'_> {
         } else if open.caller == Caller::EdgePublisher {
             let History { limits, findings, marks, .. } = &mut *turn.history;
             limits.answered(&request, &result, findings, marks);
-        } else if !matches!(open.caller, Caller::Placer | Caller::Load | Caller::Dedicated) {
+        } else if !matches!(open.caller, Caller::Placer | Caller::Load | Caller::Dedicated | Caller::Campaign)
+        {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
         match open.caller {
@@ -395,6 +410,7 @@ impl Scene<'_> {
             Caller::Load => self.load.ended(&result, turn),
             Caller::Splitter => self.splitter.ended(request, &result, turn),
             Caller::Dedicated => self.dedicated.ended(&result, turn),
+            Caller::Campaign => self.campaign.ended(result.is_ok(), turn),
             Caller::Editor => self.editor.ended(request, &result, turn),
             Caller::Operator => {
                 if matches!((&request, &result), (Request::PauseTopic(_), Ok(_))) {

@@ -157,7 +157,7 @@ fn at_random(interest: Interest, partitions: u32, turn: &mut Turn<'_>) -> Reques
     match choice {
         0 | 1 => PauseTopic { topic: orders, pauses: true }.into(),
         2 if interest == Interest::Settings && turn.draw.below(3) == 0 => {
-            let (topic, name, target) = (QUIET.to_owned(), HOOK.to_owned(), setup::RECEIVER.to_owned());
+            let (topic, name, target) = (QUIET.to_owned(), HOOK.to_owned(), names::RECEIVER.to_owned());
             let attempts_max = Some(turn.draw.between(1, 1000) as u32);
             SetEndpoint { topic, name, target, attempts_max, ..SetEndpoint::default() }.into()
         }

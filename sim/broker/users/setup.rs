@@ -4,11 +4,12 @@ use chronon_broker::api::internal::{
     AlterTopic, CatchUp, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
     ScheduleOptions, SetEndpoint, SetSchedule,
 };
+use chronon_core::events::internal::EventData;
 use chronon_core::events::{Mode, TopicConfig};
 use chronon_core::types::Nanos;
 
 use super::super::names::{
-    self, COPY, FILTERED, HOOK, HOOK_GROUP, MIRROR, ORDERS, RED, TICKS, VAULT, WORKERS,
+    self, COPY, FILTERED, HOOK, HOOK_GROUP, MIRROR, ORDERS, RECEIVER, RED, TICK_KEYS, TICKS, VAULT, WORKERS,
 };
 use super::super::tuning;
 use super::publisher::event;
@@ -100,9 +101,10 @@ fn schedule(index: usize, cron: &Cron, draw: &mut Draw) -> Request {
     let (topic, name, zone) = (TICKS.to_owned(), names::schedule(index), cron.zone().name().to_owned());
     let is_interval = cron.text() == "*/5 * * * * *" && draw.coin();
     let (cron, every_ms) = if is_interval { (String::new(), 5000) } else { (cron.text().to_owned(), 0) };
+    let ordering_key = (*draw.pick(&TICK_KEYS)).to_owned();
     SetSchedule {
         topic,
-        event: event(name.clone(), 0, &name),
+        event: EventData { ordering_key, ..event(name.clone(), 0, &name) },
         name,
         cron,
         zone,
@@ -131,7 +133,7 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
         cron: cron.clone(),
         zone: zone.clone(),
         every_ms: 0,
-        event: event("latest".to_owned(), 0, "report"),
+        event: EventData { ordering_key: "b".to_owned(), ..event("latest".to_owned(), 0, "report") },
         options: ScheduleOptions { catch_up: CatchUp::Latest, ..ScheduleOptions::default() },
     });
     let mut calls = vec![
@@ -146,7 +148,7 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
             cron,
             zone,
             every_ms: 0,
-            event: event(name(), 0, "report"),
+            event: EventData { ordering_key: "a".to_owned(), ..event(name(), 0, "report") },
             options: Default::default(),
         }
         .into(),
@@ -156,7 +158,6 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
     calls
 }
 
-pub(super) const RECEIVER: &str = "http://receiver.invalid/";
 const BACKOFF: Nanos = Nanos::from_millis(100);
 const BACKOFF_MAX: Nanos = Nanos::from_secs(1);
 const YEARS_S: u64 = 3 * 365 * 24 * 3600;

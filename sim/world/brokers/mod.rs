@@ -167,7 +167,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Drops the broker of a process that has crashed, and breaks its users' connections.
     pub(super) fn crash_broker(&mut self, machine: usize) {
-        if self.brokers.as_mut().and_then(|brokers| brokers.hosts[machine].take()).is_some() {
+        let Some(brokers) = &mut self.brokers else { return };
+        if brokers.hosts[machine].take().is_some() {
+            brokers.users.history.rates.leads(self.now, machine, &[]);
             self.stimulate(Stimulus::Down(machine));
         }
     }

@@ -49,6 +49,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let reading = machine.clock.now(self.now);
         users.history.access.clock_read((reading.wall.as_nanos() / MILLISECOND) as i64 - wall_ms(self.now));
         let effects = host.step(reading, input, &mut users.history.findings);
+        users.history.rates.leads(self.now, index, host.led());
         let due = host.deadline().map(|deadline| machine.clock.when(deadline).max(self.now));
         let sooner = due.filter(|due| host.timer.is_none_or(|at| *due < at));
         host.timer = sooner.or(host.timer);
