@@ -148,6 +148,8 @@ pub enum ScheduleNotice {
     PlanReplaced,
     /// Such a plan could not be replaced.
     PlanNotReplaced(Refused),
+    /// The partition of its key has refused the schedule, so it runs on in that of its name.
+    NotMoved(Refused),
     /// This node cannot evaluate the rule.
     RuleUnreadable(String),
     /// A client declared the stored rule again, which would be refused for a new schedule.

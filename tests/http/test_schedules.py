@@ -30,6 +30,64 @@ def declare_many(api, topic, count, body):
         list(pool.map(lambda n: api.put(f"/v1/topics/{topic}/schedules/s{n}", body), range(count)))
 
 
+class Keys(SharedNodeTest):
+    def setUp(self):
+        super().setUp()
+        self.api.put(self.topic, {"partitions": 3})
+        self.places = {key: self.publish(key, key=key)["partition"] for key in "abcdefgh"}
+        # One key of each partition.
+        self.keys = list({partition: key for key, partition in self.places.items()}.values())
+        self.assertEqual(len(self.keys), 3)
+        self.path = f"{self.topic}/schedules/s"
+
+    def occurrences(self):
+        """Returns the ids of those that have fired, and checks that each is in the partition of its key."""
+        with self.api.stream(f"{self.topic}/replay") as stream:
+            events = [data for kind, _, data in stream if kind is None and "@" in data["id"]]
+        for event in events:
+            self.assertEqual(event["partition"], self.places[event["key"]], event)
+        return sorted(event["id"] for event in events)
+
+    def names(self):
+        return [schedule["name"] for schedule in self.api.get(f"{self.topic}/schedules")["schedules"]]
+
+    def test_changes_of_the_key_lose_and_double_no_occurrence(self):
+        self.api.put(self.path, {"every": "100ms", "count": 30, "jitter": "50ms", "key": self.keys[0]})
+        end = time.monotonic() + 3
+
+        def change_keys(turn):
+            while time.monotonic() < end:
+                turn += 1
+                self.assertIn(self.api.send("PATCH", self.path, {"key": self.keys[turn % 3]}).status, (200, 503))
+                self.assertEqual(self.names(), ["s"])
+                time.sleep(0.05)
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(change_keys, range(2)))
+        until(lambda: len(set(self.occurrences())) == 30)
+        self.assertEqual(len(self.occurrences()), 30)
+
+    def test_concurrent_declarations_with_different_keys_make_one_schedule(self):
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda key: self.api.put(self.path, {"cron": daily_in_12_hours(), "key": key}), self.keys))
+        self.assertEqual(self.names(), ["s"])
+        until(lambda: self.api.get(self.topic)["counters"]["scheduled"] == 16)
+        self.api.delete(self.path, 204)
+        self.assertEqual((self.names(), self.api.get(self.topic)["counters"]["scheduled"]), ([], 0))
+
+    def test_a_pause_and_the_ids_of_a_backfill_outlast_changes_of_the_key(self):
+        self.api.put(self.path, {"cron": "0 0 1 1 *", "key": self.keys[0]})
+        self.api.post(f"{self.path}/pause")
+        for count, key in enumerate(self.keys, start=1):
+            self.api.patch(self.path, {"key": key})
+            shown = self.api.get(self.path)
+            self.assertEqual((shown["key"], shown["paused"]), (key, True))
+            self.api.post(f"{self.path}/backfill", {"from": "2000-06-01T00:00:00Z", "to": f"200{count}-06-01T00:00:00Z"})
+            self.assertEqual(len(self.occurrences()), count)
+        self.api.post(f"{self.path}/resume")
+        until(lambda: self.api.get(self.topic)["counters"]["scheduled"] == 16)
+
+
 class Edits(SharedNodeTest):
     def test_a_schedule_reads_back_and_a_patch_keeps_what_it_leaves_out(self):
         path = f"{self.topic}/schedules/s"

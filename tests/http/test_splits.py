@@ -80,7 +80,7 @@ class Splits(SharedNodeTest):
             event = self.api.get(f"{self.topic}/events/a")
             self.assertCountEqual([of["state"] for of in [event, *event["others"]]], ["ready", old_state])
 
-    def test_keys_move_only_on_request_and_schedules_never(self):
+    def test_keys_move_only_on_request_and_schedules_without_keys_never(self):
         def keyed(prefix):
             return {"events": [{"id": f"{prefix}{n}", "key": f"k{n}"} for n in range(16)]}
 
@@ -97,6 +97,19 @@ class Splits(SharedNodeTest):
         with self.api.stream(f"{self.topic}/replay") as events:
             places = [data["partition"] for kind, _, data in events if kind is None and "@" in data["id"]]
         self.assertEqual(places, [self.first] * len(schedules))
+
+    def test_a_schedule_follows_its_key_into_the_child(self):
+        keys = [f"k{n}" for n in range(8)]
+        for key in keys:
+            self.api.put(f"{self.topic}/schedules/of-{key}", {"cron": "0 0 1 1 *", "key": key})
+        self.split(move_keys=True)
+        places = {key: self.publish(key, key=key)["partition"] for key in keys}
+        self.assertEqual(len(set(places.values())), 2)
+        for key in keys:
+            self.api.post(f"{self.topic}/schedules/of-{key}/trigger")
+        with self.api.stream(f"{self.topic}/replay") as events:
+            fired = {data["key"]: data["partition"] for kind, _, data in events if kind is None and "@" in data["id"]}
+        self.assertEqual(fired, places)
 
     def test_an_endpoint_a_tail_and_a_paused_group_extend_to_the_child(self):
         receiver, group, events = Receiver(self.addCleanup), f"{self.topic}/groups/g", batch("e")

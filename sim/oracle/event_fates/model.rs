@@ -229,7 +229,13 @@ impl Model {
                     );
                     return Err(Broken::new("PlannedOnce", what));
                 }
-                if before.is_some_and(|(_, is_paused)| is_paused) {
+                let is_paused = match command {
+                    ExtendedCommand::Declare(Declaration { transfer: Some(transfer), .. }) => {
+                        transfer.is_paused
+                    }
+                    _ => before.is_some_and(|(_, is_paused)| is_paused),
+                };
+                if is_paused {
                     self.plans.keep_paused(topic, schedule);
                 }
                 Ok(())

@@ -114,7 +114,7 @@ impl Plans {
     /// not withdraw.
     pub(super) fn check_declaration(
         &mut self,
-        Declaration { topic, schedule, after_ms, .. }: &Declaration,
+        Declaration { topic, schedule, after_ms, transfer, .. }: &Declaration,
         answer: &ExtendedAnswer,
         kept: impl Iterator<Item = u64>,
         now: u64,
@@ -126,6 +126,8 @@ impl Plans {
             known.planned.retain(|offset, _| !staying.contains(offset));
             staying.extend(known.planned.iter().filter(|(_, due)| **due <= now).map(|(offset, _)| offset));
         }
+        // A schedule that arrives from another partition continues where it stopped there.
+        expected_ms = transfer.and_then(|transfer| transfer.until_ms).unwrap_or(expected_ms);
         if let ExtendedAnswer::Base(EventsAnswer::Recurs { until_ms, withdrawn, .. }) = answer
             && *until_ms == expected_ms
             && !withdrawn.iter().any(|offset| staying.contains(offset))

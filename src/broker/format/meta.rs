@@ -11,9 +11,10 @@ use chronon_core::events::internal::{CatchUp, EventData, RecordParts, ScheduleOp
 use crate::records::Record;
 use crate::units::signed;
 
-/// Moves the optional fields that version 0.2.0 knows into the meta, and drops the origin.
+/// Moves the optional fields that version 0.2.0 knows into the meta, and drops the others.
 pub fn fold(event: &mut EventData) {
     event.take_field(|fields| &mut fields.origin);
+    event.take_field(|fields| &mut fields.schedule_role);
     if let Some(headers) = event.take_field(|fields| &mut fields.webhook_headers) {
         let lines: Vec<String> = headers.iter().map(|(name, value)| format!("{name}:{value}")).collect();
         event.meta.insert(0, (HEADERS_KEY.to_owned(), lines.join("\n")));

@@ -33,7 +33,7 @@ use crate::api::internal::{
 };
 use crate::operations::ids::is_scheduled;
 use crate::task::{Context, Next, Step};
-use crate::topics;
+use crate::topics::{self, ScheduleRecord};
 use crate::units::{millis, signed};
 
 /// The backup of one partition's events.
@@ -76,8 +76,9 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         cx.each(&known.topic.endpoints, |cx, endpoint| {
             write(cx, call, BackupRecord::Endpoint(SetEndpoint::to(known.name.clone(), endpoint)))
         })?;
+        cx.scope(|cx| write_schedules(cx, call, known))?;
         cx.each(&partitions, |cx, partition| {
-            let planned = cx.scope(|cx| write_schedules(cx, call, partition))?;
+            let planned = cx.scope(|cx| planned_occurrences(cx, partition))?;
             Reading { call, partition, planned, is_numbered: numbered.contains(&known.name) }.write_events(cx)
         })?;
         Ok(())
@@ -165,21 +166,24 @@ fn write_groups(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) ->
     Ok(())
 }
 
-/// Writes a partition's recurring schedules, and returns their planned occurrences.
-fn write_schedules(
-    cx: &mut Context<'_>,
-    call: CallId,
-    partition: &Partition,
-) -> Step<Arc<SortedMap<EventName, String>>> {
-    let view = topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
-    let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
-    let now_ms =
-        rows.iter().any(|row| !row.is_paused).then(|| topics::log_time_ms(cx, partition)).transpose()?;
-    cx.each(rows, |cx, row| {
+/// Writes a topic's recurring schedules. A schedule may move, so its occurrences may be in any partition.
+fn write_schedules(cx: &mut Context<'_>, call: CallId, known: &Arc<KnownTopic>) -> Step<()> {
+    let records = topics::locate_schedules(cx, known)?;
+    let times = cx.scope(|cx| {
+        let running = records.iter().filter(|record| !record.view.is_paused);
+        let holders: SortedMap<i32, &Partition> =
+            running.map(|record| (record.partition.id, &record.partition)).collect();
+        let holders: Vec<&Partition> = holders.into_values().collect();
+        let times =
+            cx.each(&holders, |cx, partition| Ok((partition.id, topics::log_time_ms(cx, partition)?)))?;
+        Ok(Arc::new(times.iter().copied().collect::<SortedMap<i32, i64>>()))
+    })?;
+    cx.each(&records, |cx, record| {
+        let ScheduleRecord { partition, view: row, .. } = record;
         let topic = partition.topic.name.clone();
         let name = row.name.clone();
         cx.emit(call, |cx| {
-            let event = cx.event(partition.group, row.made)?;
+            let event = record.template(cx)?;
             let (cron, zone, every_ms) = match row.rule.clone() {
                 Rule::Cron { expression, zone } => (expression, zone, 0),
                 Rule::Every { ms } => (String::new(), String::new(), ms),
@@ -200,7 +204,7 @@ fn write_schedules(
                 bytes,
             ))
         })?;
-        let state = match now_ms.filter(|_| !row.is_paused) {
+        let state = match times.get(&partition.id).copied().filter(|_| !row.is_paused) {
             // A pause or an edit may withdraw the future occurrences before the scan has reached them.
             Some(now_ms) => {
                 BackupRecord::SchedulePosition { topic, name, after_ms: row.until_ms.min(now_ms) }
@@ -209,6 +213,16 @@ fn write_schedules(
         };
         write(cx, call, state)
     })?;
+    Ok(())
+}
+
+/// Returns the occurrences that a partition's schedules have planned.
+fn planned_occurrences(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+) -> Step<Arc<SortedMap<EventName, String>>> {
+    let view = topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
+    let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
     let planned =
         rows.iter().flat_map(|row| row.planned.iter().map(|event| (event.clone(), row.name.clone())));
     Ok(Arc::new(planned.collect()))

@@ -200,10 +200,8 @@ fn restore_events(
         for record in events.iter().filter(|record| !restored_schedules::is_planned_again(record, now_ms)) {
             let partition = if !progress.repartitioned.contains_key(&known.name) {
                 original_partition(cx, &known, record.partition_id)?
-            } else if record.planned_by.is_empty() {
-                cx.placement().partition_for(&known, &record.event)
             } else {
-                cx.placement().partition_of(&known, &record.planned_by)
+                cx.placement().partition_for(&known, &record.event)
             };
             by_partition
                 .entry(partition.id)

@@ -141,12 +141,15 @@ pub fn zone_name(rule: &Rule) -> &str {
 
 /// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant.
 pub(crate) fn occurrence(schedule: &RecurringView, template: &EventData, at_ms: i64) -> EventData {
-    let name =
-        EventName { partition_key: String::new(), message_id: format!("{}@{}", schedule.name, label(at_ms)) };
+    let name = occurrence_name(&schedule.name, at_ms);
     let ordering_key =
         if template.ordering_key.is_empty() { schedule.name.clone() } else { template.ordering_key.clone() };
     let template = without_terms(template.clone());
     EventData { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template }
+}
+
+pub(crate) fn occurrence_name(schedule: &str, at_ms: i64) -> EventName {
+    EventName { partition_key: String::new(), message_id: format!("{schedule}@{}", label(at_ms)) }
 }
 
 /// Returns the instant that names an occurrence.

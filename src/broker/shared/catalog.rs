@@ -154,7 +154,7 @@ impl Placement {
         self.nth(topic, position)
     }
 
-    /// Returns the original partition of a routing key, or the partition of a recurring schedule's name.
+    /// Returns the original partition of a routing key, or the home of a recurring schedule's name.
     pub(crate) fn partition_of(&self, topic: &Arc<KnownTopic>, key: &str) -> Partition {
         let position = match topic.layout.original_count(topic.topic.partitions) {
             0 | 1 => 0,

@@ -7,6 +7,7 @@ mod map;
 mod payloads;
 mod responses;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,6 +59,8 @@ pub(crate) struct Shared {
     pub ack_timeouts: SortedMap<(i32, String), Nanos>,
     /// The topics and names of the endpoints that calls are changing.
     pub changing_endpoints: SortedSet<(String, String)>,
+    /// The partitions and names of the schedules that planners have passed over, because they have to move.
+    pub moving_schedules: VecDeque<(Partition, String)>,
     pub dev_clock: DevClock,
     /// The last time at which each node was reachable or new. Empty without a `kafka_address`.
     pub reached_at: SortedMap<NodeId, Duration>,
@@ -110,6 +113,7 @@ impl Shared {
             tagged_groups: SortedSet::new(),
             ack_timeouts: SortedMap::new(),
             changing_endpoints: SortedSet::new(),
+            moving_schedules: VecDeque::new(),
             dev_clock: DevClock::default(),
             staged_acks: Vec::new(),
             reached_at: SortedMap::new(),

@@ -373,6 +373,9 @@ pub(crate) fn refused(failure: &Failure) -> Refused {
                     | EventsError::UnknownEvent(_),
                 )),
             ) => Refused::NotFound(error_text::of_error(&error)),
+            Ok(BuiltinError::Events(EventsError::StalePlan(_))) => {
+                Refused::Unavailable("the schedule has changed meanwhile; try again".to_owned())
+            }
             Ok(error @ BuiltinError::Events(EventsError::NotScheduled(_))) => {
                 Refused::not_scheduled(error_text::of_error(&error))
             }

@@ -158,6 +158,16 @@ pub(crate) fn learn_forms(cx: &mut Context<'_>, groups: &[GroupId]) -> Step<()> 
     cx.once(|shared| shared.tagged_groups.extend(tagged.map(|(group, _)| *group)))
 }
 
+/// Like [`ask_form`], but it does not wait for a stalled group, whose form is then `None`.
+pub(super) fn prompt_form(cx: &mut Context<'_>, group: GroupId) -> Step<Option<Form>> {
+    if cx.once(|shared| shared.form(group))? == Form::Tagged {
+        return Ok(Some(Form::Tagged));
+    }
+    let query = |group: &GroupId| (*group, BuiltinQuery::fates(&FateQuery::Schema));
+    let forms = cx.try_query_each(&[group], Patience::Short, query, |view| Ok(form_in(&view)))?;
+    Ok(forms[0].as_ref().ok().copied())
+}
+
 /// Reads the answer to [`FateQuery::Schema`]. A holder of version 0.2.0 does not know that query.
 fn form_in(view: &BuiltinView) -> Form {
     match view.fates() {

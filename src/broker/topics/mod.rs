@@ -7,6 +7,8 @@ mod logs;
 mod partition;
 mod publish;
 mod routing;
+mod schedule_moves;
+mod schedule_records;
 mod schedules;
 mod schema;
 mod selection;
@@ -31,7 +33,15 @@ pub(crate) use partition::{
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
 pub(crate) use routing::{Routed, may_know, route};
-pub(crate) use schedules::{Definition, Revised, find_schedule, revise, revise_from_now};
+pub(crate) use schedule_moves::{
+    awaits_move, forget_schedule, known_occurrences, reserve_for_schedule, settle_schedule, tidy_schedule,
+};
+pub(crate) use schedule_records::{
+    ScheduleRecord, check_patience, locate_schedule, locate_schedules, partition_of_schedule,
+};
+pub(crate) use schedules::{
+    Definition, PLAN_INSTANTS, Revised, command_if, find_schedule, revise, revise_from_now,
+};
 pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{
     at_most_one, cached_group, means_all, partition, replayed_partitions, select, select_all, some_partitions,

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::internal::{Encoding, Envelope, EventData};
+use chronon_core::events::internal::{Encoding, Envelope, EventData, ScheduleGuard};
 use chronon_core::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, MovedEvent, NAME_BYTES_MAX, NameHash,
     Published, PublishedEvents, RestoredEvent, SplitKey,
@@ -50,11 +50,15 @@ impl PublishCommand {
     }
 
     fn body(&self, partition: &Partition, encoding: Encoding) -> Blob {
-        if encoding.form == Form::Tagged || !self.has_fields {
+        let is_folded = encoding.form == Form::Folded;
+        let is_encoded = if is_folded { !self.has_fields } else { encoding.guard.is_none() };
+        if is_encoded {
             return self.body.clone();
         }
         let mut events: Vec<EventData> = self.events(0..self.count).collect();
-        events.iter_mut().for_each(format::fold);
+        if is_folded {
+            events.iter_mut().for_each(format::fold);
+        }
         EventData::publish_body(encoding, partition.name(), &events)
     }
 
@@ -93,7 +97,7 @@ impl Routed for PublishCommand {
                 cx.once(|shared| Self::new(shared, to, self.events(subset.iter().copied()).collect()))
             })
             .transpose()?;
-        publish_one(cx, to, part.as_ref().unwrap_or(self))
+        publish_one(cx, to, part.as_ref().unwrap_or(self), None)
     }
 }
 
@@ -125,21 +129,26 @@ pub(crate) fn publish_all(
     publish(cx, partition, &commands)
 }
 
-/// Publishes occurrences to the partition of their schedule, even if a split has moved their keys.
+/// Publishes occurrences to the partition of their schedule, even if a split has just moved their keys.
+/// With a guard, it fails if the schedule has changed, because another partition may then publish the same ids.
 pub(crate) fn publish_occurrences(
     cx: &mut Context<'_>,
     partition: &Partition,
+    guard: Option<ScheduleGuard>,
     events: Vec<EventData>,
 ) -> Step<Vec<Receipt>> {
+    if guard.is_some() {
+        ask_form(cx, partition.group, Freshness::Linearizable)?;
+    }
     let commands = cx.once(|shared| Arc::new(PublishCommand::of(shared, partition, events)))?;
     let receipts = cx.each(&commands, |cx, command| {
-        let mut receipts = publish_one(cx, partition, command)?;
+        let mut receipts = publish_one(cx, partition, command, guard)?;
         for (index, receipt) in receipts.iter_mut().enumerate().filter(|(_, receipt)| receipt.is_none()) {
             let event = command.events(index..index + 1).next().expect("each receipt has an event");
             form_for(cx, partition.group, [&event])?;
             // The fence does not apply to a restore.
-            let restore = |encoding| {
-                format::packed(encoding, |packer| {
+            let restore = |encoding: Encoding| {
+                format::packed(Encoding { guard, ..encoding }, |packer| {
                     let events =
                         vec![RestoredEvent { event: packer.pack(event.clone()), endings: Vec::new() }];
                     EventsCommand::Restore { topic: partition.state_name(), events }
@@ -161,11 +170,13 @@ fn publish_one(
     cx: &mut Context<'_>,
     partition: &Partition,
     command: &PublishCommand,
+    guard: Option<ScheduleGuard>,
 ) -> Step<Vec<Option<Receipt>>> {
     if command.has_fields {
         ask_form(cx, partition.group, Freshness::Stale)?;
     }
-    let results = match execute(cx, partition, |encoding| command.body(partition, encoding))?.1 {
+    let body = |encoding: Encoding| command.body(partition, Encoding { guard, ..encoding });
+    let results = match execute(cx, partition, body)?.1 {
         EventsAnswer::Published(results) if results.len() == command.count => results,
         other => return Err(Refused::unexpected(&other).into()),
     };
@@ -272,7 +283,7 @@ mod tests {
         assert_eq!(split(vec![expiring.clone(), event(rest + 1)]).len(), 2);
         let [events] = split(vec![expiring, event(rest)]).try_into().unwrap();
         let topic = &"t".repeat(usize_of(NAME_BYTES_MAX));
-        let encoding = Encoding { form: Form::Tagged, topic_id: Some(1) };
+        let encoding = Encoding { form: Form::Tagged, topic_id: Some(1), guard: None };
         let body = EventData::publish_body(encoding, PartitionName { topic, position: Some(3) }, &events);
         assert_eq!(body.0.len(), usize_of(Limits::default().command_bytes_max));
     }

@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
-use chronon_core::events::internal::{Declaration, EventData, FieldTable};
+use chronon_core::events::internal::{
+    Declaration, Encoding, EventData, FieldTable, ScheduleGuard, ScheduleRole,
+};
 use chronon_core::events::{
-    EventName, EventsAnswer, EventsError, EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand,
-    FateQuery, FateView, RecurringView,
+    EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
+    ExtendedCommand, FateQuery, FateView, RecurringView,
 };
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
-use super::activation::decide_schema;
+use super::activation::{ask_form, decide_schema};
 use super::partition::{try_execute, view};
 use crate::api::internal::{CatchUp, Partition, Refused, topic_of};
 use crate::io::Zone;
@@ -27,6 +29,7 @@ pub(crate) struct Definition {
     pub view: RecurringView,
     pub template: EventData,
     pub terms: Terms,
+    pub role: Option<ScheduleRole>,
     pub declared_ms: i64,
     zone: Zone,
 }
@@ -47,10 +50,18 @@ pub(crate) enum Revised {
 impl Definition {
     pub(crate) fn read(cx: &mut Context<'_>, group: GroupId, view: &RecurringView) -> Step<Arc<Self>> {
         cx.scope(|cx| {
-            let (declared, template) = cx.read_event(group, view.made, 0)?;
+            let (declared, mut template) = cx.read_event(group, view.made, 0)?;
+            let role = template.take_field(|fields| &mut fields.schedule_role);
             let terms = Terms::of(&template).map_err(Refused::invalid)?;
             let zone = cx.zone(recurrence::zone_name(&view.rule))?;
-            Ok(Arc::new(Self { view: view.clone(), template, terms, declared_ms: millis(declared), zone }))
+            Ok(Arc::new(Self {
+                view: view.clone(),
+                template,
+                terms,
+                role,
+                declared_ms: millis(declared),
+                zone,
+            }))
         })
     }
 
@@ -79,6 +90,40 @@ impl Definition {
         };
         Ok(self.series().due_after(*until_ms, 2)?.into_iter().find(|(at, _)| !is_planned(*at)))
     }
+
+    /// Returns true if this node can evaluate the rule.
+    pub(super) fn is_readable(&self) -> bool {
+        self.series().instants(self.declared_ms, 1).is_ok()
+    }
+
+    /// Returns the time after which the next plan starts, while instants remain that passed before the
+    /// declaration committed. They count, so they must occur.
+    pub(crate) fn start_of_count(&self) -> Result<Option<i64>, String> {
+        let Self { view, declared_ms, .. } = self;
+        let series = self.series();
+        let Some(after_ms) = self.young_count().filter(|_| view.revision == view.made.op) else {
+            return Ok(None);
+        };
+        if series.instants(after_ms, 1)?.first().is_none_or(|at| *at > view.until_ms) {
+            return Ok(None);
+        }
+        // Each plan of such instants moves the schedule's end by one millisecond.
+        match usize::try_from(view.until_ms - declared_ms) {
+            Ok(0) => Ok(Some(after_ms)),
+            Ok(plans @ ..=LATE_PLANS_MAX) => {
+                let planned = series.instants(after_ms, plans * PLAN_INSTANTS)?;
+                Ok(planned.get(plans * PLAN_INSTANTS - 1).copied())
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the time after which the count began. An edit or a restore continues an older count. If that
+    /// is this young, its ids are still known.
+    pub(super) fn young_count(&self) -> Option<i64> {
+        let is_recent = |after_ms: &i64| (1..=COMMIT_MS_MAX).contains(&(self.view.until_ms - after_ms));
+        self.terms.counted_after(&self.terms.options).filter(is_recent)
+    }
 }
 
 pub(crate) fn find_schedule(
@@ -98,6 +143,25 @@ pub(crate) fn find_schedule(
             _ => Ok(None),
         },
     }
+}
+
+/// Executes a command, unless the guard's schedule has changed. Returns true if it has executed it.
+pub(crate) fn command_if(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    guard: ScheduleGuard,
+    command: &EventsCommand,
+) -> Step<bool> {
+    // The folded form has no room for the guard. A group that takes no other has no schedule that moves.
+    ask_form(cx, partition.group, Freshness::Linearizable)?;
+    let body = |encoding: Encoding| Encoding { guard: Some(guard), ..encoding }.encode(command.clone());
+    let Err(failure) = try_execute::<EventsAnswer>(cx, partition, body)? else { return Ok(true) };
+    if let Failure::Refused(error) = &failure
+        && matches!(codec::decode(error.as_slice()), Ok(BuiltinError::Events(EventsError::StalePlan(_))))
+    {
+        return Ok(false);
+    }
+    Err(refused(&failure).into())
 }
 
 pub(crate) fn revise(
@@ -144,3 +208,10 @@ fn store(
         _ => Err(refused(&failure).into()),
     }
 }
+
+/// The number of occurrences in one plan.
+pub(crate) const PLAN_INSTANTS: usize = 16;
+/// The longest time that a declaration is expected to take.
+const COMMIT_MS_MAX: i64 = 60_000;
+/// The plans that the instants of that time fill at the shortest interval, 100 ms.
+const LATE_PLANS_MAX: usize = 600 / PLAN_INSTANTS + 1;

@@ -2,7 +2,7 @@
 //!
 //! Invariants under that schema:
 //! * A declaration, pause or deletion withdraws no occurrence that is due.
-//! * A declaration never moves the end of a running schedule's plan forward.
+//! * A declaration never moves the end of a running schedule's plan forward, unless it is a transfer.
 //! * A plan for which the partition lacks room is refused whole, so the schedule still asks for it.
 //!   So is a plan with an id that an open transaction holds, which may yet abort.
 
@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use super::{EventsState, OCCURRENCES_MAX};
 use crate::events::api::command::{EventsCommand, NewEvent};
 use crate::events::api::error::EventsError;
-use crate::events::api::planning::{PlanCursor, Room, UnplannedPage};
+use crate::events::api::planning::{PlanCursor, Room, ScheduleGuard, UnplannedPage};
 use crate::events::group::Moment;
 use crate::events::name::NameHash;
 use crate::events::partition::{Partition, due_ms};
@@ -38,6 +38,20 @@ impl EventsState {
             partition.detach_occurrences(number, &[], moment);
         }
         Ok(())
+    }
+
+    /// Refuses the command of a broker that has missed a change, a move or the deletion of a schedule.
+    pub(super) fn require_schedule(&self, topic: &str, guard: ScheduleGuard) -> Result<(), EventsError> {
+        let is_met = self.partition_of(topic).is_some_and(|partition| {
+            let mut revised =
+                partition.recurring.iter().filter(|(_, known)| known.revision == guard.revision);
+            revised.any(|(_, known)| NameHash::of_schedule(&known.name) == guard.name)
+        });
+        if is_met {
+            Ok(())
+        } else {
+            Err(EventsError::StalePlan(alloc::format!("at revision {}", guard.revision)))
+        }
     }
 
     /// Returns up to `count` schedules that need a plan.

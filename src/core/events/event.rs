@@ -10,7 +10,7 @@ use core::fmt;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Due, Expires, NewEvent};
-use crate::events::api::planning::ScheduleTerms;
+use crate::events::api::planning::{ScheduleRole, ScheduleTerms};
 use crate::events::name::EventName;
 use crate::types::{Blob, Timestamp};
 
@@ -48,6 +48,8 @@ pub struct OptionalFields {
     pub kafka_record: Option<RecordParts>,
     /// The first acceptance of an event that was restored from a backup.
     pub origin: Option<EventOrigin>,
+    /// The role of the record of a schedule whose template this is. Occurrences and backups have none.
+    pub schedule_role: Option<ScheduleRole>,
 }
 
 /// The place and time at which a cluster first accepted an event. Its text is the event's delivery key.

@@ -112,7 +112,8 @@ pub use topic::{
 #[doc(hidden)]
 pub mod internal {
     pub use super::api::planning::{
-        CatchUp, Declaration, PlanCursor, Room, ScheduleOptions, ScheduleTerms, UnplannedPage,
+        CatchUp, Declaration, PlanCursor, Room, ScheduleGuard, ScheduleOptions, ScheduleRole, ScheduleTerms,
+        Transfer, UnplannedPage,
     };
     pub use super::event::{EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts};
     pub use super::format::{Carriers, Encoding, Envelope, Family, FamilyAnswer};
@@ -234,6 +235,9 @@ impl EventsState {
         }
         if let Some(id) = envelope.topic_id {
             self.require_topic_id(command.partition_name().ok_or(EventsError::Malformed)?, id)?;
+        }
+        if let Some(guard) = envelope.guard {
+            self.require_schedule(command.partition_name().ok_or(EventsError::Malformed)?, guard)?;
         }
         let fields = envelope.events;
         Ok(match command {

@@ -33,6 +33,12 @@ impl NameHash {
         Self::new(&name.partition_key, &name.message_id)
     }
 
+    /// Hashes the name of a recurring schedule.
+    #[doc(hidden)]
+    pub fn of_schedule(name: &str) -> Self {
+        Self::new("", name)
+    }
+
     /// Reverses [`Self::to_bytes`].
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(u128::from_be_bytes(bytes))

@@ -252,6 +252,9 @@ fn note_schedule(metrics: &GatewayMetrics, topic: &str, schedule: &str, notice: 
         ScheduleNotice::PlanNotReplaced(error) => {
             tracing::warn!(%error, ?topic, ?schedule, "a recurring schedule's planned times no longer match its rule and could not be replaced; it may fire at the old times until a later review succeeds");
         }
+        ScheduleNotice::NotMoved(error) => {
+            tracing::warn!(%error, ?topic, ?schedule, "a recurring schedule cannot move to the partition of its key, so its occurrences are not ordered with other events of that key; delete a schedule there, and then change this one");
+        }
         ScheduleNotice::RuleUnreadable(error) => {
             tracing::warn!(%error, ?topic, ?schedule, "this node cannot plan a schedule: it cannot evaluate the recurrence rule, so it leaves the planned times unchecked");
         }

@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::Disposition;
+use chronon_core::model::Form;
 
 use super::delivery::{Attempt, Ticket, Unsent};
 use super::paths::PathId;
 use super::queue::{FRESH_FIRST, Kind, Waiting};
+use super::shares::Survey;
 use super::{Endpoints, Event, Key, Lane, Load, Served};
 use crate::api::internal::event_bytes;
 use crate::consumer::{Grant, settlement};
@@ -44,10 +46,12 @@ impl Endpoints {
             served.breaker.close();
             served.lanes.values_mut().for_each(|lane| lane.suspects_wait_until = Duration::ZERO);
         }
+        served.throttle.set_rate(served.endpoint.rate, served.shares.fraction(now));
         served.lanes.values_mut().for_each(|lane| self.take_grants(lane));
         let mut deadlines = Vec::from_iter(served.throttle.suspended_until(now));
         if served.may_send(shared) {
             self.start_all(shared, &mut served, &mut deadlines);
+            self.begin_survey(shared, &mut served);
         }
         for lane in served.lanes.values() {
             self.feeds.set_credits(shared, lane.feed, served.credits(lane, now));
@@ -82,6 +86,24 @@ impl Endpoints {
         let mut starved = self.starved.iter().filter_map(|key| self.served.get(key));
         if served.is_slow && starved.any(|other| !other.is_slow && other.load.count == 0) {
             self.slow_wait_until = self.slow_wait_until.max(now + elapsed.min(SLOW_WAIT_MAX));
+        }
+    }
+
+    /// Reads the demand in all partitions, if deliveries wait for the rate and that is due.
+    fn begin_survey(&mut self, shared: &mut Shared, served: &mut Served) {
+        let Some(lane) = served.lanes.values().find(|lane| lane.queue.waiting_since().is_some()) else {
+            return;
+        };
+        // A node of version 0.2.0 takes its base share whatever the others do. Schema 3 shows that none is left.
+        let may_borrow = served.endpoint.rate > 0
+            && served.throttle.is_exhausted(shared.now())
+            && shared.form(lane.join.partition.group) == Form::Tagged;
+        if may_borrow && served.shares.begin_survey(shared.now()) {
+            let partitions = shared.placement.partitions(&served.topic);
+            let endpoint = Arc::clone(&served.endpoint);
+            let key = served.key.clone();
+            let end = move |survey| Event::Surveyed(key.clone(), survey);
+            self.tasks.spawn(shared, move |cx| Survey::read(cx, &partitions, &endpoint), end);
         }
     }
 

@@ -16,6 +16,7 @@ mod headers;
 mod paths;
 mod queue;
 mod recheck;
+mod shares;
 mod throttle;
 mod webhook;
 
@@ -42,6 +43,7 @@ use delivery::{InFlight, Ticket, Unsent};
 use forwarder::Forwarder;
 use paths::Paths;
 use queue::Queue;
+use shares::{Shares, Survey};
 use throttle::Throttle;
 
 /// The endpoints of the partitions that this node leads.
@@ -76,6 +78,7 @@ struct Served {
     /// One breaker covers all lanes, because a receiver that is down is down for all of them.
     breaker: Breaker,
     throttle: Throttle,
+    shares: Shares,
     paths: Paths,
     lanes: SortedMap<i32, Lane>,
     load: Load,
@@ -131,6 +134,7 @@ enum Event {
     Altered(Key, i32),
     Read(Key, i32, GrantId, Result<Option<Stored>, Refused>),
     Checked(Key, i32, Result<Check, Refused>),
+    Surveyed(Key, Result<Arc<Survey>, Refused>),
     Unsendable(PostId, String),
     Paused(Key, Result<String, Refused>),
 }
@@ -220,6 +224,14 @@ impl Endpoints {
                 Some(Event::Checked(key, partition, result)) => {
                     self.on_checked(shared, &key, partition, result)
                 }
+                Some(Event::Surveyed(key, survey)) => {
+                    let survey = survey.expect("a survey leaves out the partitions that fail");
+                    if let Some(served) = self.served.get_mut(&key) {
+                        let pause = served.shares.end_survey(survey, &served.endpoint);
+                        served.throttle.postpone(shared.now(), pause);
+                    }
+                    self.pump(shared, &key);
+                }
                 Some(Event::Unsendable(id, why)) => self.on_not_sent(shared, id, Disposition::Term { why }),
                 Some(Event::Paused(key, result)) => self.on_paused(shared, &key, result),
             },
@@ -285,6 +297,7 @@ impl Endpoints {
             key: key.clone(),
             breaker: breaker_of(&endpoint),
             throttle: Throttle::default(),
+            shares: Shares::default(),
             paths: Paths::default(),
             endpoint: Arc::new(endpoint.clone()),
             lanes: SortedMap::new(),
@@ -302,8 +315,10 @@ impl Endpoints {
             served.throttle = Throttle::default();
             served.endpoint = Arc::new(endpoint.clone());
         }
-        served.throttle.set_rate(endpoint.rate, (led.len(), usize_of(served.topic.topic.partitions)));
         let now = shared.now();
+        let led_ids = led.iter().map(|partition| partition.id).collect();
+        served.shares.set_partitions(led_ids, usize_of(served.topic.topic.partitions));
+        served.throttle.set_rate(endpoint.rate, served.shares.fraction(now));
         let credits = served.throttle.credits(endpoint.concurrency);
         for partition in led {
             let lane = served.lanes.entry(partition.id).or_insert_with(|| {

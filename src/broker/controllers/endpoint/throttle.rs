@@ -39,6 +39,18 @@ impl Throttle {
         self.next_start = self.next_start.max(now) + self.interval;
     }
 
+    /// Returns true if the starts so far have used up the rate.
+    pub(super) fn is_exhausted(&self, now: Duration) -> bool {
+        now < self.next_start
+    }
+
+    /// Delays the next start, for posts that other nodes have made.
+    pub(super) fn postpone(&mut self, now: Duration, pause: Duration) {
+        if !pause.is_zero() {
+            self.next_start = self.next_start.max(now) + pause;
+        }
+    }
+
     /// Counts a send, or returns false if none is allowed now.
     pub(super) fn try_send(&mut self, now: Duration) -> bool {
         let is_allowed = now >= self.rests_until && now + SEND_BURST >= self.next_send;

@@ -17,6 +17,7 @@ use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
 use crate::task::{Context, Next, Step};
+use crate::topics;
 use crate::units::nanos;
 use review::Review;
 use sweep::{Progress, Sweep};
@@ -43,6 +44,21 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
         // A schedule that cannot be planned now, or that is far behind, is listed again at once.
         if !is_hurried && progress.is_none_or(|progress| progress == Progress::Finished) {
             cx.sleep(interval * 2 / 5)?;
+        }
+        Ok(Next::Again)
+    })?;
+    Ok(())
+}
+
+/// Moves the schedules that the planners have passed over. A planner must not wait for other groups itself.
+pub(super) fn finish_moves(cx: &mut Context<'_>) -> Step<()> {
+    cx.repeat((), |cx, ()| {
+        match cx.once(|shared| shared.moving_schedules.pop_front())? {
+            Some((partition, name)) => {
+                let action = "move a schedule to the partition of its key";
+                cx.attempt(action, |cx| topics::tidy_schedule(cx, &partition, &name))?;
+            }
+            None => cx.sleep(cx.config().timeouts.reconcile / 2)?,
         }
         Ok(Next::Again)
     })?;

@@ -56,7 +56,7 @@ fn ahead(schedule: &Definition) -> Result<Plan, String> {
     let series = schedule.series();
     let planned_to_ms = schedule.view.until_ms;
     let after_ms = schedule.first_unplanned()?.map_or(planned_to_ms, |(at, _)| planned_to_ms.min(at - 1));
-    let after_ms = start_of_count(schedule)?.map_or(after_ms, |start| start.min(after_ms));
+    let after_ms = schedule.start_of_count()?.map_or(after_ms, |start| start.min(after_ms));
     let instants = series.instants(after_ms, AT_ONCE)?;
     let due_ms = |at: &i64| series.terms.due_ms((series.topic, series.name), *at);
     let dues = instants.iter().map(|at| (*at, due_ms(at))).collect();
@@ -64,29 +64,6 @@ fn ahead(schedule: &Definition) -> Result<Plan, String> {
     let end_ms = instants.last().map(|last| if *last > planned_to_ms { *last } else { due_ms(last) });
     let until_ms = end_ms.as_ref().map(|last| (planned_to_ms + 1).max(*last));
     Ok(Plan { dues, until_ms, skipped: None })
-}
-
-/// Returns the time after which the next plan starts, while instants remain that passed before the
-/// declaration committed. They count, so they must occur.
-fn start_of_count(schedule: &Definition) -> Result<Option<i64>, String> {
-    let Definition { view, terms, declared_ms, .. } = schedule;
-    let series = schedule.series();
-    // An edit or a restore continues an older count. If that is this young, its ids are still known.
-    let is_recent = |after_ms: &i64| (1..=COMMIT_MS_MAX).contains(&(view.until_ms - after_ms));
-    let after_ms = terms.counted_after(&terms.options).filter(is_recent);
-    let Some(after_ms) = after_ms.filter(|_| view.revision == view.made.op) else { return Ok(None) };
-    if series.instants(after_ms, 1)?.first().is_none_or(|at| *at > view.until_ms) {
-        return Ok(None);
-    }
-    // Each plan of such instants moves the schedule's end by one millisecond.
-    match usize::try_from(view.until_ms - declared_ms) {
-        Ok(0) => Ok(Some(after_ms)),
-        Ok(plans @ ..=LATE_PLANS_MAX) => {
-            let planned = series.instants(after_ms, plans * AT_ONCE)?;
-            Ok(planned.get(plans * AT_ONCE - 1).copied())
-        }
-        _ => Ok(None),
-    }
 }
 
 pub(super) fn command(
@@ -130,8 +107,3 @@ pub(super) fn notify(cx: &mut Context<'_>, schedule: &RecurringView, notice: Sch
     let topic = topic_of(&schedule.topic).to_owned();
     cx.report(Report::Schedule { topic, schedule: schedule.name.clone(), notice })
 }
-
-/// The longest time that a declaration is expected to take.
-const COMMIT_MS_MAX: i64 = 60_000;
-/// The plans that the instants of that time fill at the shortest interval, 100 ms.
-const LATE_PLANS_MAX: usize = 600 / AT_ONCE + 1;

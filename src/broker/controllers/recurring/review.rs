@@ -14,6 +14,7 @@ use chronon_core::types::{GroupId, Op};
 use super::catch_up::Plan;
 use super::drift::{self, AT_ONCE, Exception, Verdict};
 use super::plan::{self, notify};
+use super::sweep;
 use crate::api::internal::{Partition, Refused, topic_of};
 use crate::format::Packer;
 use crate::recurrence::{self, Terms, Timetable, instant_of};
@@ -111,8 +112,7 @@ fn review(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Ste
 /// revision, or `None` if the schedule has changed since `seen`.
 fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<Option<Op>> {
     let (topic, name) = (topic_of(&seen.topic), &seen.name);
-    let known = topics::existing(cx, topic)?;
-    let partition = cx.placement().partition_of(&known, name);
+    let partition = topics::partition_of_schedule(cx, group, seen)?;
     let definition = Definition::read(cx, group, seen)?;
     let event = &definition.template;
     let terms = definition.terms;
@@ -120,6 +120,11 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
     let is_unchanged = topics::find_schedule(cx, &partition, name)?.as_ref() == Some(seen);
     if !is_unchanged || !has_scheduled || !cx.leads(group)? || verdict(cx, seen)? != Ok(Verdict::Replace) {
         return Ok(None);
+    }
+
+    // A plan would publish in the wrong partition, and the move makes a new one anyway.
+    if topics::awaits_move(cx, &partition, &definition)? {
+        return sweep::pass_over(cx, &partition, name).map(|()| None);
     }
 
     let mut packer = Packer::new(topics::form_for(cx, group, [event])?);
@@ -132,6 +137,7 @@ fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<O
         revision: Some(seen.revision),
         after_ms: None,
         kept: definition.begun(cx.wall_ms()?),
+        transfer: None,
     };
     let mut revised = topics::revise(cx, &partition, &declaration, &packer.fields)?;
     if revised == Revised::Unsupported {

@@ -14,7 +14,7 @@ use chronon_core::types::GroupId;
 use super::attendance::Attendance;
 use super::catch_up::Plan;
 use super::plan;
-use crate::api::internal::{Refused, topic_of};
+use crate::api::internal::{Partition, Refused, topic_of};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step, refused};
 use crate::topics::{self, Definition};
@@ -64,7 +64,7 @@ impl Sweep {
         if cx.once(|shared| shared.status.pinned.get(&group).is_some_and(|pinned| pinned.lacks_space))? {
             return Err(Refused::Overloaded("the disk is full".to_owned()).into());
         }
-        let now_ms = log_time_ms(cx, &page.rows)?;
+        let now_ms = log_time_ms(cx, group, &page.rows)?;
         let break_ms = i64::try_from(cx.config().timeouts.request.as_millis()).unwrap_or(i64::MAX);
         self.attendance = cx.once(|_| {
             let mut attendance = Attendance::clone(&self.attendance);
@@ -84,7 +84,8 @@ impl Sweep {
                 *room = *partition_room;
             }
             *index += 1;
-            let planned = Definition::read(cx, group, view).catch()?.and_then(|schedule| {
+            let planned = plannable(cx, group, view).catch()?.and_then(|schedule| {
+                let Some(schedule) = schedule else { return Ok(None) };
                 let plan = plan::next(&schedule, &self.attendance, room).map_err(Refused::invalid)?;
                 Ok(plan.map(|plan| (schedule, plan)))
             });
@@ -104,13 +105,34 @@ impl Sweep {
     }
 }
 
+/// Reads a schedule, unless it has to move before it is planned.
+fn plannable(cx: &mut Context<'_>, group: GroupId, view: &RecurringView) -> Step<Option<Arc<Definition>>> {
+    let schedule = Definition::read(cx, group, view)?;
+    let partition = topics::partition_of_schedule(cx, group, view)?;
+    if topics::awaits_move(cx, &partition, &schedule)? {
+        return pass_over(cx, &partition, &view.name).map(|()| None);
+    }
+    Ok(Some(schedule))
+}
+
+/// Queues a schedule for its move. If the queue is full, a later sweep meets the schedule again.
+pub(super) fn pass_over(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<()> {
+    cx.once(|shared| {
+        let queue = &mut shared.moving_schedules;
+        let is_queued = queue.iter().any(|(holder, queued)| holder.id == partition.id && queued == name);
+        if !is_queued && queue.len() < MOVES_MAX {
+            queue.push_back((partition.clone(), name.to_owned()));
+        }
+    })
+}
+
 /// Returns the time by which the partitions decide. It may differ from this node's clock.
-fn log_time_ms(cx: &mut Context<'_>, rows: &[Row]) -> Step<i64> {
+fn log_time_ms(cx: &mut Context<'_>, group: GroupId, rows: &[Row]) -> Step<i64> {
     let (_, times) = cx.collect(0_usize, |cx, index, times| {
         let (schedule, _) = &rows[*index];
         *index += 1;
-        let time = topics::existing(cx, topic_of(&schedule.topic)).and_then(|topic| {
-            let partition = cx.placement().partition_of(&topic, &schedule.name);
+        let time = topics::existing(cx, topic_of(&schedule.topic)).and_then(|_| {
+            let partition = topics::partition_of_schedule(cx, group, schedule)?;
             topics::log_time_ms(cx, &partition)
         });
         match time.catch()? {
@@ -146,3 +168,4 @@ fn commit(cx: &mut Context<'_>, group: GroupId, plans: &[Planned]) -> Step<()> {
 pub(super) const ACTION: &str = "plan the next occurrences of a schedule";
 /// A page must take much less than the shortest grace period, which is a second.
 const PAGE_SCHEDULES: usize = 128;
+const MOVES_MAX: usize = 1024;

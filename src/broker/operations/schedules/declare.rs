@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{Declaration, EventData, FieldTable};
+use chronon_core::events::internal::{Declaration, EventData, FieldTable, ScheduleGuard};
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, Rule};
 
-use super::stored::{await_planner, describe, existing};
+use super::stored::{await_planner, describe, settled};
 use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
 use crate::format::Packer;
 use crate::recurrence::{self, Terms, occurrence};
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics::{self, Definition, Revised};
+use crate::topics::{self, Definition, Revised, ScheduleRecord};
 
 /// The result of one attempt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -32,28 +32,28 @@ pub(super) fn declare(
     wanted: impl Fn(&mut Context<'_>, Option<&Definition>) -> Step<(SetSchedule, Rule)>,
 ) -> Step<(Schedule, Declared)> {
     let known = topics::get(cx, topic)?;
-    let partition = cx.placement().partition_of(&known, name);
+    // A new schedule starts at its home, which lets only one of several concurrent declarations create it.
+    let home = cx.placement().partition_of(&known, name);
     let deadline = cx.now()? + cx.config().timeouts.request;
     let outcome = cx.repeat(Declared::Overtaken, |cx, outcome| {
-        if cx.now()? >= deadline {
-            return Err(Refused::Unavailable(format!(
-                "other calls keep changing schedule {name}; try again"
-            ))
-            .into());
-        }
-        let view = topics::find_schedule(cx, &partition, name)?;
-        let before = view.map(|view| Definition::read(cx, partition.group, &view)).transpose()?;
+        topics::check_patience(cx, deadline, name)?;
+        let record = topics::settle_schedule(cx, topic, name)?;
+        let partition = record.as_ref().map_or(&home, |record| &record.partition);
+        let before =
+            record.as_ref().map(|record| Definition::read(cx, partition.group, &record.view)).transpose()?;
+        let guard = record.as_ref().map(ScheduleRecord::guard);
         let (request, rule) = wanted(cx, before.as_deref())?;
-        *outcome = Edit { partition: &partition, before, request, rule }.store(cx, after_ms)?;
+        *outcome = Edit { partition, before, guard, request, rule }.store(cx, after_ms)?;
         Ok(Next::again_if(*outcome == Declared::Overtaken))
     })?;
-    let (_, view) = existing(cx, topic, name)?;
-    Ok((describe(cx, &partition, &view)?, outcome))
+    let record = settled(cx, topic, name)?;
+    Ok((describe(cx, &record)?, outcome))
 }
 
 struct Edit<'a> {
     partition: &'a Partition,
     before: Option<Arc<Definition>>,
+    guard: Option<ScheduleGuard>,
     request: SetSchedule,
     rule: Rule,
 }
@@ -61,6 +61,7 @@ struct Edit<'a> {
 impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, after_ms: Option<i64>) -> Step<Declared> {
         let Some(event) = self.template(cx)? else { return Ok(Declared::Stored) };
+        topics::reserve_for_schedule(cx, self.partition, &self.request.name, &self.rule, &event)?;
         let has_terms = Terms::of(&event) != Ok(Terms::default());
         let mut packer = Packer::new(topics::form_for(cx, self.partition.group, [&event])?);
         let mut declaration = Declaration {
@@ -71,6 +72,7 @@ impl Edit<'_> {
             revision: None,
             after_ms,
             kept: Vec::new(),
+            transfer: None,
         };
         if let Some(before) = &self.before {
             self.hand_over(cx, before, &mut declaration)?;
@@ -88,6 +90,8 @@ impl Edit<'_> {
         // Placeholders: each occurrence gets its own message id and time.
         let mut event = EventData { due: Due::At(1), allow_duplicate: false, ..event.clone() };
         event.name.message_id.clone_from(name);
+        // A backup is input, and may have any field.
+        event.take_field(|fields| &mut fields.schedule_role);
         let mut counted_after = None;
         if let Some(before) =
             self.before.as_ref().filter(|before| recurrence::is_same(&before.view.rule, &self.rule))
@@ -136,7 +140,10 @@ impl Edit<'_> {
         }
         // Only its jitter holds this occurrence back. It fires now, which needs no room in the topic.
         let event = EventData { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
-        match topics::publish_occurrences(cx, self.partition, vec![event])?.swap_remove(0).published {
+        match topics::publish_occurrences(cx, self.partition, self.guard, vec![event])?
+            .swap_remove(0)
+            .published
+        {
             Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
             Published::Refused(refusal) => Err(Refused::invalid(error_text::of_refusal(&refusal)).into()),
         }

@@ -6,24 +6,20 @@ mod stored;
 
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{
-    Due, EventsCommand, EventsQuery, EventsView, META_BYTES_MAX, NAME_BYTES_MAX, Published, RecurringView,
-    Refusal, Rule,
-};
+use chronon_core::events::{Due, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, Published, Refusal, Rule};
 
 use crate::api::internal::{
-    Backfill, Backfilled, DeleteSchedule, Field, GetSchedule, ListSchedules, Partition, PauseSchedule,
-    Receipt, Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX,
-    error_text,
+    Backfill, Backfilled, DeleteSchedule, Field, GetSchedule, ListSchedules, PauseSchedule, Receipt, Refused,
+    Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
 };
 use crate::recurrence::{self, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
-use crate::topics::{self, Definition};
-use crate::units::usize_of;
+use crate::topics::{self, Definition, ScheduleRecord};
+use crate::units::{u32_of, usize_of};
 pub(crate) use declare::Declared;
 use declare::declare;
-use stored::{await_planner, describe, existing};
+use stored::{await_planner, describe, existing, settled, unknown};
 
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
     if request.topic.starts_with(WEBHOOK_TOPIC_PREFIX) {
@@ -41,8 +37,7 @@ pub(crate) fn update(cx: &mut Context<'_>, change: &UpdateSchedule) -> Step<Sche
     let UpdateSchedule { topic, name, .. } = change;
     topics::existing(cx, topic)?.check_holds_no_webhooks()?;
     let (schedule, _) = declare(cx, topic, name, None, |cx, stored| {
-        let stored =
-            stored.ok_or_else(|| Refused::NotFound(format!("topic {topic} has no schedule {name}")))?;
+        let stored = stored.ok_or_else(|| unknown(topic, name))?;
         let request = merge::merged(stored, change);
         let rule = check(cx, &request)?;
         Ok((request, rule))
@@ -54,9 +49,9 @@ pub(crate) fn get(
     cx: &mut Context<'_>,
     GetSchedule { topic, name }: &GetSchedule,
 ) -> Step<(Schedule, Box<EventData>)> {
-    let (partition, view) = existing(cx, topic, name)?;
-    let template = recurrence::without_terms(cx.event(partition.group, view.made)?);
-    Ok((describe(cx, &partition, &view)?, Box::new(template)))
+    let record = existing(cx, topic, name)?;
+    let template = recurrence::without_terms(record.template(cx)?);
+    Ok((describe(cx, &record)?, Box::new(template)))
 }
 
 /// Validates a user's declaration, and returns its rule.
@@ -67,7 +62,7 @@ fn check(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Rule> {
     if let Err(why) = cx.once(|shared| recurrence::check(&rule, &zone, shared.scheduler.wall_ms()))? {
         // A program may keep declaring a rule that an earlier release accepted, or that has ended.
         match existing(cx, topic, name).catch()? {
-            Ok((_, known)) if recurrence::is_same(&known.rule, &rule) => {
+            Ok(known) if recurrence::is_same(&known.view.rule, &rule) => {
                 let notice = ScheduleNotice::RuleKept(why);
                 cx.report(Report::Schedule { topic: topic.clone(), schedule: name.clone(), notice })?;
             }
@@ -99,14 +94,8 @@ pub(crate) fn restore(
 
 pub(crate) fn list(cx: &mut Context<'_>, ListSchedules { topic }: &ListSchedules) -> Step<Vec<Schedule>> {
     let known = topics::existing(cx, topic)?;
-    let partitions = cx.placement().partitions(&known);
-    let views = topics::views(cx, &partitions, |_, topic| EventsQuery::Recurring { topic })?;
-    let views: Vec<_> = partitions.iter().zip(views.iter()).collect();
-    let by_partition = cx.each(&views, |cx, (partition, view)| match view {
-        EventsView::Recurring(rows) => cx.each(rows, |cx, row| describe(cx, partition, row)),
-        _ => Ok(Default::default()),
-    })?;
-    let mut schedules: Vec<Schedule> = by_partition.iter().flat_map(|rows| rows.iter().cloned()).collect();
+    let records = topics::locate_schedules(cx, &known)?;
+    let mut schedules = cx.each(&records, describe)?.to_vec();
     schedules.order_by(|a, b| a.name.cmp(&b.name));
     Ok(schedules)
 }
@@ -115,50 +104,70 @@ pub(crate) fn pause(
     cx: &mut Context<'_>,
     PauseSchedule { topic, name, pauses }: &PauseSchedule,
 ) -> Step<Schedule> {
-    let (partition, view) = existing(cx, topic, name)?;
-    let command =
-        EventsCommand::Pause { topic: partition.state_name(), schedule: name.clone(), pauses: *pauses };
-    if *pauses {
-        stop(cx, &partition, &view, &command)?;
-    } else {
-        topics::command(cx, &partition, &command)?;
-    }
-    let (_, view) = existing(cx, topic, name)?;
-    describe(cx, &partition, &view)
+    change(cx, topic, name, |cx, record| {
+        let partition = &record.partition;
+        let command =
+            EventsCommand::Pause { topic: partition.state_name(), schedule: name.clone(), pauses: *pauses };
+        let execute = |cx: &mut Context<'_>| topics::command_if(cx, partition, record.guard(), &command);
+        if *pauses { stop(cx, record, execute) } else { execute(cx) }
+    })?;
+    let record = existing(cx, topic, name)?;
+    describe(cx, &record)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, DeleteSchedule { topic, name }: &DeleteSchedule) -> Step<()> {
-    let (partition, view) = existing(cx, topic, name)?;
-    let command = EventsCommand::Forget { topic: partition.state_name(), schedule: name.clone() };
-    stop(cx, &partition, &view, &command)
+    change(cx, topic, name, |cx, record| stop(cx, record, |cx| topics::forget_schedule(cx, record)))?;
+    // This removes the pointer of a schedule that ran away from its home. So does any later call for the name.
+    cx.attempt("free the name of a deleted schedule", |cx| topics::settle_schedule(cx, topic, name))?;
+    Ok(())
+}
+
+/// Repeats an attempt at a change until it returns true, because no other call has come between.
+fn change(
+    cx: &mut Context<'_>,
+    topic: &str,
+    name: &str,
+    attempt: impl Fn(&mut Context<'_>, &ScheduleRecord) -> Step<bool>,
+) -> Step<()> {
+    let deadline = cx.now()? + cx.config().timeouts.request;
+    cx.repeat((), |cx, ()| {
+        topics::check_patience(cx, deadline, name)?;
+        let record = settled(cx, topic, name)?;
+        Ok(Next::again_if(!attempt(cx, &record)?))
+    })
 }
 
 /// Pauses or deletes a schedule once the occurrences that are due have been planned. An operator must
 /// be able to stop one that is far behind or unreadable, so those obstacles are only reported.
 fn stop(
     cx: &mut Context<'_>,
-    partition: &Partition,
-    view: &RecurringView,
-    command: &EventsCommand,
-) -> Step<()> {
+    ScheduleRecord { partition, view, .. }: &ScheduleRecord,
+    execute: impl Fn(&mut Context<'_>) -> Step<bool>,
+) -> Step<bool> {
     let now_ms = topics::log_time_ms(cx, partition)?;
     let notice = match Definition::read(cx, partition.group, view).catch()? {
         Ok(schedule) => await_planner(cx, partition, &schedule, now_ms)?.1.map(ScheduleNotice::Abandoned),
         Err(error) => Some(ScheduleNotice::RuleUnreadable(error.to_string())),
     };
-    topics::command(cx, partition, command)?;
-    let Some(notice) = notice else { return Ok(()) };
-    cx.report(Report::Schedule { topic: partition.topic.name.clone(), schedule: view.name.clone(), notice })
+    let is_stopped = execute(cx)?;
+    if let Some(notice) = notice.filter(|_| is_stopped) {
+        cx.report(Report::Schedule {
+            topic: partition.topic.name.clone(),
+            schedule: view.name.clone(),
+            notice,
+        })?;
+    }
+    Ok(is_stopped)
 }
 
 pub(crate) fn trigger(
     cx: &mut Context<'_>,
     TriggerSchedule { topic, name }: &TriggerSchedule,
 ) -> Step<Receipt> {
-    let (partition, schedule) = existing(cx, topic, name)?;
-    let template = cx.event(partition.group, schedule.made)?;
-    let event = EventData { due: Due::In(0), ..occurrence(&schedule, &template, cx.wall_ms()?) };
-    Ok(topics::publish_occurrences(cx, &partition, vec![event])?.swap_remove(0))
+    let record = settled(cx, topic, name)?;
+    let template = record.template(cx)?;
+    let event = EventData { due: Due::In(0), ..occurrence(&record.view, &template, cx.wall_ms()?) };
+    Ok(topics::publish_occurrences(cx, &record.partition, None, vec![event])?.swap_remove(0))
 }
 
 pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfilled> {
@@ -169,8 +178,12 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
         ))
         .into());
     }
-    let (partition, schedule) = existing(cx, topic, name)?;
-    let template = cx.event(partition.group, schedule.made)?;
+    let record = settled(cx, topic, name)?;
+    let ScheduleRecord { partition, view: schedule, .. } = &record;
+    let template = record.template(cx)?;
+    // Under an earlier key, the schedule has published elsewhere.
+    let mut others = cx.placement().partitions(&partition.topic);
+    others.retain(|other| other.id != partition.id);
     let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
     let (_, total) = cx.repeat((from_ms - 1, Backfilled::default()), |cx, (after_ms, total)| {
         let instants = cx.once(|_| recurrence::instants(&schedule.rule, &zone, *after_ms, BACKFILLED_AT_ONCE))?;
@@ -183,15 +196,21 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
             ))
             .into());
         }
-        let events = instants.iter().map(|at| occurrence(&schedule, &template, *at)).collect();
-        for receipt in topics::publish_occurrences(cx, &partition, events)? {
+        let known = topics::known_occurrences(cx, &others, name, &instants)?;
+        let missing = instants.iter().zip(known).filter(|(_, is_known)| !is_known);
+        let events: Vec<_> = missing.map(|(at, _)| occurrence(schedule, &template, *at)).collect();
+        total.duplicates += u32_of(instants.len() - events.len());
+        *after_ms = *last;
+        if events.is_empty() {
+            return Ok(Next::Again);
+        }
+        for receipt in topics::publish_occurrences(cx, partition, Some(record.guard()), events)? {
             match receipt.published {
                 Published::Accepted { .. } => total.published += 1,
                 Published::Duplicate { .. } => total.duplicates += 1,
                 Published::Refused(why) => return Err(Refused::invalid(error_text::of_refusal(&why)).into()),
             }
         }
-        *after_ms = *last;
         Ok(Next::Again)
     })?;
     Ok(total)

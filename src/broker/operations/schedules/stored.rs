@@ -2,23 +2,31 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::RecurringView;
+use chronon_core::events::internal::ScheduleRole;
 
 use crate::api::internal::{Partition, Refused, Schedule};
 use crate::report::Skipped;
 use crate::task::{Context, Next, Step};
-use crate::topics::{self, Definition};
+use crate::topics::{self, Definition, ScheduleRecord};
 
-/// Returns a schedule and its partition.
-pub(super) fn existing(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<(Partition, RecurringView)> {
-    let known = topics::existing(cx, topic)?;
-    let partition = cx.placement().partition_of(&known, name);
-    let unknown = || Refused::NotFound(format!("topic {topic} has no schedule {name}"));
-    let schedule = topics::find_schedule(cx, &partition, name)?.ok_or_else(unknown)?;
-    Ok((partition, schedule))
+/// Reads a schedule.
+pub(super) fn existing(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<ScheduleRecord> {
+    Ok(topics::locate_schedule(cx, topic, name)?.ok_or_else(|| unknown(topic, name))?)
 }
 
-pub(super) fn describe(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Schedule> {
+/// Reads a schedule for a call that acts on it, after any move that it has to make.
+pub(super) fn settled(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<ScheduleRecord> {
+    Ok(topics::settle_schedule(cx, topic, name)?.ok_or_else(|| unknown(topic, name))?)
+}
+
+pub(super) fn unknown(topic: &str, name: &str) -> Refused {
+    Refused::NotFound(format!("topic {topic} has no schedule {name}"))
+}
+
+pub(super) fn describe(
+    cx: &mut Context<'_>,
+    ScheduleRecord { partition, view, .. }: &ScheduleRecord,
+) -> Step<Schedule> {
     let definition = Definition::read(cx, partition.group, view)?;
     let mut next_ms = Vec::new();
     if !view.is_paused {
@@ -59,7 +67,12 @@ pub(super) fn await_planner(
         let Some(view) = topics::find_schedule(cx, partition, &schedule.view.name)? else {
             return Ok(Next::Done);
         };
-        *schedule = Definition::read(cx, partition.group, &view)?;
+        let current = Definition::read(cx, partition.group, &view)?;
+        // The schedule has begun to move, so the caller's command will be refused.
+        if !ScheduleRole::runs(current.role) {
+            return Ok(Next::Done);
+        }
+        *schedule = current;
         Ok(Next::Again)
     })
 }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::command::{NewEvent, Rule};
 use super::view::RecurringView;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::name::EventName;
+use crate::events::name::{EventName, NameHash};
 use crate::types::Op;
 
 /// A new or changed schedule that continues where its predecessor's plan ends.
@@ -27,6 +27,57 @@ pub struct Declaration {
     pub after_ms: Option<i64>,
     /// Planned occurrences that stay although they are not due.
     pub kept: Vec<EventName>,
+    /// Set for a step of a move between partitions. The occurrences that stay then leave the schedule's plan.
+    pub transfer: Option<Transfer>,
+}
+
+/// The state that a step of a move gives a schedule, whatever it had before.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Transfer {
+    /// The end of its plan. With `None`, that follows the rules of any declaration.
+    pub until_ms: Option<i64>,
+    /// True if it is paused.
+    pub is_paused: bool,
+}
+
+/// The part that a partition's record of a schedule has in a move. Only brokers interpret it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub enum ScheduleRole {
+    /// It holds the place of a schedule that may arrive.
+    Standby,
+    /// It has stopped, and still defines the schedule.
+    Leaving {
+        /// The position of the partition that takes over.
+        position: u32,
+        /// True if the schedule is paused.
+        is_paused: bool,
+    },
+    /// It holds the name of a schedule that runs elsewhere.
+    Pointer {
+        /// The position of that partition.
+        position: u32,
+    },
+    /// It runs here, because the partition of its key has no room.
+    Staying,
+}
+
+impl ScheduleRole {
+    /// Returns true if a record with this role, or with none, publishes occurrences.
+    pub fn runs(role: Option<Self>) -> bool {
+        matches!(role, None | Some(Self::Staying))
+    }
+}
+
+/// The condition of a command that its partition has a schedule at a revision.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct ScheduleGuard {
+    /// The result of [`NameHash::of_schedule`].
+    pub name: NameHash,
+    /// The revision.
+    pub revision: Op,
 }
 
 /// A position among the schedules of a consensus group. The default precedes them all.

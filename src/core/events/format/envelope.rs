@@ -13,6 +13,7 @@ use crate::codec::fields::{Fields, put};
 use crate::codec::wire::error::{DecodeError, EncodeError};
 use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::codec::{self, CodecError};
+use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
 use crate::events::topic::TopicConfig;
 use crate::format::fields::{fold_position, lift_position};
@@ -25,6 +26,7 @@ const POSITIONS: u8 = 2;
 const LOG_RETENTION: u8 = 4;
 const EVENT_FIELDS: u8 = 6;
 const TOPIC_ID: u8 = 8;
+const SCHEDULE_GUARD: u8 = 10;
 
 /// The tagged fields of a command.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +39,8 @@ pub struct Envelope {
     pub events: FieldTable,
     /// The id that the command's topic must have. A later topic of the same name routes keys differently.
     pub(in crate::events) topic_id: Option<u32>,
+    /// The schedule that the command's partition must have.
+    pub(in crate::events) guard: Option<ScheduleGuard>,
 }
 
 /// The values of a command into which the folded form puts the fields of an [`Envelope`].
@@ -100,7 +104,7 @@ impl Envelope {
     }
 
     fn to_bytes(&self) -> Vec<u8> {
-        let Self { positions, is_log, events, topic_id } = self;
+        let Self { positions, is_log, events, topic_id, guard } = self;
         let mut bytes = Vec::new();
         if !positions.is_empty() {
             put(&mut bytes, POSITIONS, positions);
@@ -114,6 +118,9 @@ impl Envelope {
         if let Some(id) = topic_id {
             put(&mut bytes, TOPIC_ID, id);
         }
+        if let Some(guard) = guard {
+            put(&mut bytes, SCHEDULE_GUARD, guard);
+        }
         bytes
     }
 
@@ -123,8 +130,9 @@ impl Envelope {
         let is_log = reader.take::<()>(LOG_RETENTION)?.is_some();
         let events = reader.take_bytes(EVENT_FIELDS)?.map(FieldTable::from_bytes).transpose()?;
         let topic_id = reader.take(TOPIC_ID)?;
+        let guard = reader.take(SCHEDULE_GUARD)?;
         reader.finish()?;
-        Ok(Self { positions, is_log, events: events.unwrap_or_default(), topic_id })
+        Ok(Self { positions, is_log, events: events.unwrap_or_default(), topic_id, guard })
     }
 }
 

@@ -8,6 +8,7 @@ use super::envelope::{Carriers, Envelope};
 use crate::codec::{self, wire};
 use crate::events::api::command::EventsCommand;
 use crate::events::api::log_command::LogCommand;
+use crate::events::api::planning::ScheduleGuard;
 use crate::events::event::FieldTable;
 use crate::events::fates::ExtendedCommand;
 use crate::format::tags;
@@ -32,11 +33,13 @@ pub struct Encoding {
     pub form: Form,
     /// The id of the topic that the sender means. Only the tagged form has room for it.
     pub topic_id: Option<u32>,
+    /// The schedule that the sender has read. Likewise, only the tagged form has room for it.
+    pub guard: Option<ScheduleGuard>,
 }
 
 impl From<Form> for Encoding {
     fn from(form: Form) -> Self {
-        Self { form, topic_id: None }
+        Self { form, topic_id: None, guard: None }
     }
 }
 
@@ -57,8 +60,12 @@ impl Encoding {
                 codec::encode(&(F::PREFIX, &command)).into()
             }
             Form::Tagged => {
-                let envelope =
-                    Envelope { events, topic_id: self.topic_id, ..Envelope::lift(command.carriers()) };
+                let envelope = Envelope {
+                    events,
+                    topic_id: self.topic_id,
+                    guard: self.guard,
+                    ..Envelope::lift(command.carriers())
+                };
                 codec::encode(&(tags::TAGGED, &envelope, F::PREFIX, &command)).into()
             }
         }

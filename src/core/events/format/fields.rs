@@ -21,11 +21,12 @@ const WEBHOOK_HEADERS: u8 = 2;
 const SCHEDULE_TERMS: u8 = 4;
 const KAFKA_RECORD: u8 = 6;
 const ORIGIN: u8 = 8;
+const SCHEDULE_ROLE: u8 = 10;
 
 impl OptionalFields {
     /// Returns the stored form.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Self { webhook_headers, schedule_terms, kafka_record, origin } = self;
+        let Self { webhook_headers, schedule_terms, kafka_record, origin, schedule_role } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
             put(&mut bytes, WEBHOOK_HEADERS, headers);
@@ -38,6 +39,9 @@ impl OptionalFields {
         }
         if let Some(origin) = origin {
             put(&mut bytes, ORIGIN, origin);
+        }
+        if let Some(role) = schedule_role {
+            put(&mut bytes, SCHEDULE_ROLE, role);
         }
         bytes
     }
@@ -53,6 +57,7 @@ impl OptionalFields {
             schedule_terms: reader.take(SCHEDULE_TERMS)?,
             kafka_record: reader.take(KAFKA_RECORD)?,
             origin: reader.take(ORIGIN)?,
+            schedule_role: reader.take(SCHEDULE_ROLE)?,
         };
         reader.finish()?;
         Ok(fields)

@@ -74,16 +74,19 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
-        let Declaration { schedule: name, rule, event, revision, after_ms, kept, .. } = declaration;
+        let Declaration { schedule: name, rule, event, revision, after_ms, kept, transfer, .. } = declaration;
         check_schedule(&name, &rule, &event)?;
         let number = self.schedule_named(&name).ok();
         let before = number.and_then(|number| self.recurring.get(&number));
         if revision != before.map(|before| before.revision) {
             return Err(EventsError::StalePlan(name));
         }
-        let is_paused = before.is_some_and(|before| before.is_paused);
+        let was_paused = before.is_some_and(|before| before.is_paused);
+        let is_paused = transfer.map_or(was_paused, |transfer| transfer.is_paused);
         let planned_to_ms = before.map(|before| before.until_ms);
         let until_ms = planned_to_ms.into_iter().chain(after_ms).fold(now_ms(moment), i64::min).max(0);
+        let until_ms =
+            transfer.and_then(|transfer| transfer.until_ms).map_or(until_ms, |until_ms| until_ms.max(0));
 
         let staying = number.map(|number| self.detach_occurrences(number, &kept, moment)).unwrap_or_default();
         let withdrawn = number.map(|number| self.withdraw(number, agenda)).unwrap_or_default();
@@ -92,11 +95,13 @@ impl Partition {
         let number = self.schedule_named(&name)?;
         if let Some(known) = self.recurring.get_mut(&number) {
             assert!(known.planned.is_empty(), "a declared schedule has no plan");
-            known.planned = staying;
+            if transfer.is_none() {
+                known.planned = staying;
+            }
             known.until_ms = until_ms;
             known.is_paused = is_paused;
         }
-        if is_paused {
+        if is_paused || until_ms == i64::MAX {
             agenda.want_no_plan(self.number, number);
         }
         Ok(EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn })

@@ -6,11 +6,12 @@ use alloc::vec::Vec;
 
 use super::{Fixture, event};
 use crate::events::api::command::EventsCommand as Command;
-use crate::events::internal::Declaration;
+use crate::events::internal::{Declaration, Encoding, ScheduleGuard, Transfer};
 use crate::events::{
     Due, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView, ExtendedAnswer,
-    ExtendedCommand, NewEvent, Published, Rule, TopicConfig,
+    ExtendedCommand, NameHash, NewEvent, Published, Rule, TopicConfig,
 };
+use crate::model::Form;
 use crate::types::Op;
 
 impl Fixture {
@@ -227,6 +228,7 @@ fn a_declaration_keeps_due_occurrences_and_unplanned_instants() {
             revision: Some(revision),
             after_ms: None,
             kept: Vec::new(),
+            transfer: None,
         });
         let moment = fixture.moment();
         let answer = ExtendedAnswer::Base(EventsAnswer::Recurs { revision: moment.op, until_ms, withdrawn });
@@ -264,4 +266,35 @@ fn schema_3_refuses_a_plan_that_does_not_fit_and_spares_due_occurrences() {
     let delete = Command::Forget { topic: "t".into(), schedule: "s".into() };
     assert_eq!(fixture.state.protect_occurrences(&delete, moment), Ok(()));
     assert_eq!(fixture.ask(delete), Ok(EventsAnswer::Forgotten { withdrawn: alloc::vec![1] }));
+}
+
+#[test]
+fn a_transfer_sets_the_end_of_the_plan_and_a_guard_refuses_a_command_that_has_missed_it() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.upgrade();
+    let (first_revision, ..) = fixture.recurs(100);
+    let declare = ExtendedCommand::Declare(Declaration {
+        topic: "t".to_string(),
+        schedule: "s".to_string(),
+        rule: Rule::Every { ms: 100 },
+        event: event("", "", Due::In(0)),
+        revision: Some(first_revision),
+        after_ms: None,
+        kept: Vec::new(),
+        transfer: Some(Transfer { until_ms: Some(77_000), is_paused: false }),
+    });
+    let moved = fixture.moment();
+    fixture.state.execute_extended(declare, &Default::default(), 0, moved).expect("the current revision");
+    assert_eq!(fixture.wanting(), (moved.op, 77_000));
+
+    let mut deletes = |name, revision| {
+        let guard = ScheduleGuard { name: NameHash::of_schedule(name), revision };
+        let forget = Command::Forget { topic: "t".to_string(), schedule: "s".to_string() };
+        let body = Encoding { guard: Some(guard), ..Encoding::from(Form::Tagged) }.encode(forget);
+        let moment = fixture.moment();
+        fixture.state.apply(body.as_slice(), 0, moment).is_ok()
+    };
+    assert!(!deletes("s", first_revision));
+    assert!(!deletes("another", moved.op));
+    assert!(deletes("s", moved.op));
 }

@@ -1,0 +1,397 @@
+//! Moves a recurring schedule to the partition of its key.
+//!
+//! Each move leads from the schedule's home or back to it. A schedule that changes between two other
+//! partitions makes both.
+//!
+//! ```text
+//!        home      other                  home      other
+//! leave  running   Standby        return  Pointer   running
+//!        Leaving   Standby                Pointer   Leaving
+//!        Leaving   running                running   Leaving
+//!        Pointer   running                running
+//! ```
+//!
+//! Invariants:
+//! * At most one record runs, and the next one starts where its plan ended.
+//! * Each step requires the revision that it has read, so any broker may take it, however late.
+//! * A record starts to run only in place of an idle one that existed while its source was `Leaving`. A late
+//!   command therefore cannot bring a deleted schedule back.
+//! * No call changes a schedule before its move has ended.
+//! * A `Leaving` or `Standby` record asks for a plan, which makes the planner finish an interrupted move.
+
+use std::sync::Arc;
+
+use chronon_core::events::internal::{Declaration, EventData, ScheduleRole, Transfer};
+use chronon_core::events::{
+    EventName, EventState, EventView, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
+    MovedEvent, NameHash, PastEnd, PastName, RecurringView, Rule,
+};
+use chronon_core::model::Form;
+use chronon_core::node::Freshness;
+use chronon_core::types::{Op, Timestamp};
+
+use super::activation::{ask_form, decide_schema, prompt_form};
+use super::partition::{command, log_time_ms, view};
+use super::schedule_records::{Records, ScheduleRecord, check_patience, records};
+use super::schedules::{Definition, Revised, command_if, revise};
+use super::schema::fates_of_all;
+use crate::api::internal::{CatchUp, Partition, Refused};
+use crate::format::Packer;
+use crate::recurrence::{instant_of, occurrence_name};
+use crate::report::{Report, ScheduleNotice};
+use crate::task::{Catch, Context, Next, Step};
+use crate::units::signed;
+
+/// A record to store, apart from its place.
+#[derive(Clone, Copy)]
+struct Content<'a> {
+    name: &'a str,
+    rule: &'a Rule,
+    template: &'a EventData,
+    role: Option<ScheduleRole>,
+}
+
+/// Returns a schedule's running record, once that is in the partition of its key. Under an older schema it
+/// stays where it is.
+pub(crate) fn settle_schedule(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<Option<ScheduleRecord>> {
+    let deadline = cx.now()? + cx.config().timeouts.request;
+    cx.repeat(None, |cx, settled| {
+        check_patience(cx, deadline, name)?;
+        match records(cx, topic, name)? {
+            Records::Absent => return Ok(Next::Done),
+            Records::Dangling(pointer) => _ = forget_schedule(cx, &pointer)?,
+            Records::Home(home) => match home.role {
+                Some(ScheduleRole::Leaving { position, .. }) => continue_leaving(cx, &home, position)?,
+                _ => match destination(cx, &home)? {
+                    Some(target) => begin_leaving(cx, &home, &target)?,
+                    None => *settled = Some(home),
+                },
+            },
+            Records::Away { pointer, record } if !record.is_running() => {
+                if start_in_place_of(cx, &record, &pointer)? {
+                    forget_schedule(cx, &record)?;
+                }
+            }
+            Records::Away { pointer, record } => match destination(cx, &record)? {
+                Some(_) => freeze(cx, &record, &pointer.partition)?,
+                None => *settled = Some(record),
+            },
+        }
+        Ok(Next::again_if(settled.is_none()))
+    })
+}
+
+/// Settles a schedule that the planner of a partition has passed over, and removes what its move has left there.
+pub(crate) fn tidy_schedule(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<()> {
+    let seen = ScheduleRecord::read(cx, partition, name)?;
+    settle_schedule(cx, &partition.topic.name, name)?;
+    let is_home = cx.placement().partition_of(&partition.topic, name).id == partition.id;
+    // Every move that could need this record has ended, so it is left over unless it has changed.
+    if let Some(record) = seen.filter(|record| !is_home && !record.is_running()) {
+        forget_schedule(cx, &record)?;
+    }
+    Ok(())
+}
+
+/// Returns true if the planner must leave a schedule to [`tidy_schedule`]. It waits little for other groups.
+pub(crate) fn awaits_move(cx: &mut Context<'_>, partition: &Partition, schedule: &Definition) -> Step<bool> {
+    if schedule.role.is_some() {
+        return Ok(!ScheduleRole::runs(schedule.role));
+    }
+    let Some(target) = target_of(cx, partition, &schedule.view.name, &schedule.template)? else {
+        return Ok(false);
+    };
+    Ok(schedule.is_readable() && prompt_form(cx, target.group)? != Some(Form::Folded))
+}
+
+/// Fails unless the partition of a declaration's key has room for the schedule, which `holder` is about to store.
+pub(crate) fn reserve_for_schedule(
+    cx: &mut Context<'_>,
+    holder: &Partition,
+    name: &str,
+    rule: &Rule,
+    template: &EventData,
+) -> Step<()> {
+    let Some(target) = target_of(cx, holder, name, template)? else { return Ok(()) };
+    let is_home = cx.placement().partition_of(&holder.topic, name).id == target.id;
+    if !is_home && takes_schedules(cx, &target)? {
+        reserve(cx, &target, Content { name, rule, template, role: None })?;
+    }
+    Ok(())
+}
+
+/// Removes a record, unless it has changed. Returns true if it has removed it.
+pub(crate) fn forget_schedule(cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<bool> {
+    let forget =
+        EventsCommand::Forget { topic: record.partition.state_name(), schedule: record.view.name.clone() };
+    command_if(cx, &record.partition, record.guard(), &forget)
+}
+
+/// Returns for each instant whether one of these partitions knows the id of the schedule's occurrence.
+pub(crate) fn known_occurrences(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    name: &str,
+    instants: &[i64],
+) -> Step<Vec<bool>> {
+    cx.scope(|cx| {
+        let event = |at: &i64| MovedEvent { name: NameHash::of(&occurrence_name(name, *at)), grant: None };
+        let events: Arc<[MovedEvent]> = cx.once(|_| instants.iter().map(event).collect())?;
+        let views =
+            fates_of_all(cx, partitions, |topic| FateQuery::MayKnow { topic, source: None, events: events.to_vec() })?;
+        let knows = |view: &FateView, index: usize| {
+            matches!(view, FateView::MayKnow { events, .. } if events.get(index) == Some(&true))
+        };
+        Ok((0..instants.len()).map(|index| views.iter().any(|view| knows(view, index))).collect())
+    })
+}
+
+/// Returns the partition of a schedule's key, if that is not `holder`, and `holder` can let the schedule go.
+fn target_of(
+    cx: &mut Context<'_>,
+    holder: &Partition,
+    name: &str,
+    template: &EventData,
+) -> Step<Option<Partition>> {
+    // A schedule without a key stays at its home, even if a split moves keys.
+    let target = if template.ordering_key.is_empty() {
+        cx.placement().partition_of(&holder.topic, name)
+    } else {
+        cx.placement().partition_for(&holder.topic, template)
+    };
+    // A broker of version 0.2.0 looks for a schedule only at its home. Schema 3 shows that none is left.
+    let may_leave =
+        target.id != holder.id && ask_form(cx, holder.group, Freshness::Linearizable)? == Form::Tagged;
+    Ok(may_leave.then_some(target))
+}
+
+fn takes_schedules(cx: &mut Context<'_>, partition: &Partition) -> Step<bool> {
+    Ok(decide_schema(cx, partition.group)?
+        && ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
+}
+
+/// Returns the partition to which a running schedule has to move.
+fn destination(cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<Option<Partition>> {
+    if record.role.is_some() {
+        return Ok(None);
+    }
+    let template = record.template(cx)?;
+    let Some(target) = target_of(cx, &record.partition, &record.view.name, &template)? else {
+        return Ok(None);
+    };
+    // An operator must be able to change or delete a schedule that this node cannot evaluate.
+    let is_readable = match Definition::read(cx, record.partition.group, &record.view).catch()? {
+        Ok(schedule) => schedule.is_readable(),
+        Err(Refused::Invalid(_)) => false,
+        Err(error) => return Err(error.into()),
+    };
+    Ok((is_readable && takes_schedules(cx, &target)?).then_some(target))
+}
+
+fn begin_leaving(cx: &mut Context<'_>, home: &ScheduleRecord, target: &Partition) -> Step<()> {
+    let template = home.template(cx)?;
+    let error = match reserve(cx, target, Content::of(home, &template, None)).catch()? {
+        Ok(()) => return freeze(cx, home, target),
+        Err(error @ Refused::Invalid(_)) => error,
+        Err(error) => return Err(error.into()),
+    };
+    // The target is full. A frozen schedule would never fire again, so this one runs on until its next edit.
+    stop_plan(cx, home, ScheduleRole::Staying, None)?;
+    let notice = ScheduleNotice::NotMoved(error);
+    cx.report(Report::Schedule {
+        topic: home.partition.topic.name.clone(),
+        schedule: home.view.name.clone(),
+        notice,
+    })
+}
+
+fn continue_leaving(cx: &mut Context<'_>, home: &ScheduleRecord, position: u32) -> Step<()> {
+    let target = home.partition_at(cx, position)?;
+    let template = home.template(cx)?;
+    match ScheduleRecord::read(cx, &target, &home.view.name)? {
+        // The target's planner has taken the standby for a leftover.
+        None => return reserve(cx, &target, Content::of(home, &template, None)),
+        Some(record) if record.is_running() => {}
+        Some(standby) if start_in_place_of(cx, home, &standby)? => {}
+        Some(_) => return Ok(()),
+    }
+    // The pointer keeps neither the payload nor any secret.
+    let bare = EventData { payload: Default::default(), meta: Vec::new(), fields: None, ..template };
+    let pointer = Content::of(home, &bare, Some(ScheduleRole::Pointer { position }));
+    let transfer = Transfer { until_ms: Some(i64::MAX), is_paused: false };
+    pointer.store(cx, &home.partition, Some(home.view.revision), |declaration| {
+        declaration.transfer = Some(transfer)
+    })?;
+    Ok(())
+}
+
+/// Gives a partition an idle record, unless it has any record of this name.
+fn reserve(cx: &mut Context<'_>, partition: &Partition, content: Content<'_>) -> Step<()> {
+    if ScheduleRecord::read(cx, partition, content.name)?.is_none() {
+        Content { role: Some(ScheduleRole::Standby), ..content }.store(cx, partition, None, |_| {})?;
+    }
+    Ok(())
+}
+
+/// Stops a running record for good. Its plan then ends at the last occurrence that has fired.
+fn freeze(cx: &mut Context<'_>, record: &ScheduleRecord, target: &Partition) -> Step<()> {
+    let role = ScheduleRole::Leaving { position: target.position(), is_paused: record.view.is_paused };
+    stop_plan(cx, record, role, Some(Transfer { until_ms: None, is_paused: false }))
+}
+
+/// Gives a record a role, which withdraws its future occurrences. Those that a user has moved stay.
+fn stop_plan(
+    cx: &mut Context<'_>,
+    record: &ScheduleRecord,
+    role: ScheduleRole,
+    transfer: Option<Transfer>,
+) -> Step<()> {
+    let ScheduleRecord { partition, view, .. } = record;
+    let schedule = Definition::read(cx, partition.group, view)?;
+    let mut kept = schedule.begun(log_time_ms(cx, partition)?);
+    let moved = cx.each(&view.planned, |cx, name| {
+        let due_ms = event_view(cx, partition, name)?.and_then(|event| event.open).map(|(due_ms, _)| due_ms);
+        let planned_ms =
+            instant_of(name).map(|at| schedule.terms.due_ms((&partition.topic.name, &view.name), at));
+        Ok((due_ms.is_some() && due_ms != planned_ms).then(|| name.clone()))
+    })?;
+    kept.extend(moved.iter().flatten().cloned());
+    let after_ms = match schedule.terms.options.catch_up {
+        CatchUp::All => schedule.start_of_count().map_err(Refused::invalid)?,
+        CatchUp::Latest | CatchUp::Skip => None,
+    };
+    Content::of(record, &schedule.template, Some(role)).store(
+        cx,
+        partition,
+        Some(view.revision),
+        |declaration| {
+            declaration.after_ms = after_ms;
+            declaration.kept = kept;
+            declaration.transfer = transfer;
+        },
+    )?;
+    Ok(())
+}
+
+/// Replaces an idle record with the running successor of a frozen one. Returns false if either has changed.
+fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &ScheduleRecord) -> Step<bool> {
+    assert!(!frozen.is_running() && !idle.is_running(), "a schedule starts only while it runs nowhere");
+    let schedule = Definition::read(cx, frozen.partition.group, &frozen.view)?;
+    // Other brokers may have finished this move, and the idle record may belong to a later one.
+    if !carry_ids(cx, frozen, &schedule, &idle.partition)? || !frozen.is_unchanged(cx)? {
+        return Ok(false);
+    }
+    let RecurringView { until_ms, is_paused, .. } = frozen.view;
+    let transfer = Transfer { until_ms: Some(until_ms), is_paused };
+    Content::of(frozen, &schedule.template, None).store(
+        cx,
+        &idle.partition,
+        Some(idle.view.revision),
+        |declaration| {
+            declaration.transfer = Some(transfer);
+        },
+    )
+}
+
+/// Tells the target the ids of the occurrences that it could plan again: those that have fired ahead of its
+/// clock or of the plan, and those that stay behind or were cancelled. Returns false if the record has changed.
+fn carry_ids(
+    cx: &mut Context<'_>,
+    frozen: &ScheduleRecord,
+    schedule: &Definition,
+    target: &Partition,
+) -> Step<bool> {
+    let name = &frozen.view.name;
+    let now_ms = log_time_ms(cx, target)?;
+    let start_ms = if frozen.view.is_paused { now_ms } else { now_ms.min(frozen.view.until_ms) };
+    let start_ms = schedule.young_count().map_or(start_ms, |counted_after| counted_after.min(start_ms));
+    let start_ms = start_ms - signed(schedule.terms.options.jitter_ms);
+    let accepted_at = Timestamp::from_nanos(u64::try_from(now_ms).unwrap_or_default() * NANOS_PER_MS);
+    let (.., is_current) = cx.repeat((start_ms, 0, true), |cx, (after_ms, pages, is_current)| {
+        let instants =
+            cx.once(|_| schedule.series().instants(*after_ms, PAGE_INSTANTS))?.map_err(Refused::invalid)?;
+        let Some(last) = instants.last() else { return Ok(Next::Done) };
+        let known = known_occurrences(cx, std::slice::from_ref(&frozen.partition), name, &instants)?;
+        let known: Vec<i64> =
+            instants.iter().zip(known).filter(|(_, is_known)| *is_known).map(|(at, _)| *at).collect();
+        let names = cx.each(&known, |cx, at| {
+            let event = occurrence_name(name, *at);
+            let end = match event_view(cx, &frozen.partition, &event)?.map(|event| event.state) {
+                Some(EventState::Cancelled) => PastEnd::Cancelled,
+                _ => PastEnd::Settled,
+            };
+            Ok(PastName { name: NameHash::of(&event), accepted_at, end })
+        })?;
+        if !names.is_empty() {
+            // If the schedule runs there again, these ids include planned ones, which would then never fire.
+            *is_current = frozen.is_unchanged(cx)?;
+            if !*is_current {
+                return Ok(Next::Done);
+            }
+            command(
+                cx,
+                target,
+                &EventsCommand::Remember { topic: target.state_name(), names: names.to_vec() },
+            )?;
+        }
+        *after_ms = *last;
+        *pages += 1;
+        Ok(Next::again_if(*pages < PAGES_MAX && (!names.is_empty() || instants[0] <= schedule.declared_ms)))
+    })?;
+    Ok(is_current)
+}
+
+fn event_view(cx: &mut Context<'_>, partition: &Partition, event: &EventName) -> Step<Option<EventView>> {
+    match &*view(cx, partition, EventsQuery::Event { topic: partition.state_name(), event: event.clone() })? {
+        EventsView::Event(event) => Ok(event.clone()),
+        _ => Ok(None),
+    }
+}
+
+impl<'a> Content<'a> {
+    fn of(record: &'a ScheduleRecord, template: &'a EventData, role: Option<ScheduleRole>) -> Self {
+        Self { name: &record.view.name, rule: &record.view.rule, template, role }
+    }
+
+    /// Stores the record in place of the one with this revision. Returns false if that has changed.
+    fn store(
+        self,
+        cx: &mut Context<'_>,
+        partition: &Partition,
+        revision: Option<Op>,
+        complete: impl FnOnce(&mut Declaration),
+    ) -> Step<bool> {
+        let lagging =
+            || Refused::Unavailable(format!("group {} has yet to activate schema 3", partition.group));
+        if ask_form(cx, partition.group, Freshness::Linearizable)? != Form::Tagged {
+            return Err(lagging().into());
+        }
+        let mut event = self.template.clone();
+        if self.role.is_some() {
+            event.fields_mut().schedule_role = self.role;
+        }
+        let mut packer = Packer::new(Form::Tagged);
+        let mut declaration = Declaration {
+            topic: partition.state_name(),
+            schedule: self.name.to_owned(),
+            rule: self.rule.clone(),
+            event: packer.pack(event),
+            revision,
+            after_ms: None,
+            kept: Vec::new(),
+            transfer: None,
+        };
+        complete(&mut declaration);
+        match revise(cx, partition, &declaration, &packer.fields)? {
+            Revised::Stored { .. } => Ok(true),
+            Revised::Overtaken => Ok(false),
+            Revised::Unsupported => Err(lagging().into()),
+        }
+    }
+}
+
+/// A page covers more than the occurrences that are planned ahead.
+const PAGE_INSTANTS: usize = 64;
+/// These cover one backfill.
+const PAGES_MAX: usize = 160;
+const NANOS_PER_MS: u64 = 1_000_000;

@@ -1,0 +1,185 @@
+//! Finds recurring schedules.
+//!
+//! The partition of a schedule's name is its *home*, and has a record of it for as long as it exists. The
+//! schedule runs in the partition of its key. If that is another one, the record at home points there.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::events::internal::{EventData, ScheduleGuard, ScheduleRole};
+use chronon_core::events::{EventsQuery, EventsView, NameHash, RecurringView};
+use chronon_core::types::GroupId;
+
+use super::catalog::existing;
+use super::partition::{current, views};
+use super::schedules::find_schedule;
+use crate::api::internal::{KnownTopic, Partition, Refused, topic_of};
+use crate::task::{Context, Next, Step};
+use crate::units::usize_of;
+
+/// One partition's record of a schedule.
+#[derive(Clone)]
+pub(crate) struct ScheduleRecord {
+    pub partition: Partition,
+    pub view: RecurringView,
+    /// `None` for an ordinary schedule, which runs here.
+    pub role: Option<ScheduleRole>,
+}
+
+/// The records of a name, as they were at one moment.
+#[derive(Clone)]
+pub(super) enum Records {
+    Absent,
+    Home(ScheduleRecord),
+    Away {
+        pointer: ScheduleRecord,
+        record: ScheduleRecord,
+    },
+    /// A deletion has removed the schedule, and not yet its pointer.
+    Dangling(ScheduleRecord),
+}
+
+impl ScheduleRecord {
+    pub(super) fn read(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<Option<Self>> {
+        find_schedule(cx, partition, name)?.map(|view| Self::of(cx, partition, &view)).transpose()
+    }
+
+    fn of(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Self> {
+        let role = cx.scope(|cx| {
+            Ok(cx.event(partition.group, view.made)?.fields.and_then(|fields| fields.schedule_role))
+        })?;
+        let mut view = view.clone();
+        if let Some(ScheduleRole::Leaving { is_paused, .. }) = role {
+            view.is_paused = is_paused;
+        }
+        Ok(Self { partition: partition.clone(), view, role })
+    }
+
+    /// Reads the template of the occurrences, with its terms.
+    pub(crate) fn template(&self, cx: &mut Context<'_>) -> Step<EventData> {
+        let mut template = cx.event(self.partition.group, self.view.made)?;
+        template.take_field(|fields| &mut fields.schedule_role);
+        Ok(template)
+    }
+
+    /// Returns the condition that the record is still as it was read.
+    pub(crate) fn guard(&self) -> ScheduleGuard {
+        ScheduleGuard { name: NameHash::of_schedule(&self.view.name), revision: self.view.revision }
+    }
+
+    pub(super) fn is_unchanged(&self, cx: &mut Context<'_>) -> Step<bool> {
+        let latest = find_schedule(cx, &self.partition, &self.view.name)?;
+        Ok(latest.is_some_and(|view| view.revision == self.view.revision))
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        ScheduleRole::runs(self.role)
+    }
+
+    /// Returns the partition that the record's role names.
+    pub(super) fn partition_at(&self, cx: &mut Context<'_>, position: u32) -> Step<Partition> {
+        let mut topic = Arc::clone(&self.partition.topic);
+        if position >= topic.topic.partitions {
+            // A split has ended since the topic was read.
+            topic = current(cx, &topic)?;
+        }
+        if position >= topic.topic.partitions {
+            let why =
+                format!("schedule {} is in partition {position}, which its topic lacks", self.view.name);
+            return Err(Refused::Unavailable(why).into());
+        }
+        Ok(cx.placement().nth(&topic, position))
+    }
+}
+
+/// Returns the record that defines a schedule. It changes nothing, so the schedule may be amid a move.
+pub(crate) fn locate_schedule(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<Option<ScheduleRecord>> {
+    Ok(match records(cx, topic, name)? {
+        Records::Absent | Records::Dangling(_) => None,
+        Records::Home(record) | Records::Away { record, .. } => Some(record),
+    })
+}
+
+/// Like [`locate_schedule`], for all schedules of a topic. Each is listed once, even if it moves meanwhile.
+pub(crate) fn locate_schedules(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+) -> Step<Arc<Vec<ScheduleRecord>>> {
+    cx.scope(|cx| {
+        let partitions = cx.placement().partitions(topic);
+        let views = views(cx, &partitions, |_, topic| EventsQuery::Recurring { topic })?;
+        let rows_at = |position: u32| match views.get(usize_of(position)) {
+            Some(EventsView::Recurring(rows)) => rows.as_slice(),
+            _ => &[],
+        };
+        let by_partition = cx.each(&partitions, |cx, partition| {
+            cx.each(rows_at(partition.position()), |cx, row| {
+                if cx.placement().partition_of(topic, &row.name).id != partition.id {
+                    return Ok(None);
+                }
+                let home = ScheduleRecord::of(cx, partition, row)?;
+                let Some(ScheduleRole::Pointer { position }) = home.role else { return Ok(Some(home)) };
+                if let Some(away) = rows_at(position).iter().find(|away| away.name == row.name) {
+                    let record = ScheduleRecord::of(cx, &partitions[usize_of(position)], away)?;
+                    if record.is_running() {
+                        return Ok(Some(record));
+                    }
+                }
+                // The schedule has moved between the reads of the two partitions.
+                locate_schedule(cx, &topic.name, &row.name)
+            })
+        })?;
+        Ok(Arc::new(by_partition.iter().flat_map(|records| records.iter().flatten().cloned()).collect()))
+    })
+}
+
+/// Returns the partition of a schedule that a group has listed.
+pub(crate) fn partition_of_schedule(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    view: &RecurringView,
+) -> Step<Partition> {
+    let name = topic_of(&view.topic);
+    let cached = cx.once(|shared| shared.catalog.get(name).cloned())?;
+    if let Some(partition) =
+        cached.and_then(|cached| cx.placement().partition_in(&cached, group, &view.topic))
+    {
+        return Ok(partition);
+    }
+    let known = existing(cx, name)?;
+    let deleted = || Refused::NotFound(format!("topic {name} was deleted"));
+    Ok(cx.placement().partition_in(&known, group, &view.topic).ok_or_else(deleted)?)
+}
+
+pub(super) fn records(cx: &mut Context<'_>, topic: &str, name: &str) -> Step<Records> {
+    let deadline = cx.now()? + cx.config().timeouts.request;
+    let known = existing(cx, topic)?;
+    let partition = cx.placement().partition_of(&known, name);
+    cx.repeat(Records::Absent, |cx, records| {
+        check_patience(cx, deadline, name)?;
+        let Some(home) = ScheduleRecord::read(cx, &partition, name)? else { return Ok(Next::Done) };
+        let Some(ScheduleRole::Pointer { position }) = home.role else {
+            *records = Records::Home(home);
+            return Ok(Next::Done);
+        };
+        let target = home.partition_at(cx, position)?;
+        let away = ScheduleRecord::read(cx, &target, name)?;
+        // The schedule may have come home and left again. The other record then belongs to a later move.
+        if !home.is_unchanged(cx)? {
+            return Ok(Next::Again);
+        }
+        *records = match away.filter(|record| record.role != Some(ScheduleRole::Standby)) {
+            Some(record) => Records::Away { pointer: home, record },
+            None => Records::Dangling(home),
+        };
+        Ok(Next::Done)
+    })
+}
+
+/// Ends a call that has started again and again until its deadline.
+pub(crate) fn check_patience(cx: &mut Context<'_>, deadline: Duration, name: &str) -> Step<()> {
+    if cx.now()? < deadline {
+        return Ok(());
+    }
+    Err(Refused::Unavailable(format!("schedule {name} keeps changing, or is still moving; try again")).into())
+}
