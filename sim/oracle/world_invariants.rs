@@ -25,6 +25,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "DroppedNeverVotes",
     "EffectCaused",
     "EndpointLimits",
+    "EndpointRate",
     "ErrorCodeTrue",
     "ErrorKeepsState",
     "EventLimits",

@@ -21,6 +21,7 @@ pub(super) enum Caller {
     EdgePublisher,
     Load,
     Dedicated,
+    Campaign,
     Splitter,
     /// The two users of the topic that is backed up.
     VaultWriter,
@@ -121,6 +122,7 @@ impl Turn<'_> {
         let call = CallId(self.calls.count);
         let machine = self.serving_machine(first);
         self.history.cuts.asked(call, &request);
+        self.history.anyone_asked(&request);
         match caller {
             Caller::Officer | Caller::Tenant => {
                 self.history.access.asked(self.wall_ms, call, &credential, &request)
@@ -128,6 +130,7 @@ impl Turn<'_> {
             Caller::Placer | Caller::NodeOperator => self.history.nodes.asked(&request),
             Caller::Auditor
             | Caller::BackupUser
+            | Caller::Campaign
             | Caller::Load
             | Caller::Dedicated
             | Caller::EdgePublisher => {}

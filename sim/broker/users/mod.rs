@@ -6,6 +6,7 @@
 mod auditor;
 mod backup_user;
 mod calls;
+mod campaign;
 mod consumer;
 mod customer;
 mod dedicated;
@@ -37,6 +38,7 @@ use crate::time::{MILLISECOND, WorldTime};
 use auditor::Auditor;
 use backup_user::BackupUser;
 use calls::{Caller, Calls, Turn};
+use campaign::Campaign;
 use consumer::Consumer;
 use customer::Customer;
 use dedicated::DedicatedUser;
@@ -69,6 +71,7 @@ pub(crate) struct Users {
     edge_publisher: EdgePublisher,
     load: Load,
     dedicated: DedicatedUser,
+    campaign: Campaign,
     operator: Operator,
     publisher: Publisher,
     editor: Editor,
@@ -122,6 +125,7 @@ impl Users {
             edge_publisher: EdgePublisher::new(setup),
             load: Load::new(setup),
             dedicated: DedicatedUser::new(setup),
+            campaign: Campaign::new(setup),
             operator: Operator::new(setup, nodes),
             publisher: Publisher::new(setup),
             editor: Editor::new(setup),
@@ -183,6 +187,7 @@ impl Users {
             edge_publisher,
             load,
             dedicated,
+            campaign,
             operator,
             publisher,
             editor,
@@ -213,6 +218,7 @@ impl Users {
             edge_publisher,
             load,
             dedicated,
+            campaign,
             operator,
             publisher,
             editor,
@@ -271,6 +277,7 @@ struct Scene<'a> {
     edge_publisher: &'a mut EdgePublisher,
     load: &'a mut Load,
     dedicated: &'a mut DedicatedUser,
+    campaign: &'a mut Campaign,
     operator: &'a mut Operator,
     publisher: &'a mut Publisher,
     editor: &'a mut Editor,
@@ -322,6 +329,7 @@ impl Scene<'_> {
             self.publisher.tick(&mut self.turn);
             self.edge_publisher.tick(&mut self.turn);
             self.editor.tick(&mut self.turn);
+            self.campaign.tick(&mut self.turn);
             if !is_upgrading {
                 self.splitter.tick(self.publisher, &mut self.turn);
             }
@@ -372,6 +380,9 @@ impl Scene<'_> {
         } else if bytes > 0 {
             self.turn.calls.outbox.push((machine, Input::Consumed { call, bytes }));
         }
+        if let Item::Deliveries(deliveries) = &item {
+            self.turn.history.anyone_received(deliveries);
+        }
         match (caller, &open.request, item) {
             (Caller::Consumer(index), _, Item::Deliveries(all)) => {
                 self.consumers[index].receive(all, &mut self.turn)
@@ -420,6 +431,9 @@ impl Scene<'_> {
         }
         let (turn, request) = (&mut self.turn, open.request);
         turn.history.cuts.answered((call, &request), &open.items, &result, &mut turn.history.findings);
+        if let Ok(Response::Claim(claimed) | Response::ClaimTopics(claimed)) = &result {
+            turn.history.anyone_received(&claimed.deliveries);
+        }
         if matches!(open.caller, Caller::Officer | Caller::Tenant) {
             turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
         } else if open.caller == Caller::Auditor {
@@ -435,7 +449,7 @@ impl Scene<'_> {
             limits.answered(&request, &result, findings, marks);
         } else if !matches!(
             open.caller,
-            Caller::Placer | Caller::Load | Caller::Dedicated | Caller::Generator | Caller::BackupUser
+            Caller::Placer | Caller::Load | Caller::Dedicated | Caller::Generator | Caller::BackupUser | Caller::Campaign
         ) {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }
@@ -450,6 +464,7 @@ impl Scene<'_> {
             Caller::Load => self.load.ended(&result, turn),
             Caller::Splitter => self.splitter.ended(request, &result, turn),
             Caller::Dedicated => self.dedicated.ended(&result, turn),
+            Caller::Campaign => self.campaign.ended(result.is_ok(), turn),
             Caller::Editor => self.editor.ended(request, &result, turn),
             Caller::Operator => {
                 if matches!((&request, &result), (Request::PauseTopic(_), Ok(_))) {

@@ -51,6 +51,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         users.history.access.clock_read(lead_ms);
         users.generated.iter_mut().for_each(|generated| generated.model.clock_read(self.now, index, lead_ms));
         let effects = host.step(reading, input, &mut users.history.findings);
+        users.history.rates.leads(self.now, index, host.led());
         let due = host.deadline().map(|deadline| machine.clock.when(deadline).max(self.now));
         let sooner = due.filter(|due| host.timer.is_none_or(|at| *due < at));
         host.timer = sooner.or(host.timer);
