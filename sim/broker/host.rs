@@ -181,7 +181,8 @@ impl Host {
             }
             // These endpoints have limits and rests of their own.
             Effect::Post { post, .. }
-                if [CUSTOMER_URLS, MIX_URLS, CAMPAIGN_URL].iter().any(|url| post.target.starts_with(url)) => {}
+                if [CUSTOMER_URLS, MIX_URLS, CAMPAIGN_URL].iter().any(|url| post.target.starts_with(url)) => {
+            }
             Effect::Post { id, post } => self.see_post(at, *id, post, findings),
             Effect::Serving(_) => (self.changed_at, self.rests_until) = (at, None),
             _ => {}

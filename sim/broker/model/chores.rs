@@ -34,7 +34,7 @@ pub(crate) fn chores(logs: &Logs) -> Vec<Request> {
         let mut paused_groups = Vec::new();
         let mut is_converged = true;
         for place in logs.open_places(entry) {
-            for schedule in present.schedules(&place).remove(0) {
+            for schedule in present.defining_schedules(&place).remove(0) {
                 requests.push(DeleteSchedule { topic: topic(), name: schedule.name }.into());
             }
             let Some(partition) = present.partitions(&place).remove(0) else { continue };

@@ -50,7 +50,7 @@ pub(super) struct Act {
 }
 
 /// One version of a schedule.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Declared {
     pub rule: Rule,
     pub template: NewEvent,

@@ -270,7 +270,9 @@ impl Model {
         let window = Window { logs: &self.logs, since: call.asked_at };
         let verdicts = || self.verdicts(now, call, call.asked_at);
         let is_caused = match refusal {
-            Refused::Unavailable(_) | Refused::Overloaded(_) => return,
+            Refused::Unavailable(_) | Refused::Overloaded(_) => {
+                return findings.waive("RefusalCaused: the refusal asks for a retry");
+            }
             Refused::Unauthenticated(_) => verdicts().contains(&Verdict::Unauthenticated),
             Refused::Denied(_) => {
                 verdicts().contains(&Verdict::Denied) || self.may_lack_further_right(now, call)

@@ -5,6 +5,7 @@ use chronon_core::catalog::{Endpoint, TopicEntry};
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, TransactionKey, TransactionView,
 };
+use chronon_core::events::internal::ScheduleRole;
 use chronon_core::events::{
     DeadView, EventName, EventStatus, Events, EventsQuery, EventsState, EventsView, FateQuery, FateReport,
     FateView, GroupView, KeptFrom, KeptView, LogId, LogPage, LogRead, NamedEvents, PartitionView,
@@ -13,7 +14,7 @@ use chronon_core::events::{
 use chronon_core::kernel::{ChrApplication, QueryContext};
 use chronon_core::types::Op;
 
-use super::logs::{Catalog, Logs, Place, ask, number_of};
+use super::logs::{Catalog, Content, Logs, Place, ask, number_of};
 use crate::time::WorldTime;
 
 /// The period from `since` until now. Each query returns one answer for each state, oldest first.
@@ -132,10 +133,41 @@ impl<'a> Window<'a> {
         self.views(place, &query).into_iter().map(rows).collect()
     }
 
-    pub(crate) fn schedules(self, place: &Place) -> Vec<Vec<RecurringView>> {
-        let views = self.views(place, &EventsQuery::Recurring { topic: place.name.clone() });
-        let rows = |view| if let EventsView::Recurring(rows) = view { rows } else { Vec::new() };
-        views.into_iter().map(rows).collect()
+    /// Returns the schedules that run in a partition.
+    pub(super) fn schedules(self, place: &Place) -> Vec<Vec<RecurringView>> {
+        self.schedules_with(place, ScheduleRole::runs)
+    }
+
+    /// Like [`Self::schedules`], with those that have stopped for a move and still define their schedule.
+    pub(super) fn defining_schedules(self, place: &Place) -> Vec<Vec<RecurringView>> {
+        self.schedules_with(place, |role| {
+            ScheduleRole::runs(role) || matches!(role, Some(ScheduleRole::Leaving { .. }))
+        })
+    }
+
+    fn schedules_with(
+        self,
+        place: &Place,
+        is_wanted: fn(Option<ScheduleRole>) -> bool,
+    ) -> Vec<Vec<RecurringView>> {
+        let wanted = |mut view: RecurringView| {
+            let role = match self.logs.content(place.group, view.made) {
+                Some(Content::Event(template)) => template.fields.and_then(|fields| fields.schedule_role),
+                _ => None,
+            };
+            if let Some(ScheduleRole::Leaving { is_paused, .. }) = role {
+                view.is_paused = is_paused;
+            }
+            is_wanted(role).then_some(view)
+        };
+        let rows = |view| match view {
+            EventsView::Recurring(rows) => rows.into_iter().filter_map(wanted).collect(),
+            _ => Vec::new(),
+        };
+        self.views(place, &EventsQuery::Recurring { topic: place.name.clone() })
+            .into_iter()
+            .map(rows)
+            .collect()
     }
 
     pub(super) fn named(self, place: &Place, event: &EventName) -> Vec<NamedEvents> {

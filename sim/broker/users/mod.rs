@@ -10,7 +10,6 @@ mod campaign;
 mod consumer;
 mod customer;
 mod dedicated;
-mod edge_publisher;
 mod editor;
 mod generated;
 mod kafka;
@@ -42,7 +41,6 @@ use campaign::Campaign;
 use consumer::Consumer;
 use customer::Customer;
 use dedicated::DedicatedUser;
-use edge_publisher::EdgePublisher;
 use editor::Editor;
 pub(crate) use generated::Generated;
 use kafka::KafkaUsers;
@@ -52,7 +50,7 @@ use node_operator::NodeOperator;
 use officer::Officer;
 use operator::Operator;
 use placer::Placer;
-use publisher::Publisher;
+use publisher::{EdgePublisher, Publisher};
 use splitter::Splitter;
 use tenants::Tenants;
 
@@ -449,7 +447,12 @@ impl Scene<'_> {
             limits.answered(&request, &result, findings, marks);
         } else if !matches!(
             open.caller,
-            Caller::Placer | Caller::Load | Caller::Dedicated | Caller::Generator | Caller::BackupUser | Caller::Campaign
+            Caller::Placer
+                | Caller::Load
+                | Caller::Dedicated
+                | Caller::Generator
+                | Caller::BackupUser
+                | Caller::Campaign
         ) {
             turn.history.answered(turn.now, (call, &request), &open.items, &result);
         }

@@ -82,7 +82,7 @@ impl Effects<'_> {
                 return self.planned(&place, schedule, events, published);
             }
             (C::Recur { schedule, rule, event, .. }, _) => {
-                return self.declared(&place, schedule, (rule, event), fields);
+                return self.declared(&place, schedule, (rule, event), fields, None);
             }
             (
                 C::Settle { group, member, settlements, .. },
@@ -119,6 +119,7 @@ impl Effects<'_> {
             }),
             C::Cancel { event, .. } => self.is_cancel_asked(place, event),
             C::Reschedule { event, due, .. } => self.is_reschedule_asked(place, event, *due),
+            C::Forget { schedule, .. } if self.is_idle_schedule(place, schedule) => true,
             C::Pause { .. } | C::Forget { .. } => self.is_stop_asked(place, command),
             C::PauseGroup { .. }
             | C::AlterGroup { .. }
@@ -126,7 +127,10 @@ impl Effects<'_> {
             | C::DeleteGroup { .. }
             | C::Redrive { .. }
             | C::Discard { .. } => self.is_asked_of_group(place, command),
-            C::Remember { .. } => self.intents.any(|request| matches!(request, Request::Restore(_))),
+            C::Remember { .. } => {
+                self.has_had_schedule(place)
+                    || self.intents.any(|request| matches!(request, Request::Restore(_)))
+            }
             // Brokers create a group wherever it lacks, let members leave, and compact archives by themselves.
             C::MakeGroup { .. } | C::Detach { .. } | C::Carry { .. } => true,
             C::Publish { .. }
@@ -180,7 +184,13 @@ impl Effects<'_> {
             }
             (ExtendedCommand::Declare(declaration), ExtendedAnswer::Base(_)) => {
                 let Some(place) = self.place(&declaration.topic) else { return };
-                self.declared(&place, &declaration.schedule, (&declaration.rule, &declaration.event), fields);
+                self.declared(
+                    &place,
+                    &declaration.schedule,
+                    (&declaration.rule, &declaration.event),
+                    fields,
+                    declaration.transfer,
+                );
             }
             (ExtendedCommand::Fence { topic, half, .. }, _) => {
                 let Some(place) = self.place(&topic) else { return };

@@ -1,7 +1,7 @@
 //! The causes of schedules and their occurrences.
 
 use chronon_broker::api::internal::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
-use chronon_core::events::internal::FieldTable;
+use chronon_core::events::internal::{FieldTable, ScheduleRole, Transfer};
 use chronon_core::events::{Due, EventsCommand, Expires, NewEvent, Published, Rule};
 
 use super::super::intents::own_meta;
@@ -16,10 +16,19 @@ impl Effects<'_> {
         name: &str,
         (rule, template): (&Rule, &NewEvent),
         fields: &FieldTable,
+        transfer: Option<Transfer>,
     ) {
+        let role = fields.get(0).and_then(|fields| fields.schedule_role);
+        if matches!(role, Some(ScheduleRole::Standby | ScheduleRole::Pointer { .. })) {
+            return;
+        }
         let terms = fields.get(0).and_then(|fields| fields.schedule_terms).unwrap_or_default();
         let declared = Declared { rule: rule.clone(), template: template.clone(), options: terms.options };
         let before = self.ledger.versions(&place.topic, name).last();
+        if role.is_some() || transfer.is_some() {
+            let is_same = before == Some(&declared);
+            return self.require(is_same, || format!("a move has changed schedule {name} to {declared:?}"));
+        }
         let is_caused = self.intents.any(|request| match request {
             Request::SetSchedule(call) => {
                 call.topic == place.topic && call.name == name && is_set_by(&declared, call)
@@ -75,6 +84,16 @@ impl Effects<'_> {
                 .versions(&place.topic, name)
                 .iter()
                 .any(|version| is_occurrence(name, version, event))
+    }
+
+    /// Returns true if the partition did not run this schedule. A move leaves such records behind.
+    pub(super) fn is_idle_schedule(&self, place: &Place, name: &str) -> bool {
+        self.window.schedules(place)[0].iter().all(|view| view.name != name)
+    }
+
+    /// Returns true if the topic has had a schedule, whose move carries the ids of its occurrences.
+    pub(super) fn has_had_schedule(&self, place: &Place) -> bool {
+        self.ledger.schedules.keys().any(|(topic, _)| *topic == place.topic)
     }
 
     pub(super) fn is_stop_asked(&self, place: &Place, command: &EventsCommand) -> bool {

@@ -15,9 +15,7 @@ impl Judge<'_> {
     #[track_caller]
     pub(super) fn access_became(&mut self, holds: impl Fn(&AccessState) -> bool) {
         let is_true = self.window.catalogs().any(|catalog| holds(&catalog.access));
-        self.expect(is_true || !self.window.shows_every_change(), || {
-            "an access state that agrees with the reply".to_owned()
-        });
+        self.expect_in_catalog(is_true, || "an access state that agrees with the reply".to_owned());
     }
 
     /// A broker answers from its copy, however old that is.

@@ -93,7 +93,7 @@ impl Judge<'_> {
         }
         let is_part = deleted.closed <= logged.closed && deleted.dead <= logged.dead;
         let is_unsplit = self.window.lasting_places(&call.topic) == self.window.places(&call.topic);
-        self.expect(is_part || !is_unsplit || self.window.steady(&call.topic).is_none(), || {
+        self.expect_if_steady(&call.topic, is_part || !is_unsplit, || {
             format!("at most {logged:?}, not {deleted:?}")
         });
     }

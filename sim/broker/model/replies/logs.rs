@@ -79,9 +79,7 @@ impl Judge<'_> {
             call.settings.iter().all(|(key, value)| settings.get(key) == value.as_ref())
                 && (age.is_none() || entry.topic.config.retain_age == age.filter(|_| deletes))
         });
-        self.expect(is_stored || !self.window.shows_every_change(), || {
-            "the settings in the catalog".to_owned()
-        });
+        self.expect_in_catalog(is_stored, || "the settings in the catalog".to_owned());
     }
 
     pub(super) fn grow_log(&mut self, call: &GrowLog, result: &Result<(), LogError>) {

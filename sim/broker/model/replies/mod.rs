@@ -226,4 +226,22 @@ impl<'a> Judge<'a> {
             )
         });
     }
+
+    /// Like [`Self::expect`], unless the topic was created or deleted during the call.
+    #[track_caller]
+    fn expect_if_steady(&mut self, topic: &str, holds: bool, expectation: impl FnOnce() -> String) {
+        if !holds && self.window.steady(topic).is_none() {
+            return self.findings.waive("ReplyTrue: the topic was created or deleted during the call");
+        }
+        self.expect(holds, expectation);
+    }
+
+    /// Like [`Self::expect`], unless a later command of the same entry may have overwritten the change.
+    #[track_caller]
+    fn expect_in_catalog(&mut self, holds: bool, expectation: impl FnOnce() -> String) {
+        if !holds && !self.window.shows_every_change() {
+            return self.findings.waive("ReplyTrue: an entry of the catalog had several changes");
+        }
+        self.expect(holds, expectation);
+    }
 }

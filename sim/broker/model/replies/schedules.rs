@@ -38,9 +38,8 @@ impl Judge<'_> {
                 && content.is_some_and(|content| content.payload() == template.payload.as_slice())
         });
         let has_secrets = template.fields.as_ref().is_some_and(|fields| fields.webhook_headers.is_some());
-        self.expect((is_stored || self.window.steady(&call.topic).is_none()) && !has_secrets, || {
-            format!("the stored template without its secrets, not {template:?}")
-        });
+        self.expect(!has_secrets, || format!("a template without its secrets, not {template:?}"));
+        self.expect_if_steady(&call.topic, is_stored, || format!("the stored template, not {template:?}"));
     }
 
     pub(super) fn list_schedules(&mut self, call: &ListSchedules, schedules: &[Schedule]) {
@@ -90,7 +89,7 @@ impl Judge<'_> {
             Rule::Cron { .. } => count <= (call.to_ms - call.from_ms) / 1000 + 1,
         };
         let is_true = self.stored_schedules(&call.topic, &call.name).iter().any(is_count);
-        self.expect(is_true || self.window.steady(&call.topic).is_none(), || {
+        self.expect_if_steady(&call.topic, is_true, || {
             format!("one occurrence for each instant, not {backfilled:?}")
         });
     }
@@ -122,7 +121,8 @@ impl Judge<'_> {
                 && terms.options == schedule.options
         });
         let is_named = schedule.topic == topic && schedule.name == name;
-        self.expect(is_named && (is_stored || self.window.steady(topic).is_none()), || {
+        self.expect(is_named, || format!("its topic and name, not {schedule:?}"));
+        self.expect_if_steady(topic, is_stored, || {
             format!("a version of the schedule from the time of the call, not {schedule:?}")
         });
 
@@ -145,7 +145,8 @@ impl Judge<'_> {
     fn stored_schedules(&self, topic: &str, name: &str) -> Vec<(Place, RecurringView)> {
         let mut versions = Vec::new();
         for place in self.window.places(topic) {
-            let views = self.window.schedules(&place).into_iter().flatten().filter(|view| view.name == name);
+            let views =
+                self.window.defining_schedules(&place).into_iter().flatten().filter(|view| view.name == name);
             versions.extend(views.map(|view| (place.clone(), view)));
         }
         versions.dedup();
@@ -156,6 +157,6 @@ impl Judge<'_> {
     fn in_some_partition(&mut self, topic: &str, is_it: impl Fn(&EventsCommand) -> bool) {
         let is_logged =
             self.window.places(topic).iter().any(|place| self.acts(place).any(|act| is_it(&act.command)));
-        self.expect(is_logged || self.window.steady(topic).is_none(), || "the change in the log".to_owned());
+        self.expect_if_steady(topic, is_logged, || "the change in the log".to_owned());
     }
 }

@@ -148,10 +148,10 @@ impl Judge<'_> {
 
     pub(super) fn set_endpoint(&mut self, call: &SetEndpoint, endpoint: &Endpoint) {
         let is_stored = self.window.endpoints(&call.topic, &call.name).contains(&Some(endpoint));
-        self.expect(
-            has_endpoint_settings(endpoint, call) && (is_stored || !self.window.shows_every_change()),
-            || format!("the stored endpoint with the given settings, not {endpoint:?}"),
-        );
+        self.expect(has_endpoint_settings(endpoint, call), || {
+            format!("the given settings, not {endpoint:?}")
+        });
+        self.expect_in_catalog(is_stored, || format!("the stored endpoint, not {endpoint:?}"));
         for place in self.window.lasting_places(&call.topic) {
             let has_group = self.window.groups(&place, &endpoint.group()).iter().any(Option::is_some);
             self.expect(has_group || self.acts(&place).next().is_some(), || {
@@ -162,7 +162,7 @@ impl Judge<'_> {
 
     pub(super) fn remove_endpoint(&mut self, call: &RemoveEndpoint) {
         let is_removed = self.window.endpoints(&call.topic, &call.name).contains(&None);
-        self.expect(is_removed || !self.window.shows_every_change(), || "the endpoint to be gone".to_owned());
+        self.expect_in_catalog(is_removed, || "the endpoint to be gone".to_owned());
     }
 
     pub(super) fn list_endpoints(&mut self, call: &ListEndpoints, states: &[EndpointState]) {
@@ -204,7 +204,7 @@ impl Judge<'_> {
     pub(super) fn known_topic(&mut self, known: &KnownTopic) {
         let mut entries = self.window.catalogs().filter_map(|catalog| catalog.topics.get(&known.name));
         let is_true = entries.any(|entry| entry.topic == known.topic && entry.layout == known.layout);
-        self.expect(is_true || !self.window.shows_every_change(), || {
+        self.expect_in_catalog(is_true, || {
             format!("a version of the topic from the time of the call, not {known:?}")
         });
     }
@@ -224,7 +224,7 @@ impl Judge<'_> {
     pub(super) fn configured(&mut self, topic: &str, is_wanted: impl Fn(&TopicConfig) -> bool) {
         let mut configs = self.window.versions(topic).into_iter().flatten().map(|entry| &entry.topic.config);
         let Some(wanted) = configs.find(|config| is_wanted(config)) else {
-            return self.expect(!self.window.shows_every_change(), || "the change in the catalog".to_owned());
+            return self.expect_in_catalog(false, || "the change in the catalog".to_owned());
         };
         for place in self.window.lasting_places(topic) {
             let revision = self.window.partitions(&place).pop().flatten().map(|view| view.config.revision);

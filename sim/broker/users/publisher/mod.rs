@@ -1,6 +1,8 @@
 //! Publishes events singly and in batches, and repeats each call until it succeeds. Only a
 //! publish that allows duplicates is made once.
 
+mod edges;
+
 use std::collections::VecDeque;
 
 use chronon_broker::api::internal::{Publish, PublishBatch, Request, WhenFull};
@@ -12,6 +14,7 @@ use super::super::names::{NEVER_MS, ORDERS, RED};
 use super::calls::{Caller, TIMEOUT_NS, Turn};
 use crate::config::{BrokerSetup, TimedPublish};
 use crate::time::{MILLISECOND, WorldTime};
+pub(super) use edges::EdgePublisher;
 
 #[derive(Clone)]
 pub(super) struct Publisher {

@@ -6,17 +6,17 @@ use chronon_broker::validate::{Draft, Origin};
 use chronon_core::events::internal::EventData;
 use chronon_core::types::Blob;
 
-use super::super::history::event_limits::{
+use super::super::calls::{Caller, Turn};
+use super::super::setup::create;
+use super::event;
+use crate::broker::history::event_limits::{
     CONTENT_BYTES, EventLimits, KEY_BYTES, MESSAGE_ID_BYTES, META_BYTES, RESERVED_PREFIX,
 };
-use super::calls::{Caller, Turn};
-use super::publisher::event;
-use super::setup::create;
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, WorldTime};
 
 #[derive(Clone)]
-pub(super) struct EdgePublisher {
+pub(in super::super) struct EdgePublisher {
     /// The number of events that it has yet to make.
     left: u32,
     /// The call that it repeats until it gets a definite answer.
@@ -37,12 +37,12 @@ enum Limit {
 }
 
 impl EdgePublisher {
-    pub(super) fn new(setup: &BrokerSetup) -> Self {
+    pub(in super::super) fn new(setup: &BrokerSetup) -> Self {
         let calls_at = (setup.edge_events > 0).then_some(WorldTime::ZERO);
         Self { left: setup.edge_events, duty: Some(create(TOPIC, 1, 0)), calls_at }
     }
 
-    pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
+    pub(in super::super) fn tick(&mut self, turn: &mut Turn<'_>) {
         if self.calls_at.take_if(|at| *at <= turn.now).is_none() {
             return;
         }
@@ -60,7 +60,7 @@ impl EdgePublisher {
         }
     }
 
-    pub(super) fn ended(&mut self, result: &Result<Response, Refused>, turn: &mut Turn<'_>) {
+    pub(in super::super) fn ended(&mut self, result: &Result<Response, Refused>, turn: &mut Turn<'_>) {
         self.duty.take_if(|request| {
             matches!((request, result), (_, Ok(_)) | (Request::Publish(_), Err(Refused::Invalid(_))))
         });
