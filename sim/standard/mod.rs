@@ -8,6 +8,7 @@ mod tests;
 use bytes::Bytes;
 use chronon_core::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
+use chronon_core::kernel::internal::FreezeRequest;
 use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema, SideEffect,
     SideEffectId,
@@ -77,6 +78,10 @@ impl ChrApplication for Standard {
 
     fn is_query_ready(&self, state: &StandardState, request: &BuiltinQuery) -> bool {
         state.builtin().is_none_or(|state| Builtin.is_query_ready(state, request))
+    }
+
+    fn freeze_request(&self, state: &StandardState, request: &BuiltinQuery) -> Option<FreezeRequest> {
+        Builtin.freeze_request(state.builtin()?, request)
     }
 
     fn has_news(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {

@@ -103,7 +103,8 @@ impl Calls {
         match span {
             Span::Watcher => self.watchers -= 1,
             Span::LogReader => {
-                // A backup that fails or is cancelled cannot release its names itself.
+                // A backup that fails or is cancelled cannot release its states and names itself.
+                shared.router.release_frozen(&mut shared.scheduler, call);
                 shared.backup_names.release(call);
                 self.log_readers -= 1;
                 if self.log_readers == 0 {

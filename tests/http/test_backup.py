@@ -1,10 +1,15 @@
 """Backups over HTTP, and their exchange with the command line."""
 
 import tempfile
+import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import kafka_requests
+import nodes
+from api_client import Client
+from launcher import cluster
 from nodes import Node, Receiver, chronon, until
 
 
@@ -122,3 +127,57 @@ class Backup(unittest.TestCase):
         self.assertEqual(target.get("/v1/topics/t/events/later")["state"], "scheduled")
         target.post("/v1/dev/clock", {"advance": "4d"})
         self.assertEqual(receiver.next()[2], b"later")
+
+
+class BackupUnderLoad(unittest.TestCase):
+    """A worker turns each order into an invoice and a receipt, in one transaction."""
+
+    def work(self, api, finished, is_stopped):
+        while not is_stopped.is_set():
+            id = f"n{len(finished)}"
+            api.post("/v1/topics/orders/events", {"id": id}, 201)
+            [order] = api.post("/v1/topics/orders/groups/billing/claim", {"wait": "15s"})["deliveries"]
+            outputs = [{"topic": topic, "id": id} for topic in ("invoices", "receipts")]
+            api.post("/v1/transactions", {"acks": [order["delivery_id"]], "events": outputs})
+            finished.append(id)
+
+    def test_a_slow_backup_of_placed_groups_is_one_instant_and_writes_go_on(self):
+        members = self.enterContext(cluster(nodes.BINARY, 3, "--http-api"))
+        requests = ",".join(member.address("requests") for member in members)
+        chronon("cluster", "placement", "--replicas=1", "--replicas-per-node=4", "--nodes", requests)
+        reader, writer, _ = (Client(member.ports["http"]) for member in members)
+        for topic in "invoices", "media", "orders", "receipts":
+            writer.put(f"/v1/topics/{topic}", {})
+        # This topic exceeds all buffers, so the backup waits for its reader between invoices and orders.
+        for _ in range(24):
+            writer.post("/v1/topics/media/events", {"payload": "x" * 1_000_000}, 201)
+
+        finished, is_stopped = [], threading.Event()
+        with ThreadPoolExecutor() as pool:
+            worker = pool.submit(self.work, writer, finished, is_stopped)
+            try:
+                until(lambda: len(finished) >= 3 or worker.done())
+                before_call = len(finished)
+                with reader.open("GET", "/v1/backup") as response:
+                    file = response.read(500_000)
+                    after_cut = len(finished) + 1
+                    until(lambda: len(finished) >= after_cut + 3 or worker.done())
+                    file += response.read()
+            finally:
+                is_stopped.set()
+            worker.result()
+
+        restored = Node(self.addCleanup).api
+        restored.post("/v1/restore", file)
+
+        def state(topic, id):
+            return restored.send("GET", f"/v1/topics/{topic}/events/{id}").json.get("state", "missing")
+
+        for number, id in enumerate(finished):
+            states = [state(topic, id) for topic in ("orders", "invoices", "receipts")]
+            if number < before_call or states[0] == "processed":
+                self.assertEqual(states, ["processed", "ready", "ready"], id)
+            else:
+                self.assertEqual(states[1:], ["missing", "missing"], id)
+            if number >= after_cut:
+                self.assertEqual(states[0], "missing", id)

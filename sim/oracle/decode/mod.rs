@@ -4,5 +4,6 @@
 pub(crate) mod archive;
 pub(crate) mod events;
 pub(crate) mod fields;
+pub(crate) mod freezes;
 pub(crate) mod journal;
 pub(crate) mod messages;

@@ -5,6 +5,7 @@
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::consensus::VsrMessage;
+use chronon_core::kernel::internal::{FREEZE_PAUSE_MAX, FreezeId, FreezeRequest};
 use chronon_core::kernel::{Attempt, Place, Report};
 use chronon_core::node::{
     AdminRequest, Answer, Effect, Freshness, GroupStatus, Input, Limits, Message, NodeStatus, Phase,
@@ -12,6 +13,7 @@ use chronon_core::node::{
 };
 use chronon_core::types::{ClientId, Entry, EntryKind, GroupId, NodeId, Op, RequestNumber};
 
+use crate::oracle::decode::freezes::freeze_request;
 use crate::oracle::decode::journal;
 use crate::oracle::decode::messages::Act;
 use crate::oracle::small_map::SmallMap;
@@ -43,6 +45,8 @@ struct Pending {
     disk_ops: usize,
     /// The last admin request.
     order: Option<AdminRequest>,
+    /// The pauses that backups have asked for, each with the time at which it ends by itself.
+    pauses: Vec<(GroupId, FreezeId, u64)>,
 }
 
 /// The commands that a primary has admitted.
@@ -67,6 +71,8 @@ struct Query {
     is_long_poll: bool,
     /// The monotonic time of its timeout.
     until: u64,
+    /// The frozen state whose pause its answer ends.
+    ends_pause: Option<FreezeId>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -102,6 +108,14 @@ impl Oracle for Admission {
                             if let Input::Order { order, .. } = input { Some(order.clone()) } else { None };
                         pending.commands.iter_mut().for_each(|(_, admitted)| admitted.idle_since = None);
                     }
+                    Input::Query { query, .. } => match freeze_request(query) {
+                        Some(FreezeRequest::Take { id, pause }) => {
+                            let until = now.monotonic.after(pause.min(FREEZE_PAUSE_MAX));
+                            pending.pauses.push((query.group, id, until.as_nanos()));
+                        }
+                        Some(FreezeRequest::Release(id)) => pending.end_pause(query.group, id),
+                        _ => {}
+                    },
                     _ => {}
                 }
                 self.now = now.monotonic.as_nanos();
@@ -151,6 +165,12 @@ impl Oracle for Admission {
     }
 }
 
+impl Pending {
+    fn end_pause(&mut self, group: GroupId, id: FreezeId) {
+        self.pauses.retain(|(paused, other, _)| (*paused, *other) != (group, id));
+    }
+}
+
 impl Admission {
     fn handled(&self, input: &Input) -> Handled {
         match input {
@@ -167,7 +187,17 @@ impl Admission {
                     Freshness::Linearizable | Freshness::Stale => (false, self.timeouts.abdicate),
                 };
                 let until = self.now.saturating_add(lasts.as_nanos());
-                Handled::Query(Query { group: query.group, id: (*route, query.number), is_long_poll, until })
+                let ends_pause = match freeze_request(query) {
+                    Some(FreezeRequest::Confirm(id)) => Some(id),
+                    _ => None,
+                };
+                Handled::Query(Query {
+                    group: query.group,
+                    id: (*route, query.number),
+                    is_long_poll,
+                    until,
+                    ends_pause,
+                })
             }
             _ => Handled::Other,
         }
@@ -297,16 +327,17 @@ impl Admission {
     }
 
     /// Checks that a primary with an empty pipeline and an idle disk leaves no command in its queue
-    /// for longer than a leadership transfer may take.
+    /// for longer than a leadership transfer may take, unless a backup has paused it.
     fn check_queues_move(&mut self, node: NodeId, status: &NodeStatus) -> Result<(), Violation> {
         let most = 2 * self.timeouts.view_change.max(self.timeouts.heartbeat).as_nanos();
-        let Pending { commands, disk_ops, .. } = self.nodes.or_default(node);
+        let Pending { commands, disk_ops, pauses, .. } = self.nodes.or_default(node);
+        pauses.retain(|(_, _, until)| self.now <= *until);
         for (group, admitted) in commands.iter_mut().filter(|(_, admitted)| admitted.queued_at.is_some()) {
             let Some(own) = status.groups.iter().find(|own| own.group == group) else { continue };
             self.moved += 1;
             if admitted.queued_at != Some(own.head) || own.role != Role::Primary || own.halted.is_some() {
                 admitted.queued_at = None;
-            } else if own.lacks_clock || status.full {
+            } else if own.lacks_clock || status.full || pauses.iter().any(|(paused, ..)| *paused == group) {
                 admitted.idle_since = None;
             } else if *disk_ops == 0 && own.commit.covers(own.head) {
                 let waited = self.now - *admitted.idle_since.get_or_insert(self.now);
@@ -352,6 +383,9 @@ impl Admission {
         let Some(place) = queries.iter().position(|query| query.id == id) else { return Ok(()) };
         let query = queries.swap_remove(place);
         self.queries += 1;
+        if let Some(frozen) = query.ends_pause.filter(|_| matches!(answer, QueryAnswer::State { .. })) {
+            self.nodes.or_default(node).end_pause(query.group, frozen);
+        }
         if *answer != QueryAnswer::Busy || !query.is_long_poll && self.now >= query.until {
             return Ok(());
         }

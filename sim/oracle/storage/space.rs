@@ -5,17 +5,19 @@
 //! stall:
 //!
 //! * Its disk holds no chunk that was unreferenced at the start of that time, except the newest.
-//!   A backup through the node suspends this rule.
+//!   A backup through the node suspends this rule, and a frozen state does for its group and its lease.
 //!   The references come from the world's own execution of the committed log, at the op that the
 //!   node had applied. The chunks come from the completed disk operations.
 //! * It does not report a full disk, unless an allocation failed during that time.
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
-use chronon_core::node::{GroupStatus, NodeStatus};
+use chronon_core::kernel::internal::{FREEZE_LEASE, FreezeId, FreezeRequest};
+use chronon_core::node::{GroupStatus, Input, NodeStatus};
 use chronon_core::types::{GroupId, NodeId, Op};
 
 use crate::oracle::decode::archive;
+use crate::oracle::decode::freezes::freeze_request;
 use crate::oracle::{Counts, Observed, Oracle, Violation};
 use crate::time::{SECOND, WorldTime};
 
@@ -47,6 +49,8 @@ struct Disk {
     samples: Vec<Sample>,
     /// True while a backup needs the chunks.
     is_held: bool,
+    /// The frozen states that the node may have, each with the end of its lease.
+    leases: Vec<(GroupId, FreezeId, WorldTime)>,
 }
 
 /// A replica's progress at one time.
@@ -70,6 +74,18 @@ impl Disk {
     fn disturbed(&mut self, at: WorldTime) {
         self.samples.clear();
         self.excused_at = at;
+    }
+
+    fn asked(&mut self, at: WorldTime, group: GroupId, request: &FreezeRequest) {
+        match *request {
+            FreezeRequest::Take { id, .. } | FreezeRequest::Renew(id) => {
+                self.leases.push((group, id, at.after(FREEZE_LEASE.as_nanos())));
+            }
+            FreezeRequest::Release(id) => {
+                self.leases.retain(|(frozen, other, _)| (*frozen, *other) != (group, id))
+            }
+            _ => {}
+        }
     }
 
     fn submitted(&mut self, at: WorldTime, op: &DiskOp) {
@@ -133,6 +149,8 @@ impl SpaceReturned {
         // A halted group has no state to derive its references from.
         let running = || status.groups.iter().filter(|status| status.halted.is_none());
         disk.samples.retain(|sample| running().any(|status| status.group == sample.group));
+        disk.leases.retain(|(_, _, until)| at < *until);
+        disk.samples.retain(|sample| disk.leases.iter().all(|(group, ..)| *group != sample.group));
         for sample in disk.samples.extract_if(.., |sample| at.since(sample.since) > SLACK_NS) {
             let Sample { since, group, applied, archived } = sample;
             let then = self.needed.range((group, Op::GENESIS)..=(group, applied)).next_back();
@@ -163,6 +181,7 @@ impl Oracle for SpaceReturned {
                 let disk = self.disks.entry(*node).or_default();
                 disk.in_flight.clear();
                 disk.is_held = false;
+                disk.leases.clear();
                 disk.disturbed(at);
             }
             Observed::Crash { node, disk: image, .. } => {
@@ -175,6 +194,11 @@ impl Oracle for SpaceReturned {
             Observed::DiskSubmitted { node, op } => self.disks.entry(*node).or_default().submitted(at, op),
             Observed::DiskCompleted { node, done } => {
                 self.disks.entry(*node).or_default().completed(at, done)
+            }
+            Observed::Input { node, input: Input::Query { query, .. }, .. } => {
+                if let Some(request) = freeze_request(query) {
+                    self.disks.entry(*node).or_default().asked(at, query.group, &request);
+                }
             }
             Observed::Step { node, status, .. } => self.step(at, *node, status, found),
             _ => {}

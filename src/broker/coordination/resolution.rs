@@ -1,13 +1,17 @@
 //! Tells groups the coordinator's decisions. Every step is idempotent, so any broker may take them.
 
+use std::sync::Arc;
+
 use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, Decisions, TransactionView,
 };
 use chronon_core::events::{LogAnswer, LogCommand};
 use chronon_core::node::Freshness;
+use chronon_core::types::GroupId;
 
 use super::client::{ask, execute};
 use crate::api::internal::Refused;
+use crate::scheduler::Failure;
 use crate::task::{Catch, Context, Step, refused};
 
 /// Completes a transaction, if it is decided.
@@ -35,21 +39,43 @@ pub(crate) fn resolve_pending(cx: &mut Context<'_>) -> Step<bool> {
     }
 }
 
+/// Has some groups apply their decisions, and does not tell the coordinator.
+pub(crate) fn resolve_in(
+    cx: &mut Context<'_>,
+    decisions: &Decisions,
+    is_wanted: impl Fn(GroupId) -> bool,
+) -> Step<()> {
+    let groups: Vec<_> = decisions.groups.iter().filter(|(group, _)| is_wanted(**group)).collect();
+    first_failure(&send(cx, &groups, decisions.floor)?)
+}
+
 /// A group that is unavailable holds up only its own transactions.
 fn resolve(cx: &mut Context<'_>, Decisions { floor, groups, .. }: &Decisions) -> Step<()> {
     let groups: Vec<_> = groups.iter().collect();
-    let results = cx.try_execute_each::<_, LogAnswer>(
-        &groups,
-        |(group, _)| **group,
-        |(_, decisions), encoding| {
-            encoding.encode(LogCommand::Resolve { decisions: decisions.to_vec(), floor: *floor })
-        },
-    )?;
+    let results = send(cx, &groups, *floor)?;
     let applied = groups.iter().zip(results.iter()).filter(|(_, result)| result.is_ok());
     let applied = applied
         .map(|((group, decisions), _)| (**group, decisions.iter().map(|(number, _)| *number).collect()));
     execute(cx, &CoordinatorCommand::Resolved(applied.collect()))?
         .map_err(|error| Refused::unexpected(&error))?;
+    first_failure(&results)
+}
+
+fn send(
+    cx: &mut Context<'_>,
+    groups: &[(&GroupId, &Vec<(u64, bool)>)],
+    floor: u64,
+) -> Step<Arc<Vec<Result<LogAnswer, Failure>>>> {
+    cx.try_execute_each(
+        groups,
+        |(group, _)| **group,
+        |(_, decisions), encoding| {
+            encoding.encode(LogCommand::Resolve { decisions: decisions.to_vec(), floor })
+        },
+    )
+}
+
+fn first_failure(results: &[Result<LogAnswer, Failure>]) -> Step<()> {
     results
         .iter()
         .find_map(|result| result.as_ref().err())

@@ -1,7 +1,9 @@
 //! Streams a backup of topics, as the sequence of calls that recreates them.
 //!
-//! The cluster keeps running, so each event is recorded as of some moment during the backup. No event
-//! is missed, because each partition is read in four passes:
+//! It reads the frozen states of a [`cut`]: each partition's ready events, and then its scheduled ones.
+//!
+//! Before schema 3 it reads the current states, so each event is recorded as of some moment during the backup.
+//! No event is missed, because each partition is then read in four passes:
 //!
 //! 1. ready events;
 //! 2. scheduled events;
@@ -14,17 +16,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::catalog::Endpoint;
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::Command;
 use chronon_core::events::{
     Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
-    FateQuery, FateView, NameHash, Rule, Stored,
+    FateQuery, FateView, KeptView, NameHash, Rule, Source, Stored,
 };
 use chronon_core::kernel::commands;
-use chronon_core::node::Freshness;
 use chronon_core::types::{Entry, Op};
 
+use super::cut::{self, States, Topics};
 use super::kafka_backup;
 use crate::api::internal::{
     AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KafkaRecord,
@@ -39,11 +43,20 @@ use crate::units::{millis, signed};
 /// The backup of one partition's events.
 struct Reading<'a> {
     call: CallId,
+    states: &'a States,
     partition: &'a Partition,
+    forwards: &'a [Forward],
     /// The planned occurrences of recurring schedules, each with its schedule's name.
     planned: Arc<SortedMap<EventName, String>>,
     /// True if a restore must keep the Kafka offsets.
     is_numbered: bool,
+}
+
+/// An endpoint that forwards to another topic of the same cut.
+struct Forward {
+    /// The endpoint's consumer group.
+    group: String,
+    targets: Vec<Partition>,
 }
 
 /// The events that the passes after the first have to record, and have recorded.
@@ -61,39 +74,73 @@ struct Tally {
 type Ready = (u64, i64, Vec<(Ending, EventStatus)>);
 
 pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<()> {
-    let all = if request.topics.is_empty() {
-        topics::list(cx)?
-    } else {
-        cx.each(&request.topics, |cx, name| topics::existing(cx, name))?
-    };
-    let committed = kafka_backup::committed_offsets(cx, &all)?;
+    let (states, all) = cut::choose(cx, call, &request.topics)?;
+    let states = &states;
+    let committed = kafka_backup::committed_offsets(cx, states, &all)?;
     let numbered = cx.once(|_| Arc::new(kafka_backup::numbered_topics(&all, &committed)))?;
-    // Write all topics first, because an endpoint may forward events to another topic.
-    cx.each(&all, |cx, known| write_topic(cx, call, known))?;
+    cx.each(&all, |cx, known| write_topic(cx, call, states, known))?;
     cx.each(&all, |cx, known| {
         let partitions = cx.placement().partitions(known);
-        write_groups(cx, call, &partitions)?;
-        cx.each(&known.topic.endpoints, |cx, endpoint| {
-            write(cx, call, BackupRecord::Endpoint(SetEndpoint::to(known.name.clone(), endpoint)))
-        })?;
+        let groups = write_groups(cx, call, states, &partitions)?;
+        write_endpoints(cx, call, known, |endpoint| endpoint.topic().is_none())?;
+        let forwards = match states {
+            States::Frozen(_) => forwards_of(cx, known, &groups, &all)?,
+            States::Live => Arc::default(),
+        };
         cx.each(&partitions, |cx, partition| {
-            let planned = cx.scope(|cx| write_schedules(cx, call, partition))?;
-            Reading { call, partition, planned, is_numbered: numbered.contains(&known.name) }.write_events(cx)
+            let planned = cx.scope(|cx| write_schedules(cx, call, states, partition))?;
+            let is_numbered = numbered.contains(&known.name);
+            Reading { call, states, partition, forwards: &forwards, planned, is_numbered }.write_events(cx)
         })?;
         Ok(())
     })?;
-    // Write message ids last, so that restored events are not rejected as duplicates.
+    // Write message ids after all events, so that restored events are not rejected as duplicates.
     cx.each(&all, |cx, known| {
-        cx.each(&cx.placement().partitions(known), |cx, partition| write_ids(cx, call, partition))?;
+        cx.each(&cx.placement().partitions(known), |cx, partition| write_ids(cx, call, states, partition))?;
         Ok(())
     })?;
     cx.each(&committed, |cx, record| write(cx, call, BackupRecord::Kafka(record.clone())))?;
+    // A restored endpoint starts at once. Its target must have its events, offsets and ids by then.
+    cx.each(&all, |cx, known| write_endpoints(cx, call, known, |endpoint| endpoint.topic().is_some()))?;
     Ok(())
 }
 
-fn write_topic(cx: &mut Context<'_>, call: CallId, known: &Arc<KnownTopic>) -> Step<()> {
+fn write_endpoints(
+    cx: &mut Context<'_>,
+    call: CallId,
+    known: &KnownTopic,
+    is_selected: fn(&Endpoint) -> bool,
+) -> Step<()> {
+    cx.each(&known.topic.endpoints, |cx, endpoint| {
+        if !is_selected(endpoint) {
+            return Ok(());
+        }
+        write(cx, call, BackupRecord::Endpoint(SetEndpoint::to(known.name.clone(), endpoint)))
+    })?;
+    Ok(())
+}
+
+/// Returns the forwards from a topic with these consumer groups to any of `all`.
+fn forwards_of(
+    cx: &mut Context<'_>,
+    known: &KnownTopic,
+    groups: &SortedSet<String>,
+    all: &Topics,
+) -> Step<Arc<Vec<Forward>>> {
+    cx.once(|shared| {
+        let forward = |endpoint: &Endpoint| {
+            let name = endpoint.topic()?;
+            let target = all.iter().find(|target| target.name == name)?;
+            let group = Some(endpoint.group()).filter(|group| groups.contains(group))?;
+            Some(Forward { group, targets: shared.placement.partitions(target) })
+        };
+        Arc::new(known.topic.endpoints.iter().filter_map(forward).collect())
+    })
+}
+
+fn write_topic(cx: &mut Context<'_>, call: CallId, states: &States, known: &Arc<KnownTopic>) -> Step<()> {
     let KnownTopic { name, topic, layout, token_base, .. } = &**known;
-    let tokens = (*token_base > 0).then(|| token_mark(cx, known)).transpose()?;
+    let tokens = (*token_base > 0).then(|| token_mark(cx, states, known)).transpose()?;
     let key_hash = cx.config().policy.key_hash;
     let partitions = layout.original_count(topic.partitions);
     write(cx, call, BackupRecord::Topic { topic: name.clone(), partitions, key_hash, tokens })?;
@@ -119,31 +166,43 @@ fn write_topic(cx: &mut Context<'_>, call: CallId, known: &Arc<KnownTopic>) -> S
     Ok(())
 }
 
-fn token_mark(cx: &mut Context<'_>, known: &Arc<KnownTopic>) -> Step<TokenMark> {
+fn token_mark(cx: &mut Context<'_>, states: &States, known: &Arc<KnownTopic>) -> Step<TokenMark> {
     let at_ms = cx.wall_ms()?;
     let mut partitions = cx.placement().partitions(known);
     partitions.retain(|partition| partition.is_first_in_group);
     let tokens =
-        cx.each(&partitions, |cx, partition| Ok(partition.fencing_token(latest(cx, partition)?.0)))?;
+        cx.each(&partitions, |cx, partition| Ok(partition.fencing_token(latest(cx, states, partition)?.0)))?;
     Ok(TokenMark { highest: tokens.iter().copied().fold(known.token_base, u64::max), at_ms })
 }
 
 /// Returns the latest op of a partition's group, and the partition's next offset unless it has never been used.
-fn latest(cx: &mut Context<'_>, partition: &Partition) -> Step<(Op, Option<u64>)> {
+fn latest(cx: &mut Context<'_>, states: &States, partition: &Partition) -> Step<(Op, Option<u64>)> {
     let query = EventsQuery::Partition { topic: partition.state_name() };
-    let (op, view) = topics::read(cx, partition.group, Freshness::Linearizable, query)?;
+    let (op, view) = states.view(cx, partition, query)?;
     let EventsView::Partition(view) = &*view else { return Ok((op, None)) };
     Ok((op, Some(view.next_offset)))
 }
 
-fn write_groups(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) -> Step<()> {
-    let records = cx.scope(|cx| {
-        let views = topics::partition_views(cx, partitions)?;
+/// Writes a topic's consumer groups, and returns their names.
+fn write_groups(
+    cx: &mut Context<'_>,
+    call: CallId,
+    states: &States,
+    partitions: &[Partition],
+) -> Step<Arc<SortedSet<String>>> {
+    let (records, names) = cx.scope(|cx| {
+        let views =
+            states.views(cx, partitions, |topic| BuiltinQuery::Events(EventsQuery::Partition { topic }))?;
+        let opened = views.iter().filter_map(|view| match view {
+            BuiltinView::Events(EventsView::Partition(view)) => Some(view),
+            _ => None,
+        });
         let mut groups = SortedMap::new();
-        for group in views.iter().flatten().flat_map(|view| &view.groups) {
+        for group in opened.flat_map(|view| &view.groups) {
             // A group that is paused in any partition is reported as paused.
             groups.entry(&group.name).or_insert((&group.options, false)).1 |= group.is_paused;
         }
+        let names: SortedSet<String> = groups.keys().copied().cloned().collect();
         let mut records = Vec::new();
         for (group, (options, is_paused)) in groups {
             let (topic, group, options) =
@@ -159,26 +218,26 @@ fn write_groups(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) ->
                 pauses: true,
             })));
         }
-        Ok(Arc::new(records))
+        Ok((Arc::new(records), Arc::new(names)))
     })?;
     cx.each(&records, |cx, record| write(cx, call, record.clone()))?;
-    Ok(())
+    Ok(names)
 }
 
 /// Writes a partition's recurring schedules, and returns their planned occurrences.
 fn write_schedules(
     cx: &mut Context<'_>,
     call: CallId,
+    states: &States,
     partition: &Partition,
 ) -> Step<Arc<SortedMap<EventName, String>>> {
-    let view = topics::view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
+    let (_, view) = states.view(cx, partition, EventsQuery::Recurring { topic: partition.state_name() })?;
     let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
-    let now_ms =
-        rows.iter().any(|row| !row.is_paused).then(|| topics::log_time_ms(cx, partition)).transpose()?;
+    let now_ms = if rows.iter().all(|row| row.is_paused) { None } else { states.time_ms(cx, partition)? };
     cx.each(rows, |cx, row| {
         let topic = partition.topic.name.clone();
         let name = row.name.clone();
-        cx.emit(call, |cx| {
+        emit(cx, call, |cx| {
             let event = cx.event(partition.group, row.made)?;
             let (cron, zone, every_ms) = match row.rule.clone() {
                 Rule::Cron { expression, zone } => (expression, zone, 0),
@@ -200,12 +259,12 @@ fn write_schedules(
                 bytes,
             ))
         })?;
-        let state = match now_ms.filter(|_| !row.is_paused) {
-            // A pause or an edit may withdraw the future occurrences before the scan has reached them.
-            Some(now_ms) => {
-                BackupRecord::SchedulePosition { topic, name, after_ms: row.until_ms.min(now_ms) }
-            }
-            None => BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true }),
+        let state = if row.is_paused {
+            BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true })
+        } else {
+            // Without a cut, a pause or an edit may withdraw the future occurrences before the scan reaches them.
+            let after_ms = now_ms.map_or(row.until_ms, |now_ms| row.until_ms.min(now_ms));
+            BackupRecord::SchedulePosition { topic, name, after_ms }
         };
         write(cx, call, state)
     })?;
@@ -215,14 +274,14 @@ fn write_schedules(
 }
 
 /// Writes the message ids that are retained only for deduplication.
-fn write_ids(cx: &mut Context<'_>, call: CallId, partition: &Partition) -> Step<()> {
+fn write_ids(cx: &mut Context<'_>, call: CallId, states: &States, partition: &Partition) -> Step<()> {
     cx.repeat(None, |cx, after| {
         let query = FateQuery::Rows(EventsQuery::Past { topic: partition.state_name(), after: *after });
-        let view = topics::fates(cx, partition, &query)?;
+        let view = states.fates(cx, partition, &query)?;
         let FateView::Rows(EventsView::Past(rows), statuses) = &*view else { return Ok(Next::Done) };
         let Some((last, _)) = rows.last() else { return Ok(Next::Done) };
         *after = Some(*last);
-        cx.emit(call, |_| {
+        emit(cx, call, |_| {
             let ids: Vec<_> =
                 rows.iter().zip(statuses).map(|((_, past), statuses)| (*past, statuses.event)).collect();
             let bytes = size_of_val(ids.as_slice());
@@ -242,11 +301,15 @@ fn write_ids(cx: &mut Context<'_>, call: CallId, partition: &Partition) -> Step<
 
 impl Reading<'_> {
     fn write_events(&self, cx: &mut Context<'_>) -> Step<()> {
-        let (_, Some(_)) = latest(cx, self.partition)? else { return Ok(()) };
-        let bounds = self.is_numbered.then(|| kafka_backup::bounds(cx, self.partition)).transpose()?;
+        let (_, Some(_)) = latest(cx, self.states, self.partition)? else { return Ok(()) };
+        let bounds =
+            self.is_numbered.then(|| kafka_backup::bounds(cx, self.states, self.partition)).transpose()?;
         let next_seq = self.write_ready(cx, 0, None)?;
         bounds.into_iter().try_for_each(|bounds| write(cx, self.call, BackupRecord::Kafka(bounds)))?;
-        let (began, Some(end_offset)) = latest(cx, self.partition)? else { return Ok(()) };
+        if let States::Frozen(_) = self.states {
+            return self.write_frozen_scheduled(cx);
+        }
+        let (began, Some(end_offset)) = latest(cx, self.states, self.partition)? else { return Ok(()) };
         let tally = Tally { end_offset, owed: PersistentMap::default(), recorded: PersistentMap::default() };
         let tally = self.write_scheduled(cx, tally)?;
         let tally = self.write_changed(cx, began, tally)?;
@@ -260,10 +323,11 @@ impl Reading<'_> {
         cx.repeat(from, |cx, next| {
             let query =
                 FateQuery::Rows(EventsQuery::Endings { topic: self.partition.state_name(), from: *next });
-            let view = topics::fates(cx, self.partition, &query)?;
+            let view = self.states.fates(cx, self.partition, &query)?;
             let FateView::Rows(EventsView::Endings { rows, is_end }, statuses) = &*view else {
                 return Ok(Next::Done);
             };
+            let arrivals = cx.each(self.forwards, |cx, forward| self.arrivals(cx, forward, rows))?;
             cx.repeat(0, |cx, index| {
                 let Some(((row, endings), statuses)) = rows.get(*index).zip(statuses.get(*index)) else {
                     return Ok(Next::Done);
@@ -274,7 +338,17 @@ impl Reading<'_> {
                 {
                     return Ok(Next::Again);
                 }
-                let endings = endings.iter().cloned().zip(statuses.deliveries.iter().copied()).collect();
+                let mut endings: Vec<_> =
+                    endings.iter().cloned().zip(statuses.deliveries.iter().copied()).collect();
+                for (forward, seqs) in self.forwards.iter().zip(arrivals.iter()) {
+                    // The cut lies between the arrival and its acknowledgement, so a restore would forward it again.
+                    if seqs.contains(&row.seq) {
+                        endings.push((
+                            Ending { group: forward.group.clone(), dead: None },
+                            EventStatus::Processed,
+                        ));
+                    }
+                }
                 self.write_event(
                     cx,
                     (row.offset, row.due_ms, row.stored),
@@ -285,6 +359,47 @@ impl Reading<'_> {
             *next = rows.last().map_or(*next, |(row, _)| row.seq + 1);
             Ok(Next::again_if(!is_end))
         })
+    }
+
+    /// Returns the sequence numbers of the rows that the target has, and that the endpoint has not finished.
+    fn arrivals(
+        &self,
+        cx: &mut Context<'_>,
+        forward: &Forward,
+        rows: &[(KeptView, Vec<Ending>)],
+    ) -> Step<SortedSet<u64>> {
+        let unfinished =
+            rows.iter().filter(|(_, endings)| endings.iter().all(|ending| ending.group != forward.group));
+        let seqs: Vec<u64> = unfinished.map(|(row, _)| row.seq).collect();
+        let mut arrived = SortedSet::new();
+        if seqs.is_empty() {
+            return Ok(arrived);
+        }
+        let source = Source { partition: self.partition.id.unsigned_abs(), group: forward.group.clone() };
+        let query = |topic| {
+            BuiltinQuery::fates(&FateQuery::Arrived { topic, source: source.clone(), seqs: seqs.clone() })
+        };
+        for view in self.states.views(cx, &forward.targets, query)?.iter() {
+            match view.fates() {
+                Some(FateView::Arrived(seqs)) => arrived.extend(seqs),
+                // The partition has never been used.
+                Some(FateView::Unknown) => {}
+                _ => return Err(Refused::unexpected(view).into()),
+            }
+        }
+        Ok(arrived)
+    }
+
+    fn write_frozen_scheduled(&self, cx: &mut Context<'_>) -> Step<()> {
+        cx.repeat(None, |cx, after| {
+            let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
+            let (_, view) = self.states.view(cx, self.partition, query)?;
+            let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
+            cx.each(rows, |cx, row| self.write_event(cx, (row.offset, row.due_ms, row.stored), None))?;
+            *after = rows.last().map(|last| (last.due_ms, last.offset));
+            Ok(Next::again_if(after.is_some()))
+        })?;
+        Ok(())
     }
 
     /// The client of the backup that holds the room may have stopped reading, so the wait has an end.
@@ -343,7 +458,7 @@ impl Reading<'_> {
     /// Writes the missing events of the names that were moved or replaced after op `since`.
     fn write_changed(&self, cx: &mut Context<'_>, since: Op, tally: Tally) -> Step<Tally> {
         let topic = &self.partition.state_name();
-        let (until, _) = latest(cx, self.partition)?;
+        let (until, _) = latest(cx, self.states, self.partition)?;
         let names = cx.scope(|cx| {
             let (_, names) = cx.collect(since.next(), |cx, next, names| {
                 if *next > until {
@@ -391,7 +506,7 @@ impl Reading<'_> {
         (offset, due_ms, stored): (u64, i64, Stored),
         ready: Option<Ready>,
     ) -> Step<()> {
-        cx.emit(self.call, |cx| {
+        emit(cx, self.call, |cx| {
             let (accepted_at, mut event) = cx.next_event(self.partition.group, stored)?;
             let origin = self.partition.origin_of(offset, accepted_at, &event);
             event.fields_mut().origin = Some(origin);
@@ -438,7 +553,16 @@ fn changed_events<'a>(entry: &'a Entry, topic: &'a str) -> impl Iterator<Item = 
 }
 
 fn write(cx: &mut Context<'_>, call: CallId, record: BackupRecord) -> Step<()> {
-    cx.emit(call, |_| Ok((item(record.clone()), RECORD_BYTES)))
+    emit(cx, call, |_| Ok((item(record.clone()), RECORD_BYTES)))
+}
+
+fn emit(
+    cx: &mut Context<'_>,
+    call: CallId,
+    make: impl FnMut(&mut Context<'_>) -> Step<(Item, usize)>,
+) -> Step<()> {
+    cx.emit(call, make)?;
+    cx.once(|shared| shared.router.note_progress(&shared.scheduler, call))
 }
 
 fn item(record: BackupRecord) -> Item {

@@ -1,16 +1,17 @@
 //! The part of backups and restores that concerns Kafka clients: settings, offsets and committed offsets.
 //!
-//! Committed offsets are read before the events and restored after them. A restored group may therefore
-//! read a record again, but skips none.
+//! Committed offsets are restored after the events. Without a cut they are read before the events, so a restored
+//! group may read a record again, but skips none.
 
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::coordinator::MemberRef;
-use chronon_core::events::LogCommand;
+use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, MemberRef, TopicPartition};
 use chronon_core::events::internal::EventData;
+use chronon_core::events::{FateQuery, FateView, LogCommand};
 use chronon_core::model::Retention;
 
+use super::cut::States;
 use crate::access::Viewer;
 use crate::api::internal::{
     CommitOffsets, ConfigureLog, DescribeKafkaGroup, KafkaRecord, KnownTopic, Partition, Refused,
@@ -18,14 +19,33 @@ use crate::api::internal::{
 };
 use crate::coordination::groups;
 use crate::logs::admin;
-use crate::task::{Context, Step};
+use crate::task::{Context, Next, Step};
 use crate::{records, topics};
 
 /// Returns the committed offsets in some topics.
 pub(super) fn committed_offsets(
     cx: &mut Context<'_>,
+    states: &States,
     topics: &[Arc<KnownTopic>],
 ) -> Step<Arc<Vec<KafkaRecord>>> {
+    let is_included = |(name, position): &TopicPartition| {
+        topics.iter().any(|known| known.name == *name && *position < known.topic.partitions)
+    };
+    if let States::Frozen(cut) = states {
+        let (_, records) = cx.collect(String::new(), |cx, after, records| {
+            let query = CoordinatorQuery::DecidedOffsetsAfter(after.clone());
+            let (group, mut offsets) = match cut.ask_coordinator(cx, &query)? {
+                CoordinatorAnswer::Offsets(Some(found)) => found,
+                CoordinatorAnswer::Offsets(None) => return Ok(Next::Done),
+                other => return Err(Refused::unexpected(&other).into()),
+            };
+            after.clone_from(&group);
+            offsets.retain(|(at, _)| is_included(at));
+            records.extend((!offsets.is_empty()).then_some(KafkaRecord::Offsets { group, offsets }));
+            Ok(Next::Again)
+        })?;
+        return Ok(records);
+    }
     if cx.config().assumes_no_coordinator {
         return Ok(Arc::default());
     }
@@ -36,9 +56,7 @@ pub(super) fn committed_offsets(
             let mut offsets = Vec::from_iter(
                 groups::describe(cx, &Viewer::default(), &call)?.into_iter().flat_map(|of| of.group.offsets),
             );
-            offsets.retain(|((name, at), _)| {
-                topics.iter().any(|known| known.name == *name && *at < known.topic.partitions)
-            });
+            offsets.retain(|(at, _)| is_included(at));
             Ok((!offsets.is_empty()).then_some(KafkaRecord::Offsets { group: call.group, offsets }))
         })?;
         Ok(Arc::new(records.iter().flatten().cloned().collect()))
@@ -57,8 +75,14 @@ pub(super) fn numbered_topics(topics: &[Arc<KnownTopic>], committed: &[KafkaReco
     logs.chain(offsets.map(|((name, _), _)| name)).cloned().collect()
 }
 
-pub(super) fn bounds(cx: &mut Context<'_>, partition: &Partition) -> Step<KafkaRecord> {
-    let page = topics::read_log(cx, partition.group, topics::log_read(partition, 0, 0))?;
+pub(super) fn bounds(cx: &mut Context<'_>, states: &States, partition: &Partition) -> Step<KafkaRecord> {
+    let query = FateQuery::Logs { reads: vec![topics::log_read(partition, 0, 0)], bytes_max: 0 };
+    let view = states.fates(cx, partition, &query)?;
+    let FateView::Logs(pages) = &*view else { return Err(Refused::unexpected(&view).into()) };
+    let page = pages
+        .first()
+        .filter(|page| !page.is_deleted)
+        .ok_or_else(|| Refused::no_topic(&partition.topic.name))?;
     Ok(KafkaRecord::Bounds {
         partition: (partition.topic.name.clone(), partition.position()),
         start: page.start,

@@ -2,6 +2,7 @@
 
 mod backup;
 mod clock;
+mod cut;
 mod kafka_backup;
 mod membership;
 mod redrive;

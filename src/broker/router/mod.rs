@@ -5,6 +5,7 @@
 //! and each attempt has a new [`RequestId`], so a late answer to an earlier attempt is ignored.
 
 mod commands;
+mod freezes;
 mod holders;
 mod lookups;
 mod queries;
@@ -18,10 +19,12 @@ use chronon_core::node::AdminRequest;
 use chronon_core::types::{GroupId, NodeId};
 use chronon_status::StatusReport;
 
+use crate::api::internal::CallId;
 use crate::config::Config;
 use crate::io::{Effect, NodeReply, NodeRequest, RequestId};
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 use commands::{CommandJob, SessionPool};
+use freezes::Lease;
 use holders::Holders;
 use lookups::{LookupJob, Lookups};
 use queries::QueryJob;
@@ -43,6 +46,7 @@ pub(crate) struct Router {
     /// The tasks that share a long poll, by its group and encoded query.
     shared_polls: SortedMap<(GroupId, Vec<u8>), Vec<Waiter>>,
     lookups: Lookups,
+    leases: SortedMap<CallId, Lease>,
     /// The answers so far to each request for the status of all nodes, and the number that is missing.
     surveys: SortedMap<Waiter, (SortedMap<NodeId, Option<StatusReport>>, usize)>,
 }
@@ -86,6 +90,7 @@ impl Router {
             pools,
             shared_polls,
             lookups,
+            leases: SortedMap::new(),
             surveys,
         }
     }
@@ -145,11 +150,13 @@ impl Router {
             }
         }
         self.expire_queued_commands(scheduler);
+        self.renew_frozen(scheduler);
     }
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let queued = self.pools.values().filter_map(SessionPool::deadline);
-        queued.chain(self.deadlines.first().map(|(at, _)| *at)).min()
+        let renewals = self.leases.values().map(|lease| lease.renews_at);
+        queued.chain(renewals).chain(self.deadlines.first().map(|(at, _)| *at)).min()
     }
 
     fn continue_job(

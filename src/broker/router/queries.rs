@@ -19,6 +19,8 @@ pub(super) struct QueryJob {
     /// `None` for a shared long poll.
     waiter: Option<Waiter>,
     group: GroupId,
+    /// The only node that can answer, if it is not any holder.
+    node: Option<NodeId>,
     body: Blob,
     freshness: Freshness,
     until: Duration,
@@ -42,8 +44,31 @@ impl Router {
         let until = scheduler.now + self.config.timeouts.request;
         self.attempt_query(
             scheduler,
-            QueryJob { waiter: Some(waiter), group, body, freshness, until, at_least: None },
+            QueryJob { waiter: Some(waiter), group, node: None, body, freshness, until, at_least: None },
         );
+    }
+
+    /// Queries one replica, and retries there for `patience`.
+    pub(super) fn query_replica(
+        &mut self,
+        scheduler: &mut Scheduler,
+        waiter: Waiter,
+        (group, node): (GroupId, NodeId),
+        body: Blob,
+        freshness: Freshness,
+        patience: Duration,
+    ) {
+        let until = scheduler.now + patience;
+        let job = QueryJob {
+            waiter: Some(waiter),
+            group,
+            node: Some(node),
+            body,
+            freshness,
+            until,
+            at_least: None,
+        };
+        self.attempt_query(scheduler, job);
     }
 
     /// Wakes `waiter` when a long poll ends for any reason. All tasks that wait for the same query
@@ -69,7 +94,7 @@ impl Router {
         let until = scheduler.now + self.config.timeouts.request;
         self.attempt_query(
             scheduler,
-            QueryJob { waiter: None, group, body, freshness, until, at_least: None },
+            QueryJob { waiter: None, group, node: None, body, freshness, until, at_least: None },
         );
         Ok(())
     }
@@ -82,6 +107,9 @@ impl Router {
         };
         // The driver matches the answer by the request's id, so the number is unused.
         let query = Query { number: 0, group, about: About::State, body: job.body.clone(), freshness };
+        if let Some(node) = job.node {
+            return self.send(scheduler, node, NodeRequest::Query(query), held, Job::Query(job));
+        }
         let seen = self.holders.as_ref().map(|holders| holders.seen.get(&group).copied().unwrap_or_default());
         let is_retry = std::mem::replace(&mut job.at_least, seen).is_some();
         let node = if is_retry { self.likely_primary(group) } else { self.reader(group) };
@@ -109,7 +137,7 @@ impl Router {
                 Err(Failure::Unavailable(why))
             }
             _ if scheduler.now < job.until => {
-                if self.holders.is_some() {
+                if self.holders.is_some() && job.node.is_none() {
                     self.try_next_node(job.group, node);
                 }
                 return self.pause(scheduler, Job::Query(job));
@@ -129,6 +157,8 @@ impl Router {
     fn end_query(&mut self, scheduler: &mut Scheduler, job: &QueryJob, result: Result<(Op, Blob), Failure>) {
         let has_timed_out = result.is_err() && scheduler.now >= job.until;
         match (job.freshness, has_timed_out) {
+            // The silence of one replica says nothing about its group.
+            _ if job.node.is_some() => {}
             (Freshness::Linearizable, false) => self.stalls.note_answer(job.group),
             // A call may begin with a stale read, and never get to a command. Without placement, that read
             // has asked only the local replica, which says nothing about the group.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::events::internal::{Encoding, FamilyAnswer};
+use chronon_core::kernel::internal::{FreezeAnswer, FreezeRequest};
 use chronon_core::node::Freshness;
-use chronon_core::types::{Blob, GroupId};
+use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::journal::{Context, Next, Step, Value};
 use super::requests::{WRONG_OUTCOME, decoded_answer, encoded, refused};
@@ -52,6 +53,37 @@ impl Context<'_> {
             Ok(decoded_answer(answer, codec::decode)
                 .map_err(|failure| refused(&failure))
                 .and_then(|(_, view)| select(view)))
+        })
+    }
+
+    /// Returns the primary of each group, as a linearizable query finds it.
+    #[track_caller]
+    pub(crate) fn locate_each(&mut self, groups: &[GroupId]) -> Step<Arc<Vec<NodeId>>> {
+        let query = |group: &GroupId| (*group, BuiltinQuery::freeze(&FreezeRequest::Locate));
+        self.in_rounds(groups, Patience::Full, querying(query, Patience::Full), |answer| match freeze_answer(
+            answer,
+        )? {
+            (_, FreezeAnswer::Primary(node)) => Ok(node),
+            (_, other) => Err(Refused::unexpected(&other)),
+        })
+    }
+
+    /// Sends a request about a frozen state for each item. Returns the selected part of each answer, or the
+    /// first failure.
+    #[track_caller]
+    pub(crate) fn ask_frozen_each<I, T: Value>(
+        &mut self,
+        items: &[I],
+        request: impl Fn(&I) -> ((GroupId, NodeId), FreezeRequest),
+        select: impl Fn(Op, FreezeAnswer) -> Result<T, Refused>,
+    ) -> Step<Arc<Vec<T>>> {
+        let begin = |shared: &mut Shared, waiter: Waiter, item: &I| {
+            let (replica, request) = request(item);
+            shared.router.ask_frozen(&mut shared.scheduler, waiter, replica, &request);
+        };
+        self.in_rounds(items, Patience::Full, begin, |answer| {
+            let (op, answer) = freeze_answer(answer)?;
+            select(op, answer)
         })
     }
 
@@ -133,6 +165,12 @@ fn querying<I>(
         }
         shared.router.query(&mut shared.scheduler, waiter, group, encoded(&query), Freshness::Linearizable);
     }
+}
+
+fn freeze_answer(answer: Answered) -> Result<(Op, FreezeAnswer), Refused> {
+    let (op, body) = answer.map_err(|failure| refused(&failure))?;
+    let outdated = || Refused::Unavailable("a node runs an earlier version; upgrade it".to_owned());
+    Ok((op, FreezeAnswer::from_body(body.as_slice()).ok_or_else(outdated)?))
 }
 
 fn executing<I>(

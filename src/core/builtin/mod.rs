@@ -12,6 +12,7 @@ use crate::demos::bank::{Bank, BankError, BankState};
 use crate::demos::post::{Post, PostError, PostState};
 use crate::demos::register::{RegisterError, RegisterState, Registers};
 use crate::events::{Events, EventsError, EventsState};
+use crate::kernel::internal::FreezeRequest;
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::types::{GroupInit, Op, Timestamp};
 use model::{Query, View};
@@ -210,6 +211,16 @@ impl ChrApplication for Builtin {
             Some(Query::Events(state, query)) => Events.is_query_ready(state, query),
             Some(Query::Fates(state, query)) => state.has_fate_news(&query),
             _ => true,
+        }
+    }
+
+    fn freeze_request(&self, state: &BuiltinState, request: &BuiltinQuery) -> Option<FreezeRequest> {
+        match state {
+            BuiltinState::Catalog(_) | BuiltinState::Events(_) => request.freeze_request(),
+            BuiltinState::Bank(_)
+            | BuiltinState::Post(_)
+            | BuiltinState::Register(_)
+            | BuiltinState::Unknown => None,
         }
     }
 

@@ -139,7 +139,7 @@ impl Coordinator {
         })
     }
 
-    fn holders_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a TransactionKey> {
+    pub(super) fn holders_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a TransactionKey> {
         let from = self.holders.range(Bound::Included(&(name.into(), 0)));
         from.take_while(move |((of, _), _)| of == name).map(|(_, key)| key)
     }

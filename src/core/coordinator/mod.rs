@@ -123,6 +123,9 @@ impl Coordinator {
             CoordinatorQuery::PreparedAfter(number) => {
                 CoordinatorAnswer::Prepared(self.prepared_after(*number))
             }
+            CoordinatorQuery::DecidedOffsetsAfter(name) => {
+                CoordinatorAnswer::Offsets(self.decided_offsets_after(name))
+            }
             CoordinatorQuery::Decided => CoordinatorAnswer::Decided(
                 (!self.decided.is_empty())
                     .then(|| self.decisions(u64::MAX, |group| cluster.has_group(group))),

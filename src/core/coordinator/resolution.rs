@@ -1,9 +1,11 @@
 //! The steps of a transaction after its decision: its groups apply that, and then its offsets take effect.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound;
 
-use super::commands::TransactionKey;
+use super::commands::{CommittedOffset, TopicPartition, TransactionKey};
 use super::error::{IDLE_MAX, OUTCOMES_MAX, Phase};
 use super::records::Transaction;
 use super::views::{Decisions, TransactionView};
@@ -78,6 +80,30 @@ impl Coordinator {
         Decisions { floor: self.unfinished.first().map_or(0, |(number, _)| *number), groups }
     }
 
+    /// Returns the next Kafka group, with the offsets that it has once the decided transactions are complete.
+    pub(super) fn decided_offsets_after(
+        &self,
+        after: &String,
+    ) -> Option<(String, Vec<(TopicPartition, CommittedOffset)>)> {
+        let stored = self.groups.range(Bound::Excluded(after)).next().map(|(name, _)| name.clone());
+        // A group's first offsets may be those of a transaction.
+        let last_holder = (after.clone(), u64::MAX);
+        let held =
+            self.holders.range(Bound::Excluded(&last_holder)).next().map(|((name, _), _)| name.clone());
+        let name = stored.into_iter().chain(held).min()?;
+        let mut offsets = self.groups.get(&name).map(|group| group.offsets.clone()).unwrap_or_default();
+        for known in self.holders_of(&name).filter_map(|key| self.transactions.get(key)) {
+            let Some(revision) = known.decided.filter(|_| known.phase == Phase::Committed) else { continue };
+            for (at, offset) in known.offsets.get(&name).into_iter().flatten() {
+                if offsets.get(at).is_none_or(|(_, stored_at)| *stored_at < revision) {
+                    offsets.insert(at.clone(), (offset.clone(), revision));
+                }
+            }
+        }
+        let offsets = offsets.into_iter().map(|(at, (offset, _))| (at, offset)).collect();
+        Some((name, offsets))
+    }
+
     fn release_offsets(&mut self, known: &mut Transaction, revision: u64, now: Timestamp) {
         assert!(!known.is_unfinished(), "only a complete transaction releases its offsets");
         for (name, offsets) in core::mem::take(&mut known.offsets) {
@@ -90,6 +116,14 @@ impl Coordinator {
             group.used_at = now;
             self.advance_group(name, group, now);
         }
+    }
+}
+
+impl Decisions {
+    /// Unstable: returns true if later decisions may be missing, because the answer has reached its limit.
+    #[doc(hidden)]
+    pub fn may_be_partial(&self) -> bool {
+        self.groups.values().map(Vec::len).sum::<usize>() >= DECISIONS_MAX
     }
 }
 

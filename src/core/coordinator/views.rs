@@ -28,6 +28,10 @@ pub enum CoordinatorQuery {
     Decided,
     /// Lists a page of the prepared transactions whose numbers are higher than this one.
     PreparedAfter(u64),
+    /// Reads the offsets of the first group whose name sorts after this one, as they will be once the decided
+    /// transactions are complete. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    DecidedOffsetsAfter(String),
 }
 
 /// The result of a command or a query.
@@ -59,6 +63,9 @@ pub enum CoordinatorAnswer {
     Group(KafkaGroup),
     /// Prepared transactions, oldest first. An empty page is the last.
     Prepared(Vec<PreparedTransaction>),
+    /// A group's name and offsets, or `None` after the last group.
+    #[doc(hidden)]
+    Offsets(Option<(String, Vec<(TopicPartition, CommittedOffset)>)>),
 }
 
 /// A join or a sync that waits.

@@ -91,6 +91,11 @@ impl ForwardDedup {
         self.received.get(&grant.seq).is_some() || self.is_over(grant)
     }
 
+    /// Returns true if a further delivery of this event would be ignored, because it has arrived.
+    pub(in crate::events) fn has_accepted(&self, seq: u64) -> bool {
+        self.received.get(&seq).is_some_and(|received| received.refused.is_none())
+    }
+
     /// Returns the result for a delivery if it is already decided. The inner `None` means that the
     /// event has arrived or the delivery has finished; no forwarder waits for a finished one.
     pub(in crate::events) fn known(&mut self, grant: GrantId) -> Option<Option<PublishOutcome>> {

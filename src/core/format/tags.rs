@@ -25,6 +25,10 @@ pub(crate) const LAYOUT_QUERY: u8 = b'L';
 pub(crate) const PLACEMENT_QUERY: u8 = b'P';
 pub(crate) const ENTRIES_QUERY: u8 = b'T';
 
+// The node's own queries, to the catalog or the event database, and its answers.
+pub(crate) const FREEZE_QUERY: u8 = b'F';
+pub(crate) const FREEZE_ANSWER: u32 = 0x46 << 16;
+
 /// Splits a command's body into its tag and the rest.
 pub(crate) fn split(body: &[u8]) -> Option<(u32, &[u8])> {
     body.split_first_chunk().map(|(tag, rest)| (u32::from_le_bytes(*tag), rest))

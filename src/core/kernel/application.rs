@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, wire};
+use crate::kernel::freeze::FreezeRequest;
 use crate::kernel::side_effect::{Place, SideEffect, SideEffectId, SideEffectOutcome};
 use crate::model::Feature;
 use crate::types::{GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, Timestamp};
@@ -251,6 +252,12 @@ pub trait ChrApplication: Clone {
     #[deprecated(note = "renamed to `is_query_ready`")]
     fn has_news(&self, _state: &Self::State, _request: &Self::QueryRequest) -> bool {
         true
+    }
+
+    /// Unstable: returns the request for a frozen state that a query carries. The node then answers it.
+    #[doc(hidden)]
+    fn freeze_request(&self, _state: &Self::State, _request: &Self::QueryRequest) -> Option<FreezeRequest> {
+        None
     }
 
     /// Returns the oldest op whose log entry the state still refers to, or `None` (the default) if

@@ -10,6 +10,8 @@ mod authority;
 mod command;
 mod dead;
 mod executor;
+mod format;
+mod freeze;
 mod halt;
 mod leases;
 mod manager;
@@ -22,6 +24,14 @@ mod snapshot_reader;
 #[cfg(test)]
 mod tests;
 mod turns;
+
+/// Unstable items for the other crates of Chronon. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::freeze::{
+        FREEZE_LEASE, FREEZE_PAUSE_MAX, FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest,
+    };
+}
 
 pub use application::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 /// The former name of [`Authority`].

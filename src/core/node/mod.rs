@@ -14,6 +14,7 @@ mod config;
 mod digests;
 mod divergence;
 mod format;
+mod freezes;
 mod group;
 mod halts;
 mod heartbeat;
@@ -295,6 +296,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 for group in &running.groups {
                     due = Monotonic::sooner(due, group.replica.deadline());
                     due = Monotonic::sooner(due, self.wakeup_deadline(running, group));
+                    due = Monotonic::sooner(due, group.queries.freezes.pauses_until());
                     if group.halted().is_none() {
                         due = Monotonic::sooner(due, group.side_effects.deadline(pace(&self.config)));
                     }
@@ -375,6 +377,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     if is_heartbeat_due {
                         group.judge_own_use(ctx, disk_owes_since);
                     }
+                    group.queries.freezes.expire(now);
                     // Due side effects are started when the group settles.
                     if group.replica.deadline().is_some_and(|at| at <= now) {
                         group.replica.fire_timers(ctx);

@@ -2,7 +2,7 @@
 //!
 //! A stale query is answered at once. A linearizable query waits for a read index, and then for the
 //! state to reach that index. A long poll waits until the application reports it as ready, or until
-//! its timeout.
+//! its timeout. A request for a frozen state waits in the same ways.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -10,7 +10,9 @@ use alloc::vec::Vec;
 use super::{Lifecycle, Node, NodeEffects};
 use crate::codec;
 use crate::consensus::{ReadTicket, Replica};
+use crate::kernel::internal::FreezeRequest;
 use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt};
+use crate::node::freezes::Freezes;
 use crate::node::io::{About, Freshness, NodeEffect, Query, QueryAnswer, Route};
 use crate::types::{Blob, GroupId, Mark, Marks, Monotonic, Nanos, Op, u64_of};
 
@@ -23,6 +25,7 @@ pub(in crate::node) struct Queries<A: ChrApplication> {
     awaiting: Vec<LongPoll<A>>,
     /// The applied op at which the long polls were last checked.
     looked_at: Op,
+    pub freezes: Freezes<A>,
 }
 
 #[derive(Clone)]
@@ -50,21 +53,28 @@ struct LongPoll<A: ChrApplication> {
 enum DecodedQuery<A: ChrApplication> {
     State(A::QueryRequest),
     Dead(DeadQuery),
+    Freeze(FreezeRequest),
 }
 
 impl<A: ChrApplication> DecodedQuery<A> {
     /// Returns true if a long poll can be answered now. A panic counts as an answer.
-    fn is_query_ready(&self, executor: &Executor<A>) -> bool {
+    fn is_query_ready(&self, executor: &Executor<A>, freezes: &Freezes<A>) -> bool {
         match self {
             Self::State(request) => executor.is_query_ready(request).unwrap_or(true),
             Self::Dead(_) => true,
+            Self::Freeze(request) => freezes.is_ready(request),
         }
     }
 
-    fn read(query: &Query) -> Result<Self, QueryAnswer> {
+    fn read(query: &Query, executor: &Executor<A>) -> Result<Self, QueryAnswer> {
         let body = query.body.as_slice();
         let read = match query.about {
-            About::State => codec::decode(body).map(Self::State),
+            About::State => codec::decode(body).map(|request| {
+                match executor.application().freeze_request(executor.state(), &request) {
+                    Some(freeze) => Self::Freeze(freeze),
+                    None => Self::State(request),
+                }
+            }),
             About::Dead => codec::decode(body).map(Self::Dead),
         };
         read.map_err(|_| QueryAnswer::Malformed)
@@ -73,7 +83,12 @@ impl<A: ChrApplication> DecodedQuery<A> {
 
 impl<A: ChrApplication> Default for Queries<A> {
     fn default() -> Self {
-        Self { waiting: VecDeque::new(), awaiting: Vec::new(), looked_at: Op::GENESIS }
+        Self {
+            waiting: VecDeque::new(),
+            awaiting: Vec::new(),
+            looked_at: Op::GENESIS,
+            freezes: Freezes::default(),
+        }
     }
 }
 
@@ -87,6 +102,7 @@ impl<A: ChrApplication> Queries<A> {
         effects: &mut NodeEffects,
         marks: &mut dyn Marks,
     ) {
+        self.freezes.follow(executor);
         let indexed = self.waiting.partition_point(|waiting| waiting.index.is_some());
         for waiting in self.waiting.range_mut(indexed..) {
             let Some(index) = replica.read_index(waiting.ticket) else { break };
@@ -102,26 +118,34 @@ impl<A: ChrApplication> Queries<A> {
             index => index.is_some(),
         };
         while let Some(Waiting { route, number, request, .. }) = self.waiting.pop_front_if(&mut is_ready) {
-            effects.push(NodeEffect::Answer { route, number, answer: answer(executor, request) });
+            if let DecodedQuery::Freeze(FreezeRequest::Confirm(id)) = &request {
+                self.freezes.confirm(*id, executor);
+            }
+            let answer = answer(replica, executor, &self.freezes, request);
+            effects.push(NodeEffect::Answer { route, number, answer });
         }
         if self.looked_at != executor.applied() {
             self.looked_at = executor.applied();
-            let is_over = |awaiting: &LongPoll<A>| awaiting.request.is_query_ready(executor);
-            self.answer_long_polls(is_over, executor, effects);
+            let is_over = |awaiting: &LongPoll<A>, freezes: &Freezes<A>| {
+                awaiting.request.is_query_ready(executor, freezes)
+            };
+            self.answer_long_polls(is_over, replica, executor, effects);
         }
     }
 
     /// Answers the long polls that satisfy `is_over`.
     fn answer_long_polls(
         &mut self,
-        mut is_over: impl FnMut(&LongPoll<A>) -> bool,
+        mut is_over: impl FnMut(&LongPoll<A>, &Freezes<A>) -> bool,
+        replica: &Replica,
         executor: &Executor<A>,
         effects: &mut NodeEffects,
     ) {
         for LongPoll { route, number, request, .. } in
-            self.awaiting.extract_if(.., |awaiting| is_over(awaiting))
+            self.awaiting.extract_if(.., |awaiting| is_over(awaiting, &self.freezes))
         {
-            effects.push(NodeEffect::Answer { route, number, answer: answer(executor, request) });
+            let answer = answer(replica, executor, &self.freezes, request);
+            effects.push(NodeEffect::Answer { route, number, answer });
         }
     }
 
@@ -131,6 +155,7 @@ impl<A: ChrApplication> Queries<A> {
     }
 
     pub(in crate::node) fn end_all(&mut self, answer: &QueryAnswer, effects: &mut NodeEffects) {
+        self.freezes = Freezes::default();
         let waiting = self.waiting.drain(..).map(|waiting| (waiting.route, waiting.number));
         let awaiting = self.awaiting.drain(..).map(|awaiting| (awaiting.route, awaiting.number));
         for (route, number) in waiting.chain(awaiting) {
@@ -148,18 +173,29 @@ impl<A: ChrApplication> Queries<A> {
     }
 }
 
-fn answer<A: ChrApplication>(executor: &Executor<A>, asked: DecodedQuery<A>) -> QueryAnswer {
-    let body = match asked {
+fn answer<A: ChrApplication>(
+    replica: &Replica,
+    executor: &Executor<A>,
+    freezes: &Freezes<A>,
+    asked: DecodedQuery<A>,
+) -> QueryAnswer {
+    let (op, body) = match asked {
         DecodedQuery::State(request) => match executor.query(request) {
-            Ok(response) => codec::encode(&response),
+            Ok(response) => (executor.applied(), codec::encode(&response)),
             Err(what) => return QueryAnswer::Panicked { what },
         },
-        DecodedQuery::Dead(question) => codec::encode(&executor.outbox().dead().query(&question)),
+        DecodedQuery::Dead(question) => {
+            (executor.applied(), codec::encode(&executor.outbox().dead().query(&question)))
+        }
+        DecodedQuery::Freeze(request) => match freezes.answer(&request, replica) {
+            Ok((op, answer)) => (op, answer.body()),
+            Err(failure) => return failure,
+        },
     };
     if u64_of(body.len()) > u64::from(ANSWER_BYTES_MAX) {
         return QueryAnswer::TooLong { max: ANSWER_BYTES_MAX };
     }
-    QueryAnswer::State { op: executor.applied(), body: Blob::from(body) }
+    QueryAnswer::State { op, body: Blob::from(body) }
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -183,7 +219,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return Err(QueryAnswer::Busy);
         }
         let group = self.group(query.group).ok_or(QueryAnswer::UnknownGroup)?;
-        let request = DecodedQuery::read(query)?;
+        let request = DecodedQuery::read(query, group.executor())?;
         // The disk may have been wiped and have lost state that this node showed before. Only a
         // quorum can rule that out.
         if group.awaits_handshake() {
@@ -193,15 +229,19 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if let Some(halt) = group.halted() {
             return Err(QueryAnswer::Halted(halt.clone()));
         }
+        if let DecodedQuery::Freeze(freeze) = &request {
+            self.receive_freeze(query.group, freeze);
+        }
+        let group = self.group(query.group).ok_or(QueryAnswer::UnknownGroup)?;
         let waiting = group.queries.waiting.len() + group.queries.awaiting.len();
         let is_full = u64_of(waiting) >= u64::from(self.config.limits.queue_requests_max);
         let awaits_none = |freshness| match freshness {
             Freshness::Stale => true,
-            Freshness::Awaited { .. } => request.is_query_ready(group.executor()),
+            Freshness::Awaited { .. } => request.is_query_ready(group.executor(), &group.queries.freezes),
             Freshness::Linearizable => false,
         };
         if awaits_none(query.freshness) {
-            return Err(answer(group.executor(), request));
+            return Err(answer(&group.replica, group.executor(), &group.queries.freezes, request));
         }
         if is_full {
             self.marks.hit(Mark::QueriesFull);
@@ -228,6 +268,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         Ok(())
     }
 
+    fn receive_freeze(&mut self, id: GroupId, request: &FreezeRequest) {
+        let Lifecycle::Running(running) = &self.lifecycle else { return };
+        let time = self.group(id).and_then(|group| self.time_of(running, group));
+        let now = self.now.monotonic;
+        if let Some(group) = self.group_mut(id) {
+            group.receive_freeze(request, now, time);
+        }
+    }
+
     /// Returns true if the node is running, no disk rollback was detected, and the group is not
     /// waiting for a peer's snapshot.
     fn may_show(&self, group: GroupId) -> bool {
@@ -243,7 +292,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         for group in &mut running.groups {
             group.queries.expire(now, patience, effects, &mut self.marks);
             let mut queries = core::mem::take(&mut group.queries);
-            queries.answer_long_polls(|awaiting| awaiting.until <= now, group.executor(), effects);
+            queries.answer_long_polls(
+                |awaiting, _| awaiting.until <= now,
+                &group.replica,
+                group.executor(),
+                effects,
+            );
             group.queries = queries;
         }
     }

@@ -15,6 +15,7 @@ use crate::codec;
 use crate::coordinator::{Coordinated, CoordinatorQuery};
 use crate::events::{FateQuery, FateView};
 use crate::format::tags;
+use crate::kernel::internal::FreezeRequest;
 use crate::placement::{MapQuery, MapView};
 use crate::types::Blob;
 
@@ -87,6 +88,19 @@ impl BuiltinQuery {
     /// Wraps a query for the catalog's coordinator in the same way.
     pub fn coordinator(query: &CoordinatorQuery) -> Self {
         Self::Value { key: Blob::from(codec::encode(&(tags::COORDINATOR_QUERY, query))) }
+    }
+
+    /// Unstable: wraps a request for a frozen state in the same way. Only builds that support schema 3 know it.
+    #[doc(hidden)]
+    pub fn freeze(request: &FreezeRequest) -> Self {
+        Self::Value { key: Blob::from(codec::encode(&(tags::FREEZE_QUERY, request))) }
+    }
+
+    /// Unstable: unwraps [`Self::freeze`].
+    #[doc(hidden)]
+    pub fn freeze_request(&self) -> Option<FreezeRequest> {
+        let Self::Value { key } = self else { return None };
+        codec::decode(key.as_slice().strip_prefix(&[tags::FREEZE_QUERY])?).ok()
     }
 
     /// Wraps a query for the catalog's access state in the same way.

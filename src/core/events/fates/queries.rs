@@ -99,6 +99,17 @@ pub enum FateQuery {
         /// The consumer group.
         group: String,
     },
+    /// Selects the events of a source that were forwarded to this partition. Only builds that support schema 3
+    /// know this query.
+    #[doc(hidden)]
+    Arrived {
+        /// The topic.
+        topic: String,
+        /// The source.
+        source: Source,
+        /// The sequence numbers there of events that the source has not finished.
+        seqs: Vec<u64>,
+    },
 }
 
 /// The answer to a [`FateQuery`].
@@ -141,6 +152,9 @@ pub enum FateView {
     /// The time of the consumer group's last settlement that came too late.
     #[doc(hidden)]
     StaleSettlement(Option<Timestamp>),
+    /// The selected sequence numbers.
+    #[doc(hidden)]
+    Arrived(Vec<u64>),
 }
 
 /// The events that one partition knows under a name.

@@ -49,6 +49,11 @@ impl EventsState {
                 let found = partition.recurring.values().find(|known| known.name == *name);
                 FateView::Schedule(found.map(|known| partition.recurring_seen(known)))
             }),
+            FateQuery::Arrived { topic, source, seqs } => self.partition_of(topic).map(|partition| {
+                let arrivals = partition.sources.values().find(|known| known.from.source == *source);
+                let has_arrived = |seq: &u64| arrivals.is_some_and(|known| known.has_accepted(*seq));
+                FateView::Arrived(seqs.iter().copied().filter(has_arrived).collect())
+            }),
         };
         view.unwrap_or(FateView::Unknown)
     }

@@ -16,6 +16,7 @@ use crate::collections::sorted::SortedMap;
 use crate::consensus::{Beat, Replica};
 use crate::consensus::{Context, Discard, Limits};
 use crate::engine::Engine;
+use crate::kernel::internal::FreezeRequest;
 use crate::kernel::{
     Attempt, Authority, ChrApplication, Command, Executed, Executor, Halt, Pace, SideEffectManager,
 };
@@ -222,8 +223,10 @@ impl<A: ChrApplication> Group<A> {
     /// valid state and reports nothing.
     pub(in crate::node) fn report_references(&self, engine: &mut Engine) {
         if self.halted.is_none() {
-            engine
-                .need_log(self.id(), self.releases_below().or_else(|| self.executor.oldest_referenced_op()));
+            let current = self.releases_below().or_else(|| self.executor.oldest_referenced_op());
+            // A full disk comes first. The reader of a frozen state may then miss an entry, and fail.
+            let frozen = self.queries.freezes.oldest_referenced_op().filter(|_| !engine.is_full());
+            engine.need_log(self.id(), current.into_iter().chain(frozen).min());
         }
     }
 
@@ -235,6 +238,22 @@ impl<A: ChrApplication> Group<A> {
 
     pub(in crate::node) fn executor(&self) -> &Executor<A> {
         &self.executor
+    }
+
+    /// Makes the changes that a request for a frozen state asks for. `time` is the consensus time.
+    pub(in crate::node) fn receive_freeze(
+        &mut self,
+        request: &FreezeRequest,
+        now: Monotonic,
+        time: Option<Timestamp>,
+    ) {
+        self.queries.freezes.receive(request, &self.replica, now, time);
+        self.queries.freezes.follow(&self.executor);
+    }
+
+    /// Returns true while the queued commands and a due wake-up wait for the freezing of other groups.
+    fn is_paused(&self) -> bool {
+        self.queries.freezes.pauses_until().is_some()
     }
 
     pub(in crate::node) fn discard(&mut self, discard: Discard, marks: &mut dyn Marks) {
@@ -348,7 +367,7 @@ impl<A: ChrApplication> Group<A> {
         limits: &Limits,
         time: impl FnOnce(&Self) -> Option<Timestamp>,
     ) -> bool {
-        if self.halted.is_some() {
+        if self.halted.is_some() || self.is_paused() {
             return false;
         }
         let has_work = self.side_effects.wants_to_report() || !self.queue.is_empty();
@@ -369,7 +388,7 @@ impl<A: ChrApplication> Group<A> {
     /// Prepares at most one entry. In order of priority: a due wake-up, side effect outcomes, or a
     /// batch of queued commands.
     pub(in crate::node) fn propose(&mut self, ctx: &mut Context<'_>, pace: Pace) {
-        if self.halted.is_some() {
+        if self.halted.is_some() || self.is_paused() {
             return;
         }
         if !self.replica.can_propose(ctx.limits) {

@@ -41,10 +41,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         for group in &running.groups {
             if let Some(needed) = group.releases_below() {
+                let is_frozen = group.queries.freezes.oldest_referenced_op().is_some_and(|op| op < needed);
                 self.engine.release_archive(
                     self.now.monotonic,
                     (group.id(), needed),
-                    self.holds_archives,
+                    self.holds_archives || is_frozen,
                     out,
                 );
             }

@@ -2,6 +2,7 @@
 //! restarts. The simulator tests faults.
 
 mod divergence;
+mod freezes;
 mod invalid_messages;
 mod long_poll;
 mod membership;

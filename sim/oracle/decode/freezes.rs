@@ -1,0 +1,13 @@
+//! Recognizes a broker's requests for frozen states.
+
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::codec;
+use chronon_core::kernel::internal::FreezeRequest;
+use chronon_core::node::{About, Query};
+
+pub(in crate::oracle) fn freeze_request(query: &Query) -> Option<FreezeRequest> {
+    if query.about != About::State {
+        return None;
+    }
+    codec::decode::<BuiltinQuery>(query.body.as_slice()).ok()?.freeze_request()
+}

@@ -1,0 +1,288 @@
+//! Chooses the states that a backup reads. From schema 3 on they are a *cut*: the states of the catalog and of
+//! the topics' consensus groups, frozen at one instant. [`FreezeRequest`] explains how that instant is found.
+//!
+//! The catalog is paused first, so no further transaction is decided. The groups then apply the decisions that
+//! they still lack, before they are paused too. Each transaction is thus in all frozen states or in none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::catalog::CatalogQuery;
+use chronon_core::codec;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery};
+use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView};
+use chronon_core::kernel::internal::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
+use chronon_core::model::Form;
+use chronon_core::node::Freshness;
+use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
+
+use crate::api::internal::{CallId, KnownTopic, Partition, Refused};
+use crate::shared::Shared;
+use crate::task::{Catch, Context, Next, Step, encoded};
+use crate::units::{millis, nanos};
+use crate::{coordination, topics};
+
+/// The states that a backup reads.
+#[derive(Clone)]
+pub(super) enum States {
+    Frozen(Arc<Cut>),
+    /// The current states, which change between two reads. A node of an earlier version cannot freeze one.
+    Live,
+}
+
+/// The frozen states of some groups.
+pub(super) struct Cut {
+    id: FreezeId,
+    /// The node that has each state.
+    nodes: SortedMap<GroupId, NodeId>,
+    /// The consensus time of each group whose clocks agreed.
+    times: SortedMap<GroupId, Timestamp>,
+}
+
+pub(super) type Topics = Arc<Vec<Arc<KnownTopic>>>;
+
+/// Returns the states for a backup of the topics with these names, or of all, and the topics in those states.
+pub(super) fn choose(cx: &mut Context<'_>, call: CallId, names: &[String]) -> Step<(States, Topics)> {
+    let (_, chosen) = cx.repeat((0, None), |cx, (attempts, chosen)| {
+        let current = if names.is_empty() {
+            topics::list(cx)?
+        } else {
+            cx.each(names, |cx, name| topics::existing(cx, name))?
+        };
+        let groups: Arc<[GroupId]> = cx.once(|shared| groups_of(shared, &current).into_iter().collect())?;
+        if !can_freeze(cx, &groups)? {
+            *chosen = Some((States::Live, current));
+            return Ok(Next::Done);
+        }
+        // A group without a quorum fails the backup here, before any other group is paused.
+        let primaries = locate(cx, &groups)?;
+        let pause = PAUSES[*attempts];
+        *attempts += 1;
+        match take(cx, call, &primaries, pause).and_then(|cut| with_topics(cx, cut, names)).catch()? {
+            Ok(taken) => *chosen = Some(taken),
+            Err(Refused::Unavailable(_)) if *attempts < PAUSES.len() => {
+                cx.once(|shared| shared.router.release_frozen(&mut shared.scheduler, call))?;
+                // The commands that have waited get at least as much time as the attempt has cost them.
+                cx.sleep(pause)?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(Next::again_if(chosen.is_none()))
+    })?;
+    Ok(chosen.expect("the loop ends only with a choice"))
+}
+
+impl States {
+    /// Queries a partition. Also returns the op that the answer reflects.
+    pub(super) fn view(
+        &self,
+        cx: &mut Context<'_>,
+        partition: &Partition,
+        query: EventsQuery,
+    ) -> Step<(Op, Arc<EventsView>)> {
+        let Self::Frozen(cut) = self else {
+            return topics::read(cx, partition.group, Freshness::Linearizable, query);
+        };
+        cx.scope(|cx| match cut.read(cx, partition.group, &BuiltinQuery::Events(query.clone()))? {
+            (op, BuiltinView::Events(view)) => Ok((op, Arc::new(view))),
+            (_, other) => Err(Refused::unexpected(&other).into()),
+        })
+    }
+
+    pub(super) fn fates(
+        &self,
+        cx: &mut Context<'_>,
+        partition: &Partition,
+        query: &FateQuery,
+    ) -> Step<Arc<FateView>> {
+        let Self::Frozen(cut) = self else { return topics::fates(cx, partition, query) };
+        cx.scope(|cx| {
+            let (_, view) = cut.read(cx, partition.group, &BuiltinQuery::fates(query))?;
+            Ok(view.fates().map(Arc::new).ok_or_else(|| Refused::unexpected(&view))?)
+        })
+    }
+
+    /// Queries many partitions at once. `query` gets each partition's name in the state.
+    pub(super) fn views(
+        &self,
+        cx: &mut Context<'_>,
+        partitions: &[Partition],
+        query: impl Fn(String) -> BuiltinQuery,
+    ) -> Step<Arc<Vec<BuiltinView>>> {
+        let Self::Frozen(cut) = self else {
+            return cx.query_each(
+                partitions,
+                |partition| (partition.group, query(partition.state_name())),
+                Ok,
+            );
+        };
+        cx.ask_frozen_each(
+            partitions,
+            |partition| cut.request(partition.group, &query(partition.state_name())),
+            |_, answer| view_in(answer),
+        )
+    }
+
+    /// Returns the time of a partition's log. A frozen state has none if the clocks disagreed.
+    pub(super) fn time_ms(&self, cx: &mut Context<'_>, partition: &Partition) -> Step<Option<i64>> {
+        match self {
+            Self::Frozen(cut) => Ok(cut.times.get(&partition.group).copied().map(millis)),
+            Self::Live => topics::log_time_ms(cx, partition).map(Some),
+        }
+    }
+}
+
+impl Cut {
+    pub(super) fn ask_coordinator(
+        &self,
+        cx: &mut Context<'_>,
+        query: &CoordinatorQuery,
+    ) -> Step<CoordinatorAnswer> {
+        let catalog = cx.placement().catalog;
+        let (_, view) = self.read(cx, catalog, &BuiltinQuery::coordinator(query))?;
+        Ok(view.coordinator().and_then(Result::ok).ok_or_else(|| Refused::unexpected(&view))?)
+    }
+
+    /// Lists the topics that a query selects, with those that are being deleted.
+    fn topics(&self, cx: &mut Context<'_>, query: &CatalogQuery) -> Step<Vec<Arc<KnownTopic>>> {
+        let catalog = cx.placement().catalog;
+        let (_, view) = self.read(cx, catalog, &BuiltinQuery::topic_entries(query))?;
+        let entries = view.topic_entries().ok_or_else(|| Refused::unexpected(&view))?;
+        Ok(entries.into_iter().map(|entry| cx.placement().resolve(entry)).collect())
+    }
+
+    fn read(&self, cx: &mut Context<'_>, group: GroupId, query: &BuiltinQuery) -> Step<(Op, BuiltinView)> {
+        let views = cx.ask_frozen_each(
+            &[group],
+            |group| self.request(*group, query),
+            |op, answer| Ok((op, view_in(answer)?)),
+        )?;
+        Ok(views[0].clone())
+    }
+
+    fn request(&self, group: GroupId, query: &BuiltinQuery) -> ((GroupId, NodeId), FreezeRequest) {
+        ((group, self.nodes[&group]), FreezeRequest::Read(self.id, encoded(query)))
+    }
+}
+
+fn groups_of(shared: &Shared, topics: &Topics) -> SortedSet<GroupId> {
+    topics
+        .iter()
+        .flat_map(|known| shared.placement.partitions(known))
+        .map(|partition| partition.group)
+        .collect()
+}
+
+/// Returns true if any group has schema 3, which shows that all nodes are upgraded.
+fn can_freeze(cx: &mut Context<'_>, groups: &[GroupId]) -> Step<bool> {
+    if cx.once(|shared| shared.form(shared.placement.catalog))? == Form::Tagged {
+        return Ok(true);
+    }
+    let forms = cx.each(groups, |cx, group| topics::ask_form(cx, *group, Freshness::Linearizable))?;
+    Ok(forms.contains(&Form::Tagged))
+}
+
+/// Returns the primary of the catalog, and then that of each group.
+fn locate(cx: &mut Context<'_>, groups: &[GroupId]) -> Step<Arc<[(GroupId, NodeId)]>> {
+    let all = [&[cx.placement().catalog][..], groups].concat();
+    let primaries = cx.locate_each(&all)?;
+    Ok(all.into_iter().zip(primaries.iter().copied()).collect())
+}
+
+/// Makes one attempt to freeze the catalog and the groups at one instant.
+fn take(
+    cx: &mut Context<'_>,
+    call: CallId,
+    primaries: &Arc<[(GroupId, NodeId)]>,
+    pause: Duration,
+) -> Step<Cut> {
+    let id = cx.once(|shared| {
+        let id = FreezeId(shared.scheduler.random_id());
+        shared.router.keep_frozen(&shared.scheduler, call, id, Arc::clone(primaries));
+        id
+    })?;
+    let freeze = |cx: &mut Context<'_>, replicas: &[(GroupId, NodeId)]| {
+        let request =
+            |replica: &(GroupId, NodeId)| (*replica, FreezeRequest::Take { id, pause: nanos(pause) });
+        cx.ask_frozen_each(replicas, request, |_, answer| match answer {
+            FreezeAnswer::Frozen(time) => Ok(time),
+            FreezeAnswer::TooMany => Err(Refused::Overloaded(format!(
+                "the cluster has reached its limit of {FREEZES_MAX} running backups; retry when one has ended"
+            ))),
+            _ => Err(disturbed()),
+        })
+    };
+    let mut cut = Cut { id, nodes: primaries.iter().copied().collect(), times: SortedMap::new() };
+    let (catalog, groups) = primaries.split_at(1);
+
+    freeze(cx, catalog)?;
+    match cut.ask_coordinator(cx, &CoordinatorQuery::Decided)? {
+        CoordinatorAnswer::Decided(None) => {}
+        CoordinatorAnswer::Decided(Some(decisions)) if decisions.may_be_partial() => {
+            return Err(disturbed().into());
+        }
+        CoordinatorAnswer::Decided(Some(decisions)) => {
+            coordination::resolve_in(cx, &decisions, |group| cut.nodes.contains_key(&group))?;
+        }
+        other => return Err(Refused::unexpected(&other).into()),
+    }
+    let times = freeze(cx, groups)?;
+    cut.times
+        .extend(groups.iter().zip(times.iter()).filter_map(|((group, _), time)| Some((*group, (*time)?))));
+
+    // No confirmation may begin before every group has answered. The instant of the cut lies here.
+    cx.ask_frozen_each(
+        primaries,
+        |replica| (*replica, FreezeRequest::Confirm(id)),
+        |_, answer| if answer == FreezeAnswer::Done { Ok(()) } else { Err(disturbed()) },
+    )?;
+    Ok(cut)
+}
+
+/// Reads the topics from the frozen catalog.
+fn with_topics(cx: &mut Context<'_>, cut: Cut, names: &[String]) -> Step<(States, Topics)> {
+    let topics = if names.is_empty() {
+        let (_, all) = cx.collect(String::new(), |cx, after, all| {
+            let page = cut.topics(cx, &CatalogQuery::TopicsAfter(after.clone()))?;
+            let Some(last) = page.last() else { return Ok(Next::Done) };
+            after.clone_from(&last.name);
+            all.extend(page.into_iter().filter(|known| !known.topic.is_going));
+            Ok(Next::Again)
+        })?;
+        all
+    } else {
+        cx.each(names, |cx, name| {
+            let found = cut.topics(cx, &CatalogQuery::Topic(name.clone()))?;
+            Ok(found
+                .into_iter()
+                .find(|known| !known.topic.is_going)
+                .ok_or_else(|| Refused::no_topic(name))?)
+        })?
+    };
+    // A topic was created or split after the groups were chosen, and has a partition in another one.
+    if !cx.once(|shared| groups_of(shared, &topics).iter().all(|group| cut.nodes.contains_key(group)))? {
+        return Err(disturbed().into());
+    }
+    Ok((States::Frozen(Arc::new(cut)), topics))
+}
+
+fn view_in(answer: FreezeAnswer) -> Result<BuiltinView, Refused> {
+    let FreezeAnswer::View(body) = answer else {
+        let why = "a node has lost the state that the backup reads, because it has restarted or the backup has \
+                   stalled; start the backup again";
+        return Err(Refused::Unavailable(why.to_owned()));
+    };
+    codec::decode(body.as_slice()).map_err(|error| Refused::Unavailable(error.to_string()))
+}
+
+fn disturbed() -> Refused {
+    let why = "the backup could not pause all consensus groups at one instant, because one is slow or has changed \
+               its primary; check `chronon cluster status`, and try again";
+    Refused::Unavailable(why.to_owned())
+}
+
+/// The longest pause in each attempt. A healthy group is paused for only a few round trips.
+const PAUSES: [Duration; 4] =
+    [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(2)];
