@@ -37,7 +37,8 @@ pub(crate) use schedule_moves::{
     awaits_move, forget_schedule, known_occurrences, reserve_for_schedule, settle_schedule, tidy_schedule,
 };
 pub(crate) use schedule_records::{
-    ScheduleRecord, check_patience, locate_schedule, locate_schedules, partition_of_schedule,
+    ScheduleRecord, check_patience, defining_records, locate_schedule, locate_schedules,
+    partition_of_schedule,
 };
 pub(crate) use schedules::{
     Definition, PLAN_INSTANTS, Revised, command_if, find_schedule, revise, revise_from_now,

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::{EventData, ScheduleGuard, ScheduleRole};
 use chronon_core::events::{EventsQuery, EventsView, NameHash, RecurringView};
 use chronon_core::types::GroupId;
@@ -44,7 +45,7 @@ impl ScheduleRecord {
         find_schedule(cx, partition, name)?.map(|view| Self::of(cx, partition, &view)).transpose()
     }
 
-    fn of(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Self> {
+    pub(crate) fn of(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Self> {
         let role = cx.scope(|cx| {
             Ok(cx.event(partition.group, view.made)?.fields.and_then(|fields| fields.schedule_role))
         })?;
@@ -131,6 +132,32 @@ pub(crate) fn locate_schedules(
         })?;
         Ok(Arc::new(by_partition.iter().flat_map(|records| records.iter().flatten().cloned()).collect()))
     })
+}
+
+/// Selects the records that define schedules, from all that a topic had at one instant.
+pub(crate) fn defining_records(
+    records: &[&ScheduleRecord],
+    home_of: impl Fn(&str) -> u32,
+) -> Vec<ScheduleRecord> {
+    let by_place: SortedMap<(&str, u32), &ScheduleRecord> = records
+        .iter()
+        .map(|record| ((record.view.name.as_str(), record.partition.position()), *record))
+        .collect();
+    let homes = records.iter().filter(|record| record.partition.position() == home_of(&record.view.name));
+    let defining = homes.filter_map(|&home| {
+        let record_at = |position| by_place.get(&(home.view.name.as_str(), position)).copied();
+        match home.role {
+            Some(ScheduleRole::Pointer { position }) => {
+                record_at(position).filter(|record| record.role != Some(ScheduleRole::Standby))
+            }
+            // The successor starts before the pointer is stored.
+            Some(ScheduleRole::Leaving { position, .. }) => {
+                record_at(position).filter(|record| record.is_running()).or(Some(home))
+            }
+            _ => Some(home),
+        }
+    });
+    defining.cloned().collect()
 }
 
 /// Returns the partition of a schedule that a group has listed.
