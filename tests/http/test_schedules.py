@@ -67,6 +67,28 @@ class Keys(SharedNodeTest):
         until(lambda: len(set(self.occurrences())) == 30)
         self.assertEqual(len(self.occurrences()), 30)
 
+    def test_a_backup_amid_changes_of_the_key_has_the_schedule_and_each_occurrence_once(self):
+        self.api.put(self.path, {"every": "100ms", "count": 15, "catch_up": "all", "key": self.keys[0]})
+
+        def change_keys():
+            for turn in range(1, 13):
+                self.api.patch(self.path, {"key": self.keys[turn % 3]})
+
+        files = []
+        with ThreadPoolExecutor() as pool:
+            changes = pool.submit(change_keys)
+            while len(files) < 6:
+                files.append(self.api.exchange("GET", f"/v1/backup?topic={self.name}").body)
+            changes.result()
+
+        self.api = Node(self.addCleanup).api
+        for file in files:
+            self.api.post("/v1/restore", file)
+            self.assertEqual(self.names(), ["s"])
+            until(lambda: len(set(self.occurrences())) == 15)
+            self.assertEqual(len(self.occurrences()), 15)
+            self.api.delete(f"{self.topic}?confirm={self.name}")
+
     def test_concurrent_declarations_with_different_keys_make_one_schedule(self):
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda key: self.api.put(self.path, {"cron": daily_in_12_hours(), "key": key}), self.keys))
