@@ -18,6 +18,7 @@ impl Feature {
             | Self::Layouts
             | Self::Placement => 2,
             Self::FairRetries
+            | Self::OldestFirst
             | Self::StaleSettlements
             | Self::ScheduleContinuity
             | Self::TaggedForm

@@ -12,6 +12,8 @@ pub enum Feature {
     Logs,
     /// Retention that exceeds the work of one log entry continues in the next.
     ResumedRetention,
+    /// A log removes its oldest event first, even if a later one is settled.
+    OldestFirst,
     /// No command loses an occurrence of a recurring schedule.
     ScheduleContinuity,
     /// Commands may have [`Form::Tagged`](super::Form), and snapshots have it.

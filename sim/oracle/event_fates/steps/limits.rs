@@ -6,7 +6,7 @@ use chronon_core::events::{
     KeptView, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent, PastName, Published, Refusal, TopicConfig,
     ordering_hash,
 };
-use chronon_core::model::{PublishOutcome, Rejection};
+use chronon_core::model::{Feature, PublishOutcome, Rejection, Retention};
 use chronon_core::types::Nanos;
 
 use super::Ask;
@@ -133,6 +133,7 @@ impl Limits {
             self.check_ids_held(before, change)?;
             check_ids(before, change, compared)?;
             check_kept(before, change)?;
+            check_oldest_first(before, change)?;
         }
         let is_unsure = change.before.is_none();
         for row in after.rows.iter().filter(|row| row.ended || is_unsure) {
@@ -234,8 +235,7 @@ fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
     let mut ended = after.rows.iter().filter(|row| row.ended);
     let is_big = config.retain_bytes.is_some_and(|most| after.view.kept_bytes > most);
     let surplus = ended.clone().nth(config.kept_max as usize);
-    let is_unwanted = after.states.iter().all(|states| states.first() == Some(&DeliveryState::Skipped));
-    let oldest = if config.expires_unsettled || is_unwanted { after.rows.first() } else { ended.next() };
+    let oldest = if is_first_unprotected(change) { after.rows.first() } else { ended.next() };
     let exceeds =
         |row: &&KeptView| is_big || row.seq < change.floor || is_old(row, config.retain_age, change.step.now);
     match surplus.or(oldest.filter(exceeds)) {
@@ -248,6 +248,26 @@ fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
             Err(Broken::new("RetentionHolds", what))
         }
     }
+}
+
+/// Checks that retention removes no event of a log while an older one could go.
+fn check_oldest_first(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
+    let is_log = change.step.schema.has(Feature::OldestFirst) && change.config.retention() == Retention::Log;
+    let compacts = change.effects().any(|effect| matches!(effect, Effect::Compacted { .. }))
+        || change.said().any(|(command, _)| matches!(command, EventsCommand::Carry { .. }));
+    let first = change.after.rows.first().filter(|_| is_log && !compacts && is_first_unprotected(change));
+    let Some(first) = first else { return Ok(()) };
+    let mut later = before.rows.iter().filter(|row| row.seq > first.seq);
+    let Some(row) = later.find(|row| change.after.row(row.seq).is_none()) else { return Ok(()) };
+    let what =
+        format!("expected a log to remove event {} before event {}, but it remains", first.seq, row.seq);
+    Err(Broken::new("RetentionHolds", what))
+}
+
+/// Returns true if retention may remove the first event even if it is not settled.
+fn is_first_unprotected(change: &Change<'_>) -> bool {
+    let mut groups = change.after.states.iter();
+    change.config.expires_unsettled || groups.all(|states| states.first() == Some(&DeliveryState::Skipped))
 }
 
 /// Checks the table of message ids after an entry with one `Publish`.

@@ -4,12 +4,12 @@
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::codec;
 use chronon_core::events::{
-    AppendError, Disposition, Due, EventsCommand, GrantId, GroupChange, GroupOptions, LogAnswer, LogCommand,
-    LogId, MarkedRecord, Mode, ProducerSequence, Published, RecordBatch, Settled, Settlement, StagedAck,
-    StagedPart, Start, TopicConfig,
+    AppendError, Disposition, Due, EventsCommand, EventsQuery, EventsView, GrantId, GroupChange,
+    GroupOptions, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord, Mode, ProducerSequence, Published,
+    RecordBatch, Settled, Settlement, StagedAck, StagedPart, Start, TopicConfig,
 };
 use chronon_core::kernel::Outcome;
-use chronon_core::model::Form;
+use chronon_core::model::{Form, Retention};
 use chronon_core::types::{Nanos, Op};
 
 use super::run::{Line, Order, Run};
@@ -256,4 +256,21 @@ fn events_below_an_operator_s_position_count_towards_its_bound_on_bytes() {
     let history =
         [table(), attach(Start::Latest), named(None), settle(4, 6, Disposition::Ack), Order::Base(retain)];
     assert!(accepted(&history).compared.retention >= 5, "all five events are removed");
+}
+
+#[test]
+fn a_full_log_removes_its_oldest_record_and_not_one_that_a_later_group_has_settled() {
+    let mut config = TopicConfig { revision: 1, retain_bytes: Some(45), ..TopicConfig::default() };
+    config.set_retention(Retention::Log);
+    let limit = Order::Base(EventsCommand::Open { topic: topic(), config, id: 1 });
+    let ack = settle(4, 7, Disposition::Ack);
+    let mut run = Run::new(Form::Tagged);
+    for line in lines(&[limit, table(), attach(Start::Latest), named(None), ack, produce(0, 0)]) {
+        let (entry, _) = run.execute(&line);
+        assert_eq!(name_of(run.judge(&entry)), None, "{line:?}");
+    }
+    let from = KeptFrom::Seq(0);
+    let kept = run.ask(EventsQuery::Kept { topic: topic(), group: String::new(), from });
+    let EventsView::Kept { rows, .. } = kept else { panic!("the topic exists") };
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| row.seq)), [1, 2, 3, 4, 5]);
 }

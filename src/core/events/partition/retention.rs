@@ -15,7 +15,7 @@ use crate::events::group::{Ended, Group, Moment};
 use crate::events::ids::PREFETCH_MAX;
 use crate::events::log_state::TIME_PAGE;
 use crate::events::partition::Partition;
-use crate::model::Feature;
+use crate::model::{Feature, Retention};
 use crate::types::{Timestamp, u64_of};
 
 impl Partition {
@@ -35,17 +35,19 @@ impl Partition {
     /// Removes up to `most` events that exceed the bounds. Returns their number and bytes.
     pub(in crate::events) fn evict(&mut self, bounds: &Bounds, most: u64, agenda: &mut Agenda) -> (u64, u64) {
         let mut gone = Vec::new();
+        let keeps_order = self.schema.has(Feature::OldestFirst) && self.config.retention() == Retention::Log;
         while u64_of(gone.len()) < most {
+            // Kafka's consumers settle nothing, so they may still need an event that has ended.
+            if keeps_order {
+                self.expire_first(bounds, agenda);
+            }
             if let Some(oldest) = self.take_oldest(bounds) {
                 gone.push(oldest);
                 continue;
             }
-            let Some((seq, ready)) = self.backlog.first() else { break };
-            let goes = !ready.ended && bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes());
-            if !goes || !(self.config.expires_unsettled || self.groups_for(seq) == 0) {
+            if !self.expire_first(bounds, agenda) {
                 break;
             }
-            self.expire_for_all(seq, true, agenda);
         }
         for some in gone.chunks(PREFETCH_MAX) {
             self.ids.prefetch_fates(some.iter().map(|(_, ready)| ready.record.name));
@@ -80,6 +82,17 @@ impl Partition {
     pub(in crate::events) fn settled(&mut self, ended: &Ended) {
         let groups = &self.groups;
         self.backlog.settle(ended.seq(), |seq, ready| groups_that_hold(groups, seq, ready));
+    }
+
+    /// Ends the first event if it exceeds the bounds and no consumer group protects it.
+    fn expire_first(&mut self, bounds: &Bounds, agenda: &mut Agenda) -> bool {
+        let Some((seq, ready)) = self.backlog.first() else { return false };
+        let goes = !ready.ended && bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes());
+        if !goes || !(self.config.expires_unsettled || self.groups_for(seq) == 0) {
+            return false;
+        }
+        self.expire_for_all(seq, true, agenda);
+        true
     }
 
     fn take_oldest(&mut self, bounds: &Bounds) -> Option<(u64, Ready)> {
