@@ -167,11 +167,13 @@ class BackupUnderLoad(unittest.TestCase):
                 is_stopped.set()
             worker.result()
 
-        restored = Node(self.addCleanup).api
-        restored.post("/v1/restore", file)
+        target = Node(self.addCleanup)
+        path = Path(self.enterContext(tempfile.TemporaryDirectory()), "backup")
+        path.write_bytes(file)
+        chronon("cluster", "restore", path, "--server", target.grpc)
 
         def state(topic, id):
-            return restored.send("GET", f"/v1/topics/{topic}/events/{id}").json.get("state", "missing")
+            return target.api.send("GET", f"/v1/topics/{topic}/events/{id}").json.get("state", "missing")
 
         for number, id in enumerate(finished):
             states = [state(topic, id) for topic in ("orders", "invoices", "receipts")]
