@@ -94,7 +94,7 @@ class Keys(SharedNodeTest):
             list(pool.map(lambda key: self.api.put(self.path, {"cron": daily_in_12_hours(), "key": key}), self.keys))
         self.assertEqual(self.names(), ["s"])
         until(lambda: self.api.get(self.topic)["counters"]["scheduled"] == 16)
-        self.api.delete(self.path)
+        self.api.delete(self.path, 204)
         self.assertEqual((self.names(), self.api.get(self.topic)["counters"]["scheduled"]), ([], 0))
 
     def test_a_pause_and_the_ids_of_a_backfill_outlast_changes_of_the_key(self):

@@ -119,7 +119,7 @@ impl Generator {
         let count = *draw.pick(&[1, 1, 1, 2, 3]);
         if count > 1 && draw.coin() {
             let rivals = *draw.pick(&RIVALS);
-            (0..count).for_each(|_| self.memory.follow_ups.push_front(draw.pick(rivals)));
+            (0..count).for_each(|_| self.memory.follow_ups.push_front(*draw.pick(rivals)));
         }
         for _ in 0..count {
             self.draw_count += 1;

@@ -105,8 +105,16 @@ impl Users {
                     return None;
                 };
                 let revision = rows.first().map(|row| row.revision);
-                let declaration =
-                    Declaration { topic, schedule, rule, event, revision, after_ms: None, kept: Vec::new() };
+                let declaration = Declaration {
+                    topic,
+                    schedule,
+                    rule,
+                    event,
+                    revision,
+                    after_ms: None,
+                    kept: Vec::new(),
+                    transfer: None,
+                };
                 Order::Extended(ExtendedCommand::Declare(declaration))
             }
         })
