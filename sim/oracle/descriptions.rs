@@ -113,8 +113,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("FlushPrefix", "a journal flush is acknowledged only when every earlier flush is durable"),
     (
         "ForwardedOnce",
-        "in the log, a topic accepts each forwarded event exactly once, however long that takes \
-         (ForwardArrivesOnce checks what users receive)",
+        "in the log, a topic accepts each forwarded event exactly once, however long that takes, \
+         unless a user rewinds its source (ForwardArrivesOnce checks what users receive)",
     ),
     ("FullDiskPrefix", "a full disk neither halts the node nor changes durable data"),
     ("GrantedOnce", "a side-effect attempt is assigned to one worker, once per fencing token"),

@@ -1,8 +1,8 @@
 //! Checks that the events of one ordering key share a partition, in every topic and whatever published them.
 
 use chronon_broker::api::internal::{Delivered, Partition, Request};
+use chronon_broker::records::Records;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::model::Retention;
 
 use super::findings::Findings;
 use super::log_times::LogTimes;
@@ -14,6 +14,8 @@ pub(super) struct Keys {
     first: SortedMap<(u32, String), (String, u32)>,
     /// The topic, name and key of the schedules that were declared before every group had schema 3.
     early: SortedSet<(String, String, String)>,
+    /// The values of the records that Kafka producers have sent.
+    produced: SortedSet<Vec<u8>>,
     /// The last log time at which a group lacked that schema.
     upgraded_ms: i64,
 }
@@ -26,6 +28,13 @@ impl Keys {
     }
 
     pub(super) fn asked(&mut self, request: &Request, logs: &LogTimes) {
+        if let Request::Produce(call) = request {
+            for sent in &call.batches {
+                let records = Records::parse(&sent.batch.bytes.0).expect("the batch was verified");
+                self.produced
+                    .extend(records.iter().map(|(_, record)| record.value.unwrap_or_default().to_vec()));
+            }
+        }
         if let Request::SetSchedule(call) = request
             && !logs.have_all_schema_3()
         {
@@ -36,8 +45,8 @@ impl Keys {
     pub(super) fn delivered(&mut self, delivered: &Delivered, findings: &mut Findings) {
         let Delivered { partition, event, .. } = delivered;
         // A Kafka producer chooses the partition itself.
-        let is_log = partition.topic.topic.config.retention() == Retention::Log;
-        if event.ordering_key.is_empty() || is_log || self.is_planned_by_name(delivered) {
+        let is_record = self.produced.contains(event.payload.as_slice());
+        if event.ordering_key.is_empty() || is_record || self.is_planned_by_name(delivered) {
             return;
         }
         let id = &event.name.message_id;

@@ -200,8 +200,11 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
                 })
         }
         R::SplitTopic(call) => {
-            let mut counts =
-                window.versions(&call.topic).into_iter().flatten().map(|entry| entry.topic.partitions);
+            let versions = window.versions(&call.topic).into_iter().flatten();
+            // A split that has begun counts.
+            let mut counts = versions.flat_map(|entry| {
+                [entry.topic.partitions, entry.layout.planned_count(entry.topic.partitions)]
+            });
             let first = call.from.or_else(|| counts.next());
             counts.any(|count| Some(count) != first)
         }

@@ -147,6 +147,11 @@ impl Oracle for EventFates {
                 let Some(ledger) = self.groups.get_mut(group) else { return };
                 let judged = ledger.apply(entry, &mut self.compared);
                 found.extend(judged.err().map(|broken| broken.violation().of(*group)));
+                for rewind in std::mem::take(&mut ledger.model.new_rewinds) {
+                    for ledger in self.groups.values_mut() {
+                        ledger.model.rewinds.0.insert(rewind.clone());
+                    }
+                }
             }
             Observed::Return { group, command, answer: Answer::Committed { op, outcome }, .. } => {
                 let Some(ledger) = self.groups.get(group) else { return };

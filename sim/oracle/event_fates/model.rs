@@ -23,6 +23,7 @@ use super::fences;
 use super::logs::{Execution, Logged, Logs};
 use super::plans::Plans;
 use super::reports::History;
+use super::sources::Rewinds;
 use super::steps::Act;
 use super::times::Times;
 use super::topic::{Topic, check_due, nanos};
@@ -34,6 +35,10 @@ use crate::workload::variant_name;
 pub(super) struct Model {
     pub topics: SortedMap<String, Topic>,
     pub logs: Logs,
+    /// The rewinds in all consensus groups, because a forward's source may be in any.
+    pub rewinds: Rewinds,
+    /// The rewinds of the last entry, until the oracle has passed them on.
+    pub new_rewinds: Vec<(String, Op)>,
     plans: Plans,
     histories: SortedMap<String, History>,
     /// A lower bound on the active schema.
@@ -346,7 +351,7 @@ impl Model {
                 let topic = self.topics.entry(topic).or_default();
                 for (item, (forwarded, result)) in (0..).zip(events.iter().zip(&results)) {
                     let Forwarded { grant, event } = forwarded;
-                    topic.sources.came(&source, settled, *grant, result.as_ref(), compared)?;
+                    topic.sources.came(&source, settled, *grant, result.as_ref(), &self.rewinds, compared)?;
                     let Some(result) = result else { continue };
                     topic.published((event, result), stored(item), times.now, compared)?;
                 }
@@ -493,6 +498,7 @@ impl Model {
             (EventsCommand::Seek { topic, group, .. }, EventsAnswer::Sought { seq, .. }) => {
                 let topic = self.topics.entry(topic).or_default();
                 topic.forget_states(&group);
+                self.new_rewinds.push((group.clone(), self.op));
                 topic.groups.entry(group).or_default().sought(self.op, seq);
                 compared.fate(EventFate::Sought);
                 Ok(())
@@ -500,6 +506,7 @@ impl Model {
             (EventsCommand::DeleteGroup { topic, group, .. }, EventsAnswer::GroupDeleted { .. }) => {
                 let topic = self.topics.entry(topic).or_default();
                 topic.forget_states(&group);
+                self.new_rewinds.push((group.clone(), self.op));
                 topic.groups.insert(group, Consumers::deleted(self.op));
                 compared.fate(EventFate::GroupDeleted);
                 Ok(())

@@ -14,10 +14,20 @@ use super::fate::EventFate;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sources(SortedMap<(u32, String), Arrived>);
 
+/// The ops at which users have moved or deleted consumer groups. That asks for their events again.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Rewinds(pub SortedSet<(String, Op)>);
+
+impl Rewinds {
+    fn lies_between(&self, group: &str, earlier: Op, later: Op) -> bool {
+        self.0.iter().any(|(rewound, op)| rewound == group && (earlier..=later).contains(op))
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 struct Arrived {
-    /// Positions in the source's ready sequence.
-    seqs: SortedSet<u64>,
+    /// The op that granted each event's accepted delivery, by its position in the source's ready sequence.
+    seqs: SortedMap<u64, Op>,
     /// The grant op of each event's last rejected delivery. Earlier deliveries of that event are
     /// finished.
     refused: SortedMap<u64, Op>,
@@ -42,6 +52,7 @@ impl Sources {
         settled: GrantId,
         grant: GrantId,
         result: Option<&Published>,
+        rewinds: &Rewinds,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         compared.forwarded += 1;
@@ -51,7 +62,7 @@ impl Sources {
             None => {
                 compared.fate(EventFate::ForwardedAgain);
                 let is_over = known.refused.get(&grant.seq).is_some_and(|last| grant.op < *last);
-                if !known.seqs.contains(&grant.seq) && !known.said.cover(grant) && !is_over {
+                if !known.seqs.contains_key(&grant.seq) && !known.said.cover(grant) && !is_over {
                     let what = format!(
                         "expected event {} from source partition {source:?} to be accepted on its first arrival, but it \
                          was dropped as already forwarded",
@@ -63,7 +74,8 @@ impl Sources {
             // A duplicate of an earlier message id counts as forwarded too.
             Some(Published::Accepted { .. } | Published::Duplicate { .. }) => {
                 compared.fate(EventFate::Forwarded);
-                if !known.seqs.insert(grant.seq) {
+                let earlier = known.seqs.insert(grant.seq, grant.op);
+                if earlier.is_some_and(|earlier| !rewinds.lies_between(&source.group, earlier, grant.op)) {
                     let what = format!(
                         "expected event {} from source partition {source:?} to be forwarded once, but it was accepted \
                          twice",

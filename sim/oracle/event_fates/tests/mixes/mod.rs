@@ -217,10 +217,10 @@ fn the_oracle_accepts_every_mix_of_commands_on_one_topic() {
     let mut answers = SortedMap::new();
     let mut failures = SortedMap::<String, (u64, Vec<Line>)>::new();
     for seed in 0..SEEDS {
-        if let Some((kind, history)) = run_seed(seed, &mut answers) {
-            if failures.get(&kind).is_none_or(|(_, shortest)| history.len() < shortest.len()) {
-                failures.insert(kind, (seed, history));
-            }
+        if let Some((kind, history)) = run_seed(seed, &mut answers)
+            && failures.get(&kind).is_none_or(|(_, shortest)| history.len() < shortest.len())
+        {
+            failures.insert(kind, (seed, history));
         }
     }
     let report = |(kind, (seed, history)): (String, _)| {
