@@ -45,7 +45,8 @@ class Keys(SharedNodeTest):
         with self.api.stream(f"{self.topic}/replay") as stream:
             events = [data for kind, _, data in stream if kind is None and "@" in data["id"]]
         for event in events:
-            self.assertEqual(event["partition"], self.places[event["key"]], event)
+            # A restored topic has another number, and so other partition ids.
+            self.assertEqual(event["partition"] % 1000, self.places[event["key"]] % 1000, event)
         return sorted(event["id"] for event in events)
 
     def names(self):
