@@ -12,7 +12,7 @@
 //! | `host` | One broker process, and the checks on its memory and its calls |
 //! | `users` | Publishers, consumers and operators, who call only [`chronon_broker::api`] |
 //! | `receiver` | The webhook receiver |
-//! | `history` | The oracles, which see only calls, replies, posts and the log's timestamps |
+//! | `history` | The oracles, which see only calls, replies, posts and the committed logs |
 //! | `placement` | The oracles for the founding, moving and retiring of groups |
 //! | `tuning` | The limits, buffers and timeouts of a run |
 //! | `names` | The topics, consumer groups and endpoints that users create |

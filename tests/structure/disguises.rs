@@ -41,8 +41,9 @@ const DISGUISES: &[Disguise] = &[
     Disguise {
         model: "`Command::decode`",
         signs: &["TAG: u", "tags::", "Command::read("],
-        // These check the core's decoder, so they do not use it.
-        exempt: &["sim/oracle/event_fates/", "sim/workload/fates.rs"],
+        // Two check the core's decoder, so they do not use it. The third reads the catalog's log, whose
+        // decoder is private.
+        exempt: &["sim/oracle/event_fates/", "sim/workload/fates.rs", "sim/broker/history/cuts.rs"],
     },
     Disguise {
         model: "`PublishOutcome::KeyMoved`",
