@@ -14,7 +14,7 @@
 //! | `generator` | The user who draws every call at random |
 //! | `model` | The reference model of the API, which judges the generator's calls by the logs |
 //! | `receiver` | The webhook receiver |
-//! | `history` | The oracles, which see only calls, replies, posts and the log's timestamps |
+//! | `history` | The oracles, which see only calls, replies, posts and the committed logs |
 //! | `placement` | The oracles for the founding, moving and retiring of groups |
 //! | `tuning` | The limits, buffers and timeouts of a run |
 //! | `names` | The topics, consumer groups and endpoints that users create |
