@@ -626,7 +626,7 @@ const BROKER: &[Description] = &[
         "users: producer, reader, member, transformer, writer, worker, compaction, retention, resizer",
     ),
     ("kafka_late", "share", "0.0", "fraction of their requests that are repeated while still on their way"),
-    ("generator", "{ every, ... }", "(none)", "adds a user who draws every call of the API at random"),
+    ("generator", "table", "(none)", "adds a user who draws every call of the API at random"),
 ];
 
 const GENERATOR: &[Description] = &[

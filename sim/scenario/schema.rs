@@ -4,6 +4,7 @@
 //! and the relations between values. A test compares it with the schema that schemars derives from
 //! the parser's types, so the simulator itself builds without that crate.
 
+use chronon_broker::api::internal::Request;
 use serde_json::{Map, Value, json};
 
 use super::aliases::{RENAMED, former_name};
@@ -70,7 +71,9 @@ impl Builder<'_> {
         let nested = match table {
             "the file" => own(format!("[{name}]")).or_else(|| own(format!("[[{name}]]")).map(list)),
             "[[fault]]" | "[[change]]" | "[[group]]" => own(format!("{name} = {{ }}")),
-            "[clients]" | "[broker]" | "[placement]" => own(format!("{name} = [{{ }}]")).map(list),
+            "[clients]" | "[broker]" | "[placement]" => {
+                own(format!("{name} = [{{ }}]")).map(list).or_else(|| own(format!("{name} = {{ }}")))
+            }
             _ => None,
         };
         nested.unwrap_or_else(|| self.plain(table, key))
@@ -98,6 +101,7 @@ impl Builder<'_> {
             ("[1, 2, 3]" | "[1, 2]" | "[2, 3]", _) => list(number()),
             ("[1, \"c2\", \"clients\"]", _) => list(end()),
             ("[\"1>2\"]", _) => list(json!({ "type": "string", "pattern": "^[^>]+>[^>]+$" })),
+            ("[text]", "without") => list(json!({ "enum": Request::NAMES })),
             ("[text]", _) => list(
                 json!({ "type": "string", "examples": AnyMark::all().map(AnyMark::text).collect::<Vec<_>>() }),
             ),

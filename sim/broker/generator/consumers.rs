@@ -98,10 +98,10 @@ pub(super) fn settle(scene: &mut Scene<'_>) -> Option<Settle> {
     }
     let mut settlements = Vec::new();
     for delivered in deliveries {
-        let why = scene.text(&["no paper", "no ink"]);
+        let reason = scene.text(&["no paper", "no ink"]);
         let disposition = match scene.draw.below(10) {
-            0 => Disposition::Nack { rest: scene.maybe_span(2, &BACKOFFS_MS), why },
-            1 | 2 => Disposition::Term { why },
+            0 => Disposition::Nack { rest: scene.maybe_span(2, &BACKOFFS_MS), why: reason },
+            1 | 2 => Disposition::Term { why: reason },
             3 => Disposition::Release,
             4 => Disposition::InProgress,
             _ => Disposition::Ack,

@@ -16,8 +16,7 @@ use chronon_core::types::{GroupId, Nanos, NodeId};
 
 use super::super::names::{self, AUDITED, HOUR_MS, IDLE, NEVER_MS, START_MS};
 use super::calls::{Caller, Turn};
-use super::publisher::event;
-use super::setup::create;
+use super::setup::{create, event};
 use crate::config::BrokerSetup;
 use crate::random::Draw;
 use crate::time::{MILLISECOND, SECOND, WorldTime};

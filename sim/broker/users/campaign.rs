@@ -6,8 +6,7 @@ use chronon_core::events::internal::EventData;
 use super::super::names::{CAMPAIGN, CAMPAIGN_URL};
 use super::super::tuning;
 use super::calls::{Caller, Turn};
-use super::publisher::event;
-use super::setup::create;
+use super::setup::{create, event};
 use crate::config::BrokerSetup;
 use crate::time::{SECOND, WorldTime};
 

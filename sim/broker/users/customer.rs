@@ -16,8 +16,7 @@ use super::super::names::{
     DEAD_ORIGIN, FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC, SECRET, START_MS,
 };
 use super::calls::{Caller, Turn};
-use super::publisher::event;
-use super::setup::create;
+use super::setup::{create, event};
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 

@@ -7,7 +7,7 @@ use chronon_core::events::TopicConfig;
 use chronon_core::types::Protocol;
 
 use super::calls::{Caller, Turn};
-use super::publisher::event;
+use super::setup::event;
 use crate::config::BrokerSetup;
 use crate::time::{SECOND, WorldTime};
 

@@ -11,7 +11,8 @@ use chronon_core::events::{Due, EventName, Published};
 
 use super::super::names::{self, BY_HAND, NEVER_MS, ORDERS, START_MS, TICK_KEYS, TICKS};
 use super::calls::{Caller, Turn};
-use super::publisher::{event, with_content};
+use super::publisher::with_content;
+use super::setup::event;
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 

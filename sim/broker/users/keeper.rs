@@ -17,7 +17,8 @@ use chronon_core::events::{Disposition, Due, Expires, KeptFrom, Settlement};
 
 use super::super::names::{NEVER_MS, VAULT, WORKERS};
 use super::calls::{Caller, Turn};
-use super::publisher::{event, with_content};
+use super::publisher::with_content;
+use super::setup::event;
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 

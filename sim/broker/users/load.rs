@@ -4,8 +4,7 @@
 use chronon_broker::api::internal::{DescribeTopics, Publish, Refused, Response, WhenFull};
 
 use super::calls::{Caller, Turn};
-use super::publisher::event;
-use super::setup::create;
+use super::setup::{create, event};
 use crate::config::BrokerSetup;
 
 #[derive(Clone, Default)]

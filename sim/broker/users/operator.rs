@@ -160,9 +160,15 @@ fn at_random(interest: Interest, partitions: u32, turn: &mut Turn<'_>) -> Reques
     match choice {
         0 | 1 => PauseTopic { topic: orders, pauses: true }.into(),
         2 if interest == Interest::Settings && turn.draw.below(3) == 0 => {
-            let (topic, name, target) = (QUIET.to_owned(), HOOK.to_owned(), names::RECEIVER.to_owned());
             let attempts_max = Some(turn.draw.between(1, 1000) as u32);
-            SetEndpoint { topic, name, target, attempts_max, ..SetEndpoint::default() }.into()
+            SetEndpoint {
+                topic: QUIET.to_owned(),
+                name: HOOK.to_owned(),
+                target: names::RECEIVER.to_owned(),
+                attempts_max,
+                ..SetEndpoint::default()
+            }
+            .into()
         }
         2 => {
             let pending_max = Some(turn.draw.between(10_000, 20_000));

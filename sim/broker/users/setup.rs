@@ -1,18 +1,17 @@
-//! The calls that create a run's topics, consumer groups, endpoints and schedules.
+//! The calls that create a run's topics, consumer groups, endpoints and schedules, and its plain events.
 
 use chronon_broker::api::internal::{
     AlterTopic, CatchUp, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
     ScheduleOptions, SetEndpoint, SetSchedule,
 };
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{Mode, TopicConfig};
-use chronon_core::types::Nanos;
+use chronon_core::events::{Due, EventName, Mode, TopicConfig};
+use chronon_core::types::{Blob, Nanos};
 
 use super::super::names::{
     self, COPY, FILTERED, HOOK, HOOK_GROUP, MIRROR, ORDERS, RECEIVER, RED, TICK_KEYS, TICKS, VAULT, WORKERS,
 };
 use super::super::tuning;
-use super::publisher::event;
 use crate::config::{BrokerSetup, Cron};
 use crate::random::Draw;
 
@@ -156,6 +155,20 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
     ];
     calls.extend(running.map(Request::from));
     calls
+}
+
+/// Returns an event without keys or meta.
+pub(super) fn event(message_id: String, due_ms: i64, payload: &str) -> EventData {
+    EventData {
+        name: EventName { partition_key: String::new(), message_id },
+        ordering_key: String::new(),
+        due: Due::At(due_ms),
+        expires: None,
+        payload: Blob::from(payload.as_bytes().to_vec()),
+        meta: Vec::new(),
+        allow_duplicate: false,
+        fields: None,
+    }
 }
 
 const BACKOFF: Nanos = Nanos::from_millis(100);

@@ -13,7 +13,7 @@ use chronon_core::events::{Disposition, Settlement};
 
 use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};
 use super::calls::{Caller, Turn};
-use super::publisher::event;
+use super::setup::event;
 use crate::config::BrokerSetup;
 use crate::time::SECOND;
 

@@ -28,7 +28,7 @@ pub(super) struct Arrival {
     pub expires: Option<u64>,
 }
 
-/// What the history says about the use of a message id.
+/// The use of a message id, according to the history.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum IdUse {
     Free,

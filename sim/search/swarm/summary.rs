@@ -264,10 +264,6 @@ impl Summary {
                 return self.write_verdict(f);
             }
             writeln!(f, "; in the fewest seeds:{}", self.listed_shares(SHARES_SHOWN))?;
-            self.write_feature_shares(f)?;
-            let unused_calls = self.usage.unused_calls().len();
-            let waived: u64 = self.usage.waivers().values().sum();
-            writeln!(f, "calls never under faults: {unused_calls}, checks waived: {waived}")?;
             let (all, never) = (AnyMark::all().len(), self.marks.unreached().count());
             writeln!(f, "marks: {} of {all} reached (--verbose prints the details)", all - never)?;
             self.write_verdict(f)

@@ -15,7 +15,7 @@ use chronon_core::types::Nanos;
 use super::super::super::history::kafka::{NUMBER_HEADER, Outcome, Sent};
 use super::super::super::names::{INPUT, OUTPUT, START_MS, WORKERS};
 use super::super::calls::Turn;
-use super::super::publisher::event;
+use super::super::setup::event;
 use super::session::{Action, Answer, call};
 
 #[derive(Clone)]

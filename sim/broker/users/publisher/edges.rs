@@ -7,8 +7,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::types::Blob;
 
 use super::super::calls::{Caller, Turn};
-use super::super::setup::create;
-use super::event;
+use super::super::setup::{create, event};
 use crate::broker::history::event_limits::{
     CONTENT_BYTES, EventLimits, KEY_BYTES, MESSAGE_ID_BYTES, META_BYTES, RESERVED_PREFIX,
 };

@@ -7,11 +7,12 @@ use std::collections::VecDeque;
 
 use chronon_broker::api::internal::{Publish, PublishBatch, Request, WhenFull};
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, Expires};
+use chronon_core::events::{Due, Expires};
 use chronon_core::types::Blob;
 
 use super::super::names::{NEVER_MS, ORDERS, RED};
 use super::calls::{Caller, TIMEOUT_NS, Turn};
+use super::setup::event;
 use crate::config::{BrokerSetup, TimedPublish};
 use crate::time::{MILLISECOND, WorldTime};
 pub(super) use edges::EdgePublisher;
@@ -162,20 +163,6 @@ pub(super) fn with_content(event: EventData, label: &str, turn: &mut Turn<'_>) -
         meta: vec![(key.to_owned(), value.to_owned())],
         payload: Blob::from(payload.into_bytes()),
         ..event
-    }
-}
-
-/// Returns an event without keys or meta.
-pub(super) fn event(message_id: String, due_ms: i64, payload: &str) -> EventData {
-    EventData {
-        name: EventName { partition_key: String::new(), message_id },
-        ordering_key: String::new(),
-        due: Due::At(due_ms),
-        expires: None,
-        payload: Blob::from(payload.as_bytes().to_vec()),
-        meta: Vec::new(),
-        allow_duplicate: false,
-        fields: None,
     }
 }
 

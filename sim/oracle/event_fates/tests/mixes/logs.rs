@@ -115,12 +115,12 @@ impl Users {
     fn sequence(&mut self) -> (Option<ProducerSequence>, usize) {
         let count = self.draw.between(1, 3) as usize;
         let fresh = ProducerSequence { id: self.draw.below(2) as i64, epoch: 0, first: 0 };
-        let own: Vec<_> = self.batches.iter().filter(|(sent, _)| sent.id == fresh.id).copied().collect();
-        let (last, last_count) = own.first().copied().unwrap_or((fresh, 0));
+        let earlier: Vec<_> = self.batches.iter().filter(|(sent, _)| sent.id == fresh.id).copied().collect();
+        let (last, last_count) = earlier.first().copied().unwrap_or((fresh, 0));
         let sequence = match self.draw.below(12) {
             0..4 => return (None, count),
-            4 | 5 if !own.is_empty() => {
-                let (repeated, count) = self.pick(&own);
+            4 | 5 if !earlier.is_empty() => {
+                let (repeated, count) = self.pick(&earlier);
                 return (Some(repeated), count);
             }
             6 => ProducerSequence { epoch: last.epoch + 1, ..fresh },
