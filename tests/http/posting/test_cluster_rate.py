@@ -21,12 +21,17 @@ class ClusterRate(unittest.TestCase):
         api.put(f"{TOPIC}/endpoints/gateway", {"target": f"{receiver.url}/in", "rate": RATE})
 
         def keeps_up():
-            began, before = time.monotonic(), receiver.requests.qsize()
+            began = time.monotonic()
+            before = receiver.requests.qsize()
             time.sleep(3)
-            count, seconds = receiver.requests.qsize() - before, time.monotonic() - began
-            self.assertLessEqual(count, RATE * (seconds + 1) + len(members))
-            return count >= 0.85 * RATE * seconds
+            after = receiver.requests.qsize()
+            ended = time.monotonic()
+            # The upper bound counts from the publish, so a receiver that stalls and catches up cannot exceed it.
+            self.assertLessEqual(after - earlier_posts, RATE * (ended - published_at + 1) + len(members))
+            return after - before >= 0.85 * RATE * (ended - began)
 
         for keys in ["one"], [f"k{n}" for n in range(10)]:
+            published_at = time.monotonic()
+            earlier_posts = receiver.requests.qsize()
             api.post(f"{TOPIC}/batch", {"events": [{"key": key} for key in keys] * (1000 // len(keys))})
             until(keeps_up)
