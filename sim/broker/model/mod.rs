@@ -242,6 +242,9 @@ impl Model {
 
     /// Returns the verdicts of all access states from `time` on, by the earliest and the latest clock.
     fn verdicts(&self, now: WorldTime, call: &Call, time: WorldTime) -> Vec<Verdict> {
+        // The holder of a certificate must be able to repair a cluster, so a copy of any age may judge it.
+        let is_certified = matches!(&call.request, Request::Administer(call) if call.is_certified);
+        let time = if is_certified { WorldTime::ZERO } else { time };
         let wall_ms = self.wall_range(now, call.machine, time);
         let mut verdicts = Vec::new();
         for catalog in (Window { logs: &self.logs, since: time }).catalogs() {

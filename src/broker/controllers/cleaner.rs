@@ -178,7 +178,7 @@ impl Pass<'_> {
     }
 
     fn page(&self, cx: &mut Context<'_>, from: u64) -> Step<Arc<LogPage>> {
-        let bytes_max = u32_of(cx.config().limits.page_bytes / 4);
+        let bytes_max = u32_of(cx.config().limits.page_bytes.div_ceil(4));
         topics::read_log(cx, self.partition.group, topics::log_read(self.partition, from, bytes_max))
     }
 
