@@ -1,4 +1,4 @@
-//! What runs did under faults, and which checks they waived.
+//! Counts the features and calls that runs used under faults, and the checks that they waived.
 //!
 //! A run is under faults from the first planned fault that strikes until the healing phase.
 
