@@ -8,6 +8,7 @@ mod membership;
 mod redrive;
 mod replay;
 mod restore;
+mod restored_limits;
 mod restored_schedules;
 
 pub(crate) use backup::back_up;

@@ -13,6 +13,7 @@ use chronon_core::model::Form;
 use chronon_core::node::{Answer, Freshness};
 use chronon_core::types::GroupId;
 
+use super::restored_limits::{Demand, with_room};
 use super::{kafka_backup, restored_schedules};
 use crate::api::internal::{
     BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
@@ -60,7 +61,7 @@ pub(crate) fn restore(
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
             BackupRecord::Endpoint(endpoint) => drop(endpoints::store(cx, endpoint)?),
             BackupRecord::Schedule(schedule) if progress.starts_schedules_at_once => {
-                operations::schedules::restore(cx, schedule, None)?;
+                restored_schedules::declare(cx, schedule, None)?;
             }
             BackupRecord::PausedSchedule(pause) if progress.starts_schedules_at_once => {
                 operations::schedules::pause(cx, pause)?;
@@ -214,6 +215,25 @@ fn restore_events(
             .map(|(partition, events)| (partition, Arc::new(events)))
             .collect::<Vec<_>>())
     })?;
+    let partitions: Vec<Partition> = by_partition.iter().map(|(partition, _)| partition.clone()).collect();
+    let demand = Demand {
+        payload_bytes: events.iter().map(|record| record.event.payload.as_slice().len()).max().unwrap_or(0),
+        count: events.len(),
+        partitions: &partitions,
+        restored: progress.events + progress.ids,
+    };
+    with_room(cx, &known, demand, |cx| fill_partitions(cx, progress, by_partition))?;
+    for record in events {
+        restored_schedules::note_event(progress, record, now_ms);
+    }
+    Ok(())
+}
+
+fn fill_partitions(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    by_partition: Vec<(Partition, Arc<Vec<Prepared>>)>,
+) -> Step<()> {
     for (partition, events) in by_partition {
         let has_origin =
             |one: &Prepared| one.event.fields.as_ref().is_some_and(|fields| fields.origin.is_some());
@@ -229,9 +249,6 @@ fn restore_events(
             *events = Arc::new(accept(cx, progress, &partition, events)?);
             Ok(Next::again_if(!events.is_empty()))
         })?;
-    }
-    for record in events {
-        restored_schedules::note_event(progress, record, now_ms);
     }
     Ok(())
 }
@@ -380,7 +397,7 @@ fn remember(
     } else {
         vec![original_partition(cx, &known, partition_id)?]
     };
-    let counts = cx.each(&partitions, |cx, partition| {
+    let send = |cx: &mut Context<'_>, partition: &Partition| {
         let remember = ExtendedCommand::Remember { topic: partition.state_name(), names: ids.to_vec() };
         let plain = || EventsCommand::Remember {
             topic: partition.state_name(),
@@ -390,7 +407,10 @@ fn remember(
             EventsAnswer::Remembered(taken) => Ok(u64_of(taken.iter().flatten().count())),
             other => Err(Refused::unexpected(&other).into()),
         }
-    })?;
+    };
+    let restored = progress.events + progress.ids;
+    let demand = Demand { payload_bytes: 0, count: ids.len(), partitions: &partitions, restored };
+    let counts = with_room(cx, &known, demand, |cx| cx.each(&partitions, send))?;
     progress.ids += counts.iter().max().copied().unwrap_or_default();
     Ok(())
 }

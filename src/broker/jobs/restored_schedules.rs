@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use super::restored_limits::{Demand, with_room};
 use crate::api::internal::{
-    BackedUpEvent, CatchUp, HeldSchedule, PauseSchedule, Refused, RestoreProgress, SetSchedule,
+    BackedUpEvent, CatchUp, HeldSchedule, PauseSchedule, Refused, RestoreProgress, Schedule, SetSchedule,
 };
 use crate::operations::schedules::{self, Declared};
 use crate::recurrence::{Terms, instant_of};
@@ -69,11 +70,22 @@ pub(super) fn start_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) ->
     Ok(())
 }
 
+/// Declares a schedule whose plan starts after `after_ms`, or else now.
+pub(super) fn declare(
+    cx: &mut Context<'_>,
+    declaration: &SetSchedule,
+    after_ms: Option<i64>,
+) -> Step<(Schedule, Declared)> {
+    let topic = crate::topics::get(cx, &declaration.topic)?;
+    let demand = Demand { payload_bytes: declaration.event.payload.as_slice().len(), ..Demand::default() };
+    with_room(cx, &topic, demand, |cx| schedules::restore(cx, declaration, after_ms))
+}
+
 /// Returns true if the schedule may have skipped occurrences.
 fn start(cx: &mut Context<'_>, held: &HeldSchedule) -> Step<bool> {
     let accounted_ms = held.position_ms.max(held.last_restored_ms);
     let after_ms = held.next_ms.map(|next_ms| next_ms - 1).or(accounted_ms).filter(|_| !held.is_paused);
-    let (schedule, declared) = schedules::restore(cx, &held.declaration, after_ms)?;
+    let (schedule, declared) = declare(cx, &held.declaration, after_ms)?;
     if held.is_paused {
         schedules::pause(cx, &PauseSchedule { topic: schedule.topic, name: schedule.name, pauses: true })?;
         return Ok(false);
