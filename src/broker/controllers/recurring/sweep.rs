@@ -14,7 +14,7 @@ use chronon_core::types::GroupId;
 use super::attendance::Attendance;
 use super::catch_up::Plan;
 use super::plan;
-use crate::api::internal::{Partition, Refused, topic_of};
+use crate::api::internal::{Partition, Refused};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step, refused};
 use crate::topics::{self, Definition};
@@ -131,10 +131,9 @@ fn log_time_ms(cx: &mut Context<'_>, group: GroupId, rows: &[Row]) -> Step<i64> 
     let (_, times) = cx.collect(0_usize, |cx, index, times| {
         let (schedule, _) = &rows[*index];
         *index += 1;
-        let time = topics::existing(cx, topic_of(&schedule.topic)).and_then(|_| {
-            let partition = topics::partition_of_schedule(cx, group, schedule)?;
-            topics::log_time_ms(cx, &partition)
-        });
+        // The cached topic serves, so that schedules go on while the catalog has no quorum.
+        let time = topics::partition_of_schedule(cx, group, schedule)
+            .and_then(|partition| topics::log_time_ms(cx, &partition));
         match time.catch()? {
             Ok(now_ms) => times.push(now_ms),
             // The topic is being deleted.
