@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
-use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView};
+use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView, Start};
 
 use crate::api::internal::{
     AlterGroup, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
@@ -18,7 +18,7 @@ use crate::{consumer, topics};
 pub(crate) fn create(cx: &mut Context<'_>, CreateGroup { topic, group, options }: &CreateGroup) -> Step<()> {
     let topic = topics::get(cx, topic)?;
     let options = consumer::resolve_options(cx, &topic, group, options)?;
-    topics::across_splits(cx, &topic, |cx, partitions| make(cx, partitions, group, &options))
+    topics::across_splits(cx, &topic, |cx, partitions| make_or_extend(cx, partitions, group, &options))
 }
 
 pub(crate) fn alter(cx: &mut Context<'_>, AlterGroup { topic, group, change }: &AlterGroup) -> Step<()> {
@@ -110,6 +110,29 @@ pub(super) fn make(
     topics::commands(cx, partitions, make).map(drop)
 }
 
+/// Like [`make`], for a group that a consumer may have created during a split.
+///
+/// It keeps the rule of `consumer::joining`: a group at `latest` is made in the children first, so a child
+/// that lacks the group of an original partition is younger than the group, and begins at its first event.
+fn make_or_extend(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    group: &str,
+    options: &GroupOptions,
+) -> Step<()> {
+    let (children, originals): (Vec<_>, Vec<_>) =
+        partitions.iter().cloned().partition(|partition| partition.parent_id().is_some());
+    // The call that sets an endpoint follows the splits itself, and its members join in any order.
+    if options.start != Start::Latest || children.is_empty() || group.starts_with(ENDPOINT_GROUP_PREFIX) {
+        return make(cx, partitions, group, options);
+    }
+    let holders = having(&views(cx, &children[0].topic, group)?, true);
+    let is_in_original = holders.iter().any(|partition| partition.parent_id().is_none());
+    let start = if is_in_original { Start::Earliest } else { Start::Latest };
+    make(cx, &children, group, &GroupOptions { start, ..options.clone() })?;
+    make(cx, &originals, group, options)
+}
+
 /// Refuses a new endpoint if an earlier one of its name has left a group with another ordering mode. The
 /// endpoint would post in that group's mode.
 pub(super) fn check_left_over(cx: &mut Context<'_>, topic: &str, endpoint: &Endpoint) -> Step<()> {
@@ -139,7 +162,7 @@ fn everywhere(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Ste
     let views = views(cx, topic, group)?;
     let first =
         views.iter().find_map(|(_, view)| view.as_ref()).ok_or_else(|| unknown(&topic.name, group))?;
-    make(cx, &having(&views, false), group, &first.options)?;
+    make_or_extend(cx, &having(&views, false), group, &first.options)?;
     Ok(cx.placement().partitions(topic))
 }
 
