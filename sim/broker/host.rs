@@ -15,7 +15,8 @@ use chronon_core::node::Role;
 use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
-use super::names::{CAMPAIGN_URL, CUSTOMER_URLS, MIX_URLS};
+use super::names::{CALM_URLS, CAMPAIGN_URL, CUSTOMER_URLS, MIX_URLS};
+use super::silences::Silences;
 use super::tuning;
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -53,6 +54,7 @@ pub(crate) struct Host {
     /// The end of the rest that the receiver has asked for, on the monotonic clock, and the
     /// invariant that requires it.
     rests_until: Option<(u64, &'static str)>,
+    silences: Option<Silences>,
 }
 
 impl Host {
@@ -75,6 +77,7 @@ impl Host {
             led: Vec::new(),
             changed_at: 0,
             rests_until: None,
+            silences: setup.placement.as_ref().map(|placement| Silences::new(placement.replace_after_ns)),
         })
     }
 
@@ -110,6 +113,7 @@ impl Host {
     }
 
     fn see_input(&mut self, at: u64, input: &Input) {
+        self.silences.iter_mut().for_each(|silences| silences.see_input(at, input));
         match input {
             Input::Consumed { call, bytes } => {
                 self.unwritten.entry(*call).and_modify(|unwritten| *unwritten -= bytes);
@@ -149,6 +153,7 @@ impl Host {
     }
 
     fn see_effect(&mut self, at: u64, effect: &Effect, findings: &mut Findings) {
+        self.silences.iter_mut().for_each(|silences| silences.see_effect(at, effect, findings));
         if let Effect::Respond { call, .. } = effect {
             self.publishes.remove(call);
         }
@@ -181,8 +186,9 @@ impl Host {
             }
             // These endpoints have limits and rests of their own.
             Effect::Post { post, .. }
-                if [CUSTOMER_URLS, MIX_URLS, CAMPAIGN_URL].iter().any(|url| post.target.starts_with(url)) => {
-            }
+                if [CUSTOMER_URLS, MIX_URLS, CAMPAIGN_URL, CALM_URLS]
+                    .iter()
+                    .any(|url| post.target.starts_with(url)) => {}
             Effect::Post { id, post } => self.see_post(at, *id, post, findings),
             Effect::Serving(_) => (self.changed_at, self.rests_until) = (at, None),
             _ => {}

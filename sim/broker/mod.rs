@@ -13,18 +13,24 @@
 //! | `users` | Publishers, consumers and operators, who call only [`chronon_broker::api`] |
 //! | `generator` | The user who draws every call at random |
 //! | `model` | The reference model of the API, which judges the generator's calls by the logs |
+//! | `calm` | The tenants and the oracles of isolation, rest and cost, after the faults |
 //! | `receiver` | The webhook receiver |
 //! | `history` | The oracles, which see only calls, replies, posts and the committed logs |
-//! | `placement` | The oracles for the founding, moving and retiring of groups |
-//! | `tuning` | The limits, buffers and timeouts of a run |
+//! | `placement`, `silences` | The oracles for the founding, moving and retiring of groups, and for dead nodes |
+//! | `tuning`, `pages` | The limits, buffers, timeouts and page sizes of a run |
 //! | `names` | The topics, consumer groups and endpoints that users create |
+//! | `fields` | Readers of deliveries and posts |
 
+pub(crate) mod calm;
+mod fields;
 pub(crate) mod generator;
 pub(crate) mod history;
 pub(crate) mod host;
 pub(crate) mod model;
 mod names;
+pub(crate) mod pages;
 pub(crate) mod placement;
 pub(crate) mod receiver;
+mod silences;
 pub(crate) mod tuning;
 pub(crate) mod users;

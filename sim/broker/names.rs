@@ -3,6 +3,8 @@
 use chronon_core::types::{Hash, NodeId};
 
 use crate::config::{BrokerSetup, PlacementSetup};
+use crate::env::clock::SimClock;
+use crate::time::{MILLISECOND, WorldTime};
 
 /// The topic of all publishers.
 pub(super) const ORDERS: &str = "orders";
@@ -90,11 +92,20 @@ pub(super) const MIX_META_KEYS: [&str; 2] = ["color", "content-type"];
 pub(super) const BAD_PAGE: &str = "no token";
 pub(super) const BAD_SETTING: &str = "no.such.setting";
 
+/// The starts of the topics and of the URLs of the calm phase.
+pub(super) const CALM_PREFIX: &str = "calm-";
+pub(super) const CALM_URLS: &str = "http://calm-";
+
 /// The start of every run, in milliseconds since the Unix epoch.
 pub(super) const START_MS: i64 = 1_767_225_600_000;
 /// A due time in 2030, which no run reaches.
 pub(super) const NEVER_MS: i64 = 1_900_000_000_000;
 pub(super) const HOUR_MS: i64 = 3_600_000;
+
+/// Returns the true time in milliseconds since the Unix epoch.
+pub(crate) fn wall_ms(now: WorldTime) -> i64 {
+    (SimClock::new(0, 0, 0).now(now).wall.as_nanos() / MILLISECOND) as i64
+}
 
 /// Returns the name of the auditor's topic with this number.
 pub(super) fn ledger(number: u64) -> String {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronon_broker::config::{Buffers, Config, KeyHash, Limits, Timeouts, TopicPolicy};
 use chronon_core::types::NodeId;
 
+use super::pages::scheduled_rows;
 use crate::config::{BrokerSetup, RunConfig};
 use crate::random::{Draw, Purpose, Randomness};
 
@@ -50,6 +51,9 @@ pub(crate) fn config(setup: &BrokerSetup, world: &RunConfig, node: NodeId) -> Co
         }
     }
     config.timeouts.balance = balance(setup).unwrap_or(config.timeouts.balance);
+    if setup.page_rows > 0 {
+        config.limits.batch_items = config.limits.batch_items.min(scheduled_rows(setup.page_rows as usize));
+    }
     // A simulated node takes much shorter commands than a real one.
     let fitting = world.limits.command_bytes_max as usize / 2;
     config.limits.batch_bytes = config.limits.batch_bytes.min(fitting);

@@ -7,7 +7,7 @@ use chronon_core::types::{Archiving, GroupId, GroupInit};
 use super::cron::{Cron, SimZone};
 use super::features::{Feature, Features};
 use super::kafka::KafkaUser;
-use super::{GeneratorSetup, LONG_COMMAND_BYTES, NodeStep, PlacementSetup, RunConfig};
+use super::{CalmTrial, GeneratorSetup, LONG_COMMAND_BYTES, NodeStep, PlacementSetup, RunConfig};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -25,6 +25,8 @@ pub struct BrokerSetup {
     /// True if half of the brokers that restart during the fault phase get limits and page sizes of 1 to 3.
     /// They restart without those when it ends.
     pub tight_limits: bool,
+    /// The most rows in a page of the core's answers to brokers under faults. With zero, its own limits apply.
+    pub page_rows: u32,
     /// The partitions of the main topics, which may exceed the `events` groups. With zero, the tuning
     /// gives each topic one partition, or one in each group.
     pub partitions: u32,
@@ -66,6 +68,8 @@ pub struct BrokerSetup {
     /// The mean time between two periods in which the brokers' commands to one group, or the replies to
     /// them, are lost. Zero disables them.
     pub outage_every_ns: u64,
+    /// The mean time between two deaths of a broker amid the steps of a call. Zero disables them.
+    pub interrupt_every_ns: u64,
     /// True to remove a node from the brokers' groups after the fault phase, if there are three.
     pub remove_node: bool,
     /// The changes of nodes that an operator asks the brokers for, ordered by time. With any, a node that
@@ -84,6 +88,8 @@ pub struct BrokerSetup {
     pub kafka_late_ppm: u32,
     /// The user who draws every call of the API at random.
     pub generator: Option<GeneratorSetup>,
+    /// The trials that follow, in this order, once the brokers owe the other users nothing.
+    pub calm: Vec<CalmTrial>,
 }
 
 /// An event that is published at a fixed time, or as soon as its topic exists.
@@ -145,6 +151,9 @@ impl BrokerSetup {
             kafka_late_ppm: if kafka.is_empty() { 0 } else { *draw.pick(&[20_000, 100_000, 250_000]) },
             kafka,
             generator: None,
+            calm: Vec::new(),
+            page_rows: 0,
+            interrupt_every_ns: 0,
         };
         // Nodes of an older build refuse more partitions than groups.
         if draw.below(3) == 0 && world.protocol == ProtocolVersion::LATEST {
@@ -157,6 +166,10 @@ impl BrokerSetup {
             world.limits.queue_requests_max =
                 world.limits.queue_requests_max.max(64 * setup.partitions_max());
         }
+        if draw.below(5) == 0 {
+            setup.page_rows = draw.between(1, 3) as u32;
+        }
+        setup.interrupt_every_ns = *draw.pick(&[0, 0, 2 * SECOND]);
         setup
     }
 

@@ -17,12 +17,12 @@ pub struct GeneratorSetup {
 }
 
 impl RunConfig {
-    /// Gives the generator to two in three of the seeds that have brokers and few nodes.
+    /// Gives the generator to the seeds that have brokers, and few nodes or a restore.
     pub(super) fn draw_generator(&mut self) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[GENERATOR]);
         if let Some(broker) = &mut self.broker
-            && draw.below(3) > 0
-            && self.nodes.len() <= NODES_MAX
+            && (self.nodes.len() <= NODES_MAX || broker.restore)
+            && self.nodes.len() <= super::NODES_MAX as usize
         {
             let every_ns = draw.between(60, 200) * MILLISECOND;
             broker.generator =

@@ -3,6 +3,7 @@
 //! A seed draws a configuration at random, and a scenario file states one.
 
 mod brokers;
+mod calm;
 mod changes;
 mod consensus;
 mod cron;
@@ -34,6 +35,7 @@ use crate::faults::plan::kind::Fault;
 pub use crate::released::config::{Setup, WorldConfig};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 pub use brokers::{BrokerSetup, TimedPublish};
+pub use calm::CalmTrial;
 pub use cron::{Cron, SimZone};
 pub(crate) use features::{Feature, profile_option};
 pub use forks::Ahead;

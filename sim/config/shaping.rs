@@ -6,6 +6,7 @@ use chronon_core::types::NodeId;
 use super::features::{Feature, Features};
 use super::kafka::suits_kafka;
 use super::{BrokerSetup, KAFKA, KafkaUser, LARGE, NODE_CHANGES, PLACED, PlacementStep, RunConfig, seed};
+use crate::env::net::Endpoint;
 use crate::faults::plan::Damage;
 use crate::faults::plan::kind::{Fault, FaultKind, sort_plan};
 use crate::random::{Draw, Purpose, Randomness};
@@ -70,6 +71,8 @@ impl RunConfig {
         let mut run = Self::drawn(self);
         if draw(6).below(8) > 0 {
             run.postpone_faults();
+        } else {
+            run.delay_a_founder(&mut draw(7));
         }
         run.broker = Some(BrokerSetup::draw(&mut run, &features));
         if features.has(Feature::Placement) {
@@ -80,6 +83,7 @@ impl RunConfig {
         }
         run.draw_edge_events();
         run.draw_generator();
+        run.draw_calm();
         run
     }
 
@@ -162,6 +166,18 @@ impl RunConfig {
         }
         sort_plan(&mut self.plan);
         self.protocol = seed::draw_protocol(&self.plan);
+    }
+
+    /// Cuts one node off from the start, as if its operator had started it late.
+    fn delay_a_founder(&mut self, draw: &mut Draw) {
+        let late = Endpoint::Node(*draw.pick(&self.nodes));
+        let others = self.nodes.iter().map(|node| Endpoint::Node(*node)).filter(|other| *other != late);
+        let mut links: Vec<_> = others.flat_map(|other| [(late, other), (other, late)]).collect();
+        links.sort();
+        if self.nodes.len() >= 3 {
+            self.plan
+                .insert(0, Fault { at: WorldTime::ZERO, what: FaultKind::Cut { links, for_ns: SETUP_NS } });
+        }
     }
 
     /// Leaves the users time to create their topics before the first fault.

@@ -474,6 +474,28 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "offsets or acknowledgements commit with their outputs, so each input has one output",
     ),
     ("ZombieFenced", "calls of an earlier epoch, an earlier generation or a replaced static member fail"),
+    ("IdleRests", "a cluster without users stops writing, but for timers and the leases of endpoints"),
+    (
+        "Isolated",
+        "a bad event, a backlog, a full topic, a greedy client or a silent group delays only itself",
+    ),
+    ("LogCost", "the entries and the bytes of the log are in proportion to the events"),
+    ("QuotaExact", "a quota or a rate refuses or delays a call only when it is used up, and then does"),
+    (
+        "ReadCost",
+        "the bytes that brokers read from the log are in proportion to the events that they deliver",
+    ),
+    (
+        "RecallHolds",
+        "work that waits at a broker is not done long after a pause, expiry, seek, change or cancel",
+    ),
+    ("SchemaActivates", "every group of the brokers gets the newest schema once all nodes support it"),
+    ("WriteCost", "the bytes that a node writes are in proportion to the events and the entries"),
+    ("DeathCaused", "placement declares a node dead only after it has been silent for `replace_after`"),
+    (
+        "LeaseFresh",
+        "a claim that has been slow renews a lease or drops it, and hands out none that has run out",
+    ),
 ];
 
 #[cfg(test)]

@@ -53,6 +53,12 @@ impl HitText {
                 text: format!("{nodes} is destroyed"),
                 for_ns: 0,
             },
+            Source::Interruption => Self {
+                word: "interrupt",
+                meaning: "a broker dies between two steps of a call and restarts, while its node keeps running",
+                text: format!("the broker of {nodes} dies amid a call"),
+                for_ns: 0,
+            },
             Source::Drain => Self {
                 word: "drain",
                 meaning: "a broker finishes its calls and restarts, while its node keeps running",

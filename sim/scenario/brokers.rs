@@ -9,7 +9,7 @@ use super::error::Located;
 use super::value::{Ns, Number, Share, Spanned, Word};
 use crate::broker::generator::KINDS;
 use crate::config::{
-    BrokerSetup, Cron, GeneratorSetup, KafkaUser, NodeStep, RunConfig, SimZone, TimedPublish,
+    BrokerSetup, CalmTrial, Cron, GeneratorSetup, KafkaUser, NodeStep, RunConfig, SimZone, TimedPublish,
 };
 use crate::time::WorldTime;
 use crate::units::show_span;
@@ -23,6 +23,7 @@ pub(super) struct BrokerShape {
     tuning: u32,
     #[serde(default)]
     tight_limits: bool,
+    page_rows: Option<Number<0, 1000>>,
     partitions: Option<Number<0, 1000>>,
     splits: Option<Number<0, 100>>,
     publish_every: Option<Ns>,
@@ -49,6 +50,7 @@ pub(super) struct BrokerShape {
     edits: bool,
     drain_every: Option<Ns>,
     outage_every: Option<Ns>,
+    interrupt_every: Option<Ns>,
     #[serde(default)]
     remove_node: bool,
     #[serde(default)]
@@ -62,6 +64,8 @@ pub(super) struct BrokerShape {
     kafka: Vec<Word<KafkaUser>>,
     kafka_late: Option<Share>,
     generator: Option<GeneratorShape>,
+    #[serde(default)]
+    calm: Vec<Word<CalmTrial>>,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -134,6 +138,7 @@ impl BrokerShape {
             groups: self.groups(world, is_placed)?,
             tuning: self.tuning,
             tight_limits: self.tight_limits,
+            page_rows: self.page_rows.map_or(0, Number::get),
             partitions: self.partitions.map_or(0, Number::get),
             splits: self.splits.map_or(0, Number::get),
             publish_every_ns: span(self.publish_every),
@@ -153,6 +158,7 @@ impl BrokerShape {
             edits: self.edits,
             drain_every_ns: span(self.drain_every),
             outage_every_ns: span(self.outage_every),
+            interrupt_every_ns: span(self.interrupt_every),
             remove_node: self.remove_node,
             node_changes,
             edge_events: self.edge_events.map_or(0, Number::get),
@@ -161,6 +167,7 @@ impl BrokerShape {
             kafka: self.kafka.iter().map(|user| user.0).collect(),
             kafka_late_ppm: self.kafka_late.map_or(0, Share::ppm),
             generator: self.generator.as_ref().map(GeneratorShape::read).transpose()?,
+            calm: self.calm.iter().map(|trial| trial.0).collect(),
         };
         if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
             return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
@@ -171,6 +178,9 @@ impl BrokerShape {
         }
         if setup.kafka.len() > 100 {
             return Err(Located::nowhere("`kafka` takes at most 100 users".to_owned()));
+        }
+        if setup.calm.len() > 20 {
+            return Err(Located::nowhere("`calm` takes at most 20 trials".to_owned()));
         }
         if setup.fast == 0 && setup.stuck + setup.vanishing > 0 {
             let what =
@@ -263,6 +273,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     } = *setup;
     let numbers = [
         ("tuning", tuning),
+        ("page_rows", setup.page_rows),
         ("partitions", setup.partitions),
         ("splits", setup.splits),
         ("fast", fast),
@@ -294,12 +305,16 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         ("operator_every", setup.operator_every_ns),
         ("drain_every", setup.drain_every_ns),
         ("outage_every", setup.outage_every_ns),
+        ("interrupt_every", setup.interrupt_every_ns),
     ];
     for (key, ns) in spans.into_iter().filter(|(_, ns)| *ns > 0) {
         writeln!(f, "{key} = \"{}\"", show_span(ns))?;
     }
     if !setup.kafka.is_empty() {
         writeln!(f, "kafka = {:?}", setup.kafka.iter().map(|user| user.word()).collect::<Vec<_>>())?;
+    }
+    if !setup.calm.is_empty() {
+        writeln!(f, "calm = {:?}", setup.calm.iter().map(|trial| trial.word()).collect::<Vec<_>>())?;
     }
     if setup.kafka_late_ppm > 0 {
         writeln!(f, "kafka_late = {:?}", f64::from(setup.kafka_late_ppm) / 1e6)?;

@@ -616,6 +616,8 @@ const BROKER: &[Description] = &[
     ("remove_node", "bool", "false", "removes a node from the brokers' groups after the faults"),
     ("node_changes", "[{ at, ... }]", "[]", "changes that an operator asks any broker for, one at a time"),
     ("edge_events", "count", "0", "events at a limit or one byte beyond it; 14 try every limit"),
+    ("page_rows", "count", "0", "most rows in a page of the core's answers; 0: its own limits"),
+    ("interrupt_every", "span", "\"0s\"", "mean time between two deaths of a broker amid a call"),
     ("tight_limits", "bool", "false", "gives some restarted brokers limits of 1 to 3 under faults"),
     ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
     ("customer", "bool", "false", "adds a user of scheduled webhooks, schedule options and a pattern"),
@@ -627,6 +629,12 @@ const BROKER: &[Description] = &[
     ),
     ("kafka_late", "share", "0.0", "fraction of their requests that are repeated while still on their way"),
     ("generator", "table", "(none)", "adds a user who draws every call of the API at random"),
+    (
+        "calm",
+        "[word]",
+        "[]",
+        "later trials: rest, cost, neighbours, crowd, hanging-receivers, silent-group, silent-catalog",
+    ),
 ];
 
 const GENERATOR: &[Description] = &[

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::aliases::{RENAMED, former_name};
 use super::keys::{Key, Table, keys};
 use super::value::Words;
-use crate::config::{KafkaUser, SimZone};
+use crate::config::{CalmTrial, KafkaUser, SimZone};
 use crate::env::net::{MessageKind, RaftKind};
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
@@ -108,6 +108,7 @@ impl Builder<'_> {
             (_, "attempts_min") => counts(words::<Verdict>()),
             (_, "fates_min") => counts(words::<EventFate>()),
             (_, "checks_min") => counts(json!({ "enum": crate::oracle::OF_THE_WORLD })),
+            (_, "calm") => list(words::<CalmTrial>()),
             (_, "kafka") => list(words::<KafkaUser>()),
             ("word", "kind") => {
                 let raft = RaftKind::WORDS.iter().map(|(_, word)| *word);

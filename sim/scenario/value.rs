@@ -7,7 +7,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::Nanos;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
-use crate::config::{KafkaUser, SimZone};
+use crate::config::{CalmTrial, KafkaUser, SimZone};
 use crate::env::net::{MessageKind, RaftKind};
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
@@ -193,6 +193,10 @@ pub(super) trait Words: Copy + 'static {
 }
 
 impl Words for KafkaUser {
+    const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
+}
+
+impl Words for CalmTrial {
     const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
 }
 

@@ -160,6 +160,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.send(index, to, message);
             }
             Effect::Disk(op) => {
+                self.count_disk_op(self.nodes[index], &op);
                 let machine = &mut self.machines[index];
                 let (node, boot, id) = (machine.node, machine.boot, op.id());
                 self.oracles.see(self.now, &Observed::DiskSubmitted { node, op: &op });
@@ -177,12 +178,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.stage_disk_op(index, kind);
             }
             Effect::Reply { route, reply } if let Some(asker) = Asker::on(route) => {
+                self.check_activation(route, &reply.answer);
                 self.answer_broker(index, asker, Ok(NodeReply::Answer(reply.answer)));
             }
             Effect::Answer { route, answer, .. } if let Some(asker) = Asker::on(route) => {
+                let answer = self.with_short_page(answer);
                 self.answer_broker(index, asker, Ok(NodeReply::Query(answer)));
             }
             Effect::Found { route, found } if let Some(asker) = Asker::on(route) => {
+                self.count_lookup(&found);
                 self.answer_broker(index, asker, Ok(NodeReply::LookUp(found)));
             }
             Effect::Reply { route: OPERATOR, reply } => self.check_admin_reply(index, &reply),
@@ -247,7 +251,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             found.extend(self.executions[group].show(node, status, entry, &mut applied));
             for entry in &applied {
                 self.oracles.see(self.now, &Observed::Applied { group: status.group, entry });
-                self.brokers.iter_mut().for_each(|brokers| brokers.logged(&self.groups[group], entry));
+                self.brokers
+                    .iter_mut()
+                    .for_each(|brokers| brokers.logged(self.now, &self.groups[group], entry));
                 if self.is_of_brokers(status.group)
                     && let Some(brokers) = &mut self.brokers
                 {

@@ -47,7 +47,7 @@ pub(super) fn change_placement(scene: &mut Scene<'_>) -> Option<ChangePlacement>
 }
 
 pub(super) fn backup(scene: &mut Scene<'_>) -> Option<Backup> {
-    let topics = match scene.draw.below(4) {
+    let topics = match scene.draw.below(8) {
         0 => Vec::new(),
         1 => MIX_TOPICS.map(str::to_owned).into(),
         _ => vec![scene.topic()],
@@ -56,8 +56,8 @@ pub(super) fn backup(scene: &mut Scene<'_>) -> Option<Backup> {
 }
 
 pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
-    let records = std::mem::take(&mut scene.memory.backup);
-    (!records.is_empty()).then(|| Restore { progress: RestoreProgress::default(), records, is_last: true })
+    let records = scene.memory.backups.get(scene.focus)?.clone();
+    Some(Restore { progress: RestoreProgress::default(), records, is_last: true })
 }
 
 const STRANGER: NodeId = NodeId::new(998);

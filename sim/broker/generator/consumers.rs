@@ -11,6 +11,7 @@ use chronon_broker::api::internal::{
 use chronon_core::events::{Disposition, GroupChange, Mode, Settlement, Start};
 use chronon_core::types::Nanos;
 
+use super::super::fields::settlement;
 use super::super::names::MIX_PREFIX;
 use super::scene::Scene;
 
@@ -119,21 +120,21 @@ pub(super) fn settle(scene: &mut Scene<'_>) -> Option<Settle> {
 
 pub(super) fn list_dead(scene: &mut Scene<'_>) -> Option<ListDead> {
     Some(ListDead {
+        group: scene.group_with_letters(),
         topic: scene.topic(),
-        group: scene.any_group(),
         limit: scene.row_limit(),
         page: scene.first_page(),
     })
 }
 
 pub(super) fn get_dead(scene: &mut Scene<'_>) -> Option<GetDead> {
-    let group = scene.any_group();
+    let group = scene.group_with_letters();
     let letter = letters(scene, &group).pop()?;
     Some(GetDead { topic: scene.nearby_topic(), group, letter })
 }
 
 pub(super) fn resolve_dead(scene: &mut Scene<'_>) -> Option<ResolveDead> {
-    let group = scene.any_group();
+    let group = scene.group_with_letters();
     Some(ResolveDead {
         topic: scene.topic(),
         letters: if scene.draw.coin() { letters(scene, &group) } else { Vec::new() },
@@ -143,7 +144,7 @@ pub(super) fn resolve_dead(scene: &mut Scene<'_>) -> Option<ResolveDead> {
 }
 
 pub(super) fn redrive_matching(scene: &mut Scene<'_>) -> Option<RedriveMatching> {
-    let group = scene.any_group();
+    let group = scene.group_with_letters();
     Some(RedriveMatching {
         topic: scene.topic(),
         letters: if scene.one_in(4) { letters(scene, &group) } else { Vec::new() },
@@ -191,11 +192,6 @@ pub(super) fn list_prepared(_: &mut Scene<'_>) -> Option<ListPrepared> {
     Some(ListPrepared)
 }
 
-pub(super) fn settlement(delivered: &Delivered, disposition: Disposition) -> Settlement {
-    let delivery = &delivered.delivery;
-    Settlement { seq: delivery.grant.seq, attempt: delivery.attempt, granted: delivery.grant.op, disposition }
-}
-
 /// Draws the options of a consumer. Most of those that fit no existing group are left out.
 fn options(scene: &mut Scene<'_>, group: &str) -> GroupRequest {
     let topic = scene.topic();
@@ -223,9 +219,9 @@ fn new_options(scene: &mut Scene<'_>) -> GroupRequest {
 }
 
 fn start(scene: &mut Scene<'_>) -> Start {
-    match scene.draw.below(4) {
+    match scene.draw.below(6) {
         0 => Start::Earliest,
-        1 => Start::Latest,
+        1 | 4 | 5 => Start::Latest,
         2 => Start::At(scene.draw.below(8)),
         _ => Start::Since(scene.recent_time()),
     }
@@ -242,7 +238,9 @@ fn patterns(scene: &mut Scene<'_>) -> Vec<String> {
 /// Returns some dead letters of a partition, or else an id that none may have.
 fn letters(scene: &mut Scene<'_>, group: &str) -> Vec<LetterId> {
     let topic = scene.topic();
-    let Some(place) = scene.place(&topic) else { return Vec::new() };
+    let present = scene.present();
+    let holder = present.places(&topic).into_iter().find(|place| !present.dead(place, group)[0].is_empty());
+    let Some(place) = holder.or_else(|| scene.place(&topic)) else { return Vec::new() };
     let mut seqs: Vec<u64> =
         scene.present().dead(&place, group).remove(0).iter().map(|row| row.seq).collect();
     scene.draw.shuffle(&mut seqs);

@@ -20,20 +20,20 @@ pub(super) fn publish_batch(scene: &mut Scene<'_>) -> Option<PublishBatch> {
 }
 
 pub(super) fn replace(scene: &mut Scene<'_>) -> Option<ReplaceEvent> {
-    let event = EventData { name: scene.event_name(), ..scene.event() };
+    let event = EventData { name: scene.known_name(), ..scene.event() };
     Some(ReplaceEvent { topic: scene.topic(), event, rearms: scene.draw.coin() })
 }
 
 pub(super) fn cancel(scene: &mut Scene<'_>) -> Option<CancelEvents> {
-    Some(CancelEvents { topic: scene.topic_or_hooks(), event: scene.event_name() })
+    Some(CancelEvents { topic: scene.topic_or_hooks(), event: scene.known_name() })
 }
 
 pub(super) fn reschedule(scene: &mut Scene<'_>) -> Option<RescheduleEvents> {
-    Some(RescheduleEvents { topic: scene.topic_or_hooks(), event: scene.event_name(), due: scene.due() })
+    Some(RescheduleEvents { topic: scene.topic_or_hooks(), event: scene.known_name(), due: scene.due() })
 }
 
 pub(super) fn get_scheduled(scene: &mut Scene<'_>) -> Option<GetScheduled> {
-    Some(GetScheduled { topic: scene.topic_or_hooks(), event: scene.event_name() })
+    Some(GetScheduled { topic: scene.topic_or_hooks(), event: scene.known_name() })
 }
 
 pub(super) fn list_scheduled(scene: &mut Scene<'_>) -> Option<ListScheduled> {
@@ -54,11 +54,11 @@ pub(super) fn list(scene: &mut Scene<'_>) -> Option<ListEvents> {
 }
 
 pub(super) fn describe(scene: &mut Scene<'_>) -> Option<DescribeEvents> {
-    Some(DescribeEvents { topic: scene.topic(), event: scene.event_name(), in_full: scene.draw.coin() })
+    Some(DescribeEvents { topic: scene.topic(), event: scene.known_name(), in_full: scene.draw.coin() })
 }
 
 pub(super) fn watch(scene: &mut Scene<'_>) -> Option<WatchEvent> {
-    Some(WatchEvent { topic: scene.topic(), event: scene.event_name() })
+    Some(WatchEvent { topic: scene.topic(), event: scene.known_name() })
 }
 
 pub(super) fn replay(scene: &mut Scene<'_>) -> Option<Replay> {
@@ -87,12 +87,12 @@ pub(super) fn sync_partition(scene: &mut Scene<'_>) -> Option<SyncPartition> {
 }
 
 pub(super) fn inspect(scene: &mut Scene<'_>) -> Option<InspectEvent> {
-    Some(InspectEvent { topic: scene.topic_or_hooks(), event: scene.event_name() })
+    Some(InspectEvent { topic: scene.topic_or_hooks(), event: scene.known_name() })
 }
 
 pub(super) fn find(scene: &mut Scene<'_>) -> Option<FindEvents> {
     let page = if scene.one_in(4) { scene.topic() } else { String::new() };
-    Some(FindEvents { event: scene.event_name(), page })
+    Some(FindEvents { event: scene.known_name(), page })
 }
 
 pub(super) fn list_due(scene: &mut Scene<'_>) -> Option<ListDue> {

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use chronon_broker::api::internal::{BackupRecord, CallId, Claimed, Delivered, Item, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{Link, MemberRef, ProducerEpoch, TopicPartition};
+use chronon_core::events::{Disposition, Settlement};
 
 use crate::random::Draw;
 
@@ -18,8 +19,10 @@ pub(super) struct Memory {
     pub held: VecDeque<Delivered>,
     /// The open subscriptions, each with its machine.
     pub subscriptions: Vec<(CallId, usize)>,
-    /// The records of the last backup of one topic.
-    pub backup: Vec<BackupRecord>,
+    /// Like `follow_ups`, for the calls that must concern the topic of an earlier one. They go first.
+    pub sequels: VecDeque<(&'static str, &'static str)>,
+    /// The records of the last backup of each topic.
+    pub backups: SortedMap<&'static str, Vec<BackupRecord>>,
     /// The id of the last named transaction.
     pub transaction: Option<String>,
     pub tokens: Vec<u64>,
@@ -46,10 +49,14 @@ impl Memory {
         }
     }
 
+    pub(super) fn continue_with(&mut self, calls: &[&'static str], focus: &'static str) {
+        self.sequels.extend(calls.iter().map(|call| (*call, focus)));
+    }
+
     /// Learns from a call that has succeeded.
     pub(super) fn learn(
         &mut self,
-        request: &Request,
+        (request, focus): (&Request, &'static str),
         items: Vec<Item>,
         response: &Response,
         draw: &mut Draw,
@@ -63,12 +70,28 @@ impl Memory {
                 return self.hold(deliveries, draw);
             }
             (_, Response::DeleteTopic(_)) => {
-                draw.pick::<&[&str]>(&[&["CreateTopic"], &["CreateLog"], &["Restore"], &[]])
+                let has_backup = self.backups.contains_key(focus);
+                let next = if has_backup { "Restore" } else { *draw.pick(&["CreateTopic", "CreateLog"]) };
+                return self.continue_with(&[next], focus);
             }
-            (Request::Backup(call), _) if call.topics.len() == 1 => {
+            // Other brokers may still know an earlier topic of the name, or fewer partitions.
+            (_, Response::CreateTopic(_) | Response::SplitTopic(_) | Response::Restore(_)) => {
+                self.backups.remove(focus);
+                return self.continue_with(&["PublishBatch", "Publish", "Claim"], focus);
+            }
+            (_, Response::AlterTopic(_)) if draw.below(3) == 0 => {
+                return self.continue_with(&["Backup"], focus);
+            }
+            (_, Response::CreateLog(Ok(_))) => {
+                return self.continue_with(&["Produce", "Produce", "Claim"], focus);
+            }
+            (Request::Settle(call), _) if call.settlements.iter().any(gives_up) => {
+                draw.pick::<&[&str]>(&[&["GetDead", "ResolveDead"], &["ListDead", "RedriveMatching"], &[]])
+            }
+            (Request::Backup(call), _) if call.topics == [focus] && draw.below(4) > 0 => {
                 let record = |item| if let Item::Record(record) = item { Some(*record) } else { None };
-                self.backup = items.into_iter().filter_map(record).collect();
-                draw.pick::<&[&str]>(&[&["DeleteTopic"], &[]])
+                self.backups.insert(focus, items.into_iter().filter_map(record).collect());
+                return self.continue_with(&["DeleteTopic"], focus);
             }
             (_, Response::BeginTransaction(())) => &["Stage", "Stage", "EndTransaction"],
             (_, Response::JoinKafkaGroup(Ok(generation))) => {
@@ -104,4 +127,8 @@ impl Memory {
         };
         self.follow_ups.extend(follow_ups);
     }
+}
+
+fn gives_up(settlement: &Settlement) -> bool {
+    matches!(settlement.disposition, Disposition::Term { .. })
 }

@@ -24,6 +24,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::Disposition;
 use chronon_core::types::NodeId;
 
+use super::fields::settlement;
 use super::model::{Logs, chores};
 use super::names::{MIX_TOPICS, admin_token};
 use crate::config::GeneratorSetup;
@@ -65,6 +66,8 @@ pub(super) struct Planned {
     pub machine: usize,
     /// The time after which it cancels the call.
     pub patience_ns: u64,
+    /// The topic that it was drawn for.
+    focus: &'static str,
     /// The pages of its listing so far.
     page_count: u32,
     /// The draws about its results.
@@ -158,14 +161,14 @@ impl Generator {
             Ok(response) => response,
             Err(refusal) => {
                 let is_repeatable = planned.page_count == 0 && !is_endless(&planned.request);
-                if matches!(refusal, Refused::Unavailable(_)) && is_repeatable && planned.draw.below(3) == 0 {
+                if matches!(refusal, Refused::Unavailable(_)) && is_repeatable && planned.draw.coin() {
                     planned.machine = planned.draw.below(self.nodes.len() as u64) as usize;
                     self.retries.push_back(planned);
                 }
                 return None;
             }
         };
-        self.memory.learn(&planned.request, items, response, &mut planned.draw);
+        self.memory.learn((&planned.request, planned.focus), items, response, &mut planned.draw);
         let (page, next) = match (&mut planned.request, response) {
             (Request::ListScheduled(call), Response::ListScheduled(reply)) => (&mut call.page, &reply.next),
             (Request::ListDue(call), Response::ListDue(reply)) => (&mut call.page, &reply.next),
@@ -208,15 +211,32 @@ impl Generator {
         let any_machine = draw.below(self.nodes.len() as u64) as usize;
         let machine = subscription.map_or(any_machine, |(_, machine)| *machine);
         let is_left_out = self.without.iter().any(|name| name == kind.name);
-        (!is_left_out).then_some(Planned { request, credential, machine, patience_ns, page_count: 0, draw })
+        (!is_left_out).then_some(Planned {
+            request,
+            credential,
+            machine,
+            patience_ns,
+            focus: self.focus,
+            page_count: 0,
+            draw,
+        })
     }
 
     fn next_kind(&mut self, logs: &Logs, draw: &mut Draw) -> Option<&'static Kind> {
         self.memory.follow_ups.truncate(FOLLOW_UPS_MAX);
+        self.memory.sequels.truncate(FOLLOW_UPS_MAX);
+        while let Some((name, focus)) = self.memory.sequels.pop_front() {
+            if let Some(kind) = self.kinds.iter().find(|kind| kind.name == name) {
+                self.focus = focus;
+                return Some(kind);
+            }
+        }
         let is_absent = !logs.catalog().topics.contains_key(self.focus);
         let suggestion = match draw.below(4) {
             0 => None,
-            _ if self.memory.follow_ups.is_empty() && is_absent => Some("CreateTopic"),
+            _ if self.memory.follow_ups.is_empty() && is_absent => {
+                Some(if self.memory.backups.contains_key(self.focus) { "Restore" } else { "CreateTopic" })
+            }
             _ => self.memory.follow_ups.pop_front(),
         };
         if let Some(kind) = suggestion.map(named)
@@ -241,7 +261,7 @@ impl Generator {
         }
         let mut requests: Vec<Request> = Vec::new();
         for delivered in self.memory.held.drain(..) {
-            let settlement = consumers::settlement(&delivered, Disposition::Ack);
+            let settlement = settlement(&delivered, Disposition::Ack);
             match requests.last_mut() {
                 Some(Request::Settle(last)) if last.membership == *delivered.membership => {
                     last.settlements.push(settlement)
@@ -263,6 +283,7 @@ impl Generator {
             machine: moment.draw.below(self.nodes.len() as u64) as usize,
             draw: moment.draw.clone(),
             patience_ns: PATIENCE_NS,
+            focus: self.focus,
             page_count: 0,
         };
         requests.into_iter().map(plan).collect()
@@ -295,8 +316,9 @@ fn is_endless(request: &Request) -> bool {
     )
 }
 
-/// Without these, the other calls would have nothing to work on.
-const ALWAYS_ON: [&str; 4] = ["CreateTopic", "Publish", "Claim", "Settle"];
+/// Without these, the other calls would have nothing to work on. A restore needs all of the last three.
+const ALWAYS_ON: [&str; 7] =
+    ["CreateTopic", "Publish", "Claim", "Settle", "Backup", "DeleteTopic", "Restore"];
 /// Calls that change the same object. A burst often takes all of its calls from one set, so that they race.
 const RIVALS: [&[&str]; 7] = [
     &["AlterTopic", "AlterTopic", "PauseTopic", "ConfigureLog", "SetEndpoint"],

@@ -3,7 +3,7 @@
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::coordinator::TopicPartition;
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, Expires};
+use chronon_core::events::{Due, EventName, Expires, GroupView};
 use chronon_core::types::{Blob, Nanos, NodeId, Timestamp};
 
 use super::super::model::{Logs, Place, Window};
@@ -76,11 +76,44 @@ impl Scene<'_> {
 
     /// Returns a consumer group for an operator, which may be that of an endpoint.
     pub(super) fn any_group(&mut self) -> String {
-        if self.one_in(4) {
+        let groups = self.groups_of(self.focus);
+        if !groups.is_empty() && !self.one_in(5) {
+            self.draw.pick(&groups).name.clone()
+        } else if self.one_in(4) {
             format!("{ENDPOINT_GROUP_PREFIX}{}", self.text(&ENDPOINTS))
         } else {
             self.group()
         }
+    }
+
+    /// Like [`Self::any_group`], but moves the focus to a consumer group with dead letters if there is one.
+    pub(super) fn group_with_letters(&mut self) -> String {
+        let mut holders = Vec::new();
+        for topic in MIX_TOPICS {
+            holders.extend(
+                self.groups_of(topic).into_iter().filter(|view| view.dead > 0).map(|view| (topic, view.name)),
+            );
+        }
+        if holders.is_empty() {
+            return self.any_group();
+        }
+        let (topic, group) = self.draw.pick(&holders).clone();
+        self.focus = topic;
+        group
+    }
+
+    /// Like [`Self::event_name`], but mostly that of a scheduled event.
+    pub(super) fn known_name(&mut self) -> EventName {
+        let names = self.present().scheduled_names(self.focus);
+        if names.is_empty() || self.one_in(3) { self.event_name() } else { self.draw.pick(&names).clone() }
+    }
+
+    /// Returns the consumer groups of all partitions of a topic.
+    fn groups_of(&self, topic: &str) -> Vec<GroupView> {
+        let present = self.present();
+        let partitions =
+            present.places(topic).into_iter().filter_map(|place| present.partitions(&place).remove(0));
+        partitions.flat_map(|partition| partition.groups).collect()
     }
 
     pub(super) fn event(&mut self) -> EventData {

@@ -101,6 +101,9 @@ pub(super) fn webhook(scene: &mut Scene<'_>) -> Option<ScheduleWebhook> {
         if_known: IfKnown::Duplicate,
         is_allowed: !scene.one_in(20),
     };
+    if scene.one_in(3) {
+        call.headers.push(Header::new("traceparent", format!("00-{serial:032x}-{serial:016x}-01")));
+    }
     if scene.one_in(5) {
         let (cron, zone, every_ms) = rule(scene);
         call.id = scene.text(&NAMES);

@@ -40,7 +40,7 @@ kinds! {
     AlterTopic: 6, topics::alter;
     PauseTopic: 4, topics::pause;
     DeleteTopic: 2, topics::delete;
-    SplitTopic: 2, topics::split;
+    SplitTopic: 4, topics::split;
     SelectPartition: 2, topics::select_partition;
     DescribePartitions: 2, topics::describe_partitions;
     RunRetention: 2, topics::run_retention;
@@ -103,11 +103,11 @@ kinds! {
     ChangeNodes: 1, cluster::change_nodes;
     DescribePlacement: 1, cluster::describe_placement;
     ChangePlacement: 1, cluster::change_placement;
-    Backup: 3, cluster::backup;
+    Backup: 5, cluster::backup;
     Restore: 1, cluster::restore;
 
     Authorize: 1, access::authorize;
-    WatchCredential: 1, access::watch_credential;
+    WatchCredential: 2, access::watch_credential;
     Administer: 1, access::administer;
     GetJwtIssuer: 1, access::get_jwt_issuer;
     SetJwtIssuer: 2, access::set_jwt_issuer;

@@ -41,7 +41,7 @@ pub(super) fn alter(scene: &mut Scene<'_>) -> Option<AlterTopic> {
         dedup_window: scene.maybe_span(6, &[1500, large * 1000]),
         dedup_ids_max: scene.maybe(6, &[0, 3, large, large, large]),
         strict: scene.maybe(6, &[true, false]),
-        pending_max: scene.maybe(4, &[2, large, large]),
+        pending_max: scene.maybe(4, &[1, 2, large, large]),
         kept_max: scene.maybe(6, &[0, 3, large]),
         dead_max: scene.maybe(6, &[1, 3, large as u32]),
         retain_age: scene.maybe(8, &[None, Some(Nanos::from_secs(3)), Some(Nanos::from_secs(large))]),
@@ -68,6 +68,7 @@ pub(super) fn split(scene: &mut Scene<'_>) -> Option<SplitTopic> {
         _ => vec![place.id],
     };
     let from = scene.maybe(2, &[count, count, count, count - 1]);
+    scene.memory.continue_with(&["CreateGroup"], scene.focus);
     Some(SplitTopic { topic, partition_ids, moves_keys: scene.draw.coin(), from })
 }
 
@@ -105,7 +106,11 @@ pub(super) fn set_endpoint(scene: &mut Scene<'_>) -> Option<SetEndpoint> {
         true => format!("{TOPIC_SCHEME}{}", scene.draw.pick(&later_topics)),
         false => format!("{MIX_RECEIVER}/{serial}"),
     };
-    let secret = if scene.one_in(10) { "whsec_short".to_owned() } else { format!("whsec_{serial:032}") };
+    let secret = if scene.one_in(10) {
+        "whsec_short".to_owned()
+    } else {
+        format!("whsec_{serial:032}{}", scene.text(&["", "AA", "AA=="]))
+    };
     let header = Header::new(MIX_HEADER, format!("value-{serial}"));
     Some(SetEndpoint {
         topic: scene.topic(),

@@ -10,6 +10,7 @@ mod cuts;
 mod deliveries;
 pub(super) mod event_limits;
 mod findings;
+mod handovers;
 mod journeys;
 pub(super) mod kafka;
 mod keys;
@@ -42,6 +43,7 @@ use cuts::Cuts;
 use deliveries::Deliveries;
 use event_limits::EventLimits;
 pub(crate) use findings::Findings;
+use handovers::Handovers;
 pub(crate) use journeys::Journeys;
 use kafka::{Kafka, Outcome};
 use keys::Keys;
@@ -78,6 +80,7 @@ pub(crate) struct History {
     pub splits: Splits,
     /// The part for the backups of all users.
     pub cuts: Cuts,
+    pub handovers: Handovers,
     pub rates: Rates,
     keys: Keys,
     logs: LogTimes,
@@ -103,6 +106,7 @@ impl History {
             ledger: Ledger::default(),
             splits: Splits::default(),
             cuts: Cuts::new(setup, catalog.group),
+            handovers: Handovers::default(),
             rates: Rates::new(setup, machines),
             keys: Keys::default(),
             has_auditor: setup.edits,
@@ -177,8 +181,8 @@ impl History {
         self.logs.are_partitions_activated()
     }
 
-    /// Returns true if every group promises that the edit of a schedule loses no occurrence.
-    pub(super) fn has_lossless_edits(&self) -> bool {
+    /// Returns true if every group has schema 3.
+    pub(crate) fn has_newest_schema(&self) -> bool {
         self.logs.have_all_schema_3()
     }
 

@@ -18,6 +18,8 @@ pub(super) struct Call {
     /// The most credits that a subscription has been given.
     pub credits_max: u32,
     pub listing: Listing,
+    /// True for a restore that may have met another change of its topic.
+    pub has_rival: bool,
 }
 
 /// The pages that precede a call. All pages of a listing are judged as one long read.

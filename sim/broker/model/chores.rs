@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Claim, CreateTopic, DeleteSchedule, EndTransaction, GroupRequest, PauseGroup, PauseTopic, Request,
-    SetEndpoint, TransactionEnd,
+    Claim, CreateTopic, DeleteSchedule, DeleteTopic, EndTransaction, GroupRequest, PauseGroup, PauseTopic,
+    Request, SetEndpoint, TransactionEnd,
 };
 use chronon_core::catalog::{Endpoint, TopicEntry};
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery};
@@ -40,6 +40,11 @@ pub(crate) fn chores(logs: &Logs) -> Vec<Request> {
             let Some(partition) = present.partitions(&place).remove(0) else { continue };
             is_converged &= partition.config == entry.topic.config;
             for group in partition.groups {
+                // A restore has failed on an endpoint that was set meanwhile, so its topic must be deleted.
+                let mode = endpoint_of(entry, &group.name).map(|endpoint| endpoint.group_options().mode);
+                if entry.token_base > 0 && mode.is_some_and(|mode| mode != group.options.mode) {
+                    return vec![DeleteTopic { topic: topic() }.into()];
+                }
                 let is_busy = unfinished(present, &place, &group) > 0;
                 if group.is_paused && !paused_groups.contains(&group.name) {
                     paused_groups.push(group.name);

@@ -1,8 +1,8 @@
 //! The calls that may still change something: those that are open, and those whose outcome is unknown.
 
 use chronon_broker::api::internal::{
-    BackupRecord, CallId, ConfigureLog, CreateTopic, KafkaRecord, Refused, Request, Response, SplitTopic,
-    TruncateLog, WebhookTiming,
+    BackupRecord, CallId, ConfigureLog, CreateTopic, KafkaRecord, Refused, Request, Response, Restore,
+    SplitTopic, TruncateLog, WebhookTiming,
 };
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{NewEvent, TopicConfig};
@@ -85,6 +85,10 @@ pub(super) fn events_of(request: &Request) -> Vec<(&String, &EventData)> {
         _ => return Vec::new(),
     };
     events.iter().map(|(topic, event)| (topic, event)).collect()
+}
+
+pub(super) fn restores(call: &Restore, name: &str) -> bool {
+    call.records.iter().any(|record| matches!(record, BackupRecord::Topic { topic, .. } if topic == name))
 }
 
 /// Returns the pairs that users wrote. Brokers add others for forwards, records and older schemas.

@@ -9,6 +9,8 @@ use chronon_core::events::{
 };
 use chronon_core::types::GroupId;
 
+use super::logs::{Catalog, Logs};
+use super::window::Window;
 use crate::time::WorldTime;
 
 #[derive(Clone, Default)]
@@ -21,6 +23,10 @@ pub(super) struct Ledger {
     pub events: SortedMap<Vec<u8>, Vec<(String, Option<NewEvent>)>>,
     /// The partition and offset of the last event with a name and an ordering key, by topic number.
     pub owners: SortedMap<(u32, EventName, String), (i32, u64)>,
+    /// The partition of each routing key, by the number of a topic that has not been split.
+    pub routes: SortedMap<(u32, String), i32>,
+    /// The consumer groups that are older than a partition which lacks them. Each must get all of its events.
+    pub elder_groups: SortedSet<(i32, String)>,
     /// The verdicts on each record batch.
     pub appends: SortedMap<Vec<u8>, Vec<(i32, AppendVerdict)>>,
     /// The administrative commands, oldest first.
@@ -81,6 +87,25 @@ impl Transaction {
 }
 
 impl Ledger {
+    /// Records the consumer groups that the children of finished splits lack, and the first partition has.
+    pub(super) fn note_new_children(&mut self, logs: &Logs, before: &Catalog) {
+        let present = Window::present(logs);
+        for (name, entry) in logs.catalog().topics.iter() {
+            let Some(former) =
+                before.topic(name).filter(|former| former.topic.partitions < entry.topic.partitions)
+            else {
+                continue;
+            };
+            let places = logs.open_places(entry);
+            let groups = present.partitions(&places[0]).remove(0).into_iter().flat_map(|view| view.groups);
+            for group in groups {
+                let children = places[former.topic.partitions as usize..].iter();
+                let lacking = children.filter(|child| present.groups(child, &group.name)[0].is_none());
+                self.elder_groups.extend(lacking.map(|child| (child.id, group.name.clone())));
+            }
+        }
+    }
+
     /// Returns the administrative commands of a partition from `time` on.
     pub(super) fn acts_since(&self, time: WorldTime, partition_id: i32) -> impl Iterator<Item = &Act> {
         let first = self.acts.partition_point(|act| act.at < time);

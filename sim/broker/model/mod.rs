@@ -78,6 +78,11 @@ impl Model {
         &self.logs
     }
 
+    /// Returns true if anybody has given an access command.
+    pub(crate) fn has_access_state(&self) -> bool {
+        self.logs.catalog().access.revision() > 0
+    }
+
     /// Checks a committed entry of one of the brokers' groups.
     pub(crate) fn logged(
         &mut self,
@@ -93,6 +98,7 @@ impl Model {
         let after = self.logs.catalog();
         if !Arc::ptr_eq(&before, after) {
             settings::Change { intents: &self.intents, findings, before: &before, after }.check();
+            self.ledger.note_new_children(&self.logs, &before);
         }
         if init.group != self.logs.catalog_group {
             let mut effects = Effects {
@@ -136,7 +142,11 @@ impl Model {
             _ => {}
         }
         let listing = self.listing.take().filter(|_| replies::continues_a_listing(request));
+        for open in self.calls.values_mut() {
+            open.has_rival |= refusals::disturbs(request, &open.request);
+        }
         let call = Call {
+            has_rival: self.intents.any(|earlier| refusals::disturbs(earlier, request)),
             id,
             request: request.clone(),
             credential: credential.clone(),
@@ -281,6 +291,7 @@ impl Model {
                 verdicts().contains(&Verdict::Denied) || self.may_lack_further_right(now, call)
             }
             Refused::OverQuota { .. } => self.has_quota(now, call),
+            Refused::NotFound(_) | Refused::Invalid(_) if call.has_rival => true,
             Refused::NotFound(_) => {
                 refusals::lacks_its_topic(request, window) || refusals::lacks_its_object(request, window)
             }

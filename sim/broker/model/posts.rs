@@ -5,6 +5,7 @@ use chronon_broker::io::Post;
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::NewEvent;
 
+use super::super::fields::header;
 use super::super::history::Findings;
 use super::super::names::MIX_HEADER;
 use super::ledger::Ledger;
@@ -45,7 +46,12 @@ fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&ScheduleWebhook
     if endpoint.origin().is_some() {
         let Some(call) = webhook else { return false };
         target = &call.url;
-        custom = call.headers.first().map(|header| header.value.as_str()).or(custom);
+        let given =
+            |name| call.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str());
+        custom = given(MIX_HEADER).or(custom);
+        if header(post, "traceparent") != given("traceparent") {
+            return false;
+        }
     }
     post.target == *target
         && post.timeout.as_nanos() == u128::from(endpoint.timeout.as_nanos())
@@ -59,8 +65,4 @@ fn describes(post: &Post, event: &NewEvent) -> bool {
         && header(post, "Chronon-Ordering-Key").unwrap_or_default() == event.ordering_key
         && header(post, "Chronon-Meta-color") == meta("color")
         && post.content_type == meta("content-type").unwrap_or("application/octet-stream")
-}
-
-fn header<'a>(post: &'a Post, name: &str) -> Option<&'a str> {
-    post.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
 }

@@ -1,7 +1,7 @@
 //! The causes for which a call may be refused as invalid, or because something does not exist.
 
 use chronon_broker::api::internal::{GroupRequest, Membership, Request, SetEndpoint, WebhookTiming};
-use chronon_core::catalog::access::TokenId;
+use chronon_core::catalog::access::{Action, TokenId};
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOPIC_SCHEME};
 use chronon_core::coordinator::{Phase, TopicPartition, TransactionKey};
 use chronon_core::events::internal::{CatchUp, ScheduleOptions};
@@ -9,7 +9,8 @@ use chronon_core::events::{
     EventName, EventStatus, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Start,
 };
 
-use super::super::names::{BAD_PAGE, MIX_HOOK_TOPIC};
+use super::super::names::{BAD_PAGE, MIX_HOOK_TOPIC, MIX_TOPICS};
+use super::intents::restores;
 use super::logs::{Content, Place};
 use super::rights::{Need, Scope, matches_pattern, needs};
 use super::window::Window;
@@ -160,12 +161,8 @@ pub(super) fn lacks_its_object(request: &Request, window: Window<'_>) -> bool {
         R::SetScramKeys(call) => lacks_token(&call.id),
         R::DeleteIdentity(call) => lacks_identity(&call.name),
         R::CreateToken(call) => call.identity.is_none() && lacks_identity(&call.name),
-        // The model does not follow the subscriptions of each broker, a restore's steps, or the nodes.
-        R::SetCredits(_)
-        | R::Restore(_)
-        | R::TransferLeader(_)
-        | R::ChangeNodes(_)
-        | R::ChangePlacement(_) => true,
+        // The model does not follow the subscriptions of each broker, or the nodes.
+        R::SetCredits(_) | R::TransferLeader(_) | R::ChangeNodes(_) | R::ChangePlacement(_) => true,
         _ => false,
     }
 }
@@ -286,15 +283,31 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
         }
         // A group seals a transaction before the coordinator ends it, and refuses a part of it in secret.
         R::Stage(_) | R::EndTransaction(_) => true,
-        // The model does not follow a restore's steps, or the nodes.
-        R::Restore(_)
-        | R::EnableAccess(_)
+        R::Restore(call) => window
+            .catalogs()
+            .take(1)
+            .flat_map(|catalog| catalog.topics.keys())
+            .any(|name| restores(call, name)),
+        // The model does not follow the nodes.
+        R::EnableAccess(_)
         | R::TransferLeader(_)
         | R::ChangeNodes(_)
         | R::ChangePlacement(_)
         | R::DescribePlacement(_) => true,
         _ => false,
     }
+}
+
+/// Returns true if `restore` is a restore, and `request` may change or fill its topic.
+pub(super) fn disturbs(request: &Request, restore: &Request) -> bool {
+    let Request::Restore(restore) = restore else { return false };
+    let changes = |need: &Need<'_>| match need {
+        Need::Right(Action::Read, ..) => false,
+        Need::Right(_, Scope::Topic(name), _) => name.ends_with('*') || restores(restore, name),
+        _ => false,
+    };
+    let is_same_topic = matches!(request, Request::Restore(other) if MIX_TOPICS.iter().any(|name| restores(other, name) && restores(restore, name)));
+    is_same_topic || needs(request).iter().any(changes)
 }
 
 /// Returns true if a consumer was outside its group at some time.

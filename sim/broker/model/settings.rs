@@ -10,7 +10,7 @@ use chronon_core::types::Nanos;
 
 use super::super::history::Findings;
 use super::super::names::{MIX_HOOK_TOPIC, MIX_PREFIX, is_generated};
-use super::intents::Intents;
+use super::intents::{Intents, restores};
 use super::logs::Catalog;
 use crate::time::SECOND;
 
@@ -103,6 +103,8 @@ impl Change<'_> {
             }
             let is_caused = self.intents.any(|request| match request {
                 Request::AlterTopic(call) => call.topic == topic && given(call) == Some(stored(after)),
+                // A restore lifts these for a step that would exceed them, and puts back what it has read.
+                Request::Restore(call) => restores(call, topic) && ADMISSION_FIELDS.contains(&field),
                 Request::ConfigureLog(call) => {
                     call.topic == topic && !call.validates_only && RETENTION_FIELDS.contains(&field)
                 }
@@ -236,8 +238,17 @@ pub(super) fn has_endpoint_settings(endpoint: &Endpoint, call: &SetEndpoint) -> 
     });
     SETTINGS.iter().all(|(_, stored, given)| given(call).is_none_or(|value| value == stored(endpoint)))
         && (call.target.is_empty() || call.target == endpoint.target)
-        && (call.secrets.is_empty() || call.secrets == secrets.signing)
+        && (call.secrets.is_empty()
+            || call
+                .secrets
+                .iter()
+                .map(|secret| unpadded(secret))
+                .eq(secrets.signing.iter().map(|secret| unpadded(secret))))
         && has_headers
+}
+
+fn unpadded(secret: &str) -> &str {
+    secret.trim_end_matches('=')
 }
 
 /// Returns true if each value that the call leaves out is the earlier one, or else the default.
@@ -282,6 +293,7 @@ const LIMITS: [Limit; 10] = [
         |call| call.expires_unsettled.map(|expires| Some(expires.into())),
     ),
 ];
+const ADMISSION_FIELDS: [&str; 3] = ["payload_bytes_max", "pending_max", "dedup_ids_max"];
 /// The fields that Kafka's settings determine too.
 const RETENTION_FIELDS: [&str; 4] = ["kept_max", "retain_age", "retain_bytes", "expires_unsettled"];
 

@@ -104,6 +104,21 @@ impl<'a> Window<'a> {
         views.into_iter().map(rows).collect()
     }
 
+    /// Returns the names of the events that users have scheduled in a topic. Occurrences are left out.
+    pub(crate) fn scheduled_names(self, topic: &str) -> Vec<EventName> {
+        let mut names = Vec::new();
+        for place in self.places(topic) {
+            for row in self.scheduled(&place).into_iter().flatten() {
+                if let Some(Content::Event(event)) = self.logs.content(place.group, row.stored)
+                    && !event.name.message_id.contains('@')
+                {
+                    names.push(event.name);
+                }
+            }
+        }
+        names
+    }
+
     /// Returns the retained events, with their statuses in `group` unless that is empty.
     pub(super) fn kept(self, place: &Place, group: &str) -> Vec<Vec<(KeptView, Statuses)>> {
         let query =

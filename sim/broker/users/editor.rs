@@ -58,7 +58,7 @@ impl Editor {
         for (_, request) in self.planned.extract_if(.., |(at, _)| *at <= now) {
             turn.call(Caller::Editor, request);
         }
-        if !turn.is_healed && turn.history.has_lossless_edits() && self.updates_at.is_some_and(|at| now >= at)
+        if !turn.is_healed && turn.history.has_newest_schema() && self.updates_at.is_some_and(|at| now >= at)
         {
             self.updates_at = Some(turn.in_about(3 * SECOND));
             let name = names::schedule(turn.draw.below(self.schedules) as usize);

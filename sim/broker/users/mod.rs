@@ -30,10 +30,10 @@ use chronon_core::types::{GroupInit, NodeId};
 
 use super::history::{Findings, History};
 use super::names::MIX_URLS;
+pub(crate) use super::names::wall_ms;
 use crate::config::BrokerSetup;
-use crate::env::clock::SimClock;
 use crate::random::Draw;
-use crate::time::{MILLISECOND, WorldTime};
+use crate::time::WorldTime;
 use auditor::Auditor;
 use backup_user::BackupUser;
 use calls::{Caller, Calls, Turn};
@@ -101,11 +101,6 @@ pub(crate) enum Stimulus {
     Disconnect(CallId),
     /// The process on this machine is gone.
     Down(usize),
-}
-
-/// Returns the true time in milliseconds since the Unix epoch.
-pub(crate) fn wall_ms(now: WorldTime) -> i64 {
-    (SimClock::new(0, 0, 0).now(now).wall.as_nanos() / MILLISECOND) as i64
 }
 
 impl Users {
@@ -260,9 +255,21 @@ impl Users {
         self.calls.open.get(&call).map(|open| &open.request)
     }
 
-    /// Returns true if the user still waits for this call.
-    pub(crate) fn awaits(&self, call: CallId) -> bool {
-        self.calls.open.contains_key(&call)
+    pub(crate) fn last_call(&self) -> CallId {
+        self.calls.last()
+    }
+
+    /// Ends the users' work for good. Returns the inputs that cancel their calls.
+    pub(crate) fn dismiss(&mut self) -> Vec<(usize, Input)> {
+        self.generated = None;
+        let mut inputs = Vec::new();
+        for (call, open) in std::mem::take(&mut self.calls.open) {
+            inputs.push((open.machine, Input::Cancel { call }));
+            if open.unread > 0 {
+                inputs.push((open.machine, Input::Consumed { call, bytes: open.unread }));
+            }
+        }
+        inputs
     }
 }
 
@@ -431,6 +438,9 @@ impl Scene<'_> {
         turn.history.cuts.answered((call, &request), &open.items, &result, &mut turn.history.findings);
         if let Ok(Response::Claim(claimed) | Response::ClaimTopics(claimed)) = &result {
             turn.history.anyone_received(&claimed.deliveries);
+            for delivered in &claimed.deliveries {
+                turn.history.handovers.claimed(turn.now, delivered, &mut turn.history.findings);
+            }
         }
         if matches!(open.caller, Caller::Officer | Caller::Tenant) {
             turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);

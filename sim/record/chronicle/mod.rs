@@ -43,6 +43,8 @@ pub(crate) enum Source {
     Destruction,
     /// A broker is told to shut down.
     Drain,
+    /// A broker dies between two steps of a call.
+    Interruption,
 }
 
 /// A group that placement created during the run.

@@ -106,7 +106,7 @@ fn hits(config: &RunConfig, chronicle: &Chronicle, report: &Report) -> Vec<Told>
                 story.push(Told { is_planned: false, ..start });
                 false
             }
-            Source::Outage { .. } | Source::Destruction | Source::Drain => {
+            Source::Outage { .. } | Source::Destruction | Source::Drain | Source::Interruption => {
                 story.push(start);
                 for_ns > 0
             }

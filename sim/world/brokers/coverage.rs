@@ -51,6 +51,10 @@ impl Brokers {
             Effect::Item { call, .. } | Effect::Respond { call, result: Ok(_), .. } => {
                 self.users.request_of(*call)
             }
+            // Its only result is the refusal that ends it.
+            Effect::Respond { call, result: Err(Refused::Unauthenticated(_)), .. } => {
+                self.users.request_of(*call).filter(|request| matches!(request, Request::WatchCredential(_)))
+            }
             _ => None,
         };
         let name = request.map(Request::name);

@@ -1,9 +1,12 @@
 //! Drives the broker of each node: feeds it inputs, and carries its effects to nodes, users and the
 //! webhook receiver. A broker boots, pauses and crashes with its node.
 //!
-//! The brokers stop once they owe their users nothing more, so that the replicas can converge.
+//! Once the brokers owe their users nothing more, any calm phase follows. They then stop, so that the replicas
+//! can converge.
 
+mod calm;
 mod coverage;
+mod interruptions;
 mod outages;
 mod placement;
 mod requests;
@@ -16,10 +19,12 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Role;
 use chronon_core::types::{Entry, GroupInit, NodeId};
 
+use self::interruptions::Interruption;
 use self::outages::Outage;
 pub(super) use self::requests::Asker;
 use super::settle::Stage;
 use super::{Item, World};
+use crate::broker::calm::Calm;
 use crate::broker::history::{Journeys, Placement};
 use crate::broker::host::Host;
 use crate::broker::placement::PlacementHistory;
@@ -43,13 +48,18 @@ pub(super) struct Brokers {
     /// True for each broker that last started with tight limits.
     are_tight: Vec<bool>,
     users: Users,
+    /// Replaces the users from the start of the calm phase.
+    calm: Option<Calm>,
     placed: Option<PlacementHistory>,
     /// The routes of the commands and remote queries that have reached a node.
     commands: SortedSet<u64>,
     outage: Option<Outage>,
+    interruption: Interruption,
+    /// The routes of the activations that no member's build can be a reason to decline.
+    activations: SortedSet<u64>,
     draws: u64,
     is_stopped: bool,
-    /// The time by which a clock fault has extended the healing phase.
+    /// The time by which a clock fault and the calm phase have extended the healing phase.
     pub(super) delay_ns: u64,
     /// The time by which moves that copy archives have extended it.
     pub(super) copying_ns: u64,
@@ -69,7 +79,7 @@ pub(super) enum BrokerEvent {
     Timeout { machine: usize, boot: u64 },
     /// An input reaches a broker, unless it has restarted.
     Input { machine: usize, boot: u64, input: Input },
-    /// A broker that has drained is replaced.
+    /// A broker that has drained or is interrupted is replaced.
     Restart { machine: usize, boot: u64 },
     /// A broker's request reaches a node.
     Request { asker: Asker, to: usize, request: NodeRequest },
@@ -88,8 +98,11 @@ impl Brokers {
             are_tight: vec![false; nodes.len()],
             placed: setup.placement.is_some().then(|| PlacementHistory::new(catalog, own)),
             users,
+            calm: None,
             commands: SortedSet::new(),
             outage: None,
+            interruption: Interruption::Resting(WorldTime::ZERO),
+            activations: SortedSet::new(),
             draws: 0,
             is_stopped: false,
             delay_ns: 0,
@@ -113,10 +126,15 @@ impl Brokers {
         }
     }
 
-    pub(super) fn logged(&mut self, init: &GroupInit, entry: &Entry) {
+    pub(super) fn logged(&mut self, now: WorldTime, init: &GroupInit, entry: &Entry) {
         let group = init.group;
-        self.users.history.logged(group, entry);
-        self.users.history.cuts.logged(init, entry);
+        if let Some(calm) = &mut self.calm {
+            calm.logged(now, init, entry);
+        } else {
+            self.users.history.logged(group, entry);
+            self.users.history.cuts.logged(init, entry);
+            self.users.history.handovers.logged(now, init, entry);
+        }
         if let Some(placed) = &mut self.placed {
             let history = &mut self.users.history;
             placed.logged(group, entry, &mut history.findings);
@@ -135,6 +153,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.destroy_due_machines();
                 self.note_upgrade();
                 self.stimulate(Stimulus::Tick);
+                self.restart_for_trial();
                 let pause_ns = self.broker_draw().between(MILLISECOND, TICK_NS_MAX);
                 self.put_broker_event(pause_ns, BrokerEvent::Tick);
                 if !self.is_setting_up() {
@@ -185,6 +204,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if brokers.are_tight[machine] {
             tuning::tighten(&mut config.limits, &mut draw);
         }
+        brokers.calm.iter().for_each(|calm| calm.configure(&mut config));
         let host = Host::new(setup, config, entropy);
         brokers.hosts[machine] = Some(host.unwrap_or_else(|error| panic!("{error}")));
         self.feed_broker(machine, 0, Input::ZoneTable("simulated".to_owned()));
@@ -230,7 +250,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if !healing_ns.is_multiple_of(SECOND) {
             return false;
         }
+        if let Some(Brokers { calm: Some(calm), delay_ns, .. }) = &mut self.brokers {
+            *delay_ns += SECOND;
+            if !calm.is_over() {
+                return false;
+            }
+            self.stop_brokers();
+            return true;
+        }
         self.note_copying();
+        let can_activate = !self.has_old_build() && !self.has_lost_member();
         let (placement, mut owed) = (self.placement(), self.owed_by_placement());
         let Some(brokers) = &mut self.brokers else { return true };
         let is_late = healing_ns >= brokers.delay_ns + brokers.copying_ns + self.config.heal_ns / 4 * 3;
@@ -240,13 +269,22 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         owed.counts.merge(&to_users.counts);
         owed.violations.extend(to_users.violations);
         brokers.users.generated.iter().for_each(|generated| generated.owed(&mut owed));
+        owed.check("SchemaActivates", !can_activate || brokers.users.history.has_newest_schema(), || {
+            "expected every group to get the newest schema once all nodes know it, but one lacks it"
+                .to_owned()
+        });
         if brokers.hosts.iter().flatten().any(|host| host.is_draining) {
             owed.check("DrainEnds", false, || {
                 "expected a broker to finish draining, but it never did".to_owned()
             });
         }
         match owed.violations.into_iter().next() {
-            None => brokers.users.history.findings.counts.merge(&owed.counts),
+            None => {
+                brokers.users.history.findings.counts.merge(&owed.counts);
+                if self.begin_calm() {
+                    return false;
+                }
+            }
             Some(_) if cannot_wait && is_placed => {
                 brokers.users.history.findings.waive("brokers' duties: a log is a minute ahead");
             }
@@ -256,10 +294,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Some(violation) if is_late => self.oracles.report(violation),
             Some(_) => return false,
         }
+        self.stop_brokers();
+        true
+    }
+
+    fn stop_brokers(&mut self) {
+        let Some(brokers) = &mut self.brokers else { return };
         brokers.is_stopped = true;
         brokers.hosts.fill(None);
         self.trace.note(self.now, Entity::World, "brokers stop", [0, 0], "");
-        true
     }
 
     fn host(&mut self, machine: usize, boot: u64) -> Option<&mut Host> {
@@ -271,8 +314,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.brokers.as_ref().map_or(0, |brokers| brokers.boots[machine])
     }
 
+    fn has_old_build(&self) -> bool {
+        self.machines.iter().any(|machine| machine.speaks < ProtocolVersion::LATEST)
+    }
+
     fn note_upgrade(&mut self) {
-        let has_old_build = self.machines.iter().any(|machine| machine.speaks < ProtocolVersion::LATEST);
+        let has_old_build = self.has_old_build();
         if let Some(brokers) = &mut self.brokers {
             brokers.users.is_upgrading = has_old_build && self.stage == Stage::Faults;
         }
@@ -293,7 +340,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Replaces a drained broker. Its node keeps running, so this adds no fault to the plan.
+    /// Replaces a broker. Its node keeps running, so this adds no fault to the plan.
     fn restart_broker(&mut self, machine: usize) {
         self.crash_broker(machine);
         self.hold_archives(machine, false);
@@ -335,8 +382,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut draw = self.broker_draw();
         self.record_stimulus(&stimulus);
         let Some(brokers) = &mut self.brokers else { return };
-        for (machine, input) in brokers.users.react(self.now, stimulus, &mut draw) {
+        for (machine, input) in brokers.react(self.now, stimulus, &mut draw) {
             self.record_call(machine, &input);
+            self.arm_interruption(machine, &input);
             if self.machines[machine].process.is_some() {
                 self.feed_broker(machine, CALL_NS, input);
             } else if matches!(input, Input::Call { .. }) {

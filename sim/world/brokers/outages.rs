@@ -53,7 +53,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns the asker to whom a node sends its reply, or `None` if the request itself is lost.
     pub(super) fn asker_during_outage(&self, asker: Asker, request: &NodeRequest) -> Option<Asker> {
-        let outage = self.brokers.as_ref()?.outage.filter(|outage| self.now < outage.until);
+        let brokers = self.brokers.as_ref()?;
+        if brokers.calm.as_ref().is_some_and(|calm| calm.drops(self.now, request)) {
+            return None;
+        }
+        let outage = brokers.outage.filter(|outage| self.now < outage.until);
         match (outage, request) {
             (Some(outage), NodeRequest::Command(command)) if command.group == outage.group => {
                 outage.executes.then_some(Asker::NOBODY)

@@ -3,11 +3,12 @@
 use chronon_broker::io::{Input, LocalStatus, NodeReply, NodeRequest, RequestId};
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::{self, AdminOp, Answer, Route};
-use chronon_core::types::{GroupId, NodeId};
+use chronon_core::node::{self, AdminOp, AdminRequest, Answer, QueryAnswer, Route};
+use chronon_core::types::{GroupId, NodeId, Op};
 use chronon_status::{PeerReport, StatusReport};
 
 use super::BrokerEvent;
+use crate::broker::pages;
 use crate::env::net::{Endpoint, MessageKind, Subject};
 use crate::workload::Workload;
 use crate::world::{Item, World};
@@ -90,7 +91,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let why = "this build knows only the first schema".to_owned();
                 return self.answer_broker(to, asker, Ok(NodeReply::Answer(Answer::Declined { why })));
             }
-            NodeRequest::Admin(order) => node::Input::Order { route, order },
+            NodeRequest::Admin(order) => {
+                if self.must_trust_founders(to, &order) {
+                    self.brokers.iter_mut().for_each(|brokers| _ = brokers.activations.insert(route.0));
+                }
+                node::Input::Order { route, order }
+            }
             NodeRequest::AdminIn(epoch, order) => {
                 // A paused node would check the epoch only later, so its request is lost instead.
                 let machine = &self.machines[to];
@@ -108,6 +114,46 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
         };
         self.step_node(to, input);
+    }
+
+    pub(in crate::world) fn with_short_page(&self, mut answer: QueryAnswer) -> QueryAnswer {
+        let rows_max = self.config.broker.as_ref().map_or(0, |setup| setup.page_rows) as usize;
+        if let QueryAnswer::State { body, .. } = &mut answer
+            && rows_max > 0
+            && self.is_under_faults()
+            && let Some(page) = pages::shortened(body, rows_max)
+        {
+            *body = page;
+        }
+        answer
+    }
+
+    /// Checks that a new cluster needs only a quorum to activate its schema.
+    pub(in crate::world) fn check_activation(&mut self, Route(route): Route, answer: &Answer) {
+        if let Some(brokers) = &mut self.brokers
+            && brokers.activations.remove(&route)
+        {
+            let is_declined = matches!(answer, Answer::Declined { .. });
+            brokers.users.history.findings.check("SchemaActivates", !is_declined, || {
+                format!(
+                    "expected a new cluster to activate its schema without a late founder, but got {answer:?}"
+                )
+            });
+        }
+    }
+
+    /// Returns true for the activation of a newer schema, at a founder that has run only this build's first boot.
+    fn must_trust_founders(&self, index: usize, order: &AdminRequest) -> bool {
+        let machine = &self.machines[index];
+        let (AdminOp::Activate(schema), Some(process)) = (&order.deed, &machine.process) else {
+            return false;
+        };
+        let is_new = self.config.protocol == ProtocolVersion::LATEST && machine.boot == 1;
+        is_new
+            && !machine.is_paused()
+            && self.config.plan.iter().all(|fault| !fault.what.installs())
+            && process.node.membership(order.group).is_some_and(|members| members.at == Op::GENESIS)
+            && process.node.group_status(order.group).is_some_and(|status| status.schema < *schema)
     }
 
     /// Returns the status of the brokers' groups on a node, unless it is down or paused.

@@ -82,7 +82,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         match effect {
             // The user has cancelled the call.
             Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. }
-                if !brokers.users.awaits(call) =>
+                if brokers.request_of(call).is_none() =>
             {
                 if bytes > 0 {
                     self.feed_broker(machine, 0, Input::Consumed { call, bytes });
@@ -93,7 +93,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.stimulate(Stimulus::Item { call, item, bytes })
             }
             Effect::Respond { call, result, bytes } => {
-                if let Some(request) = brokers.users.request_of(call)
+                if let Some(request) = brokers.request_of(call)
                     && let Ok(response) = &result
                 {
                     count_reply(&mut self.tally, request, response);
@@ -104,14 +104,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::Send { id, to, request, .. } => {
                 let (asker, to) =
                     (Asker { machine, boot: self.broker_boot(machine), id }, self.machine_of(to));
+                self.interrupt_if_due(machine, &request);
                 let event = BrokerEvent::Request { asker, to, request };
                 self.carry_for_broker((machine, to), asker.subject(MessageKind::Request), event);
             }
             Effect::Post { id, post } => {
                 let fail_ppm = if self.stage == Stage::Faults { setup.webhook_fail_ppm } else { 0 };
                 let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
-                let handling = receiver::handle(&post, fail_ppm, &mut draw);
-                brokers.users.posted(self.now, &post, handling.is_processed, &handling.outcome);
+                let mut handling = receiver::handle(&post, fail_ppm, &mut draw);
+                if let Some(calm) = &mut brokers.calm {
+                    let findings = &mut brokers.users.history.findings;
+                    handling = calm.posted(self.now, &post, findings).unwrap_or(handling);
+                } else {
+                    brokers.users.posted(self.now, &post, handling.is_processed, &handling.outcome);
+                }
                 self.tally.fate(BROKER_DELIVERIES, 1);
                 if let Some(chronicle) = &mut self.chronicle {
                     chronicle.calls.post(self.now, self.nodes[machine], &post, &handling.outcome);
@@ -134,6 +140,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::SetClockAhead(_) => {
                 panic!("a broker that is not on a development node advanced its clock")
             }
+            Effect::Report(report) if let Some(calm) = &mut brokers.calm => calm.reported(&report),
             Effect::Report(report) => brokers.users.history.reported(self.now, &report),
             Effect::Drained => {
                 if let Some(chronicle) = &mut self.chronicle {

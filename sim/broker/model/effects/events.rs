@@ -19,6 +19,7 @@ impl Effects<'_> {
         let is_caused = self.intents.charge(&place.topic, event).is_some() || self.is_triggered(place, event);
         self.require(is_caused, || format!("partition {} has accepted {event:?}", place.id));
         self.check_no_other_owner(place, event, *offset);
+        self.check_route(place, event);
     }
 
     pub(super) fn replaced(&mut self, place: &Place, event: &NewEvent, rearms: bool, result: &Published) {
@@ -128,6 +129,28 @@ impl Effects<'_> {
             copies.push((place.topic.clone(), Some(event.clone())));
         }
         self.ledger.verdicts.entry(payload).or_default().push((place.id, result.clone()));
+    }
+
+    /// Checks that the events of one key share a partition.
+    fn check_route(&mut self, place: &Place, event: &NewEvent) {
+        let entry = self.window.logs.catalog().topic(&place.topic);
+        let is_unsplit = entry.is_some_and(|entry| {
+            entry.topic.number == number_of(place.id)
+                && entry.layout.splits.is_empty()
+                && entry.layout.pending.is_empty()
+        });
+        if !is_unsplit || event.name.message_id.contains('@') {
+            return;
+        }
+        let keys = [&event.ordering_key, &event.name.partition_key];
+        let key = keys.into_iter().find(|key| !key.is_empty()).unwrap_or(&event.name.message_id);
+        let first = *self.ledger.routes.entry((number_of(place.id), key.clone())).or_insert(place.id);
+        self.findings.check("KeyPlacement", first == place.id, || {
+            format!(
+                "expected the events of key {key:?} in partition {first}, but partition {} has accepted one",
+                place.id
+            )
+        });
     }
 
     /// Checks that no other partition remembers an event of the same name and key, as the parent of a split

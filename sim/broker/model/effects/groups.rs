@@ -2,7 +2,9 @@
 
 use chronon_broker::api::internal::{LetterId, RedriveMatching, Request, Resolution};
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::{DeadView, Deliveries, Disposition, EventsCommand, MemberId, Settled, Settlement};
+use chronon_core::events::{
+    DeadView, Deliveries, Disposition, EventsCommand, MemberId, Settled, Settlement, Start,
+};
 
 use super::super::logs::Place;
 use super::super::window::Window;
@@ -10,6 +12,31 @@ use super::Effects;
 use crate::time::MILLISECOND;
 
 impl Effects<'_> {
+    /// Checks that a consumer group does not begin anew in a partition that is younger than the group.
+    pub(super) fn check_start(&mut self, place: &Place, command: &EventsCommand) {
+        match command {
+            EventsCommand::DeleteGroup { group, .. } => {
+                self.ledger.elder_groups.retain(|(_, name)| name != group)
+            }
+            EventsCommand::MakeGroup { group, options, .. }
+            | EventsCommand::Attach { group, options, .. }
+            | EventsCommand::Claim { group, options, .. }
+                if self.ledger.elder_groups.remove(&(place.id, group.clone())) =>
+            {
+                // An endpoint begins with the end of its call, and a consumer of one partition with its arrival.
+                let begins_now = group.starts_with(ENDPOINT_GROUP_PREFIX)
+                    || self.intents.any(|request| matches!(request, Request::Subscribe(call) if call.partition_id == place.id));
+                self.require(options.start != Start::Latest || begins_now, || {
+                    format!(
+                        "group {group} has skipped the first events of the younger partition {}",
+                        place.id
+                    )
+                });
+            }
+            _ => {}
+        }
+    }
+
     pub(super) fn granted(&mut self, place: &Place, member: MemberId, granted: &Deliveries) {
         if !granted.deliveries.is_empty() {
             self.ledger

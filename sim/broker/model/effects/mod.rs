@@ -63,6 +63,7 @@ impl Effects<'_> {
             self.ledger.opened.insert((self.group, topic.clone()), *id);
         }
         let Some(place) = self.place(partition_name(&command)) else { return };
+        self.check_start(&place, &command);
         match (&command, &answer) {
             (C::Publish { events, .. }, EventsAnswer::Published(results)) => {
                 events.iter().zip(results).for_each(|(event, result)| self.published(&place, event, result));

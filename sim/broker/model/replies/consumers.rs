@@ -2,11 +2,12 @@
 
 use chronon_broker::api::internal::{
     AlterGroup, Claimed, CreateGroup, DeleteGroup, DeletedGroup, Delivered, GetDead, Item, Letter, LetterId,
-    PauseGroup, RedriveMatching, Request, Resolution, ResolveDead, SeekGroup, Settle, Settlements, Sought,
+    Membership, PauseGroup, RedriveMatching, Request, Resolution, ResolveDead, SeekGroup, Settle,
+    Settlements, Sought,
 };
 use chronon_core::events::{
-    DeadView, Delivery, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId, GroupOptions,
-    MemberId, Mode, Settled, Settlement, Start,
+    DeadView, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId,
+    GroupOptions, MemberId, Mode, Settled, Settlement, Start,
 };
 use chronon_core::types::Nanos;
 
@@ -133,7 +134,22 @@ impl Judge<'_> {
             call.settlements.iter().zip(results).filter(|(_, result)| **result == Settled::Done)
         {
             self.logged_settlement(call.membership.partition, call.membership.member, settlement);
+            if settlement.disposition == Disposition::InProgress {
+                self.renewed(&call.membership, settlements.ack_timeout);
+            }
         }
+    }
+
+    /// An operator may have shortened the lease, so a renewal tells its length, unless that cannot be read.
+    fn renewed(&mut self, membership: &Membership, ack_timeout: Option<Nanos>) {
+        let Some(place) = self.window.steady_place(membership.partition) else { return };
+        let groups = self.window.groups(&place, &membership.group);
+        let is_told =
+            groups.iter().any(|view| view.as_ref().map(|view| view.options.ack_timeout) == ack_timeout);
+        let may_have_timed_out = ack_timeout.is_none() && self.wall_ms.end() - self.wall_ms.start() > 300;
+        self.expect(is_told || may_have_timed_out, || {
+            format!("the group's ack timeout, not {ack_timeout:?}")
+        });
     }
 
     pub(super) fn logged_settlement(&mut self, partition_id: i32, member: MemberId, settlement: &Settlement) {

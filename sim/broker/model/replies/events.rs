@@ -13,8 +13,9 @@ use chronon_core::events::{
 use chronon_core::types::GroupId;
 
 use super::super::intents::own_meta;
-use super::super::logs::{Content, Place};
+use super::super::logs::{Content, Place, number_of};
 use super::super::refusals::is_scheduled;
+use super::super::settings::has_limits;
 use super::Judge;
 
 impl Judge<'_> {
@@ -67,7 +68,26 @@ impl Judge<'_> {
     pub(super) fn replace_event(&mut self, call: &ReplaceEvent, replaced: &Replaced) {
         self.logged_verdict(call.event.payload.as_slice(), &replaced.receipt);
         if matches!(replaced.receipt.published, Published::Accepted { .. }) {
-            self.none_stays_scheduled(&call.topic, &call.event.name);
+            return self.none_stays_scheduled(&call.topic, &call.event.name);
+        }
+        // A retry whose first attempt has stored the event must cancel the older ones.
+        let Published::Duplicate { offset } = replaced.receipt.published else { return };
+        let lasting = self.window.lasting_events(&call.topic, &call.event.name, |_| true);
+        let stored = lasting.iter().find(|(place, report)| {
+            let content =
+                report.view.open.and_then(|(_, stored)| self.window.logs.content(place.group, stored));
+            (place.id, report.view.offset) == (replaced.receipt.partition_id, offset)
+                && content.is_some_and(|content| content.payload() == call.event.payload.as_slice())
+        });
+        let Some((holder, stored)) = stored else { return };
+        let others = self.window.places(&call.topic).into_iter().filter(|place| place != holder);
+        let mut reports = others
+            .flat_map(|place| self.window.named(&place, &call.event.name))
+            .flat_map(|named| named.events);
+        if reports.all(|report| report.view.accepted_at < stored.view.accepted_at) {
+            let scheduled = self.window.lasting_events(&call.topic, &call.event.name, is_scheduled);
+            let left = scheduled.iter().find(|(place, _)| place != holder);
+            self.expect(left.is_none(), || format!("the retry to cancel {left:?}"));
         }
     }
 
@@ -154,12 +174,21 @@ impl Judge<'_> {
     pub(super) fn restore(&mut self, call: &Restore, progress: &RestoreProgress) {
         let mut event_count = 0;
         for record in &call.records {
+            if let BackupRecord::Limits(limits) = record
+                && !self.call.has_rival
+            {
+                let config = self.window.logs.catalog().topic(&limits.topic).map(|entry| &entry.topic.config);
+                let is_kept = config.is_some_and(|config| has_limits(config, limits));
+                self.expect(is_kept, || format!("{limits:?} after the restore, not {config:?}"));
+            }
             let BackupRecord::Event(saved) = record else { continue };
             event_count += 1;
             // A schedule plans its future occurrences again.
             let may_be_left_out = saved.expires_ms.is_some() || !saved.planned_by.is_empty();
-            let mut copies = self.ledger.events.get(saved.event.payload.as_slice()).into_iter().flatten();
-            let is_restored = copies.any(|(topic, _)| *topic == saved.topic);
+            let mut verdicts = self.ledger.verdicts.get(saved.event.payload.as_slice()).into_iter().flatten();
+            let is_restored = verdicts.any(|(id, verdict)| {
+                number_of(*id) > number_of(saved.partition_id) && !matches!(verdict, Published::Refused(_))
+            });
             self.expect(is_restored || may_be_left_out, || format!("the restore of {saved:?}"));
         }
         self.expect(progress.events + progress.expired <= event_count, || {

@@ -15,7 +15,7 @@ use chronon_core::coordinator::{
 use chronon_core::events::{Disposition, LogPage, Settled, Settlement, Stored};
 use chronon_core::types::Nanos;
 
-use super::super::super::names::BAD_SETTING;
+use super::super::super::names::{BAD_SETTING, START_MS};
 use super::super::ledger::{Author, Transaction};
 use super::super::logs::Place;
 use super::super::rights::Viewer;
@@ -23,6 +23,12 @@ use super::Judge;
 use crate::time::WorldTime;
 
 impl Judge<'_> {
+    /// A cluster that is restored from a backup must repeat no id of a producer that still runs.
+    pub(super) fn init_producer(&mut self, producer: Option<&(i64, i16)>) {
+        let is_dated = producer.is_none_or(|(id, _)| *id > START_MS / 2 * 1000);
+        self.expect(is_dated, || format!("an id that follows the time in microseconds, not {producer:?}"));
+    }
+
     pub(super) fn describe_logs(&mut self, call: &DescribeLogs, directory: &LogDirectory) {
         let names: Vec<&String> = directory.topics.iter().map(|(name, _)| name).collect();
         match &call.topics {

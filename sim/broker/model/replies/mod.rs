@@ -157,13 +157,13 @@ impl<'a> Judge<'a> {
             DescribeKafkaGroup(call, state) => self.describe_kafka_group(call, state.as_ref()),
             ListKafkaGroups(_, groups) => self.list_kafka_groups(groups),
             DeleteKafkaGroup(call, verdict) => self.delete_kafka_group(call, verdict),
+            InitProducer(_, verdict) => self.init_producer(verdict.as_ref().ok()),
             // A broker passes these on. `history/kafka` judges the coordinator's verdicts.
             JoinKafkaGroup(_, _) => {},
             SyncKafkaGroup(_, _) => {},
             KafkaHeartbeat(_, _) => {},
             LeaveKafkaGroup(_, _) => {},
             Handshake(_, _) => {},
-            InitProducer(_, _) => {},
             AddToTransaction(_, _) => {},
             StageOffsets(_, _) => {},
 

@@ -1,0 +1,117 @@
+//! Checks that the bytes which the cluster logs, writes and reads are in proportion to the users' events.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::NodeId;
+use serde::Deserialize;
+
+use super::super::history::Findings;
+
+/// Bytes that the cluster has moved.
+#[derive(Clone, Copy)]
+pub(crate) enum Traffic {
+    /// The payload of one committed entry.
+    Logged(u64),
+    /// One write to a node's disk. A new file counts with its size.
+    Written(NodeId, u64),
+    /// The entries that a node has looked up for a broker.
+    Read(u64),
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Meter {
+    entries: u64,
+    logged: u64,
+    written: SortedMap<NodeId, u64>,
+    read: u64,
+}
+
+/// An entry of `known-failures.toml`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KnownFailure {
+    factor: u64,
+    reason: String,
+}
+
+impl Meter {
+    pub(super) fn add(&mut self, traffic: Traffic) {
+        match traffic {
+            Traffic::Logged(bytes) => {
+                self.entries += 1;
+                self.logged += bytes;
+            }
+            Traffic::Written(node, bytes) => *self.written.entry(node).or_default() += bytes,
+            Traffic::Read(bytes) => self.read += bytes,
+        }
+    }
+
+    /// Judges the traffic of `events` that were published, delivered once and acknowledged.
+    pub(super) fn judge(&self, events: u64, payload_bytes: u64, findings: &mut Findings) {
+        let bytes = events * (payload_bytes + EVENT_BYTES);
+        let written = self.written.values().copied().max().unwrap_or_default();
+        spend("LogCost", "entries", self.entries, ENTRIES_PER_EVENT * events, findings);
+        spend("LogCost", "logged bytes", self.logged, bytes, findings);
+        spend(
+            "WriteCost",
+            "bytes written on a node",
+            written,
+            2 * bytes + self.entries * ENTRY_BYTES,
+            findings,
+        );
+        spend("ReadCost", "bytes read from the log", self.read, 2 * bytes, findings);
+    }
+}
+
+#[track_caller]
+fn spend(invariant: &'static str, unit: &str, spent: u64, budget: u64, findings: &mut Findings) {
+    let mut limit = budget;
+    if let Some((factor, waiver)) = KNOWN_FAILURES.get(invariant).filter(|_| spent > budget) {
+        findings.waive(waiver);
+        limit *= factor;
+    }
+    findings.check(invariant, spent <= limit, || {
+        format!("expected the events of the trial to cost at most {limit} {unit}, but they cost {spent}")
+    });
+}
+
+/// The factor and the waiver of each listed invariant.
+static KNOWN_FAILURES: LazyLock<BTreeMap<String, (u64, String)>> = LazyLock::new(|| {
+    let listed: BTreeMap<String, KnownFailure> =
+        toml::from_str(include_str!("../../known-failures.toml")).expect("the file is valid");
+    let with_waiver = |(invariant, known): (String, KnownFailure)| {
+        let waiver = format!("{invariant}: known failure: {}", known.reason);
+        (invariant, (known.factor, waiver))
+    };
+    listed.into_iter().map(with_waiver).collect()
+});
+
+/// An event's name and meta, its grant and its acknowledgement.
+const EVENT_BYTES: u64 = 400;
+/// Its publish, its timer, its claim and its acknowledgement, if none is combined with another.
+const ENTRIES_PER_EVENT: u64 = 4;
+/// The padding of an entry's flush, and the mark that follows it on an idle journal.
+const ENTRY_BYTES: u64 = 2 * 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::{Findings, KNOWN_FAILURES, spend};
+
+    #[test]
+    fn a_known_failure_is_waived_only_up_to_its_factor() {
+        let violations = |invariant, spent| {
+            let mut findings = Findings::default();
+            spend(invariant, "bytes", spent, 10, &mut findings);
+            (findings.violations.len(), findings.counts.usage.waivers.len())
+        };
+        assert_eq!(violations("LogCost", 10), (0, 0));
+        assert_eq!(violations("LogCost", 11), (1, 0));
+        for (invariant, (factor, _)) in KNOWN_FAILURES.iter() {
+            assert_eq!(violations(invariant, 10), (0, 0));
+            assert_eq!(violations(invariant, 10 * factor), (0, 1));
+            assert_eq!(violations(invariant, 10 * factor + 1), (1, 1));
+        }
+    }
+}

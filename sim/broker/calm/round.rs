@@ -1,0 +1,82 @@
+//! Runs the tenants of one trial: all prepare, all start together, and the trial ends when all are served.
+
+use chronon_broker::io::NodeRequest;
+use chronon_core::node::Freshness;
+use chronon_core::types::GroupId;
+
+use super::cost::Meter;
+use super::isolation::{Conditions, Silence};
+use super::line::Turn;
+use super::plan::{Plan, Trouble};
+use super::tenant::Tenant;
+use crate::config::CalmTrial;
+use crate::time::{SECOND, WorldTime};
+
+#[derive(Clone)]
+pub(super) struct Round {
+    pub plan: Plan,
+    pub tenants: Vec<Tenant>,
+    pub meter: Meter,
+    catalog: GroupId,
+    /// `None` while the tenants prepare.
+    conditions: Option<Conditions>,
+}
+
+impl Round {
+    pub(super) fn new(plan: Plan, catalog: GroupId, turn: &mut Turn<'_>) -> Self {
+        let tenants = (0..plan.tenants.len()).map(|index| Tenant::new(index, &plan, turn)).collect();
+        Self { plan, tenants, meter: Meter::default(), catalog, conditions: None }
+    }
+
+    /// Returns true once the trial is over.
+    pub(super) fn tick(&mut self, turn: &mut Turn<'_>) -> bool {
+        self.tenants.iter_mut().for_each(|tenant| tenant.tick(turn));
+        let Some(conditions) = self.conditions else {
+            if self.tenants.iter().all(Tenant::is_prepared) {
+                self.start(turn.now.after(SETTLING_NS));
+            }
+            return false;
+        };
+        if turn.now < conditions.start {
+            self.meter = Meter::default();
+        }
+        let is_over = turn.now >= conditions.end && self.tenants.iter().all(|tenant| tenant.is_served(turn));
+        if is_over && self.plan.trial == CalmTrial::Cost {
+            let (count, bytes) = Trouble::Shuffled.ballast();
+            self.meter.judge(count, bytes as u64, turn.findings);
+        }
+        is_over
+    }
+
+    pub(super) fn drops(&self, now: WorldTime, request: &NodeRequest) -> bool {
+        let Some(silence) = self.conditions.and_then(|conditions| conditions.silence) else { return false };
+        // A replica without a quorum still answers the other queries.
+        let group = match request {
+            NodeRequest::Command(command) => command.group,
+            NodeRequest::Query(query) if query.freshness == Freshness::Linearizable => query.group,
+            NodeRequest::LookUp { group, .. } if self.plan.silences_lookups => *group,
+            _ => return false,
+        };
+        group == silence.group && (silence.start..silence.end).contains(&now)
+    }
+
+    fn start(&mut self, start: WorldTime) {
+        let silent_group = match self.plan.trial {
+            CalmTrial::SilentGroup => Some(self.tenants[0].ballast_lane().group),
+            CalmTrial::SilentCatalog => Some(self.catalog),
+            _ => None,
+        };
+        let silence = silent_group.map(|group| Silence {
+            group,
+            start: start.after(SECOND),
+            end: start.after(SECOND + self.plan.silence_ns),
+        });
+        let end = start.after(self.plan.length_ns + if silence.is_some() { 3 * SECOND } else { 0 });
+        let conditions = Conditions { trial: self.plan.trial, start, end, silence };
+        self.conditions = Some(conditions);
+        self.tenants.iter_mut().for_each(|tenant| tenant.start(conditions));
+    }
+}
+
+/// The time in which all brokers learn of the new topics and endpoints.
+const SETTLING_NS: u64 = 3 * SECOND / 2;

@@ -1,0 +1,67 @@
+//! Shortens the pages of the core's answers.
+//!
+//! The core lists up to 1,000 rows at once, which few runs have. Its callers must ask until a page is empty or
+//! says that it is the last, so a shorter page is a valid answer too.
+
+use chronon_core::builtin::BuiltinView;
+use chronon_core::codec;
+use chronon_core::events::{EventsView, FateView};
+use chronon_core::types::Blob;
+
+/// Returns the answer with at most `rows_max` rows, or `None` if it is no page or is short enough.
+pub(crate) fn shortened(answer: &Blob, rows_max: usize) -> Option<Blob> {
+    let mut view: BuiltinView = codec::decode(answer.as_slice()).ok()?;
+    let entries = view.topic_entries();
+    match &mut view {
+        BuiltinView::Events(page) => shorten(page, rows_max)?,
+        BuiltinView::Topics(rows) => cut(rows, rows_max)?,
+        _ if let Some(mut rows) = entries => {
+            // Every broker lists the topics all the time, so pages of one would take most of a run.
+            cut(&mut rows, 3 * rows_max)?;
+            view = BuiltinView::Value(Some(codec::encode(&rows).into()));
+        }
+        _ => {
+            let FateView::Rows(mut page, mut statuses) = view.fates()? else { return None };
+            shorten(&mut page, rows_max)?;
+            statuses.truncate(rows_max);
+            view = BuiltinView::Value(Some(codec::encode(&FateView::Rows(page, statuses)).into()));
+        }
+    }
+    Some(codec::encode(&view).into())
+}
+
+/// Returns the rows in a page of scheduled events. A broker merges one page of each partition, so it must
+/// not list more at once, even with tight limits.
+pub(super) fn scheduled_rows(rows_max: usize) -> usize {
+    rows_max.max(3)
+}
+
+fn shorten(page: &mut EventsView, rows_max: usize) -> Option<()> {
+    match page {
+        EventsView::Deliveries(open) => {
+            cut(&mut open.deliveries, rows_max)?;
+            open.more = true;
+        }
+        EventsView::Kept { rows, is_end } => {
+            cut(rows, rows_max)?;
+            *is_end = false;
+        }
+        EventsView::Endings { rows, is_end } => {
+            cut(rows, rows_max)?;
+            *is_end = false;
+        }
+        EventsView::Partitions { partitions, .. } => cut(partitions, rows_max)?,
+        EventsView::Scheduled(rows) => cut(rows, scheduled_rows(rows_max))?,
+        EventsView::Past(rows) => cut(rows, rows_max)?,
+        EventsView::Dead(rows) => cut(rows, rows_max)?,
+        _ => return None,
+    }
+    Some(())
+}
+
+/// Returns `None` if there is nothing to cut.
+fn cut<T>(rows: &mut Vec<T>, rows_max: usize) -> Option<()> {
+    let is_longer = rows.len() > rows_max;
+    rows.truncate(rows_max);
+    is_longer.then_some(())
+}

@@ -1,0 +1,73 @@
+//! The trials of the calm phase, and the seeds that have them.
+
+use super::RunConfig;
+use crate::random::{Purpose, Randomness};
+
+/// A part of the calm phase, which follows once the brokers owe their other users nothing.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum CalmTrial {
+    /// Nobody calls, and the cluster must stop writing.
+    Rest,
+    /// One tenant's events fall due in random order, and their bytes are counted.
+    Cost,
+    /// Some tenants make trouble, which must delay no other.
+    Neighbours,
+    /// One tenant has more events than a page of a query, or a step of the core, takes.
+    Crowd,
+    /// Receivers that never answer take a node's slots for posts.
+    HangingReceivers,
+    /// One `events` group answers no broker for a time.
+    SilentGroup,
+    /// The catalog answers no broker for a time.
+    SilentCatalog,
+}
+
+impl CalmTrial {
+    pub(crate) const WORDS: [(Self, &'static str); 7] = [
+        (Self::Rest, "rest"),
+        (Self::Cost, "cost"),
+        (Self::Neighbours, "neighbours"),
+        (Self::Crowd, "crowd"),
+        (Self::HangingReceivers, "hanging-receivers"),
+        (Self::SilentGroup, "silent-group"),
+        (Self::SilentCatalog, "silent-catalog"),
+    ];
+
+    pub(crate) fn word(self) -> &'static str {
+        Self::WORDS[self as usize].1
+    }
+}
+
+impl RunConfig {
+    /// Gives a third of the seeds with brokers a rest, and those with few nodes a trial with tenants.
+    pub(super) fn draw_calm(&mut self) {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[CALM]);
+        let Some(broker) = &mut self.broker else { return };
+        if draw.below(3) == 0 && self.nodes.len() <= super::NODES_MAX as usize {
+            broker.calm.push(CalmTrial::Rest);
+        }
+        if self.nodes.len() > NODES_MAX {
+            return;
+        }
+        broker.calm.push(match draw.below(16) {
+            8..=12 if !broker.access && broker.placement.is_none() => CalmTrial::SilentCatalog,
+            0 => CalmTrial::SilentCatalog,
+            1 => CalmTrial::Cost,
+            2 => CalmTrial::HangingReceivers,
+            3..=7 if broker.groups.len() > 2 => CalmTrial::SilentGroup,
+            13..=15 if self.nodes.len() == 1 => CalmTrial::Crowd,
+            _ => CalmTrial::Neighbours,
+        });
+        // Tenants measure delays, so the nodes themselves must be quick.
+        self.limits.batch_commands_max = self.limits.batch_commands_max.max(8);
+        self.limits.queue_requests_max = self.limits.queue_requests_max.max(256);
+        self.disk.allocate_ns = self.disk.barrier_ns;
+        self.disk_writes_max = None;
+    }
+}
+
+/// Each further node adds much to the time of a trial, and little to what it can find.
+const NODES_MAX: usize = 4;
+/// Draw key for the calm phase.
+const CALM: u64 = 0xba;
