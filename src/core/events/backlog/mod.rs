@@ -194,6 +194,14 @@ impl Backlog {
         }
     }
 
+    /// Takes back the end of an event that fewer than `holders` groups have settled.
+    pub(in crate::events) fn reopen_if_held(&mut self, seq: u64, holders: u32) {
+        if self.events.get(seq).is_some_and(|ready| ready.ended && ready.settled_by < holders) {
+            self.ended.remove(seq);
+            self.events.update(seq, |ready| ready.ended = false);
+        }
+    }
+
     /// Removes an ended event, unless fewer than `holders` groups have settled it.
     pub(in crate::events) fn drop_ended(&mut self, seq: u64, holders: u32) -> Option<Ready> {
         let ready = self.events.get(seq).filter(|ready| ready.ended && ready.settled_by >= holders)?;

@@ -39,6 +39,7 @@ impl Partition {
         while u64_of(gone.len()) < most {
             // Kafka's consumers settle nothing, so they may still need an event that has ended.
             if keeps_order {
+                self.reopen_first(bounds);
                 self.expire_first(bounds, agenda);
             }
             if let Some(oldest) = self.take_oldest(bounds) {
@@ -82,6 +83,17 @@ impl Partition {
     pub(in crate::events) fn settled(&mut self, ended: &Ended) {
         let groups = &self.groups;
         self.backlog.settle(ended.seq(), |seq, ready| groups_that_hold(groups, seq, ready));
+    }
+
+    /// Lets the first event expire for a consumer group that came after its end. Retention would otherwise
+    /// pass over it, and take a newer one.
+    fn reopen_first(&mut self, bounds: &Bounds) {
+        if let Some((seq, ready)) = self.backlog.first()
+            && ready.ended
+            && bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes())
+        {
+            self.backlog.reopen_if_held(seq, self.groups_that_hold(seq));
+        }
     }
 
     /// Ends the first event if it exceeds the bounds and no consumer group protects it.
