@@ -78,7 +78,7 @@ pub struct Limits {
     pub calls: usize,
     /// Commands in flight per consensus group.
     pub sessions: usize,
-    /// Log lookups in flight.
+    /// Log lookups in flight. As many again are kept for the consensus groups that have none.
     pub lookups: usize,
     /// Bytes that a sequential reader reads beyond the entry that it needs.
     pub read_ahead_bytes: u32,

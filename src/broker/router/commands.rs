@@ -126,11 +126,17 @@ impl Router {
         if pool.busy + pool.given_up >= sessions_max {
             return;
         }
-        let Some(Queued { waiter, body, began, .. }) = pool.queue.pop_front() else { return };
+        let Some(Queued { waiter, body, began, until }) = pool.queue.pop_front() else { return };
         pool.busy += 1;
         let session = pool.idle.pop().unwrap_or_else(|| new_session(scheduler));
-        let why = began.map(|_| format!("group {group} keeps too few client sessions")).unwrap_or_default();
-        let began = began.unwrap_or(scheduler.now);
+        let mut why =
+            began.map(|_| format!("group {group} keeps too few client sessions")).unwrap_or_default();
+        let mut began = began.unwrap_or(scheduler.now);
+        // The wait behind other commands to a stalled group counts, or its caller would wait twice as long.
+        if self.stalls.is_stalled(scheduler.now, group) {
+            began = began.min(until.saturating_sub(self.config.timeouts.request));
+            why = stall_reason(group);
+        }
         let job = CommandJob { waiter, group, body, session, began, why };
         self.stalls.note_request(scheduler.now, group);
         self.attempt_command(scheduler, job);

@@ -5,6 +5,7 @@
 //! that an unreadable entry does not hold up the readable ones.
 
 use std::collections::VecDeque;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,6 +43,24 @@ pub(super) struct LookupJob {
     gone: usize,
 }
 
+impl Lookups {
+    /// Returns true if a group has waiters and no running lookup. It spares a search of the whole queue.
+    fn has_unserved_group(&self) -> bool {
+        let mut next = self.waiters.keys().next();
+        while let Some(&(group, _)) = next {
+            if self.running.iter().all(|(served, _)| *served != group) {
+                return true;
+            }
+            next = self
+                .waiters
+                .range((Excluded((group, Op::new(u64::MAX))), Unbounded))
+                .next()
+                .map(|(key, _)| key);
+        }
+        false
+    }
+}
+
 impl Router {
     /// Reads the log entry at `op`, and up to `read_ahead` bytes of following entries.
     pub(crate) fn look_up(
@@ -65,17 +84,25 @@ impl Router {
     }
 
     /// Takes the next lookup. A stalled group gets one slot, because its holders may all time out.
+    ///
+    /// A group can take all slots before it counts as stalled. As many again are therefore kept for the
+    /// groups that have no lookup running.
     fn next_lookup(&mut self, now: Duration) -> Option<LookupJob> {
+        let has_slot = self.lookups.running.len() < self.config.limits.lookups;
+        if !has_slot && !self.lookups.has_unserved_group() {
+            return None;
+        }
         let Lookups { queue, running, .. } = &mut self.lookups;
         let may_start = |job: &LookupJob| {
-            !self.stalls.is_stalled(now, job.group) || running.iter().all(|(group, _)| *group != job.group)
+            has_slot && !self.stalls.is_stalled(now, job.group)
+                || running.iter().all(|(group, _)| *group != job.group)
         };
         let index = queue.iter().position(may_start)?;
         queue.remove(index)
     }
 
     fn start_lookup(&mut self, scheduler: &mut Scheduler) {
-        while self.lookups.running.len() < self.config.limits.lookups
+        while self.lookups.running.len() < self.config.limits.lookups.saturating_mul(2)
             && let Some(job) = self.next_lookup(scheduler.now)
         {
             self.lookups.running.insert((job.group, job.op));
