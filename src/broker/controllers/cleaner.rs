@@ -9,7 +9,8 @@
 use std::sync::Arc;
 
 use chronon_core::collections::PersistentMap;
-use chronon_core::events::{Grace, LogAnswer, LogCommand, LogPage};
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::{Grace, LogAnswer, LogCommand, LogPage, PartitionView};
 use chronon_core::types::{GroupId, Hash, Nanos, Timestamp};
 
 use crate::api::internal::{LogSettings, Partition, Refused};
@@ -29,10 +30,20 @@ struct Pass<'a> {
     now_ms: i64,
 }
 
+/// A pass that had to leave a record which a native consumer group needs. Another would read the whole log
+/// and write a command in vain, until one of these changes.
+#[derive(Clone)]
+struct Blocked {
+    view: Option<PartitionView>,
+    cleaned_below: u64,
+    /// The offset below which the grace period of tombstones had ended.
+    graced_below: Option<u64>,
+}
+
 /// Compacts the logs of one group while this node leads it.
 pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let interval = cx.config().timeouts.survey;
-    cx.repeat(interval, |cx, pause| {
+    cx.repeat((interval, Arc::new(SortedMap::<i32, Blocked>::new())), |cx, (pause, blocked)| {
         cx.sleep(*pause)?;
         let (began, partitions) = cx.once(|shared| {
             let configured = shared.catalog.topics().filter(|known| !known.layout.settings.is_empty());
@@ -41,7 +52,12 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
             let all = compacted.flat_map(|known| shared.placement.partitions(known));
             (shared.now(), all.filter(|partition| partition.group == group).collect::<Arc<[_]>>())
         })?;
-        cx.each(&partitions, |cx, partition| cx.attempt("compact a log by key", |cx| clean(cx, partition)))?;
+        let outcomes = cx.each(&partitions, |cx, partition| {
+            let outcome =
+                cx.attempt("compact a log by key", |cx| clean(cx, partition, blocked.get(&partition.id)))?;
+            Ok(outcome.flatten().map(|outcome| (partition.id, outcome)))
+        })?;
+        *blocked = Arc::new(outcomes.iter().flatten().cloned().collect());
         // Passes get a bounded share of the time.
         *pause = ((cx.now()? - began) * 3).clamp(interval, interval * 6);
         Ok(Next::Again)
@@ -49,29 +65,38 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     Ok(())
 }
 
-fn clean(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
+fn clean(cx: &mut Context<'_>, partition: &Partition, last: Option<&Blocked>) -> Step<Option<Blocked>> {
     let head = topics::read_log(cx, partition.group, topics::log_read(partition, 0, 0))?;
     if head.cleaning.below.max(head.start) >= head.end && head.cleaning.grace.is_none() {
-        return Ok(());
+        return Ok(None);
     }
     // The policy is read after the end of the log, so it is no older than any record of the pass.
     let current = topics::existing(cx, &partition.topic.name)?;
     let mut pass = Pass { partition, settings: LogSettings::of(&current), now_ms: cx.wall_ms()? };
     if !pass.settings.is_compacted() {
-        return Ok(());
+        return Ok(None);
     }
     let ended = |pass: &Pass<'_>| {
         head.cleaning
             .grace
             .filter(|grace| pass.is_older(grace.since.after(Nanos::from_millis(1)), "delete.retention.ms"))
     };
+    let view = topics::partition_views(cx, std::slice::from_ref(partition))?.remove(0);
+    let is_unchanged = |last: &&Blocked| {
+        last.view == view
+            && last.cleaned_below == head.cleaning.below
+            && last.graced_below >= ended(&pass).map(|grace| grace.below)
+    };
+    if let Some(last) = last.filter(is_unchanged) {
+        return Ok(Some(last.clone()));
+    }
     if ended(&pass).is_some() {
         // The partition judges the grace period by its own time.
         pass.now_ms = topics::log_time_ms(cx, partition)?;
     }
     let ended = ended(&pass);
     if ended.is_none() && !pass.is_due(cx, &head)? {
-        return Ok(());
+        return Ok(None);
     }
     let (to, latest) = pass.read_dirty(cx, &head)?;
     let (first_left, has_tombstones) = pass.remove(cx, &latest, to, ended)?;
@@ -89,7 +114,10 @@ fn clean(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
             },
         )?;
     }
-    Ok(())
+    // Records that were too young for this pass, or came during it, give the next one work.
+    let is_blocked = first_left.is_some() && view.as_ref().is_some_and(|view| to >= view.next_seq);
+    let graced_below = ended.map(|grace| grace.below);
+    Ok(is_blocked.then_some(Blocked { view, cleaned_below: head.cleaning.below, graced_below }))
 }
 
 impl Pass<'_> {
