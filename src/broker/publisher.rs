@@ -75,10 +75,20 @@ type Found = Result<Arc<KnownTopic>, Refused>;
 #[derive(Clone)]
 enum Event {
     Flush,
-    TopicFound(String, Found),
-    Published { command: u64, group: GroupId, receipts: Result<Vec<Receipt>, Refused> },
+    /// The end of a lookup, with the last publish that was waiting when it began.
+    TopicFound(String, CallId, Found),
+    Published {
+        command: u64,
+        group: GroupId,
+        receipts: Result<Vec<Receipt>, Refused>,
+    },
     BatchTopicsFound(CallId, Result<SortedMap<String, Found>, Refused>),
-    BatchPublished { call: CallId, partition: i32, bytes: usize, receipts: Result<Vec<Receipt>, Refused> },
+    BatchPublished {
+        call: CallId,
+        partition: i32,
+        bytes: usize,
+        receipts: Result<Vec<Receipt>, Refused>,
+    },
 }
 
 impl Publisher {
@@ -141,8 +151,15 @@ impl Publisher {
         match self.tasks.resume(shared, waiter, outcome) {
             None => return,
             Some(Event::Flush) => self.flush(shared),
-            Some(Event::TopicFound(name, found)) => {
-                for single in self.unrouted.remove(&name).into_iter().flatten() {
+            Some(Event::TopicFound(name, last_call, found)) => {
+                let mut singles = self.unrouted.remove(&name).unwrap_or_default();
+                // The topic may have been created between the lookup and a later publish.
+                if matches!(found, Err(Refused::NotFound(_))) {
+                    let covered =
+                        singles.iter().position(|single| single.call == last_call).map_or(0, |last| last + 1);
+                    self.look_up(shared, name, singles.split_off(covered));
+                }
+                for single in singles {
                     match &found {
                         Ok(topic) => self.enqueue(shared, topic, single),
                         Err(error) => {
@@ -201,12 +218,17 @@ impl Publisher {
         if let Some(known) = shared.catalog.get(&topic).cloned() {
             return self.enqueue(shared, &known, single);
         }
-        self.unrouted.insert(topic.clone(), vec![single]);
+        self.look_up(shared, topic, vec![single]);
+    }
+
+    fn look_up(&mut self, shared: &mut Shared, topic: String, singles: Vec<Single>) {
+        let Some(last_call) = singles.last().map(|single| single.call) else { return };
+        self.unrouted.insert(topic.clone(), singles);
         let name = topic.clone();
         self.tasks.spawn(
             shared,
             move |cx| topics::get(cx, &name),
-            move |found| Event::TopicFound(topic.clone(), found),
+            move |found| Event::TopicFound(topic.clone(), last_call, found),
         );
     }
 

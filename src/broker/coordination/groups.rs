@@ -86,7 +86,9 @@ pub(crate) fn describe(
             topics::find(cx, name)?.map(|topic| cx.placement().partitions(&topic)).unwrap_or_default();
         let reads: Vec<_> = partitions.iter().map(|of| (of.group, topics::log_read(of, 0, 0))).collect();
         let pages = (0..).zip(topics::read_logs(cx, &reads, 0, Patience::Full)?);
+        // A topic that is deleted meanwhile has no bounds, like one that was deleted before.
         pages
+            .filter(|(_, page)| !matches!(page, Err(Refused::NotFound(_))))
             .map(|(position, page)| {
                 Ok((((*name).clone(), position), page.map(|page| (page.start, page.end))?))
             })
