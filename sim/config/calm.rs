@@ -50,13 +50,13 @@ impl RunConfig {
         if self.nodes.len() > NODES_MAX {
             return;
         }
-        broker.calm.push(match draw.below(16) {
-            8..=12 if !broker.access && broker.placement.is_none() => CalmTrial::SilentCatalog,
+        broker.calm.push(match draw.below(20) {
+            8..=11 if !broker.access && broker.placement.is_none() => CalmTrial::SilentCatalog,
             0 => CalmTrial::SilentCatalog,
             1 => CalmTrial::Cost,
-            2 => CalmTrial::HangingReceivers,
-            3..=7 if broker.groups.len() > 2 => CalmTrial::SilentGroup,
-            13..=15 if self.nodes.len() == 1 => CalmTrial::Crowd,
+            2 | 16 => CalmTrial::HangingReceivers,
+            3..=7 | 17 if broker.groups.len() > 2 => CalmTrial::SilentGroup,
+            13..=15 | 18 if self.nodes.len() == 1 => CalmTrial::Crowd,
             _ => CalmTrial::Neighbours,
         });
         // Tenants measure delays, so the nodes themselves must be quick.

@@ -10,7 +10,7 @@ use crate::time::MILLISECOND;
 pub struct GeneratorSetup {
     /// The mean time between two bursts of one to three calls.
     pub every_ns: u64,
-    /// The seed of the calls that are turned off. Zero leaves all on.
+    /// The seed of the calls that are turned off, and of those that are favoured. Zero draws all alike.
     pub mix: u32,
     /// The names of further calls that are turned off.
     pub without: Vec<String>,
@@ -24,7 +24,7 @@ impl RunConfig {
             && (self.nodes.len() <= NODES_MAX || broker.restore)
             && self.nodes.len() <= super::NODES_MAX as usize
         {
-            let every_ns = draw.between(60, 200) * MILLISECOND;
+            let every_ns = draw.between(40, 140) * MILLISECOND;
             broker.generator =
                 Some(GeneratorSetup { every_ns, mix: draw.between(1, 999_999) as u32, without: Vec::new() });
         }

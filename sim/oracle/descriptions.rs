@@ -496,6 +496,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "LeaseFresh",
         "a claim that has been slow renews a lease or drops it, and hands out none that has run out",
     ),
+    (
+        "CoordinatorTrue",
+        "each verdict, rebalance and timeout of the coordinator follows from its commands and their times",
+    ),
 ];
 
 #[cfg(test)]

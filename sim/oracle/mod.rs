@@ -10,9 +10,10 @@
 //! Numbers in parentheses in these modules refer to `docs/internals/invariants.md`.
 
 mod consensus;
+pub(crate) mod coordinator;
 pub(crate) mod decode;
 mod descriptions;
-mod event_fates;
+pub(crate) mod event_fates;
 mod kernel;
 mod linearizability;
 pub(crate) mod prose;

@@ -18,6 +18,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "CompactionKeeps",
     "ConnectionOrder",
     "ConsumersProgress",
+    "CoordinatorTrue",
     "CronOnce",
     "DeadOnRequest",
     "DeathCaused",

@@ -23,6 +23,7 @@ pub(super) struct BrokerShape {
     tuning: u32,
     #[serde(default)]
     tight_limits: bool,
+    mixes: Option<Number<0, 10_000>>,
     page_rows: Option<Number<0, 1000>>,
     partitions: Option<Number<0, 1000>>,
     splits: Option<Number<0, 100>>,
@@ -138,6 +139,7 @@ impl BrokerShape {
             groups: self.groups(world, is_placed)?,
             tuning: self.tuning,
             tight_limits: self.tight_limits,
+            mixes: self.mixes.map_or(0, Number::get),
             page_rows: self.page_rows.map_or(0, Number::get),
             partitions: self.partitions.map_or(0, Number::get),
             splits: self.splits.map_or(0, Number::get),
@@ -273,6 +275,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     } = *setup;
     let numbers = [
         ("tuning", tuning),
+        ("mixes", setup.mixes),
         ("page_rows", setup.page_rows),
         ("partitions", setup.partitions),
         ("splits", setup.splits),

@@ -616,6 +616,7 @@ const BROKER: &[Description] = &[
     ("remove_node", "bool", "false", "removes a node from the brokers' groups after the faults"),
     ("node_changes", "[{ at, ... }]", "[]", "changes that an operator asks any broker for, one at a time"),
     ("edge_events", "count", "0", "events at a limit or one byte beyond it; 14 try every limit"),
+    ("mixes", "count", "0", "dense histories of commands that run without a cluster at the end"),
     ("page_rows", "count", "0", "most rows in a page of the core's answers; 0: its own limits"),
     ("interrupt_every", "span", "\"0s\"", "mean time between two deaths of a broker amid a call"),
     ("tight_limits", "bool", "false", "gives some restarted brokers limits of 1 to 3 under faults"),

@@ -36,7 +36,6 @@ mod events;
 pub(crate) mod extended;
 mod fates;
 mod member;
-#[cfg(test)]
 pub(crate) mod scripted;
 
 use std::sync::Arc;

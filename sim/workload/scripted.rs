@@ -1,12 +1,12 @@
-//! A built-in application that a test drives entry by entry, without a cluster.
+//! A built-in application that is driven entry by entry, without a cluster.
 
 use bytes::Bytes;
 use chronon_core::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::kernel::{Batch, Command, Executor, Outcome, Schema};
 use chronon_core::types::{
-    Blob, ClientId, Entry, EntryHeader, EntryKind, GroupInit, NoMarks, RequestNumber, SessionId, Timestamp,
-    View,
+    Archiving, Blob, ClientId, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, NodeId,
+    RequestNumber, SessionId, Timestamp, View,
 };
 
 /// The executor of one group, with one registered client.
@@ -71,6 +71,18 @@ impl Scripted {
         self.executor.apply(entry, &mut executed, &mut NoMarks).expect("the application does not halt");
         self.head = *entry.header();
         executed.into_iter().map(|done| done.outcome).collect()
+    }
+}
+
+/// Returns a group of one node.
+pub(crate) fn lone_group(kind: &str) -> GroupInit {
+    GroupInit {
+        cluster: ClusterId::new(1),
+        group: GroupId::new(1),
+        kind: kind.to_owned(),
+        voters: vec![NodeId::new(1)],
+        sessions_max: 16,
+        archive: (kind == "events").then_some(Archiving { chunk_bytes: 64 << 10, chunks_max: 1000 }),
     }
 }
 

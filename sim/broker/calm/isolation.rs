@@ -24,6 +24,8 @@ pub(super) struct Conditions {
     /// The time at which the tenants stop publishing.
     pub end: WorldTime,
     pub silence: Option<Silence>,
+    /// The time that one post of each hanging endpoint takes, if a node has one slot.
+    pub hanging_ns: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -304,9 +306,10 @@ impl Isolation {
         match (self.conditions.trial, self.habits.outlet) {
             // Every endpoint has a turn before a slot comes round again.
             (CalmTrial::HangingReceivers, Outlet::Endpoint { .. } | Outlet::Forward) => {
-                2 * Trouble::HangingReceivers.post_timeout_ns()
+                self.conditions.hanging_ns
             }
-            (CalmTrial::SilentGroup, _) => STALL_NS,
+            (CalmTrial::SilentGroup, Outlet::Claims { .. } | Outlet::Fetch) => STALL_NS,
+            (CalmTrial::SilentGroup, _) if self.habits.receives_after_ns > 0 => STALL_NS,
             _ => 0,
         }
     }

@@ -96,7 +96,9 @@ pub(super) enum Trouble {
     /// The consumer's JWTs expire while it holds deliveries, and while it redrives the ballast.
     ExpiringJwts,
     /// Several endpoints have receivers that never answer.
-    HangingReceivers,
+    HangingReceivers {
+        timeout_ns: u64,
+    },
     /// Ballast goes to the silent group all the time.
     Flood {
         cancels: bool,
@@ -157,19 +159,23 @@ impl Plan {
                 plan.length_ns = 4 * SECOND;
             }
             CalmTrial::Neighbours => {
-                (0..5).for_each(|_| plan.add(Trouble::draw(draw), 1, draw));
-                plan.add(Trouble::None, 2, draw);
-                plan.limits.page_bytes = *draw.pick(&[1 << 10, 1 << 10, 4 << 20]);
+                (0..6).for_each(|_| plan.add(Trouble::draw(draw), 1, draw));
+                plan.add(Trouble::None, 1, draw);
+                plan.limits.page_bytes = 1 << 10;
                 plan.limits.batch_items = *draw.pick(&[3, 1024]);
                 let last_ns =
                     plan.tenants.iter().map(|habits| habits.probes_after_ns).filter(|ns| *ns < NEVER_NS);
                 plan.length_ns = last_ns.fold(plan.length_ns, |length_ns, ns| length_ns.max(ns + SECOND));
             }
             CalmTrial::HangingReceivers => {
-                plan.add(Trouble::HangingReceivers, 1, draw);
+                plan.add(
+                    Trouble::HangingReceivers { timeout_ns: *draw.pick(&[SECOND / 10, 2 * SECOND]) },
+                    1,
+                    draw,
+                );
                 plan.add(Trouble::None, 3, draw);
                 plan.tenants[1].outlet = Outlet::Endpoint { breaker: 5 };
-                plan.limits.posts = draw.between(1, 3) as usize;
+                plan.limits.posts = draw.between(1, 2) as usize;
             }
             CalmTrial::SilentGroup => plan.silence_a_group(draw),
             CalmTrial::SilentCatalog => {
@@ -184,7 +190,7 @@ impl Plan {
         if waiters.all(|habits| habits.partitions > 2 && habits.outlet != Outlet::Fetch)
             && plan.silence_ns == 0
         {
-            plan.limits.long_polls = *draw.pick(&[2, plan.limits.long_polls]);
+            plan.limits.long_polls = 2;
         }
         Some(plan)
     }
@@ -213,9 +219,16 @@ impl Plan {
             habits.receives_after_ns = *draw.pick(&[0, 2 * SECOND]);
         }
         // Forwards queue behind one that waits for a silent target.
-        let forwarder = Habits::draw(Trouble::Recalled(Recall::Expiry), draw);
-        self.tenants.push(Habits { outlet: Outlet::Forward, partitions: 3, ..forwarder });
+        let forwarder = Habits::draw(Trouble::Recalled(Recall::PauseGroup), draw);
+        self.tenants.push(Habits { outlet: Outlet::Forward, partitions: 1, ..forwarder });
         self.silence_ns = 14 * SECOND;
+        if draw.coin() {
+            // Publishes then queue for longer than a request lasts.
+            self.limits.sessions = 1;
+            self.limits.batch_items = 2;
+            self.silence_ns = 20 * SECOND;
+        }
+        self.limits.lookups = 2;
         self.length_ns = self.silence_ns;
         self.silences_lookups = draw.coin();
         self.buffers.publishes = 32 << 10;
@@ -260,10 +273,11 @@ impl Trouble {
             Self::BadEvents(Failure::RetryAfter) | Self::Loop => (1, 0),
             Self::BadEvents(Failure::NoAnswer) => (CONCURRENCY.into(), 0),
             Self::ExpiringJwts => (6, 0),
-            Self::Recalled(_) | Self::HangingReceivers | Self::ReceiverDown => (20, 0),
+            Self::HangingReceivers { .. } => (60, 0),
+            Self::Recalled(_) | Self::ReceiverDown => (20, 0),
             Self::BadEvents(Failure::Status(_)) | Self::DeadPath | Self::Filtered => (40, 0),
             Self::SlowConsumer { .. } => (40, 0),
-            Self::Backlog => (60, 600),
+            Self::Backlog => (60, 1100),
             Self::BlockedKey(count) => (count, 0),
             Self::Shuffled => (200, 1000),
         }
@@ -288,7 +302,7 @@ impl Trouble {
     pub(super) fn post_timeout_ns(self) -> u64 {
         match self {
             Self::DeadPath => SECOND,
-            Self::HangingReceivers => 2 * SECOND,
+            Self::HangingReceivers { timeout_ns } => timeout_ns,
             _ => 3 * SECOND,
         }
     }
@@ -312,7 +326,7 @@ impl Habits {
             _ => *draw.pick(&[Publish, Batch, Transact]),
         };
         let outlet = match trouble {
-            Trouble::DeadPath | Trouble::HangingReceivers => steady_endpoint,
+            Trouble::DeadPath | Trouble::HangingReceivers { .. } => steady_endpoint,
             _ if intake == Webhook => endpoint,
             Trouble::ReceiverDown => Outlet::Endpoint { breaker: *draw.pick(&[2, 5]) },
             Trouble::Loop => Forward,
@@ -339,12 +353,15 @@ impl Habits {
             Trouble::BadEvents(_) | Trouble::BlockedKey(_) | Trouble::Filtered => 1,
             Trouble::FullTopic | Trouble::FullOfIds | Trouble::ReceiverDown => 1,
             Trouble::Recalled(_) if outlet != Stream => 1,
-            Trouble::Backlog | Trouble::Recalled(_) | Trouble::Flood { .. } | Trouble::HangingReceivers => 3,
+            Trouble::Backlog
+            | Trouble::Recalled(_)
+            | Trouble::Flood { .. }
+            | Trouble::HangingReceivers { .. } => 3,
             _ => *draw.pick(&[1, 3]),
         };
         let probes_after_ns = match trouble {
             Trouble::SlowConsumer { .. } | Trouble::Recalled(_) => NEVER_NS,
-            Trouble::HangingReceivers | Trouble::Shuffled | Trouble::Loop => NEVER_NS,
+            Trouble::HangingReceivers { .. } | Trouble::Shuffled | Trouble::Loop => NEVER_NS,
             // Each success closes the circuit, so only a pause lets the breaker's backoff grow.
             Trouble::BadEvents(Failure::Status(500)) if outlet != steady_endpoint && outlet == endpoint => {
                 *draw.pick(&[0, 20 * SECOND, 20 * SECOND])
@@ -359,7 +376,7 @@ impl Habits {
     }
 
     fn waits_in_polls(&self) -> bool {
-        matches!(self.outlet, Outlet::Claims { .. } | Outlet::Fetch)
+        self.outlet == Outlet::Fetch || matches!(self.outlet, Outlet::Claims { wait } if !wait.is_zero())
     }
 }
 
@@ -369,7 +386,8 @@ pub(super) const CONCURRENCY: u32 = 4;
 pub(super) const INTERVENTION_NS: u64 = 3 * SECOND;
 /// The window of a topic that is full of ids. It has room for one in each second.
 pub(super) const ID_WINDOW_S: u64 = 7;
-pub(super) const RETRY_AFTER_NS: u64 = SECOND;
+pub(super) const RETRY_AFTER_NS: u64 = 3 * SECOND;
+pub(super) const HANGING_ENDPOINTS: u64 = 2;
 /// More events than the core looks at in one step.
 const CROWD: u64 = 4300;
 /// Longer than any trial.

@@ -7,7 +7,7 @@ use chronon_core::types::GroupId;
 use super::cost::Meter;
 use super::isolation::{Conditions, Silence};
 use super::line::Turn;
-use super::plan::{Plan, Trouble};
+use super::plan::{HANGING_ENDPOINTS, Plan, Trouble};
 use super::tenant::Tenant;
 use crate::config::CalmTrial;
 use crate::time::{SECOND, WorldTime};
@@ -72,7 +72,8 @@ impl Round {
             end: start.after(SECOND + self.plan.silence_ns),
         });
         let end = start.after(self.plan.length_ns + if silence.is_some() { 3 * SECOND } else { 0 });
-        let conditions = Conditions { trial: self.plan.trial, start, end, silence };
+        let hanging_ns = HANGING_ENDPOINTS * self.plan.tenants[0].trouble.post_timeout_ns();
+        let conditions = Conditions { trial: self.plan.trial, start, end, silence, hanging_ns };
         self.conditions = Some(conditions);
         self.tenants.iter_mut().for_each(|tenant| tenant.start(conditions));
     }

@@ -17,8 +17,11 @@ use super::scene::Scene;
 
 /// Draws the credential of a call. Most are the administrator's, so that the other calls get their turn.
 pub(super) fn credential(scene: &mut Scene<'_>) -> Credential {
+    let known = scene.memory.tokens.iter().map(|serial| hash_of(*serial));
+    let valid: Vec<Hash> = known.filter(|hash| scene.logs.catalog().access.token(hash).is_some()).collect();
     match scene.draw.below(24) {
-        0..=4 => token(scene).map_or(Credential::None, Credential::Token),
+        0 => token(scene).map_or(Credential::None, Credential::Token),
+        1..=4 | 9..=11 if !valid.is_empty() => Credential::Token(*scene.draw.pick(&valid)),
         5 | 6 => {
             let JwtIssuer { issuer, audience, mut keys } = issuer(scene);
             let not_before =

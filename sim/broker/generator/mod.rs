@@ -40,6 +40,8 @@ pub(crate) struct Generator {
     every_ns: u64,
     /// The calls of this run.
     kinds: Vec<&'static Kind>,
+    /// The calls that make up half of the draws, so that one feature goes deep.
+    theme: &'static [&'static str],
     /// The calls that are drawn, and then left out.
     without: Vec<String>,
     nodes: Vec<NodeId>,
@@ -88,6 +90,7 @@ impl Generator {
         Self {
             every_ns: setup.every_ns,
             kinds: kinds_of(setup),
+            theme: theme_of(setup),
             without: setup.without.clone(),
             randomness: None,
             draw_count: 0,
@@ -115,7 +118,7 @@ impl Generator {
         let randomness = *self.randomness.get_or_insert_with(|| Randomness::new(moment.draw.word(), 0));
         let mut draw = randomness.draw(Purpose::Workload, self.draw_count, &[]);
         self.calls_at = self.calls_at.after(draw.below(2 * self.every_ns + 1));
-        if draw.below(3) == 0 {
+        if draw.below(6) == 0 || self.is_restoring() {
             self.focus = *draw.pick(&MIX_TOPICS);
         }
         let mut calls: Vec<Planned> = self.retries.drain(..).collect();
@@ -231,7 +234,7 @@ impl Generator {
                 return Some(kind);
             }
         }
-        let is_absent = !logs.catalog().topics.contains_key(self.focus);
+        let is_absent = !logs.catalog().topics.contains_key(self.focus) && !self.is_restoring();
         let suggestion = match draw.below(4) {
             0 => None,
             _ if self.memory.follow_ups.is_empty() && is_absent => {
@@ -244,6 +247,9 @@ impl Generator {
         {
             return Some(kind);
         }
+        if !self.theme.is_empty() && draw.coin() {
+            return Some(named(draw.pick::<&str>(self.theme)));
+        }
         let mut point = draw.below(self.kinds.iter().map(|kind| kind.weight).sum::<u64>().max(1));
         for kind in &self.kinds {
             if point < kind.weight {
@@ -252,6 +258,12 @@ impl Generator {
             point -= kind.weight;
         }
         None
+    }
+
+    fn is_restoring(&self) -> bool {
+        self.open
+            .values()
+            .any(|planned| planned.focus == self.focus && matches!(planned.request, Request::Restore(_)))
     }
 
     /// Acknowledges what it holds, or else does the next round of chores.
@@ -297,9 +309,16 @@ pub(crate) fn kinds_of(setup: &GeneratorSetup) -> Vec<&'static Kind> {
         randomness.draw(Purpose::Config, crc32c::crc32c(name.as_bytes()).into(), &[]).below(4) == 0
     };
     let is_drawn = |kind: &&Kind| {
-        setup.mix == 0 || ALWAYS_ON.contains(&kind.name) || !is_off(kind.family) && !is_off(kind.name)
+        setup.mix == 0
+            || ALWAYS_ON.contains(&kind.name)
+            || theme_of(setup).contains(&kind.name)
+            || !is_off(kind.family) && !is_off(kind.name)
     };
     KINDS.iter().filter(is_drawn).collect()
+}
+
+fn theme_of(setup: &GeneratorSetup) -> &'static [&'static str] {
+    THEMES[setup.mix as usize % THEMES.len()]
 }
 
 /// Returns true for a stream that may stay open until its user cancels it.
@@ -328,6 +347,53 @@ const RIVALS: [&[&str]; 7] = [
     &["Publish", "ReplaceEvent", "CancelEvents", "RescheduleEvents", "Transact"],
     &["CreateGroup", "AlterGroup", "SeekGroup", "DeleteGroup", "Claim", "Settle", "ResolveDead"],
     &["SetSchedule", "UpdateSchedule", "UpdateSchedule", "PauseSchedule", "DeleteSchedule", "Backfill"],
+];
+/// Calls that need each other to get far. The first theme is that of the mix 0.
+const THEMES: [&[&str]; 9] = [
+    &[],
+    &[
+        "SetSchedule",
+        "UpdateSchedule",
+        "UpdateSchedule",
+        "PauseSchedule",
+        "GetSchedule",
+        "TriggerSchedule",
+        "Backfill",
+        "DeleteSchedule",
+    ],
+    &[
+        "SetEndpoint",
+        "SetEndpoint",
+        "PublishBatch",
+        "PublishBatch",
+        "ScheduleWebhook",
+        "PauseGroup",
+        "RemoveEndpoint",
+    ],
+    &["Publish", "ReplaceEvent", "ReplaceEvent", "RescheduleEvents", "CancelEvents", "InspectEvent"],
+    &["SplitTopic", "PublishBatch", "PublishBatch", "Claim", "Subscribe", "SetCredits", "DeleteTopic"],
+    &["PublishBatch", "PublishBatch", "AlterTopic", "SetSchedule", "Backup"],
+    &[
+        "PublishBatch",
+        "Claim",
+        "Claim",
+        "SeekGroup",
+        "ResolveDead",
+        "RedriveMatching",
+        "ListEvents",
+        "BeginTransaction",
+    ],
+    &["ConfigureLog", "Produce", "Produce", "Fetch", "ListOffset", "InitProducer", "Claim", "TruncateLog"],
+    &[
+        "EnableAccess",
+        "CreateToken",
+        "SetIdentity",
+        "SetJwtIssuer",
+        "SetScramKeys",
+        "WatchCredential",
+        "Replay",
+        "ListDue",
+    ],
 ];
 const OPEN_MAX: usize = 10;
 const PAGES_MAX: u32 = 12;

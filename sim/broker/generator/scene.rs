@@ -149,7 +149,7 @@ impl Scene<'_> {
 
     pub(super) fn expiry(&mut self) -> Option<Expires> {
         match self.draw.below(12) {
-            0 => Some(Expires::After(self.draw.between(100, 5000))),
+            0 | 2 => Some(Expires::After(self.draw.between(100, 5000))),
             1 => Some(Expires::At(self.recent_ms() + 8000)),
             _ => None,
         }

@@ -136,7 +136,7 @@ fn options(scene: &mut Scene<'_>) -> ScheduleOptions {
     ScheduleOptions {
         start_ms: scene.one_in(3).then(|| scene.recent_ms() + 4000),
         end_ms: scene.one_in(3).then(|| scene.recent_ms() + 12_000),
-        count: scene.maybe(3, &[1, 3]),
+        count: scene.maybe(2, &[1, 3, 8]),
         jitter_ms: *scene.draw.pick(&[0, 0, 700]),
         catch_up,
         grace_ms: scene.maybe(2, &[1000, 3000]).filter(|_| catch_up != CatchUp::All),

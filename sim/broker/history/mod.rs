@@ -33,6 +33,7 @@ use chronon_core::types::{Entry, GroupId, GroupInit, Membership, Op};
 
 use super::names::{CAMPAIGN_URL, CUSTOMER_URLS, HOOK, ORDERS, TICKS, VAULT};
 use crate::config::BrokerSetup;
+use crate::oracle::coordinator::{self, CoordinatorOracle};
 use crate::record::marks::MarkCounts;
 use crate::time::WorldTime;
 use access::Access;
@@ -82,6 +83,7 @@ pub(crate) struct History {
     pub cuts: Cuts,
     pub handovers: Handovers,
     pub rates: Rates,
+    coordinator: (GroupId, CoordinatorOracle),
     keys: Keys,
     logs: LogTimes,
     orders: Orders,
@@ -108,6 +110,7 @@ impl History {
             cuts: Cuts::new(setup, catalog.group),
             handovers: Handovers::default(),
             rates: Rates::new(setup, machines),
+            coordinator: (catalog.group, CoordinatorOracle::new(catalog)),
             keys: Keys::default(),
             has_auditor: setup.edits,
             logs: LogTimes::new(&setup.groups, catalog.group),
@@ -126,6 +129,13 @@ impl History {
         self.keys.logged(&self.logs);
         self.vault.committed(self.logs.ms(group));
         self.customer.logged(group, entry);
+        let (catalog, oracle) = &mut self.coordinator;
+        if group == *catalog {
+            match oracle.logged(entry) {
+                Ok(count) => self.findings.counts.add(coordinator::INVARIANT, count),
+                Err(violation) => self.findings.violations.push(violation),
+            }
+        }
     }
 
     /// Records the membership of a new epoch.

@@ -61,6 +61,8 @@ pub(super) struct Declared {
     pub rule: Rule,
     pub template: NewEvent,
     pub options: ScheduleOptions,
+    /// The start of its count, if it has one.
+    pub counted_from_ms: Option<i64>,
 }
 
 #[derive(Clone)]

@@ -1,7 +1,10 @@
 //! Checks that the parent of a split passes on exactly the events whose keys it has given away.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsAnswer, EventsCommand, ExtendedCommand, KeyHalf, NewEvent, Published};
+use chronon_core::events::{
+    EventName, EventStatus, EventsAnswer, EventsCommand, EventsState, ExtendedCommand, FateQuery, FateView,
+    KeyHalf, MovedEvent, NameHash, NewEvent, Published,
+};
 use chronon_core::model::PublishOutcome;
 use chronon_core::types::Hash;
 
@@ -50,6 +53,37 @@ pub(super) fn check_event(
     };
     let what = format!("expected event {:?} {expected}, but the result is {result:?}", event.name);
     Err(Broken::new(invariant, what))
+}
+
+/// Checks that a parent does not tell brokers to stop asking while it has an event from before its split.
+pub(super) fn audit(
+    topics: &SortedMap<String, Topic>,
+    state: &EventsState,
+    compared: &mut Compared,
+) -> Result<(), Broken> {
+    for (name, topic) in topics.iter() {
+        let Some(below) = topic.fenced_below else { continue };
+        let is_scheduled = |event: &EventName, offset| {
+            let named = state.fates(&FateQuery::Named { topic: name.clone(), event: event.clone() });
+            matches!(named, FateView::Named(named) if named.events.iter().any(|report| {
+                report.view.offset == offset && report.statuses.event == EventStatus::Scheduled
+            }))
+        };
+        let mut older = topic.names.iter().filter(|(_, known)| known.offset < below);
+        let Some((event, _)) = older.find(|(event, known)| is_scheduled(event, known.offset)) else {
+            continue;
+        };
+        compared.dedup += 1;
+        let events = vec![MovedEvent { name: NameHash::of(event), grant: None }];
+        let answer = state.fates(&FateQuery::MayKnow { topic: name.clone(), source: None, events });
+        if answer != (FateView::MayKnow { events: vec![true], holds_moved_ids: true }) {
+            let what = format!(
+                "expected the parent of a split to report the scheduled {event:?}, but it says {answer:?}"
+            );
+            return Err(Broken::new("DedupHolds", what));
+        }
+    }
+    Ok(())
 }
 
 fn contains(half: KeyHalf, event: &NewEvent) -> bool {

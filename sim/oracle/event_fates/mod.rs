@@ -17,6 +17,7 @@ mod fate;
 mod fences;
 mod kept;
 mod logs;
+pub(crate) mod mixes;
 mod model;
 mod pauses;
 mod plans;
@@ -506,6 +507,7 @@ impl Ledger {
         let BuiltinState::Events(state) = executor.state() else { return Ok(()) };
         let read = |log| read_log(state, log, u32::MAX);
         self.model.audit_logs(|question| ask(executor, question), read, compared)?;
+        fences::audit(&self.model.topics, state, compared)?;
         self.model.audit_fates(|question| state.fates(question), compared)
     }
 

@@ -232,7 +232,9 @@ impl Model {
                 Ok(())
             }
             ExtendedCommand::Fence { topic, half, .. } => {
-                self.topics.entry(topic.clone()).or_default().fences.push(*half);
+                let parent = self.topics.entry(topic.clone()).or_default();
+                parent.fences.push(*half);
+                parent.fenced_below.get_or_insert(parent.accepted);
                 Ok(())
             }
             ExtendedCommand::Recur { topic, schedule, revision, .. }

@@ -67,6 +67,8 @@ pub(super) struct Topic {
     pub(super) crowding: Crowding,
     /// The keys that splits have moved to other partitions.
     pub(super) fences: Vec<KeyHalf>,
+    /// The number of its events before the first split.
+    pub(super) fenced_below: Option<u64>,
 }
 
 /// The parts of an event that key compaction reads.

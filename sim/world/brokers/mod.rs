@@ -31,8 +31,8 @@ use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
 use crate::broker::users::{Generated, Stimulus, Users, wall_ms};
 use crate::config::BrokerSetup;
-use crate::oracle::Counts;
-use crate::random::{Draw, Purpose};
+use crate::oracle::{Counts, coordinator, event_fates};
+use crate::random::{Draw, Purpose, Randomness};
 use crate::record::marks::MarkCounts;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -300,6 +300,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     fn stop_brokers(&mut self) {
         let Some(brokers) = &mut self.brokers else { return };
+        for index in 0..self.config.broker.as_ref().map_or(0, |setup| setup.mixes) {
+            let seed =
+                Randomness::new(self.config.seed, 0).draw(Purpose::Config, index.into(), &[MIXES]).word();
+            match event_fates::mixes::run_mix(seed).and_then(|()| coordinator::run_mix(seed)) {
+                Ok(count) => brokers.users.history.findings.counts.add(coordinator::INVARIANT, count),
+                Err(violation) => return self.oracles.report(violation),
+            }
+        }
         brokers.is_stopped = true;
         brokers.hosts.fill(None);
         self.trace.note(self.now, Entity::World, "brokers stop", [0, 0], "");
@@ -406,6 +414,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 const USERS: u64 = 1 << 48;
 /// Draw key for the tight limits of a broker.
 const TIGHT_LIMITS: u64 = 0xb5;
+/// Draw key for the seeds of the mixes.
+const MIXES: u64 = 0xbb;
 const STATUS_NS: u64 = 100 * MILLISECOND;
 const TICK_NS_MAX: u64 = 60 * MILLISECOND;
 /// The time from a user to a broker.

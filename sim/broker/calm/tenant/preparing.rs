@@ -16,7 +16,7 @@ use chronon_core::types::{Nanos, Timestamp};
 use super::super::super::names::{admin_token, wall_ms};
 use super::super::label::Label;
 use super::super::line::{Aim, Lane, Turn};
-use super::super::plan::{CONCURRENCY, ID_WINDOW_S, Intake, Outlet, Trouble};
+use super::super::plan::{CONCURRENCY, HANGING_ENDPOINTS, ID_WINDOW_S, Intake, Outlet, Trouble};
 use super::super::quota::quota_of;
 use super::{GROUP, KEYS, Tenant, WANTED};
 use crate::time::{MILLISECOND, WorldTime};
@@ -54,7 +54,11 @@ impl Tenant {
                 let is_origin = self.habits.intake == Intake::Webhook;
                 let target = if is_origin { String::new() } else { format!("{}/in", self.origin) };
                 let endpoint = SetEndpoint { breaker_failures: Some(breaker), ..self.endpoint(target) };
-                let further = if self.habits.trouble == Trouble::HangingReceivers { 2 } else { 0 };
+                let further = if matches!(self.habits.trouble, Trouble::HangingReceivers { .. }) {
+                    HANGING_ENDPOINTS - 1
+                } else {
+                    0
+                };
                 calls.extend(
                     (0..further).map(|index| {
                         SetEndpoint { name: format!("more-{index}"), ..endpoint.clone() }.into()
@@ -63,7 +67,9 @@ impl Tenant {
                 calls.push(endpoint.into());
             }
             Outlet::Forward => {
-                calls.push(create(self.read_topic(), 1, TopicConfig::default()));
+                // The oracle must know the group that each probe passes.
+                let partitions = if matches!(self.habits.trouble, Trouble::Recalled(_)) { 3 } else { 1 };
+                calls.push(create(self.read_topic(), partitions, TopicConfig::default()));
                 calls.push(DescribeTopics { topic: Some(self.read_topic()) }.into());
                 calls.push(self.group().into());
                 calls.push(self.endpoint(format!("topic:{}", self.read_topic())).into());
@@ -110,6 +116,8 @@ impl Tenant {
                     let position = receipt.partition_id.unsigned_abs() % PARTITIONS_MAX;
                     self.lanes.push(Lane { key, position, group: self.groups[position as usize] });
                 }
+                // A reader that always begins at the first partition then meets the ballast first.
+                self.lanes.sort_by_key(|lane| lane.position);
             }
             Ok(_) => {}
             // An earlier user has turned it on.
@@ -149,7 +157,8 @@ impl Tenant {
             target,
             concurrency: Some(CONCURRENCY),
             timeout: Some(Nanos::from_nanos(trouble.post_timeout_ns())),
-            attempts_max: Some(0),
+            // A forward uses up its attempts only if its target is missing.
+            attempts_max: Some((self.habits.outlet == Outlet::Forward).into()),
             backoff: Some(Nanos::from_nanos(trouble.backoff_ns())),
             backoff_max: Some(Nanos::from_nanos(4 * trouble.backoff_ns())),
             rate_per_s: match trouble {

@@ -101,7 +101,7 @@ impl Tenant {
                 why,
                 retry_after: Duration::from_nanos(RETRY_AFTER_NS),
             },
-            Trouble::BadEvents(Failure::NoAnswer) | Trouble::DeadPath | Trouble::HangingReceivers => {
+            Trouble::BadEvents(Failure::NoAnswer) | Trouble::DeadPath | Trouble::HangingReceivers { .. } => {
                 PostOutcome::Failed { status: None, why, retry_after: Duration::ZERO }
             }
             _ => {

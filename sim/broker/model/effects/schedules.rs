@@ -1,7 +1,8 @@
 //! The causes of schedules and their occurrences.
 
 use chronon_broker::api::internal::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
-use chronon_core::events::internal::{FieldTable, ScheduleRole, Transfer};
+use chronon_broker::format::unfold;
+use chronon_core::events::internal::{EventData, FieldTable, ScheduleRole, Transfer};
 use chronon_core::events::{Due, EventsCommand, Expires, NewEvent, Published, Rule};
 
 use super::super::intents::own_meta;
@@ -22,8 +23,17 @@ impl Effects<'_> {
         if matches!(role, Some(ScheduleRole::Standby | ScheduleRole::Pointer { .. })) {
             return;
         }
-        let terms = fields.get(0).and_then(|fields| fields.schedule_terms).unwrap_or_default();
-        let declared = Declared { rule: rule.clone(), template: template.clone(), options: terms.options };
+        // A broker whose replica lags still folds the options into the meta.
+        let mut unfolded = EventData::from_parts(template.clone(), fields.get(0));
+        unfold(&mut unfolded);
+        let (template, fields) = unfolded.into_parts();
+        let terms = fields.and_then(|fields| fields.schedule_terms).unwrap_or_default();
+        let declared = Declared {
+            rule: rule.clone(),
+            template: template.clone(),
+            options: terms.options,
+            counted_from_ms: terms.options.count.and(terms.from_ms),
+        };
         let before = self.ledger.versions(&place.topic, name).last();
         if role.is_some() || transfer.is_some() {
             let is_same = before == Some(&declared);
@@ -118,7 +128,7 @@ pub(in super::super) fn rule_of(cron: &str, zone: &str, every_ms: u64) -> Rule {
 
 /// Returns true if a version has every part that an update gives.
 pub(in super::super) fn has_parts(version: &Declared, call: &UpdateSchedule) -> bool {
-    let Declared { rule, template, options } = version;
+    let Declared { rule, template, options, .. } = version;
     let has_rule = match rule {
         Rule::Every { ms } => call.cron.is_none() && call.every_ms.is_none_or(|given| given == *ms),
         Rule::Cron { expression, zone } => {
@@ -150,7 +160,10 @@ fn keeps_the_rest(before: &Declared, after: &Declared, call: &UpdateSchedule) ->
     let has_rule = call.cron.is_some() || call.every_ms.is_some() || call.zone.is_some();
     // The policy that catches up with everything takes no grace period.
     let options = ScheduleOptions { grace_ms: after.options.grace_ms, ..with_changes(before.options, call) };
+    let count_of =
+        |version: &Declared| (version.rule.clone(), version.options.start_ms, version.options.count);
     (has_rule || before.rule == after.rule)
+        && (count_of(before) != count_of(after) || before.counted_from_ms == after.counted_from_ms)
         && (call.payload.is_some() || before.template.payload == after.template.payload)
         && (call.ordering_key.is_some() || before.template.ordering_key == after.template.ordering_key)
         && (call.ttl_ms.is_some() || before.template.expires == after.template.expires)
@@ -185,11 +198,20 @@ fn is_occurrence(name: &str, version: &Declared, event: &NewEvent) -> bool {
 fn is_in_time(version: &Declared, event: &NewEvent) -> bool {
     let at_ms = instant_ms(event);
     let options = version.options;
-    let is_instant = match version.rule {
-        Rule::Every { ms } => at_ms % ms as i64 == 0,
-        Rule::Cron { .. } => at_ms % 1000 == 0,
+    // The generator's expressions have a step of two or five seconds.
+    let period_ms = match &version.rule {
+        Rule::Every { ms } => *ms as i64,
+        Rule::Cron { expression, .. } => {
+            if expression.starts_with("*/2") {
+                2000
+            } else {
+                5000
+            }
+        }
     };
-    is_instant
+    let counted = options.count.zip(version.counted_from_ms);
+    at_ms % period_ms == 0
+        && counted.is_none_or(|(count, from_ms)| at_ms < from_ms + i64::from(count) * period_ms)
         && options.start_ms.is_none_or(|start_ms| at_ms >= start_ms)
         && options.end_ms.is_none_or(|end_ms| at_ms <= end_ms)
         && matches!(event.due, Due::At(due_ms) if (at_ms..=at_ms + options.jitter_ms as i64).contains(&due_ms))

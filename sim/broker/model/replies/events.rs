@@ -1,14 +1,14 @@
 //! The replies to calls that publish, change or describe the events of one id.
 
 use chronon_broker::api::internal::{
-    BackupRecord, CancelEvents, DescribeEvents, Described, Fate, FindEvents, GetScheduled, InspectEvent,
-    Inspected, Obstacle, Page, PublishBatch, Receipt, Refused, ReplaceEvent, Replaced, Request,
+    BackedUpEvent, BackupRecord, CancelEvents, DescribeEvents, Described, Fate, FindEvents, GetScheduled,
+    InspectEvent, Inspected, Obstacle, Page, PublishBatch, Receipt, Refused, ReplaceEvent, Replaced, Request,
     RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent,
 };
 use chronon_core::catalog::access::Action;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{
-    EventName, EventStatus, EventsAnswer, EventsCommand, FateReport, Published, Stored,
+    Due, EventName, EventStatus, EventsAnswer, EventsCommand, Expires, FateReport, Published, Stored,
 };
 use chronon_core::types::GroupId;
 
@@ -190,10 +190,30 @@ impl Judge<'_> {
                 number_of(*id) > number_of(saved.partition_id) && !matches!(verdict, Published::Refused(_))
             });
             self.expect(is_restored || may_be_left_out, || format!("the restore of {saved:?}"));
+            if is_restored && !self.call.has_rival {
+                self.restored_expiry(saved);
+            }
         }
         self.expect(progress.events + progress.expired <= event_count, || {
             format!("at most {event_count} events, not {progress:?}")
         });
+    }
+
+    /// Checks that a restored event keeps its expiry, and gets no new time to live once it was due.
+    fn restored_expiry(&mut self, saved: &BackedUpEvent) {
+        let copies = self.ledger.events.get(saved.event.payload.as_slice()).into_iter().flatten();
+        let mut copies =
+            copies.filter(|(topic, _)| *topic == saved.topic).filter_map(|(_, event)| event.as_ref());
+        let Some(copy) =
+            copies.rfind(|copy| copy.name == saved.event.name && copy.due == Due::At(saved.due_ms))
+        else {
+            return;
+        };
+        let may_be_scheduled = saved.due_ms >= *self.wall_ms.start();
+        let is_kept = copy.expires == saved.expires_ms.map(Expires::At)
+            || may_be_scheduled && copy.expires.is_some() && copy.expires == saved.ttl_ms.map(Expires::After);
+        let is_occurrence = saved.event.name.message_id.contains('@');
+        self.expect(is_kept || is_occurrence, || format!("the expiry of {saved:?}, not {:?}", copy.expires));
     }
 
     /// Checks that a reply has an event as the log has it, and without secrets.

@@ -7,8 +7,8 @@ use chronon_core::events::{
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::Users;
-use crate::oracle::event_fates::tests::run::Order;
-use crate::oracle::event_fates::tests::{ANNE, BERT, MS};
+use super::run::Order;
+use super::samples::{ANNE, BERT, MS};
 
 impl Users {
     pub(super) fn join(&mut self) -> Option<Order> {

@@ -2,14 +2,14 @@
 
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::{
-    AppendError, EventStatus, EventsQuery, EventsView, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord,
-    PlacedEvent, ProducerSequence, RecordBatch, Settled, StagedAck, StagedPart,
+    EventStatus, EventsQuery, EventsView, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord, PlacedEvent,
+    ProducerSequence, RecordBatch, StagedAck, StagedPart,
 };
 
 use super::Users;
+use super::run::Order;
+use super::samples::batch;
 use crate::oracle::event_fates::read_log;
-use crate::oracle::event_fates::tests::logs::batch;
-use crate::oracle::event_fates::tests::run::Order;
 
 impl Users {
     pub(super) fn append(&mut self) -> Option<Order> {
@@ -153,32 +153,4 @@ impl Users {
     }
 }
 
-/// Names the cases that an answer shows, of [`CASES`] in all.
-pub(super) fn cases(answer: &LogAnswer) -> Vec<&'static str> {
-    let appended = |result: &Result<Option<u64>, AppendError>| match result {
-        Ok(Some(_)) => "batch ready",
-        Ok(None) => "batch not ready",
-        Err(AppendError::OutOfOrder) => "out of order",
-        Err(AppendError::OldEpoch) => "old epoch",
-        Err(AppendError::UnknownProducer) => "unknown producer",
-        Err(AppendError::TransactionOver) => "late batch",
-        Err(_) => "batch refused",
-    };
-    let staged = |ack: &Settled| if *ack == Settled::Done { "ack staged" } else { "ack stale" };
-    match answer {
-        LogAnswer::Appended(results) => results.iter().map(appended).collect(),
-        LogAnswer::Staged(parts) => parts.iter().flat_map(|(_, acks)| acks).map(staged).collect(),
-        LogAnswer::TransactionOver => vec!["transaction over"],
-        LogAnswer::Sealed(true) => vec!["sealed"],
-        LogAnswer::Sealed(false) => vec!["sealed with a refusal"],
-        LogAnswer::Truncated(Some(_)) => vec!["truncated"],
-        LogAnswer::Truncated(None) => vec!["beyond the end"],
-        LogAnswer::Compacted(Some(_)) => vec!["compacted in part"],
-        LogAnswer::Compacted(None) => vec!["compacted"],
-        LogAnswer::Restored(_) => vec!["restored"],
-        _ => Vec::new(),
-    }
-}
-
-pub(super) const CASES: usize = 17;
 const BATCHES_KEPT: usize = 16;

@@ -1,24 +1,29 @@
 //! Runs random commands of every family on one topic, through the real executor and the oracle.
 //!
-//! A failure is a fault of the event database or a false alarm of the model. Its report has a shrunken history.
+//! A cluster spends most of a run on consensus, so its commands seldom meet in one partition. These are dense,
+//! and their timers fire late. The report of a failure has a shrunken history.
 
 mod consumers;
 mod logs;
 mod publishers;
+pub(super) mod run;
+pub(super) mod samples;
+#[cfg(test)]
+mod tests;
 mod topic;
 
 use std::fmt::Write as _;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use chronon_core::builtin::Builtin;
-use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::internal::FamilyAnswer;
 use chronon_core::events::{Delivery, EventsAnswer, EventsCommand, LogAnswer, MemberId, ProducerSequence};
 use chronon_core::kernel::{ChrApplication, Outcome};
 use chronon_core::model::{Form, PartitionName};
 
-use super::MS;
-use super::run::{Line, Order, Run};
+use self::run::{Line, Order, Run};
+use self::samples::MS;
+use super::broken::Broken;
+use crate::oracle::Violation;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::workload::scripted::START_NS;
 
@@ -105,17 +110,11 @@ fn form_of(seed: u64) -> Form {
     if seed.is_multiple_of(4) { Form::Folded } else { Form::Tagged }
 }
 
-/// Applies one entry. Returns its outcomes, or the kind and the text of a failure.
-fn apply(run: &mut Run, line: &Line, audits: bool) -> Result<Vec<Outcome>, (String, String)> {
-    let judged = catch_unwind(AssertUnwindSafe(|| {
-        let (entry, outcomes) = run.execute(line);
-        run.judge(&entry).and_then(|()| if audits { run.audit() } else { Ok(()) }).map(|()| outcomes)
-    }));
-    let judged = judged.map_err(|_| ("a panic".to_owned(), String::new()))?;
-    judged.map_err(|broken| {
-        let violation = broken.violation();
-        (format!("{} at {}", violation.invariant, violation.site), violation.what)
-    })
+/// Applies one entry, and returns its outcomes.
+fn apply(run: &mut Run, line: &Line, audits: bool) -> Result<Vec<Outcome>, Violation> {
+    let (entry, outcomes) = run.execute(line);
+    run.judge(&entry).and_then(|()| if audits { run.audit() } else { Ok(()) }).map_err(Broken::violation)?;
+    Ok(outcomes)
 }
 
 /// Returns true if the seed audits the state after this entry, and not only at the oracle's own pace.
@@ -123,8 +122,12 @@ fn audits(seed: u64, index: usize) -> bool {
     seed.is_multiple_of(3) || index + 1 == ENTRIES
 }
 
-/// Runs a seed, and counts the answers about logs. Returns the kind of a failure, with its history.
-fn run_seed(seed: u64, answers: &mut SortedMap<&'static str, u64>) -> Option<(String, Vec<Line>)> {
+pub(crate) fn run_mix(seed: u64) -> Result<(), Violation> {
+    run_observed(seed, &mut |_| {})
+}
+
+/// Runs a mix, and shows `observe` the answers about logs.
+fn run_observed(seed: u64, observe: &mut dyn FnMut(&LogAnswer)) -> Result<(), Violation> {
     let mut users = Users::new(seed);
     // Each seed leaves out some commands, so that the others go deep.
     let mut actions = vec![Users::publish as Action];
@@ -141,20 +144,20 @@ fn run_seed(seed: u64, answers: &mut SortedMap<&'static str, u64>) -> Option<(St
             if let (Order::Log(command), Outcome::Done(answer)) = (order, outcome) {
                 let answer = LogAnswer::from_body(answer.as_slice()).expect("the oracle has decoded it");
                 users.note_answer(command, &answer);
-                logs::cases(&answer).into_iter().for_each(|case| *answers.entry(case).or_default() += 1);
+                observe(&answer);
             }
         }
         history.push(line);
-        if let Err((kind, _)) = applied {
-            return Some((kind, history));
+        if let Err(violation) = applied {
+            return Err(shrink(seed, violation, history));
         }
         users.note_deliveries();
     }
-    None
+    Ok(())
 }
 
-/// Replays a history. Returns its failure, and a text of its commands and answers.
-fn replay(seed: u64, history: &[Line], describes: bool) -> (Option<String>, String) {
+/// Replays a history. Returns its failure, with a text of its commands and answers if it `describes`.
+fn replay(seed: u64, history: &[Line], describes: bool) -> Option<Violation> {
     let mut run = Run::new(form_of(seed));
     let mut text = String::new();
     for (index, line) in history.iter().enumerate() {
@@ -165,11 +168,12 @@ fn replay(seed: u64, history: &[Line], describes: bool) -> (Option<String>, Stri
             writeln!(text, "op {op} at {} ns: {:?} -> {answers:?}", line.at_ns, line.orders)
                 .expect("a string grows");
         }
-        if let Err((kind, what)) = applied {
-            return (Some(kind), text + &what);
+        if let Err(violation) = applied {
+            let what = format!("{}; a mix without a cluster had these entries:\n{text}", violation.what);
+            return Some(Violation { what, ..violation });
         }
     }
-    (None, text)
+    None
 }
 
 fn describe(outcome: &Outcome) -> String {
@@ -180,8 +184,9 @@ fn describe(outcome: &Outcome) -> String {
 }
 
 /// Blanks the entries and commands that the failure does not need. The others keep their ops.
-fn shrink(seed: u64, kind: &str, mut history: Vec<Line>) -> String {
-    let fails = |history: &[Line]| replay(seed, history, false).0.as_deref() == Some(kind);
+fn shrink(seed: u64, violation: Violation, mut history: Vec<Line>) -> Violation {
+    let fails =
+        |history: &[Line]| replay(seed, history, false).is_some_and(|found| found.site == violation.site);
     for span in [16, 4, 1] {
         for from in (0..history.len()).step_by(span).rev() {
             let mut shorter = history.clone();
@@ -200,7 +205,7 @@ fn shrink(seed: u64, kind: &str, mut history: Vec<Line>) -> String {
             }
         }
     }
-    replay(seed, &history, true).1
+    replay(seed, &history, true).unwrap_or(violation)
 }
 
 /// Returns a command without an effect.
@@ -210,25 +215,6 @@ fn filler() -> Order {
 
 fn is_filler(line: &Line) -> bool {
     matches!(&line.orders[..], [Order::Base(EventsCommand::Forget { topic, .. })] if topic.is_empty())
-}
-
-#[test]
-fn the_oracle_accepts_every_mix_of_commands_on_one_topic() {
-    let mut answers = SortedMap::new();
-    let mut failures = SortedMap::<String, (u64, Vec<Line>)>::new();
-    for seed in 0..SEEDS {
-        if let Some((kind, history)) = run_seed(seed, &mut answers)
-            && failures.get(&kind).is_none_or(|(_, shortest)| history.len() < shortest.len())
-        {
-            failures.insert(kind, (seed, history));
-        }
-    }
-    let report = |(kind, (seed, history)): (String, _)| {
-        format!("seed {seed}: {kind}\n{}", shrink(seed, &kind, history))
-    };
-    let reports: Vec<String> = failures.into_iter().map(report).collect();
-    assert!(reports.is_empty(), "{}", reports.join("\n\n"));
-    assert_eq!(answers.len(), logs::CASES, "every kind of answer occurs: {answers:?}");
 }
 
 /// Each command with its weight.
@@ -258,6 +244,5 @@ const ACTIONS: &[(usize, Action)] = &[
     (3, Users::compact),
     (1, Users::restore_log),
 ];
-const SEEDS: u64 = 100;
 const ENTRIES: usize = 200;
 const DAY_NS: u64 = 24 * 3_600_000 * MS;

@@ -8,8 +8,8 @@ use chronon_core::events::{
 use chronon_core::types::{Op, Timestamp};
 
 use super::Users;
-use crate::oracle::event_fates::tests::run::Order;
-use crate::oracle::event_fates::tests::{MS, name, new_event};
+use super::run::Order;
+use super::samples::{MS, name, new_event};
 
 impl Users {
     pub(super) fn publish(&mut self) -> Option<Order> {

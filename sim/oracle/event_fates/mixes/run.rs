@@ -8,12 +8,11 @@ use chronon_core::types::{Blob, Entry};
 
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::{Compared, Ledger, ask};
-use crate::scenario::{nodes_up_to, quiet_config};
-use crate::workload::scripted::Scripted;
+use crate::workload::scripted::{Scripted, lone_group};
 
 /// A command of any family.
 #[derive(Clone, Debug)]
-pub(super) enum Order {
+pub(in super::super) enum Order {
     Base(EventsCommand),
     Extended(ExtendedCommand),
     Log(LogCommand),
@@ -21,23 +20,23 @@ pub(super) enum Order {
 
 /// A log entry. Without commands, it is a wake-up.
 #[derive(Clone, Debug)]
-pub(super) struct Line {
+pub(in super::super) struct Line {
     /// Its time after the start.
     pub at_ns: u64,
     pub orders: Vec<Order>,
 }
 
-pub(super) struct Run {
+pub(in super::super) struct Run {
     pub scripted: Scripted,
-    pub ledger: Ledger,
+    pub(in super::super) ledger: Ledger,
     pub compared: Compared,
     form: Form,
 }
 
 impl Run {
     /// Starts a group with the first schema that has logs and this form of commands.
-    pub(super) fn new(form: Form) -> Self {
-        let init = &quiet_config(&nodes_up_to(1), &["events"]).groups[0];
+    pub(in super::super) fn new(form: Form) -> Self {
+        let init = &lone_group("events");
         let mut run = Self {
             scripted: Scripted::new(init),
             ledger: Ledger::new(init),
@@ -54,7 +53,7 @@ impl Run {
     }
 
     /// Executes an entry without showing it to the oracle.
-    pub(super) fn execute(&mut self, line: &Line) -> (Entry, Vec<Outcome>) {
+    pub(in super::super) fn execute(&mut self, line: &Line) -> (Entry, Vec<Outcome>) {
         if line.orders.is_empty() {
             return (self.scripted.wake(line.at_ns), Vec::new());
         }
@@ -62,15 +61,15 @@ impl Run {
         self.scripted.execute_all(line.at_ns, bodies)
     }
 
-    pub(super) fn judge(&mut self, entry: &Entry) -> Result<(), Broken> {
+    pub(in super::super) fn judge(&mut self, entry: &Entry) -> Result<(), Broken> {
         self.ledger.apply(entry, &mut self.compared)
     }
 
-    pub(super) fn audit(&mut self) -> Result<(), Broken> {
+    pub(in super::super) fn audit(&mut self) -> Result<(), Broken> {
         self.ledger.audit(&mut self.compared)
     }
 
-    pub(super) fn ask(&self, question: EventsQuery) -> EventsView {
+    pub(in super::super) fn ask(&self, question: EventsQuery) -> EventsView {
         ask(&self.scripted.executor, question)
     }
 }

@@ -8,8 +8,8 @@ use chronon_core::model::Retention;
 use chronon_core::types::Timestamp;
 
 use super::Users;
-use crate::oracle::event_fates::tests::new_event;
-use crate::oracle::event_fates::tests::run::Order;
+use super::run::Order;
+use super::samples::new_event;
 
 impl Users {
     /// Creates the topic, or draws all of its limits anew. Each is narrow at times.

@@ -1,7 +1,6 @@
 //! Tests that a doctored answer or state of a log or a transaction is reported, and that rare correct
 //! histories are not.
 
-use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::codec;
 use chronon_core::events::{
     AppendError, Disposition, Due, EventsCommand, EventsQuery, EventsView, GrantId, GroupChange,
@@ -12,22 +11,10 @@ use chronon_core::kernel::Outcome;
 use chronon_core::model::{Form, Retention};
 use chronon_core::types::{Nanos, Op};
 
-use super::run::{Line, Order, Run};
+use super::super::mixes::run::{Line, Order, Run};
+use super::super::mixes::samples::batch;
 use super::{ANNE, MS, group, name_of, new_event, options, topic};
 use crate::oracle::event_fates::logs::Logged;
-
-/// Returns the batch of these keys and values, without a producer.
-pub(super) fn batch(records: &[(&str, Option<&str>)]) -> RecordBatch {
-    let mut writer = BatchWriter::new(0);
-    for (offset, (key, value)) in (0..).zip(records) {
-        let value = value.map(str::as_bytes);
-        writer
-            .push(offset, &Record { timestamp: 0, key: Some(key.as_bytes()), value, headers: Headers::NONE });
-    }
-    let mut bytes = Vec::new();
-    writer.finish(&mut bytes);
-    ProducedBatch::parse(&bytes.into()).expect("the batch is valid").batch
-}
 
 /// Returns the entries that open a topic and then execute `history`, one command in each millisecond.
 fn lines(history: &[Order]) -> Vec<Line> {

@@ -6,9 +6,7 @@ mod claims;
 mod generations;
 mod late;
 mod logs;
-mod mixes;
 mod plans;
-mod run;
 mod sources;
 mod steps;
 
@@ -25,6 +23,7 @@ use chronon_core::types::{Blob, Nanos, Op, Timestamp};
 
 use super::Compared;
 use super::broken::Broken;
+use super::mixes::samples::{ANNE, BERT, MS, name, new_event};
 use super::model::Model;
 
 /// A scripted history of one topic with one consumer group, at one entry per millisecond.
@@ -278,22 +277,6 @@ pub(super) fn group() -> String {
     "g".to_owned()
 }
 
-fn name(id: &str) -> EventName {
-    EventName { partition_key: String::new(), message_id: id.to_owned() }
-}
-
-pub(super) fn new_event(id: &str, due: Due, expires: Option<Expires>) -> NewEvent {
-    NewEvent {
-        name: name(id),
-        ordering_key: "k".to_owned(),
-        due,
-        expires,
-        payload: Blob::default(),
-        meta: Vec::new(),
-        allow_duplicate: false,
-    }
-}
-
 pub(super) fn options(mode: Mode) -> GroupOptions {
     GroupOptions {
         mode,
@@ -324,9 +307,6 @@ pub(super) fn ready(seq: u64) -> EventState {
     EventState::Ready { seq }
 }
 
-const MS: u64 = 1_000_000;
-pub(super) const ANNE: MemberId = MemberId(1);
-pub(super) const BERT: MemberId = MemberId(2);
 /// Returns the log position of an event accepted in the entry of millisecond `ms`.
 pub(super) const fn stored(ms: u64) -> Stored {
     Stored { op: Op::new(ms), index: 0, item: 0 }

@@ -1,0 +1,133 @@
+//! Judges the coordinator of Kafka groups and transactions by the catalog's log, which has the exact order
+//! and time of every step.
+//!
+//! Each verdict must follow from the commands so far. Each removal of a member, each rebalance and each
+//! timeout needs a cause, and must come once its time is up.
+
+mod groups;
+mod mixes;
+mod transactions;
+
+use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState};
+use chronon_core::codec;
+use chronon_core::coordinator::{
+    Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, KafkaGroup,
+};
+use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
+use chronon_core::placement::MapQuery;
+use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
+
+use super::Violation;
+use super::prose::in_words;
+use groups::Groups;
+pub(crate) use mixes::run_mix;
+use transactions::Transactions;
+
+#[derive(Clone)]
+pub(crate) struct CoordinatorOracle {
+    executor: Executor<Builtin>,
+    groups: Groups,
+    transactions: Transactions,
+}
+
+/// One entry of the catalog.
+#[derive(Clone, Copy)]
+struct Step<'a> {
+    /// Its time in nanoseconds.
+    now: u64,
+    is_wakeup: bool,
+    /// True if it has one command, which therefore met the state before the entry, and left the one after it.
+    is_single: bool,
+    /// True if it has a command that is not the coordinator's, such as the deletion of a topic.
+    has_other_commands: bool,
+    after: &'a BuiltinState,
+}
+
+impl CoordinatorOracle {
+    pub(crate) fn new(catalog: &GroupInit) -> Self {
+        let executor = Executor::new(Builtin, catalog.clone());
+        Self { executor, groups: Groups::default(), transactions: Transactions::default() }
+    }
+
+    /// Checks the next entry of the catalog. Returns the number of its coordinator's commands.
+    pub(crate) fn logged(&mut self, entry: &Entry) -> Result<u64, Violation> {
+        let mut outcomes = Vec::new();
+        // `NeverPanics` reports an entry that halts the catalog.
+        if self.executor.apply(entry, &mut outcomes, &mut NoMarks).is_err() {
+            return Ok(0);
+        }
+        let kind = entry.header().kind();
+        let command_count = outcomes.len();
+        let mut step = Step {
+            now: entry.header().timestamp().as_nanos(),
+            is_wakeup: kind == EntryKind::Wakeup,
+            is_single: command_count == 1,
+            has_other_commands: false,
+            after: self.executor.state(),
+        };
+        let mut executed = Vec::new();
+        let all = commands(entry.payload()).map_while(Result::ok).filter(|_| kind == EntryKind::Commands);
+        for (command, done) in all.zip(outcomes) {
+            // A retry gets the outcome of the first execution, in this entry or an earlier one.
+            let is_retry = done.op != entry.op() || executed.contains(&(done.client, done.number));
+            if let (Some(Ok(command)), Outcome::Done(answer)) =
+                (CoordinatorCommand::read(command.body.as_slice()), done.outcome)
+                && !is_retry
+            {
+                executed.push((done.client, done.number));
+                let verdict: Coordinated =
+                    codec::decode(answer.as_slice()).expect("the answer is the coordinator's");
+                match command {
+                    CoordinatorCommand::Group(name, request) => {
+                        self.groups.told(step, &name, &request, &verdict)?
+                    }
+                    CoordinatorCommand::Transaction { key, caller, step: request } => {
+                        self.transactions.told(step, (key, caller), &request, &verdict, &mut self.groups)?;
+                    }
+                    CoordinatorCommand::Resolved(groups) => {
+                        self.transactions.resolved(step, &groups, &mut self.groups)
+                    }
+                    _ => {}
+                }
+            }
+        }
+        step.has_other_commands = executed.len() < command_count;
+        self.transactions.compare(step, &self.groups)?;
+        self.groups.compare(step, |name| self.transactions.unstable(name))?;
+        Ok(executed.len() as u64)
+    }
+}
+
+impl Step<'_> {
+    fn is_retired(self, group: GroupId) -> bool {
+        let BuiltinState::Catalog(catalog) = self.after else { unreachable!("the group is the catalog") };
+        let map = catalog.map_view(MapQuery::Full).map;
+        map.is_enabled() && !map.groups.contains_key(&group)
+    }
+}
+
+/// Returns a Kafka group, which is empty and has no name if it does not exist.
+fn group_in(state: &BuiltinState, name: &str) -> KafkaGroup {
+    match ask(state, &CoordinatorQuery::Group(name.to_owned())) {
+        Some(CoordinatorAnswer::Group(view)) => view,
+        _ => KafkaGroup::default(),
+    }
+}
+
+/// Returns `None` for a refusal.
+fn ask(state: &BuiltinState, query: &CoordinatorQuery) -> Option<CoordinatorAnswer> {
+    let view = Builtin.query(state, BuiltinQuery::coordinator(query), &mut QueryContext { op: Op::GENESIS });
+    view.coordinator()?.ok()
+}
+
+#[track_caller]
+fn expect(holds: bool, expectation: impl FnOnce() -> String) -> Result<(), Violation> {
+    if holds {
+        return Ok(());
+    }
+    Err(Violation::new(INVARIANT, in_words(&format!("expected {}", expectation()))))
+}
+
+pub(crate) const INVARIANT: &str = "CoordinatorTrue";
+/// The time for which an idle transaction's id or a group's offsets are kept.
+const IDLE_NS: u64 = 7 * 24 * 3600 * crate::time::SECOND;
