@@ -138,6 +138,12 @@ impl Shared {
         Form::Tagged
     }
 
+    /// Returns true if any group is known to accept the tagged form.
+    pub(crate) fn knows_tagged_group(&self) -> bool {
+        let mut schemas = self.status.report.groups.iter().map(|report| Schema(report.schema));
+        !self.tagged_groups.is_empty() || schemas.any(|schema| schema.has(Feature::TaggedForm))
+    }
+
     /// Charges a publish to the budget. One larger than the whole share is admitted if it is alone.
     pub(crate) fn admit_publish(&mut self, bytes: usize) -> Result<(), Refused> {
         let max = self.config.buffers.publishes;

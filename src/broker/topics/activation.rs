@@ -150,6 +150,15 @@ pub(crate) fn ask_form(cx: &mut Context<'_>, group: GroupId, freshness: Freshnes
     Ok(Form::Tagged)
 }
 
+/// Learns a group's form before a command, if another group shows that the nodes are upgraded. A folded
+/// command has no topic id, so a later topic of the same name would accept it.
+pub(super) fn confirm_form(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+    if cx.once(|shared| shared.form(group) == Form::Folded && shared.knows_tagged_group())? {
+        ask_form(cx, group, Freshness::Linearizable)?;
+    }
+    Ok(())
+}
+
 /// Asks several groups for their forms at once. A group that does not answer keeps the folded form.
 pub(crate) fn learn_forms(cx: &mut Context<'_>, groups: &[GroupId]) -> Step<()> {
     let query = |group: &GroupId| (*group, BuiltinQuery::fates(&FateQuery::Schema));

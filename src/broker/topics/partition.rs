@@ -13,7 +13,7 @@ use chronon_core::events::{
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
-use super::activation::activate_schema;
+use super::activation::{activate_schema, confirm_form};
 use super::catalog::existing;
 use crate::api::internal::{KnownTopic, Partition, Refused};
 use crate::scheduler::Failure;
@@ -44,6 +44,7 @@ pub(super) fn try_execute<A: FamilyAnswer + Value>(
     partition: &Partition,
     body: impl Fn(Encoding) -> Blob,
 ) -> Step<Result<(Op, A), Failure>> {
+    confirm_form(cx, partition.group)?;
     let body = |encoding| body(addressed_to(partition, encoding));
     let mut executed = cx.execute(partition.group, body)?;
     if matches!(&executed, Err(Failure::Refused(error)) if lacks_partition(error)) {

@@ -28,6 +28,7 @@ use crate::units::{u64_of, usize_of};
 #[derive(Clone, Debug)]
 pub(crate) struct PublishCommand {
     body: Blob,
+    form: Form,
     count: usize,
     /// True if an event has optional fields. The body is then tagged, even if the group may not accept that.
     has_fields: bool,
@@ -46,12 +47,12 @@ impl PublishCommand {
         let has_fields = events.iter().any(|event| event.fields.is_some());
         let form = if has_fields { Form::Tagged } else { shared.form(partition.group) };
         let body = EventData::publish_body(addressed_to(partition, form.into()), partition.name(), &events);
-        Self { body, count: events.len(), has_fields, traced: traced.collect() }
+        Self { body, form, count: events.len(), has_fields, traced: traced.collect() }
     }
 
     fn body(&self, partition: &Partition, encoding: Encoding) -> Blob {
         let is_folded = encoding.form == Form::Folded;
-        let is_encoded = if is_folded { !self.has_fields } else { encoding.guard.is_none() };
+        let is_encoded = encoding.form == self.form && (is_folded || encoding.guard.is_none());
         if is_encoded {
             return self.body.clone();
         }
