@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    AdvanceClock, Backup, ChangeNodes, ChangePlacement, ClusterStatus, DescribePlacement, GetClock,
-    NodeChange, Restore, RestoreProgress, TransferLeader,
+    AdvanceClock, Backup, BackupRecord, ChangeNodes, ChangePlacement, ClusterStatus, DescribePlacement,
+    GetClock, NodeChange, Restore, RestoreProgress, TokenMark, TransferLeader,
 };
 use chronon_core::placement::Change;
 use chronon_core::types::NodeId;
@@ -56,7 +56,16 @@ pub(super) fn backup(scene: &mut Scene<'_>) -> Option<Backup> {
 }
 
 pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
-    let records = scene.memory.backups.get(scene.focus)?.clone();
+    let mut records = scene.memory.backups.get(scene.focus)?.clone();
+    for record in &mut records {
+        // The backup of a cluster whose clock is an hour ahead.
+        if let BackupRecord::Topic { tokens: tokens @ None, .. } = record
+            && scene.draw.below(3) == 0
+        {
+            let at_ms = scene.wall_ms + 3_600_000;
+            *tokens = Some(TokenMark { highest: at_ms.unsigned_abs() * 1000, at_ms });
+        }
+    }
     Some(Restore { progress: RestoreProgress::default(), records, is_last: true })
 }
 

@@ -8,7 +8,7 @@ use chronon_broker::api::internal::{
     Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage, Subscribe, SubscribeTopics, Transact,
     TransactionEnd,
 };
-use chronon_core::events::{Disposition, GroupChange, Mode, Settlement, Start};
+use chronon_core::events::{Disposition, GroupChange, Mode, Start};
 use chronon_core::types::Nanos;
 
 use super::super::fields::settlement;

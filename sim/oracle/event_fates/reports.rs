@@ -198,6 +198,10 @@ impl History {
                     event.name
                 )));
             }
+            (
+                ExtendedCommand::Replace { event, .. },
+                ExtendedAnswer::Replaced { published: Published::Duplicate { offset }, .. },
+            ) => return self.check_has_fired(&event.name, *offset, now),
             _ => return Ok(()),
         };
         compared.fate_is_true += 1;
@@ -214,6 +218,17 @@ impl History {
                  event {offset} is still scheduled"
             ))),
             None => Ok(()),
+        }
+    }
+
+    /// Checks that the event that makes a replacement a duplicate is neither scheduled nor cancelled.
+    fn check_has_fired(&self, name: &EventName, offset: u64, now: u64) -> Result<(), Broken> {
+        match self.of(name).find(|(known, event)| *known == offset && event.is_tracked) {
+            Some((_, event)) if event.is_cancelled || event.waits(now) => Err(untrue(format!(
+                "expected a replacement to publish {name:?}, but it was a duplicate of event {offset}, \
+                 which has not fired"
+            ))),
+            _ => Ok(()),
         }
     }
 

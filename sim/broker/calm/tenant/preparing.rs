@@ -189,7 +189,9 @@ impl Tenant {
     fn identity(&self, topic: &str, quota: Quota) -> SetIdentity {
         let right =
             |action| Right { action, topics: Pattern(topic.to_owned()), groups: Pattern("*".to_owned()) };
-        let rights = [Action::Publish, Action::Consume, Action::Manage].map(right).into();
+        let mut rights: Vec<Right> = [Action::Publish, Action::Consume, Action::Manage].map(right).into();
+        // The backlog of topics that it only reads must not count against its quota.
+        rights.push(Right { topics: Pattern("*".to_owned()), ..right(Action::Read) });
         let identity =
             Identity { is_admin: false, rights, quota, accepts_certificate: true, accepts_jwt: true };
         SetIdentity { name: self.name.clone(), identity }

@@ -181,6 +181,15 @@ impl Judge<'_> {
                 let is_kept = config.is_some_and(|config| has_limits(config, limits));
                 self.expect(is_kept, || format!("{limits:?} after the restore, not {config:?}"));
             }
+            if let BackupRecord::Topic { topic, tokens: Some(mark), .. } = record
+                && !self.call.has_rival
+                && !progress.has_old_schema
+            {
+                let base = self.window.logs.catalog().topic(topic).map(|entry| entry.token_base);
+                self.expect(base >= Some(mark.highest), || {
+                    format!("tokens above {mark:?}, not from {base:?}")
+                });
+            }
             let BackupRecord::Event(saved) = record else { continue };
             event_count += 1;
             // A schedule plans its future occurrences again.
@@ -192,11 +201,32 @@ impl Judge<'_> {
             self.expect(is_restored || may_be_left_out, || format!("the restore of {saved:?}"));
             if is_restored && !self.call.has_rival {
                 self.restored_expiry(saved);
+                self.restored_apart(call, saved);
             }
         }
         self.expect(progress.events + progress.expired <= event_count, || {
             format!("at most {event_count} events, not {progress:?}")
         });
+    }
+
+    /// Checks that an event was not dropped as a duplicate of another event of the same backup.
+    fn restored_apart(&mut self, call: &Restore, saved: &BackedUpEvent) {
+        let Some(entry) = self.window.logs.catalog().topic(&saved.topic) else { return };
+        let is_accepted = |saved: &BackedUpEvent| {
+            let mut verdicts = self.ledger.verdicts.get(saved.event.payload.as_slice()).into_iter().flatten();
+            verdicts.any(|(id, verdict)| {
+                number_of(*id) == entry.topic.number && matches!(verdict, Published::Accepted { .. })
+            })
+        };
+        let is_restored_namesake = |record: &BackupRecord| {
+            matches!(record, BackupRecord::Event(other) if other.partition_id == saved.partition_id
+                && other.event.name == saved.event.name
+                && !other.event.allow_duplicate
+                && is_accepted(other))
+        };
+        let must_stay = saved.expires_ms.is_none() && saved.planned_by.is_empty();
+        let is_dropped = must_stay && !is_accepted(saved) && call.records.iter().any(is_restored_namesake);
+        self.expect(!is_dropped, || format!("the restore of {saved:?} beside the other event of its id"));
     }
 
     /// Checks that a restored event keeps its expiry, and gets no new time to live once it was due.

@@ -5,6 +5,7 @@ use chronon_broker::api::internal::{
     ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SetSchedule, TriggerSchedule, UpdateSchedule,
     WebhookOutcome, WebhookTiming,
 };
+use chronon_broker::format::unfold;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{EventsCommand, RecurringView, Rule};
 
@@ -112,9 +113,10 @@ impl Judge<'_> {
 
     fn schedule(&mut self, topic: &str, name: &str, schedule: &Schedule) {
         let is_stored = self.stored_schedules(topic, name).iter().any(|(place, view)| {
-            let Some(Content::Event(template)) = self.window.logs.content(place.group, view.made) else {
+            let Some(Content::Event(mut template)) = self.window.logs.content(place.group, view.made) else {
                 return false;
             };
+            unfold(&mut template);
             let terms = template.fields.and_then(|fields| fields.schedule_terms).unwrap_or_default();
             view.rule == schedule.rule
                 && view.is_paused == schedule.is_paused

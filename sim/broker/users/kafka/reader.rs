@@ -83,6 +83,13 @@ impl Reader {
             1 | 2 => SoughtOffset::End,
             3 => SoughtOffset::Newest,
             4 => SoughtOffset::Since(turn.wall_ms - turn.draw.below(10_000) as i64),
+            // A time that a record has, exactly.
+            9 | 10 => {
+                let recent = turn.history.kafka.records.sent.iter().rev();
+                let mut own =
+                    recent.filter(|sent| sent.topic == partition.0 && sent.position == Some(partition.1));
+                SoughtOffset::Since(own.nth(turn.draw.below(8) as usize).map_or(0, |sent| sent.timestamp))
+            }
             choice => {
                 if choice < 9 {
                     let end = turn.history.kafka.logs.bounds(&partition).end;

@@ -13,10 +13,9 @@ mod steps;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::{
-    DeadLetter, Deliveries, Delivery, DeliveryState, Disposition, Due, EventName, EventState, EventView,
-    EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, GrantId, GroupOptions, GroupView,
-    KeptFrom, KeptView, MemberId, Mode, NewEvent, PartitionView, Published, RecurringView, Settled,
-    Settlement, Start, Stored, TopicConfig,
+    DeadLetter, Deliveries, Delivery, DeliveryState, Disposition, Due, EventState, EventView, EventsAnswer,
+    EventsCommand, EventsQuery, EventsView, Expires, GrantId, GroupOptions, GroupView, KeptFrom, KeptView,
+    MemberId, Mode, PartitionView, Published, RecurringView, Settled, Settlement, Start, Stored, TopicConfig,
 };
 use chronon_core::kernel::Outcome;
 use chronon_core::types::{Blob, Nanos, Op, Timestamp};

@@ -1,5 +1,7 @@
 //! Checks deliveries against the settlements of their consumers, in any topic.
 
+pub(super) mod handovers;
+
 use chronon_broker::api::internal::{Claimed, Delivered, Membership, Refused, Request, Response, Settle};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{Disposition, Settled};

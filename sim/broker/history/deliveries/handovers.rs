@@ -7,7 +7,7 @@ use chronon_core::events::{Disposition, EventsCommand, ExtendedCommand, Settleme
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, Op};
 
-use super::findings::Findings;
+use super::super::findings::Findings;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 #[derive(Clone, Default)]
