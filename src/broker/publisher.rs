@@ -197,7 +197,7 @@ impl Publisher {
             }
         }
         for (group, lane) in &mut self.lanes {
-            lane.sweep(shared, *group, &cancelled);
+            lane.sweep(shared, *group, &cancelled, shared.config.timeouts.request);
         }
     }
 
@@ -307,6 +307,8 @@ impl Publisher {
         }
         let lane = self.lanes.entry(group).or_default();
         lane.in_flight -= 1;
+        // In a stalled group, the next command may wait for a whole request timeout of its own.
+        lane.sweep(shared, group, &SortedSet::new(), shared.config.timeouts.request / 2);
         if !lane.turns.is_empty() {
             self.flush_soon(shared);
         }
@@ -389,7 +391,13 @@ impl Publisher {
 }
 
 impl Lane {
-    fn sweep(&mut self, shared: &mut Shared, group: GroupId, cancelled: &SortedSet<CallId>) {
+    fn sweep(
+        &mut self,
+        shared: &mut Shared,
+        group: GroupId,
+        cancelled: &SortedSet<CallId>,
+        wait_max: Duration,
+    ) {
         let bytes_max = queue_bytes_max(shared, group);
         if bytes_max.is_none() && cancelled.is_empty() {
             return;
@@ -400,7 +408,7 @@ impl Lane {
                 if cancelled.contains(&single.call) {
                     return false;
                 }
-                let has_expired = shared.now() >= single.arrived + shared.config.timeouts.request;
+                let has_expired = shared.now() >= single.arrived + wait_max;
                 if bytes_max.is_some_and(|max| has_expired || kept_bytes > max) {
                     respond(shared, single.call, Err(Refused::Overloaded(stall_reason(group))));
                     return false;
@@ -434,7 +442,7 @@ mod tests {
     use chronon_core::events::{Due, EventName, TopicConfig};
     use chronon_core::types::{Blob, ClusterId, GroupInit, NodeId};
 
-    use super::{CallId, EventData, GroupId, Owner, Publisher, Shared, Single, Waiter};
+    use super::{CallId, EventData, GroupId, Owner, Publisher, Refused, Shared, Single, Waiter};
     use crate::config::{Config, TopicPolicy};
 
     fn shared() -> Shared {
@@ -493,5 +501,23 @@ mod tests {
         publisher.flush(shared);
         assert_eq!(shared.publish_bytes, 0);
         assert!(publisher.commands.is_empty());
+    }
+
+    #[test]
+    fn an_event_behind_a_command_that_timed_out_does_not_wait_again() {
+        let shared = &mut shared();
+        let mut publisher = Publisher::new();
+        let group = GroupId::new(1);
+        let waiter = Waiter { owner: Owner::Calls, task: 0, turn: 0 };
+        shared.router.command(&mut shared.scheduler, waiter, group, Blob::default());
+        enqueue(&mut publisher, shared, 0);
+        publisher.flush(shared);
+        shared.scheduler.now = shared.config.timeouts.attempt;
+        enqueue(&mut publisher, shared, 1);
+
+        shared.scheduler.now = shared.config.timeouts.request;
+        let command = *publisher.commands.keys().next().unwrap();
+        publisher.on_published(shared, command, group, Err(Refused::Unavailable(String::new())));
+        assert_eq!(shared.publish_bytes, 0);
     }
 }

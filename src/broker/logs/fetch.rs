@@ -10,6 +10,7 @@ use super::scan::{first_entry, nth};
 use crate::access::Viewer;
 use crate::api::internal::{CallId, Fetch, FetchFrom, Fetched, LogError, Partition, Refused};
 use crate::records::{BatchWriter, copy_batch};
+use crate::router::stall_reason;
 use crate::shared::CachedEntry;
 use crate::task::{Catch, Context, Next, Patience, Step};
 use crate::topics;
@@ -76,18 +77,31 @@ fn fetch_in_order(
     if bytes_max > 0 {
         cx.reserved(id, |_| Ok(((), bytes_max.max(first))))?;
     }
-    let (_, results) = cx.collect((bytes_max, true), |cx, (left, takes_any), results| {
+    // A group that falls silent after the listing must not hold up the partitions of the others.
+    let mut groups = listed.iter().flatten().map(|(partition, _)| partition.group);
+    let first_group = groups.next();
+    let patience =
+        if groups.all(|group| Some(group) == first_group) { Patience::Full } else { Patience::Short };
+    let (_, results) = cx.collect((bytes_max, true, None), |cx, (left, takes_any, silent), results| {
         let Some((from, listed)) = call.partitions.get(results.len()).zip(listed.get(results.len())) else {
             return Ok(Next::Done);
         };
         results.push(match listed {
+            Ok((partition, _)) if *silent == Some(partition.group) => {
+                Err(Refused::Unavailable(stall_reason(partition.group)).into())
+            }
             Ok((partition, page)) => {
                 let room = Room {
                     bytes: usize_of(from.bytes_max).min(*left),
                     takes_any: *takes_any,
                     is_full: false,
                 };
-                let batches = read(cx, partition.group, (from.offset.cast_unsigned(), page), room).catch()?;
+                let batches =
+                    read(cx, partition.group, (from.offset.cast_unsigned(), page), room, patience).catch()?;
+                if matches!(&batches, Err(Refused::Unavailable(why)) if *why == stall_reason(partition.group))
+                {
+                    *silent = Some(partition.group);
+                }
                 batches.map_err(LogError::from).map(|batches| {
                     *left = left.saturating_sub(batches.0.len());
                     // Only the first batch of a reply may exceed its limit, so this one must stay alone.
@@ -187,7 +201,13 @@ fn is_enough(call: &Fetch, listed: &[Listed]) -> bool {
     bytes >= u64::from(call.bytes_min)
 }
 
-fn read(cx: &mut Context<'_>, group: GroupId, (from, page): (u64, &LogPage), room: Room) -> Step<Blob> {
+fn read(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    (from, page): (u64, &LogPage),
+    room: Room,
+    patience: Patience,
+) -> Step<Blob> {
     if page.is_paused {
         return Ok(Blob::default());
     }
@@ -195,7 +215,7 @@ fn read(cx: &mut Context<'_>, group: GroupId, (from, page): (u64, &LogPage), roo
         let Some(runs) = first_entry(&page.runs[*done..]) else { return Ok(Next::Done) };
         room.is_full = room.bytes < BATCH_OVERHEAD && !room.takes_any;
         if !room.is_full {
-            pieces.push(Blob::from(pack(&*cx.payloads(group, runs[0].stored.op)?, runs, room)?));
+            pieces.push(Blob::from(pack(&*cx.payloads(group, runs[0].stored.op, patience)?, runs, room)?));
         }
         *done += runs.len();
         Ok(Next::again_if(!room.is_full))

@@ -6,7 +6,7 @@ use chronon_core::events::{LogRun, Stored};
 use chronon_core::types::GroupId;
 
 use crate::records::Record;
-use crate::task::{Context, Next, Step, Value};
+use crate::task::{Context, Next, Patience, Step, Value};
 
 /// Returns the runs at the front that lie in one log entry.
 pub(super) fn first_entry(runs: &[LogRun]) -> Option<&[LogRun]> {
@@ -27,7 +27,7 @@ pub(crate) fn map_records<T: Value>(
 ) -> Step<Arc<Vec<(u64, T)>>> {
     let (_, all) = cx.collect(0, |cx, done, all| {
         let Some(runs) = first_entry(&runs[*done..]) else { return Ok(Next::Done) };
-        let entry = cx.payloads(group, runs[0].stored.op)?;
+        let entry = cx.payloads(group, runs[0].stored.op, Patience::Full)?;
         for run in runs {
             for (offset, stored) in (0..run.count).map(|index| nth(run, index)) {
                 all.push((offset, entry.with_record(stored, run.due_ms, &map)?));

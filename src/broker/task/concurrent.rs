@@ -10,20 +10,11 @@ use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::journal::{Context, Next, Step, Value};
-use super::requests::{WRONG_OUTCOME, decoded_answer, encoded, refused};
+use super::requests::{Patience, WRONG_OUTCOME, decoded_answer, encoded, refused};
 use crate::api::internal::Refused;
 use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Waiter};
 use crate::shared::Shared;
-
-/// The time for which a query waits for its consensus group.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Patience {
-    /// The request timeout.
-    Full,
-    /// The time until the group counts as stalled, for a caller that can go on with other groups.
-    Short,
-}
 
 impl Context<'_> {
     /// Makes a linearizable query for each item. Returns the selected part of each answer, or the

@@ -17,8 +17,18 @@ use crate::api::internal::{CallId, Item, Refused, error_text};
 use crate::format::blamed_field;
 use crate::io::{NodeReply, NodeRequest, Zone};
 use crate::report::Report;
+use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
 use crate::shared::{CachedEntry, Shared};
+
+/// The time for which a read waits for its consensus group.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Patience {
+    /// The request timeout.
+    Full,
+    /// The time until the group counts as stalled, for a caller that can go on with other groups.
+    Short,
+}
 
 impl Context<'_> {
     #[track_caller]
@@ -153,7 +163,7 @@ impl Context<'_> {
     #[track_caller]
     pub(crate) fn entries(&mut self, group: GroupId, op: Op) -> Step<Arc<Vec<Entry>>> {
         let read_ahead = self.config().limits.read_ahead_bytes;
-        self.look_up((group, op), read_ahead, |_, entries| Ok(entries))
+        self.look_up((group, op), read_ahead, Patience::Full, |_, entries| Ok(entries))
     }
 
     /// Reads one event.
@@ -170,11 +180,11 @@ impl Context<'_> {
 
     /// Reads the events of a log entry, with read-ahead.
     #[track_caller]
-    pub(crate) fn payloads(&mut self, group: GroupId, op: Op) -> Step<Arc<CachedEntry>> {
+    pub(crate) fn payloads(&mut self, group: GroupId, op: Op, patience: Patience) -> Step<Arc<CachedEntry>> {
         if let Some(cached) = self.once(|shared| shared.payloads.entry(group, op))? {
             return Ok(cached);
         }
-        self.look_up((group, op), self.config().limits.read_ahead_bytes, |shared, entries| {
+        self.look_up((group, op), self.config().limits.read_ahead_bytes, patience, |shared, entries| {
             shared.payloads.insert(group, &entries);
             shared
                 .payloads
@@ -193,7 +203,7 @@ impl Context<'_> {
         if let Some(cached) = self.once(|shared| shared.payloads.get(group, stored))? {
             return Ok(cached);
         }
-        self.look_up((group, stored.op), read_ahead, |shared, entries| {
+        self.look_up((group, stored.op), read_ahead, Patience::Full, |shared, entries| {
             shared.payloads.insert(group, &entries);
             let missing = || Refused::Unavailable(format!("group {group} has no event at {stored:?}"));
             shared.payloads.get(group, stored).ok_or_else(missing)
@@ -205,16 +215,19 @@ impl Context<'_> {
         &mut self,
         at: (GroupId, Op),
         read_ahead: u32,
+        patience: Patience,
         select: impl FnOnce(&mut Shared, Arc<Vec<Entry>>) -> Result<T, Refused>,
     ) -> Step<T> {
         Ok(self.wait(
             |shared, waiter| {
                 shared.router.look_up(&mut shared.scheduler, waiter, at, read_ahead);
-                None
+                (patience == Patience::Short).then(|| shared.now() + shared.router.stalls.threshold())
             },
-            |shared, outcome| {
-                let Outcome::Entries(entries) = outcome else { unreachable!("{WRONG_OUTCOME}") };
-                select(shared, entries.map_err(|failure| refused(&failure))?)
+            |shared, outcome| match outcome {
+                Outcome::Entries(entries) => select(shared, entries.map_err(|failure| refused(&failure))?),
+                // The lookup goes on, and a retry joins it.
+                Outcome::Woken => Err(Refused::Unavailable(stall_reason(at.0))),
+                _ => unreachable!("{WRONG_OUTCOME}"),
             },
         )??)
     }
