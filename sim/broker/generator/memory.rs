@@ -23,6 +23,8 @@ pub(super) struct Memory {
     pub sequels: VecDeque<(&'static str, &'static str)>,
     /// The records of the last backup of each topic.
     pub backups: SortedMap<&'static str, Vec<BackupRecord>>,
+    /// Until a restore has succeeded, more sequels lead to one.
+    pub has_restored: bool,
     /// The id of the last named transaction.
     pub transaction: Option<String>,
     pub tokens: Vec<u64>,
@@ -77,7 +79,12 @@ impl Memory {
             // Other brokers may still know an earlier topic of the name, or fewer partitions.
             (_, Response::CreateTopic(_) | Response::SplitTopic(_) | Response::Restore(_)) => {
                 self.backups.remove(focus);
-                return self.continue_with(&["PublishBatch", "Publish", "Claim"], focus);
+                self.has_restored |= matches!(response, Response::Restore(_));
+                self.continue_with(&["PublishBatch", "Publish", "Claim"], focus);
+                if !self.has_restored && draw.coin() {
+                    self.continue_with(&["Backup"], focus);
+                }
+                return;
             }
             (_, Response::AlterTopic(_)) if draw.below(3) == 0 => {
                 return self.continue_with(&["Backup"], focus);
@@ -88,7 +95,7 @@ impl Memory {
             (Request::Settle(call), _) if call.settlements.iter().any(gives_up) => {
                 draw.pick::<&[&str]>(&[&["GetDead", "ResolveDead"], &["ListDead", "RedriveMatching"], &[]])
             }
-            (Request::Backup(call), _) if call.topics == [focus] && draw.below(4) > 0 => {
+            (Request::Backup(call), _) if call.topics == [focus] && (!self.has_restored || draw.coin()) => {
                 let record = |item| if let Item::Record(record) = item { Some(*record) } else { None };
                 self.backups.insert(focus, items.into_iter().filter_map(record).collect());
                 return self.continue_with(&["DeleteTopic"], focus);
