@@ -64,6 +64,10 @@ pub(super) fn lacks_its_topic(request: &Request, window: Window<'_>) -> bool {
         Scope::Cluster => false,
     };
     match request {
+        // It waits for its groups, and the new topic may be deleted meanwhile.
+        Request::CreateTopic(call) if call.dedicated.is_some() => window
+            .catalogs()
+            .any(|catalog| catalog.topics.get(&call.topic).is_some_and(|entry| entry.topic.is_going)),
         Request::Backup(call) if call.topics.is_empty() => is_pattern_unsteady("*"),
         Request::Backup(call) => call.topics.iter().any(|name| window.steady(name).is_none()),
         _ => needs(request).into_iter().any(|need| match need {
