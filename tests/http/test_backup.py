@@ -51,6 +51,15 @@ class Backup(unittest.TestCase):
             self.assertEqual(target.api.get(f"/v1/topics/{topic}/events/e299")["payload"], "x" * 4000)
             self.assertEqual(target.api.get(f"/v1/topics/{topic}")["settings"]["paused"], topic == "b")
 
+    def test_a_topic_restores_although_its_limits_were_lowered_below_its_contents(self):
+        source, target = Node(self.addCleanup), Node(self.addCleanup)
+        source.api.put("/v1/topics/t", {"partitions": 1})
+        events = [{"id": f"e{n}", "in": "1h", "payload": "x" * 100} for n in range(5)]
+        source.api.post("/v1/topics/t/batch", {"events": events})
+        chronon("topic", "alter", "t", "--payload-bytes", "10", "--pending", "2", "--server", source.grpc)
+        self.assertEqual(target.api.post("/v1/restore", download(source))["events"], 5)
+        self.assertEqual(target.api.get("/v1/topics/t")["settings"], source.api.get("/v1/topics/t")["settings"])
+
     def test_fencing_tokens_rise_and_delivery_keys_stay_across_restores(self):
         first, second, third, sibling = (Node(self.addCleanup) for _ in range(4))
         first.api.put("/v1/topics/t", {"partitions": 1})
