@@ -13,9 +13,9 @@ use chronon_core::events::{
 use chronon_core::types::{Blob, GroupId};
 
 use super::activation::activate_schema;
-use super::catalog::existing;
+use super::catalog::{existing, find};
 use super::partition::{current, open_all};
-use crate::api::internal::{Partition, Refused};
+use crate::api::internal::{Partition, Refused, topic_of};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, refused};
 
@@ -104,9 +104,23 @@ pub(crate) fn read_logs(
             own.next()
                 .filter(|page| !page.is_deleted)
                 .cloned()
-                .ok_or_else(|| Refused::no_topic(crate::api::internal::topic_of(&read.log.topic)))
+                .ok_or_else(|| Refused::no_topic(topic_of(&read.log.topic)))
         };
-        Ok(reads.iter().map(page).collect())
+        let mut results: Vec<_> = reads.iter().map(page).collect();
+        // The cache may have named an earlier topic. The lookup renews it.
+        let mut exists = SortedMap::new();
+        for ((_, read), result) in reads.iter().zip(&mut results) {
+            let Err(refusal @ Refused::NotFound(_)) = result else { continue };
+            let name = topic_of(&read.log.topic);
+            if !exists.contains_key(name) {
+                exists.insert(name, find(cx, name)?.is_some());
+            }
+            if exists[name] {
+                *refusal =
+                    Refused::Unavailable(format!("topic {name} was deleted and created again; try again"));
+            }
+        }
+        Ok(results)
     })
 }
 

@@ -185,9 +185,12 @@ impl Endpoints {
         let lane = served.lanes.get_mut(&partition).expect("a candidate has a lane");
         let waiting = lane.queue.peek(kind, served.breaker.pick(kind)).expect("the kind has a delivery");
         let grant = waiting.delivery.grant;
+        // An idle endpoint reads its next event while it waits for room, or it would lose its turn to the read.
+        let reads_ahead = waiting.bytes.is_none() && served.load.count == 0;
         // An event that is known not to fit is not read again. Two waiting lanes would otherwise evict
         // each other's entries from a full cache without end.
-        if !self.has_room(shared, &served.key, served.load, waiting.bytes.unwrap_or_default()) {
+        if !self.has_room(shared, &served.key, served.load, waiting.bytes.unwrap_or_default()) && !reads_ahead
+        {
             return Start::Full;
         }
         let Some((accepted, event)) = shared.payloads.get(lane.join.partition.group, waiting.delivery.stored)
