@@ -29,8 +29,9 @@ const DISGUISES: &[Disguise] = &[
     Disguise {
         model: "the typed queries of `builtin`",
         signs: &["BuiltinQuery::Value", "BuiltinView::Value", "MapQuery::read"],
-        // These use the register demo itself.
+        // These use the register demo itself, except the first, which rewrites encoded answers.
         exempt: &[
+            "sim/broker/pages.rs",
             "sim/oracle/linearizability.rs",
             "sim/workload/mod.rs",
             "src/cli/demos/kv.rs",
@@ -41,9 +42,14 @@ const DISGUISES: &[Disguise] = &[
     Disguise {
         model: "`Command::decode`",
         signs: &["TAG: u", "tags::", "Command::read("],
-        // Two check the core's decoder, so they do not use it. The third reads the catalog's log, whose
+        // Two check the core's decoder, so they do not use it. The others read the catalog's log, whose
         // decoder is private.
-        exempt: &["sim/oracle/event_fates/", "sim/workload/fates.rs", "sim/broker/history/cuts.rs"],
+        exempt: &[
+            "sim/oracle/event_fates/",
+            "sim/workload/fates.rs",
+            "sim/broker/history/cuts.rs",
+            "sim/oracle/coordinator/mod.rs",
+        ],
     },
     Disguise {
         model: "`PublishOutcome::KeyMoved`",

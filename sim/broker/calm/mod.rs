@@ -69,13 +69,13 @@ impl Calm {
     pub(crate) fn new(
         now: WorldTime,
         (seed, setup): (u64, &BrokerSetup),
-        (catalog, has_access_state): (GroupId, bool),
+        (catalog, uses_access_control): (GroupId, bool),
         machines: Vec<usize>,
         last_call: CallId,
     ) -> Self {
         let draw = |part| Randomness::new(seed, 0).draw(Purpose::Workload, TENANTS, &[part]);
         let checks_access =
-            has_access_state || setup.placement.is_some() || setup.calm.contains(&CalmTrial::Neighbours);
+            uses_access_control || setup.placement.is_some() || setup.calm.contains(&CalmTrial::Neighbours);
         let plan = |trial: &CalmTrial| Plan::draw(*trial, checks_access, &mut draw(*trial as u64 + 1));
         let mut calm = Self {
             wants_restart: false,

@@ -79,7 +79,7 @@ impl Model {
     }
 
     /// Returns true if anybody has given an access command.
-    pub(crate) fn has_access_state(&self) -> bool {
+    pub(crate) fn uses_access_control(&self) -> bool {
         self.logs.catalog().access.revision() > 0
     }
 

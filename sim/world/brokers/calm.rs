@@ -69,12 +69,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let catalog = groups.find(|init| init.kind == "catalog").expect("brokers have a catalog").group;
         let machines =
             (0..self.machines.len()).filter(|index| self.serves_brokers(self.nodes[*index])).collect();
-        let has_access_state = setup.access
-            || brokers.users.generated.as_ref().is_some_and(|generated| generated.model.has_access_state());
+        let uses_access_control = setup.access
+            || brokers
+                .users
+                .generated
+                .as_ref()
+                .is_some_and(|generated| generated.model.uses_access_control());
         let calm = Calm::new(
             self.now,
             (self.config.seed, setup),
-            (catalog, has_access_state),
+            (catalog, uses_access_control),
             machines,
             brokers.users.last_call(),
         );
@@ -132,7 +136,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Returns true if the node is a member of one of the brokers' groups.
-    fn serves_brokers(&self, node: NodeId) -> bool {
+    pub(super) fn serves_brokers(&self, node: NodeId) -> bool {
         let mut groups = self.groups.iter().filter(|init| self.is_of_brokers(init.group));
         groups.any(|init| !self.is_retired(init.group) && self.membership(init).is_member(node))
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input};
+use chronon_broker::report::Report;
 use chronon_core::kernel::ChrApplication;
 use jiff::tz::TimeZone;
 
@@ -75,6 +76,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn carry_out_for_broker(&mut self, machine: usize, effect: Effect) {
+        // The replicas of a node that has left stay as they were.
+        if matches!(effect, Effect::Report(Report::Survey(_))) && !self.serves_brokers(self.nodes[machine]) {
+            return;
+        }
         let config = Arc::clone(&self.config);
         let is_under_faults = self.is_under_faults();
         let (Some(brokers), Some(setup)) = (&mut self.brokers, &config.broker) else { return };
