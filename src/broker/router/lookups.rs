@@ -27,6 +27,8 @@ pub(super) struct Lookups {
     /// The remote node that served the last lookup. It is tried right after the local one, because
     /// an unresponsive node costs a whole timeout.
     last_source: Option<NodeId>,
+    /// The size of each group that this node holds. The known nodes may include some that have left.
+    member_counts: SortedMap<GroupId, usize>,
 }
 
 /// One lookup.
@@ -76,6 +78,10 @@ impl Router {
             let job = LookupJob { group, op, read_ahead, until: None, untried: Vec::new(), gone: 0 };
             self.queue_lookup(scheduler, job);
         }
+    }
+
+    pub(crate) fn set_member_counts(&mut self, counts: impl Iterator<Item = (GroupId, usize)>) {
+        self.lookups.member_counts = counts.filter(|(_, count)| *count > 0).collect();
     }
 
     pub(super) fn queue_lookup(&mut self, scheduler: &mut Scheduler, job: LookupJob) {
@@ -136,7 +142,8 @@ impl Router {
         job.gone += usize::from(matches!(reply, Ok(NodeReply::LookUp(LookupResult::Gone))));
         // A majority suffices. Waiting for a node that is down or lags would cost a whole timeout for
         // each event that compaction has moved, before its reader asks for the new location.
-        let is_gone = job.gone > self.holders_of(job.group).len() / 2;
+        let member_count = self.lookups.member_counts.get(&job.group).copied().unwrap_or(usize::MAX);
+        let is_gone = job.gone > self.holders_of(job.group).len().min(member_count) / 2;
         if !job.untried.is_empty() {
             self.attempt_lookup(scheduler, job);
         } else if is_gone || job.until.is_some_and(|until| scheduler.now >= until) {

@@ -68,6 +68,9 @@ impl Shared {
     /// Acts on a new map or a new status.
     pub(crate) fn follow_map(&mut self) {
         self.router.set_nodes(&self.status.nodes);
+        let groups = self.status.report.groups.iter();
+        self.router
+            .set_member_counts(groups.map(|report| (GroupId::new(report.group), report.members.len())));
         if !self.is_placed() {
             return;
         }

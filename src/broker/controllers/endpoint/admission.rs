@@ -328,7 +328,8 @@ impl Served {
 
 /// Each endpoint gets one of this many parts of the node's limits.
 const ENDPOINT_SHARES: usize = 8;
-const SLOW_ATTEMPT: Duration = Duration::from_secs(2);
+/// It is below 2 s, so that a timeout of 2 s counts even if the clock runs slow.
+const SLOW_ATTEMPT: Duration = Duration::from_millis(1900);
 const SLOW_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The lanes of an endpoint share this look-ahead. It is bounded, because its leases are extended in the log.
 const ENDPOINT_LOOK_AHEAD: usize = 3000;
