@@ -88,6 +88,21 @@ impl Broker {
         !access.state.is_enabled() && access.is_usable(self.shared.now(), config.timeouts.access_age_max)
     }
 
+    /// Returns the name and the amount of each resource that it holds for calls, consumers and endpoints. One
+    /// that never returns to zero in a cluster without calls and topics has leaked.
+    #[doc(hidden)]
+    pub fn holdings(&self) -> Vec<(&'static str, usize)> {
+        [
+            self.shared.holdings(),
+            self.guard.holdings(),
+            self.calls.holdings(),
+            self.publisher.holdings(),
+            self.subscriptions.holdings(),
+            self.endpoints.holdings(),
+        ]
+        .concat()
+    }
+
     fn take(&mut self, input: Input) {
         let shared = &mut self.shared;
         match input {

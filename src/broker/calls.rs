@@ -4,6 +4,7 @@ use chronon_core::collections::sorted::SortedMap;
 
 use crate::access::Viewer;
 use crate::api::internal::{CallId, Refused, Request, Response, Span};
+use crate::report::Holdings;
 
 use crate::coordination::{groups as kafka_groups, producers, transactions};
 use crate::operations::{
@@ -67,6 +68,15 @@ impl Calls {
             self.release(shared, call);
             shared.responses.respond(&mut shared.scheduler, call, result);
         }
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        vec![
+            ("tasks of calls", self.tasks.len()),
+            ("running calls", self.running.len()),
+            ("watchers", self.watchers),
+            ("readers of logs", self.log_readers),
+        ]
     }
 
     fn acquire(&mut self, shared: &mut Shared, span: Span, bytes: Option<usize>) -> Result<(), Refused> {

@@ -213,6 +213,14 @@ impl Default for Buffers {
     }
 }
 
+impl Limits {
+    /// Returns the size of a command of a restore or a compaction, unless one event is larger. Nobody waits for
+    /// a single one, so it exceeds [`Self::batch_bytes`] unless that has been lowered.
+    pub(crate) fn bulk_bytes(&self) -> usize {
+        if self.batch_bytes < Self::default().batch_bytes { self.batch_bytes } else { 1 << 20 }
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {

@@ -17,6 +17,7 @@ use crate::api::internal::{
 };
 use crate::batches::Batches;
 use crate::io::Effect;
+use crate::report::Holdings;
 use crate::router::stall_reason;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
@@ -210,6 +211,18 @@ impl Publisher {
         }
     }
 
+    pub(crate) fn holdings(&self) -> Holdings {
+        vec![
+            ("tasks of publishes", self.tasks.len()),
+            ("publishes that wait for memory", self.overflow.len()),
+            ("publishes that wait for their topic", self.unrouted.len()),
+            ("queued bytes of lanes", self.lanes.values().map(|lane| lane.queued_bytes).sum()),
+            ("sessions of lanes", self.lanes.values().map(|lane| lane.in_flight).sum()),
+            ("commands of publishes", self.commands.len()),
+            ("batches", self.batches.len()),
+        ]
+    }
+
     fn route(&mut self, shared: &mut Shared, topic: String, single: Single) {
         // Earlier events of the topic may still wait for its lookup, and must not be overtaken.
         if let Some(waiting) = self.unrouted.get_mut(&topic) {
@@ -375,6 +388,7 @@ impl Publisher {
             Err(error @ Refused::Invalid(_)) => {
                 indexes.for_each(|index| batch.results[index] = Err(error.clone()))
             }
+            Err(unknown @ Refused::Unavailable(_)) => batch.failure = Some(unknown),
             Err(other) => batch.failure = batch.failure.take().or(Some(other)),
         }
         self.end_batch_if_done(shared, call);
@@ -385,7 +399,12 @@ impl Publisher {
             && let Some(Batch { results, failure, bytes, .. }) = self.batches.remove(&call)
         {
             shared.publish_bytes -= bytes;
-            respond(shared, call, failure.map_or(Ok(Response::PublishBatch(results)), Err));
+            let result = match failure {
+                None => Ok(Response::PublishBatch(results)),
+                Some(error) if results.iter().any(Result::is_ok) => Err(topics::partly_stored(&error)),
+                Some(error) => Err(error),
+            };
+            respond(shared, call, result);
         }
     }
 }

@@ -14,6 +14,9 @@ use chronon_status::EndpointReport;
 use crate::api::internal::{Partition, Refused};
 use crate::trace_context::Traced;
 
+/// The name and the amount of each resource that a part of the broker holds.
+pub(crate) type Holdings = Vec<(&'static str, usize)>;
+
 /// An observation.
 #[derive(Clone, Debug, Encode)]
 #[bincode(crate = "chronon_core::codec::wire")]

@@ -7,7 +7,7 @@ use super::bucket::Bucket;
 use super::check::{Principal, authenticate};
 use crate::api::internal::{CallId, Credential, Need, Refused, Request};
 use crate::io::Effect;
-use crate::report::{AuditOutcome, AuditRecord, Report};
+use crate::report::{AuditOutcome, AuditRecord, Holdings, Report};
 use crate::scheduler::Scheduler;
 use crate::shared::Shared;
 
@@ -91,6 +91,10 @@ impl Audit {
 
     pub(super) fn cancel(&mut self, call: CallId) {
         self.running.remove(&call);
+    }
+
+    pub(super) fn holdings(&self) -> Holdings {
+        vec![("audited calls", self.running.len())]
     }
 }
 

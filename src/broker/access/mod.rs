@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use crate::api::internal::{CallId, ConnectionId, Credential, Refused, Request};
 use crate::io::Effect;
+use crate::report::Holdings;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::{AccessUse, Shared};
 use crate::task::{Context, Tasks};
@@ -262,6 +263,11 @@ impl Guard {
             self.open.retain(|call, _| shared.responses.is_open(*call));
             self.open_max = 2 * self.open.len();
         }
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        let own = vec![("calls that wait for the access state", self.waiting.len())];
+        [own, self.audit.holdings()].concat()
     }
 
     /// Accepts a call, or answers it and returns `None` if it exceeds a quota. An error is the

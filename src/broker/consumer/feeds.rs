@@ -17,7 +17,7 @@ use chronon_core::types::{Op, Timestamp};
 use super::check::Check;
 use super::joining::Join;
 use crate::api::internal::Refused;
-use crate::report::Report;
+use crate::report::{Holdings, Report};
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Context, Next, TaskId, Tasks};
@@ -269,6 +269,10 @@ impl<K: Clone> Feeds<K> {
             self.advance(shared, id, *progress.as_ref().unwrap_or(&Duration::ZERO));
         }
         (!is_leaving).then(|| (user, id, progress.map_or_else(FeedEvent::Failed, |_| FeedEvent::Changed)))
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        vec![("tasks of feeds", self.tasks.len()), ("feeds", self.feeds.len())]
     }
 
     /// Starts the requests that the feed's state calls for, after `pause`.

@@ -57,6 +57,11 @@ impl Pace {
         self.limit
     }
 
+    /// Returns true if more deliveries have expired than the attempts at one dropped event explain.
+    pub(super) fn has_many_overdue(&self) -> bool {
+        self.overdue.len() > IDLE_LEASES as usize + 1
+    }
+
     /// Returns the time at which an idle consumer is taken to have dropped its expired deliveries.
     pub(super) fn deadline(&self, lease: Duration) -> Option<Duration> {
         (!self.overdue.is_empty()).then(|| self.active_at + lease * IDLE_LEASES)

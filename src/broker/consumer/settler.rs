@@ -13,6 +13,7 @@ use chronon_core::types::Nanos;
 
 use crate::api::internal::{Membership, Refused};
 use crate::batches::Batches;
+use crate::report::Holdings;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Step, Tasks};
@@ -156,6 +157,13 @@ impl<K> Settler<K> {
                 requests.push(Request { ticket: Some(ticket), settlements, ..*request });
             }
             queue.waiting.truncate_to_batch(&shared.config.limits);
+        } else if self.serves_clients && matches!(answer, Some(Err(Refused::Overloaded(_)))) {
+            // The command may have waited as long for a session. This refusal says that nothing is sent.
+            for request in queue.waiting.items_mut().filter(|request| request.ticket.is_some()) {
+                let settlements = std::mem::take(&mut request.settlements);
+                requests.push(Request { ticket: request.ticket.take(), settlements, ..*request });
+            }
+            queue.waiting.retain(|request| !request.settlements.is_empty());
         }
         if !queue.waiting.is_empty() {
             queue.in_flight = queue.waiting.take(&shared.config.limits);
@@ -189,6 +197,10 @@ impl<K> Settler<K> {
             self.queues.insert(Arc::clone(&membership), queue);
         }
         answer.map_or_else(Vec::new, |answer| distribute(shared, &membership, requests, answer))
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        vec![("tasks of settlements", self.tasks.len()), ("queues of settlements", self.queues.len())]
     }
 
     fn push(&mut self, shared: &mut Shared, of: &Arc<Membership>, request: Request<K>) {

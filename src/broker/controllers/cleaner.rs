@@ -138,6 +138,8 @@ impl Pass<'_> {
 
     /// Returns the keys of the dirty records that are old enough, and the offset below which they lie.
     fn read_dirty(&self, cx: &mut Context<'_>, head: &LogPage) -> Step<(u64, Latest)> {
+        // Small pages also make short passes.
+        let keys_max = KEYS_MAX.min(cx.config().limits.page_bytes);
         cx.repeat((head.cleaning.below, Latest::default()), |cx, (from, latest)| {
             let page = self.page(cx, *from)?;
             let old = page
@@ -149,7 +151,7 @@ impl Pass<'_> {
                 key.iter().for_each(|key| _ = latest.insert(*key, *offset));
             }
             *from = page.runs.get(old).map_or(page.next, |run| run.seq);
-            Ok(Next::again_if(old == page.runs.len() && *from < head.end && latest.len() < KEYS_MAX))
+            Ok(Next::again_if(old == page.runs.len() && *from < head.end && latest.len() < keys_max))
         })
     }
 

@@ -78,7 +78,7 @@ pub(crate) fn restore(
             }
             BackupRecord::Kafka(record) => kafka_backup::restore(cx, progress, record)?,
             BackupRecord::Event(first) => {
-                let events = batch(first, rest);
+                let events = batch(first, rest, cx.config().limits.bulk_bytes());
                 *done += events.len() - 1;
                 restore_events(cx, progress, &first.topic, &events)?;
             }
@@ -173,7 +173,11 @@ fn split(
 }
 
 /// Returns the leading events of `records` that belong to one topic and fit into one command.
-fn batch<'a>(first: &'a BackedUpEvent, records: &'a [BackupRecord]) -> Vec<&'a BackedUpEvent> {
+fn batch<'a>(
+    first: &'a BackedUpEvent,
+    records: &'a [BackupRecord],
+    bytes_max: usize,
+) -> Vec<&'a BackedUpEvent> {
     let (mut events, mut bytes) = (Vec::new(), 0);
     for record in records {
         let BackupRecord::Event(next) = record else { break };
@@ -181,7 +185,7 @@ fn batch<'a>(first: &'a BackedUpEvent, records: &'a [BackupRecord]) -> Vec<&'a B
             ending.group.len() + ending.dead.as_ref().map_or(0, |dead| dead.why.len()) + ENDING_BYTES
         });
         bytes += event_bytes(&next.event) + endings.sum::<usize>() + EVENT_BYTES;
-        if next.topic != first.topic || (bytes > BYTES_MAX && !events.is_empty()) {
+        if next.topic != first.topic || (bytes > bytes_max && !events.is_empty()) {
             break;
         }
         events.push(next);
@@ -426,10 +430,7 @@ fn original_partition(
     found.ok_or_else(|| Refused::invalid(format!("topic {} has no partition {position}", topic.name)))
 }
 
-/// The size of a batch, unless one event is larger. With [`EVENT_BYTES`], this also keeps the count
-/// within a command's limit.
-const BYTES_MAX: usize = 1 << 20;
-/// The overhead counted for each event.
+/// The overhead counted for each event. It also keeps their number within a command's limit.
 const EVENT_BYTES: usize = 256;
 /// The bytes of an ending beside its texts.
 const ENDING_BYTES: usize = 48;

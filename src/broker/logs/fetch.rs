@@ -96,10 +96,10 @@ fn fetch_in_order(
                     takes_any: *takes_any,
                     is_full: false,
                 };
+                let stalls_at = cx.once(|shared| shared.now() + shared.router.stalls.threshold())?;
                 let batches =
                     read(cx, partition.group, (from.offset.cast_unsigned(), page), room, patience).catch()?;
-                if matches!(&batches, Err(Refused::Unavailable(why)) if *why == stall_reason(partition.group))
-                {
+                if batches.is_err() && cx.now()? >= stalls_at {
                     *silent = Some(partition.group);
                 }
                 batches.map_err(LogError::from).map(|batches| {

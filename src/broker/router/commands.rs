@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsCommand, MemberId};
 use chronon_core::node::{Answer, Request};
 use chronon_core::session::{Session, Step};
@@ -16,6 +17,7 @@ use chronon_status::CLOCKS_DISAGREE;
 
 use super::{Job, Router, Silence, describe, stall_reason};
 use crate::io::{NodeReply, NodeRequest};
+use crate::report::Holdings;
 use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
 
 /// The client sessions of one group, and the commands that wait for one.
@@ -64,6 +66,15 @@ impl SessionPool {
 
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.queue.front().map(|queued| queued.until)
+    }
+
+    pub(super) fn holdings(pools: &SortedMap<GroupId, Self>) -> Holdings {
+        let sum = |amount: fn(&Self) -> usize| pools.values().map(amount).sum();
+        vec![
+            ("busy sessions", sum(|pool| pool.busy)),
+            ("queued commands", sum(|pool| pool.queue.len())),
+            ("bytes of commands", sum(|pool| pool.bytes)),
+        ]
     }
 }
 

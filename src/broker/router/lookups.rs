@@ -15,6 +15,7 @@ use chronon_core::types::{Entry, GroupId, NodeId, Op};
 
 use super::{Job, Router, Silence, describe};
 use crate::io::{NodeReply, NodeRequest};
+use crate::report::Holdings;
 use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
 
 /// The lookups that run or wait.
@@ -46,6 +47,14 @@ pub(super) struct LookupJob {
 }
 
 impl Lookups {
+    pub(super) fn holdings(&self) -> Holdings {
+        vec![
+            ("waiters for entries", self.waiters.len()),
+            ("queued lookups", self.queue.len()),
+            ("running lookups", self.running.len()),
+        ]
+    }
+
     /// Returns true if a group has waiters and no running lookup. It spares a search of the whole queue.
     fn has_unserved_group(&self) -> bool {
         let mut next = self.waiters.keys().next();

@@ -22,6 +22,7 @@ use chronon_status::StatusReport;
 use crate::api::internal::CallId;
 use crate::config::Config;
 use crate::io::{Effect, NodeReply, NodeRequest, RequestId};
+use crate::report::Holdings;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 use commands::{CommandJob, SessionPool};
 use freezes::Lease;
@@ -157,6 +158,14 @@ impl Router {
         let queued = self.pools.values().filter_map(SessionPool::deadline);
         let renewals = self.leases.values().map(|lease| lease.renews_at);
         queued.chain(renewals).chain(self.deadlines.first().map(|(at, _)| *at)).min()
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        let own = vec![
+            ("leases of frozen states", self.leases.len()),
+            ("deadlines without requests", self.deadlines.len().abs_diff(self.pending.len())),
+        ];
+        [own, self.lookups.holdings(), SessionPool::holdings(&self.pools)].concat()
     }
 
     fn continue_job(

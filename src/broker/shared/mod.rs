@@ -21,7 +21,7 @@ use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 use crate::api::internal::{Acknowledgement, CallId, Partition, Refused};
 use crate::config::Config;
 use crate::io::{Effect, LocalStatus, Zone};
-use crate::report::{GroupSurvey, Report};
+use crate::report::{GroupSurvey, Holdings, Report};
 use crate::router::Router;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 use crate::trace_context::Traced;
@@ -55,6 +55,8 @@ pub(crate) struct Shared {
     pub tracking_fates: SortedSet<GroupId>,
     /// The groups that are known to accept [`Form::Tagged`].
     pub tagged_groups: SortedSet<GroupId>,
+    /// The time until which the last answer counts that a group accepts only [`Form::Folded`].
+    pub folded_until: Duration,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: SortedMap<(i32, String), Nanos>,
     /// The topics and names of the endpoints that calls are changing.
@@ -111,6 +113,7 @@ impl Shared {
             publish_bytes: 0,
             tracking_fates: SortedSet::new(),
             tagged_groups: SortedSet::new(),
+            folded_until: Duration::ZERO,
             ack_timeouts: SortedMap::new(),
             changing_endpoints: SortedSet::new(),
             moving_schedules: VecDeque::new(),
@@ -191,6 +194,17 @@ impl Shared {
             let (partition, group) = (partition.clone(), group.to_owned());
             self.scheduler.report(Report::TracedDelivery { traced, partition, group, attempt });
         }
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        let own = vec![
+            ("bytes of publishes", self.publish_bytes),
+            ("cached topics", self.catalog.topics().count()),
+            ("changing endpoints", self.changing_endpoints.len()),
+            ("moving schedules", self.moving_schedules.len()),
+            ("staged acknowledgements", self.staged_acks.len()),
+        ];
+        [own, self.router.holdings(), self.responses.holdings()].concat()
     }
 }
 

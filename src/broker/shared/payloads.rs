@@ -92,6 +92,10 @@ impl PayloadCache {
 }
 
 impl CachedEntry {
+    pub(crate) fn command(&self, index: u32) -> Option<&Blob> {
+        self.commands.get(usize_of(index)).map(|(body, _)| body)
+    }
+
     /// Returns `None` if the entry holds no commands.
     fn of(group: GroupId, entry: &Entry) -> Option<Self> {
         let (at, mut bytes) = (entry.header().timestamp(), entry.payload().len() + ENTRY_BYTES);

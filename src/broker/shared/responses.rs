@@ -16,6 +16,7 @@ use crate::api::internal::{CallId, Item, Refused, Response};
 use crate::config::Config;
 use crate::io::Effect;
 use crate::redaction;
+use crate::report::Holdings;
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 
 /// The calls that are open or have unwritten bytes.
@@ -145,6 +146,14 @@ impl Responses {
             self.accounts.remove(&call);
         }
         self.wake_starved(scheduler);
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        vec![
+            ("open responses", self.accounts.len()),
+            ("starved responses", self.starved.len()),
+            ("bytes of responses", self.used),
+        ]
     }
 
     fn take_reserved(&mut self, now: Duration, call: CallId) -> Option<usize> {

@@ -60,6 +60,10 @@ impl<T> Tasks<T> {
         Self { owner, running: SortedMap::new() }
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.running.len()
+    }
+
     /// Starts a task within the current step. `end` turns its result into the owner's event.
     pub(crate) fn spawn<R>(
         &mut self,

@@ -150,11 +150,20 @@ pub(crate) fn ask_form(cx: &mut Context<'_>, group: GroupId, freshness: Freshnes
     Ok(Form::Tagged)
 }
 
-/// Learns a group's form before a command, if another group shows that the nodes are upgraded. A folded
-/// command has no topic id, so a later topic of the same name would accept it.
+/// Learns a group's form before a command. A folded command has no topic id, so a later topic of the same name
+/// would accept it.
+///
+/// While no group shows that the nodes are upgraded, an answer counts for a moment. The local replicas cannot
+/// vouch for longer, because they may all lag.
 pub(super) fn confirm_form(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
-    if cx.once(|shared| shared.form(group) == Form::Folded && shared.knows_tagged_group())? {
+    let doubted_at = cx.once(|shared| {
+        let is_in_doubt = shared.form(group) == Form::Folded
+            && (shared.knows_tagged_group() || shared.now() >= shared.folded_until);
+        is_in_doubt.then(|| shared.now())
+    })?;
+    if let Some(asked_at) = doubted_at {
         ask_form(cx, group, Freshness::Linearizable)?;
+        cx.once(|shared| shared.folded_until = asked_at + shared.config.timeouts.reconcile)?;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ mod activation;
 mod catalog;
 mod endpoint_groups;
 mod logs;
+mod occurrence_ids;
 mod partition;
 mod publish;
 mod routing;
@@ -27,14 +28,16 @@ pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, 
 pub(crate) use logs::{
     at_position, execute_log, log_command, log_id, log_queries, log_read, read_log, read_logs, require_logs,
 };
+pub(crate) use occurrence_ids::known_occurrences;
 pub(crate) use partition::{
     applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,
     partition_view, partition_views, prompt_views, read, try_commands, view, views,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
-pub(crate) use routing::{Routed, may_know, route};
+pub(crate) use routing::{Routed, may_know, partly_stored, route};
 pub(crate) use schedule_moves::{
-    awaits_move, forget_schedule, known_occurrences, reserve_for_schedule, settle_schedule, tidy_schedule,
+    awaits_move, forget_schedule, gather_for_edit, gather_occurrences, reserve_for_schedule, settle_schedule,
+    tidy_schedule,
 };
 pub(crate) use schedule_records::{
     ScheduleRecord, check_patience, defining_records, locate_schedule, locate_schedules,

@@ -109,7 +109,7 @@ pub(crate) fn may_know(
 }
 
 /// The error after some events of a call were stored. Any other would tell the client that none was.
-pub(super) fn partly_stored(error: &Refused) -> Refused {
+pub(crate) fn partly_stored(error: &Refused) -> Refused {
     Refused::Unavailable(format!(
         "only a part of the batch was stored; publish it again with the same message ids: {error}"
     ))

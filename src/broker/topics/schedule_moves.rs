@@ -19,28 +19,23 @@
 //! * No call changes a schedule before its move has ended.
 //! * A `Leaving` or `Standby` record asks for a plan, which makes the planner finish an interrupted move.
 
-use std::sync::Arc;
-
+use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::internal::{Declaration, EventData, ScheduleRole, Transfer};
-use chronon_core::events::{
-    EventName, EventState, EventView, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
-    MovedEvent, NameHash, PastEnd, PastName, RecurringView, Rule,
-};
+use chronon_core::events::{EventsCommand, FateQuery, RecurringView, Rule};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
-use chronon_core::types::{Op, Timestamp};
+use chronon_core::types::Op;
 
 use super::activation::{ask_form, decide_schema, prompt_form};
-use super::partition::{command, log_time_ms, view};
+use super::occurrence_ids::{IdCopy, event_view};
+use super::partition::log_time_ms;
 use super::schedule_records::{Records, ScheduleRecord, check_patience, records};
 use super::schedules::{Definition, Revised, command_if, revise};
-use super::schema::fates_of_all;
-use crate::api::internal::{CatchUp, Partition, Refused};
+use crate::api::internal::{Partition, Refused};
 use crate::format::Packer;
-use crate::recurrence::{instant_of, occurrence_name};
+use crate::recurrence::{Series, instant_of};
 use crate::report::{Report, ScheduleNotice};
-use crate::task::{Catch, Context, Next, Step};
-use crate::units::signed;
+use crate::task::{Catch, Context, Next, Patience, Step};
 
 /// A record to store, apart from its place.
 #[derive(Clone, Copy)]
@@ -120,30 +115,50 @@ pub(crate) fn reserve_for_schedule(
     Ok(())
 }
 
+/// Prepares the partition in which a restored schedule will run. The backup may have met it amid a move, with
+/// its occurrences in another one.
+pub(crate) fn gather_occurrences(
+    cx: &mut Context<'_>,
+    home: &Partition,
+    series: Series<'_>,
+    template: &EventData,
+    after_ms: Option<i64>,
+) -> Step<()> {
+    let away = target_of(cx, home, series.name, template)?;
+    let target = away.as_ref().unwrap_or(home);
+    let mut sources = cx.placement().partitions(&home.topic);
+    sources.retain(|partition| partition.id != target.id);
+    // A node of version 0.1.0 cannot answer the question.
+    if !sources.is_empty() && decide_schema(cx, target.group)? {
+        IdCopy { series, sources: &sources, target, after_ms, stopped_ms: i64::MIN }
+            .run(cx, &|_| Ok(true))?;
+    }
+    Ok(())
+}
+
+/// Prepares a schedule for an edit that gives it other instants. Some may have fired in an earlier partition
+/// whose clock is ahead. An edit must work while other partitions are down, so it asks only those that answer.
+pub(crate) fn gather_for_edit(cx: &mut Context<'_>, record: &ScheduleRecord, series: Series<'_>) -> Step<()> {
+    let target = &record.partition;
+    let mut others = cx.placement().partitions(&target.topic);
+    others.retain(|partition| partition.id != target.id);
+    if others.is_empty() || ask_form(cx, target.group, Freshness::Linearizable)? == Form::Folded {
+        return Ok(());
+    }
+    let query = |partition: &Partition| (partition.group, BuiltinQuery::fates(&FateQuery::Schema));
+    let answers = cx.try_query_each(&others, Patience::Short, query, |_| Ok(()))?;
+    let answering = others.into_iter().zip(answers.iter()).filter(|(_, answer)| answer.is_ok());
+    let sources: Vec<Partition> = answering.map(|(partition, _)| partition).collect();
+    let ids = IdCopy { series, sources: &sources, target, after_ms: None, stopped_ms: i64::MIN };
+    // If the record has changed, the partition refuses the edit too.
+    ids.run(cx, &|cx| record.is_unchanged(cx)).map(drop)
+}
+
 /// Removes a record, unless it has changed. Returns true if it has removed it.
 pub(crate) fn forget_schedule(cx: &mut Context<'_>, record: &ScheduleRecord) -> Step<bool> {
     let forget =
         EventsCommand::Forget { topic: record.partition.state_name(), schedule: record.view.name.clone() };
     command_if(cx, &record.partition, record.guard(), &forget)
-}
-
-/// Returns for each instant whether one of these partitions knows the id of the schedule's occurrence.
-pub(crate) fn known_occurrences(
-    cx: &mut Context<'_>,
-    partitions: &[Partition],
-    name: &str,
-    instants: &[i64],
-) -> Step<Vec<bool>> {
-    cx.scope(|cx| {
-        let event = |at: &i64| MovedEvent { name: NameHash::of(&occurrence_name(name, *at)), grant: None };
-        let events: Arc<[MovedEvent]> = cx.once(|_| instants.iter().map(event).collect())?;
-        let views =
-            fates_of_all(cx, partitions, |topic| FateQuery::MayKnow { topic, source: None, events: events.to_vec() })?;
-        let knows = |view: &FateView, index: usize| {
-            matches!(view, FateView::MayKnow { events, .. } if events.get(index) == Some(&true))
-        };
-        Ok((0..instants.len()).map(|index| views.iter().any(|view| knows(view, index))).collect())
-    })
 }
 
 /// Returns the partition of a schedule's key, if that is not `holder`, and `holder` can let the schedule go.
@@ -256,10 +271,7 @@ fn stop_plan(
         Ok((due_ms.is_some() && due_ms != planned_ms).then(|| name.clone()))
     })?;
     kept.extend(moved.iter().flatten().cloned());
-    let after_ms = match schedule.terms.options.catch_up {
-        CatchUp::All => schedule.start_of_count().map_err(Refused::invalid)?,
-        CatchUp::Latest | CatchUp::Skip => None,
-    };
+    let after_ms = schedule.start_of_count().map_err(Refused::invalid)?;
     Content::of(record, &schedule.template, Some(role)).store(
         cx,
         partition,
@@ -277,11 +289,19 @@ fn stop_plan(
 fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &ScheduleRecord) -> Step<bool> {
     assert!(!frozen.is_running() && !idle.is_running(), "a schedule starts only while it runs nowhere");
     let schedule = Definition::read(cx, frozen.partition.group, &frozen.view)?;
-    // Other brokers may have finished this move, and the idle record may belong to a later one.
-    if !carry_ids(cx, frozen, &schedule, &idle.partition)? || !frozen.is_unchanged(cx)? {
+    let RecurringView { until_ms, is_paused, .. } = frozen.view;
+    let ids = IdCopy {
+        series: schedule.series(),
+        sources: std::slice::from_ref(&frozen.partition),
+        target: &idle.partition,
+        after_ms: (!is_paused).then_some(until_ms),
+        stopped_ms: schedule.declared_ms,
+    };
+    // Other brokers may have finished this move. The idle record may then belong to a later one, and the ids
+    // may include planned ones, which would never fire.
+    if !ids.run(cx, &|cx| frozen.is_unchanged(cx))? || !frozen.is_unchanged(cx)? {
         return Ok(false);
     }
-    let RecurringView { until_ms, is_paused, .. } = frozen.view;
     let transfer = Transfer { until_ms: Some(until_ms), is_paused };
     Content::of(frozen, &schedule.template, None).store(
         cx,
@@ -291,61 +311,6 @@ fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &Sched
             declaration.transfer = Some(transfer);
         },
     )
-}
-
-/// Tells the target the ids of the occurrences that it could plan again: those that have fired ahead of its
-/// clock or of the plan, and those that stay behind or were cancelled. Returns false if the record has changed.
-fn carry_ids(
-    cx: &mut Context<'_>,
-    frozen: &ScheduleRecord,
-    schedule: &Definition,
-    target: &Partition,
-) -> Step<bool> {
-    let name = &frozen.view.name;
-    let now_ms = log_time_ms(cx, target)?;
-    let start_ms = if frozen.view.is_paused { now_ms } else { now_ms.min(frozen.view.until_ms) };
-    let start_ms = schedule.young_count().map_or(start_ms, |counted_after| counted_after.min(start_ms));
-    let start_ms = start_ms - signed(schedule.terms.options.jitter_ms);
-    let accepted_at = Timestamp::from_nanos(u64::try_from(now_ms).unwrap_or_default() * NANOS_PER_MS);
-    let (.., is_current) = cx.repeat((start_ms, 0, true), |cx, (after_ms, pages, is_current)| {
-        let instants =
-            cx.once(|_| schedule.series().instants(*after_ms, PAGE_INSTANTS))?.map_err(Refused::invalid)?;
-        let Some(last) = instants.last() else { return Ok(Next::Done) };
-        let known = known_occurrences(cx, std::slice::from_ref(&frozen.partition), name, &instants)?;
-        let known: Vec<i64> =
-            instants.iter().zip(known).filter(|(_, is_known)| *is_known).map(|(at, _)| *at).collect();
-        let names = cx.each(&known, |cx, at| {
-            let event = occurrence_name(name, *at);
-            let end = match event_view(cx, &frozen.partition, &event)?.map(|event| event.state) {
-                Some(EventState::Cancelled) => PastEnd::Cancelled,
-                _ => PastEnd::Settled,
-            };
-            Ok(PastName { name: NameHash::of(&event), accepted_at, end })
-        })?;
-        if !names.is_empty() {
-            // If the schedule runs there again, these ids include planned ones, which would then never fire.
-            *is_current = frozen.is_unchanged(cx)?;
-            if !*is_current {
-                return Ok(Next::Done);
-            }
-            command(
-                cx,
-                target,
-                &EventsCommand::Remember { topic: target.state_name(), names: names.to_vec() },
-            )?;
-        }
-        *after_ms = *last;
-        *pages += 1;
-        Ok(Next::again_if(*pages < PAGES_MAX && (!names.is_empty() || instants[0] <= schedule.declared_ms)))
-    })?;
-    Ok(is_current)
-}
-
-fn event_view(cx: &mut Context<'_>, partition: &Partition, event: &EventName) -> Step<Option<EventView>> {
-    match &*view(cx, partition, EventsQuery::Event { topic: partition.state_name(), event: event.clone() })? {
-        EventsView::Event(event) => Ok(event.clone()),
-        _ => Ok(None),
-    }
 }
 
 impl<'a> Content<'a> {
@@ -389,9 +354,3 @@ impl<'a> Content<'a> {
         }
     }
 }
-
-/// A page covers more than the occurrences that are planned ahead.
-const PAGE_INSTANTS: usize = 64;
-/// These cover one backfill.
-const PAGES_MAX: usize = 160;
-const NANOS_PER_MS: u64 = 1_000_000;

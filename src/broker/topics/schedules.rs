@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronon_core::builtin::{BuiltinError, BuiltinQuery};
 use chronon_core::codec;
 use chronon_core::events::internal::{
-    Declaration, Encoding, EventData, FieldTable, ScheduleGuard, ScheduleRole,
+    Command, Declaration, Encoding, EventData, FieldTable, ScheduleGuard, ScheduleRole,
 };
 use chronon_core::events::{
     EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
@@ -20,7 +20,7 @@ use crate::api::internal::{CatchUp, Partition, Refused, topic_of};
 use crate::io::Zone;
 use crate::recurrence::{self, Series, Terms};
 use crate::scheduler::Failure;
-use crate::task::{Context, Step, refused};
+use crate::task::{Context, Patience, Step, refused};
 use crate::units::millis;
 
 /// A stored schedule with all that is needed to compute its occurrences.
@@ -31,6 +31,8 @@ pub(crate) struct Definition {
     pub terms: Terms,
     pub role: Option<ScheduleRole>,
     pub declared_ms: i64,
+    /// The time after which its count began, if the command that stored it could not say so.
+    unplanned_count_ms: Option<i64>,
     zone: Zone,
 }
 
@@ -60,6 +62,7 @@ impl Definition {
                 terms,
                 role,
                 declared_ms: millis(declared),
+                unplanned_count_ms: unplanned_count(cx, group, view, terms)?,
                 zone,
             }))
         })
@@ -101,7 +104,7 @@ impl Definition {
     pub(crate) fn start_of_count(&self) -> Result<Option<i64>, String> {
         let Self { view, declared_ms, .. } = self;
         let series = self.series();
-        let Some(after_ms) = self.young_count().filter(|_| view.revision == view.made.op) else {
+        let Some(after_ms) = self.unplanned_count_ms else {
             return Ok(None);
         };
         if series.instants(after_ms, 1)?.first().is_none_or(|at| *at > view.until_ms) {
@@ -117,13 +120,24 @@ impl Definition {
             _ => Ok(None),
         }
     }
+}
 
-    /// Returns the time after which the count began. An edit or a restore continues an older count. If that
-    /// is this young, its ids are still known.
-    pub(super) fn young_count(&self) -> Option<i64> {
-        let is_recent = |after_ms: &i64| (1..=COMMIT_MS_MAX).contains(&(self.view.until_ms - after_ms));
-        self.terms.counted_after(&self.terms.options).filter(is_recent)
+/// Returns the start of a recent count that a command of schema 2 has stored. Such a schedule runs from its
+/// commit on, so the planner goes back. That is safe only while the partition knows all of its ids.
+fn unplanned_count(
+    cx: &mut Context<'_>,
+    group: GroupId,
+    view: &RecurringView,
+    terms: Terms,
+) -> Step<Option<i64>> {
+    let is_recent = |after_ms: &i64| (1..=COMMIT_MS_MAX).contains(&(view.until_ms - after_ms));
+    let after_ms = terms.counted_after(&terms.options).filter(is_recent);
+    if after_ms.is_none() || view.revision != view.made.op || terms.options.catch_up != CatchUp::All {
+        return Ok(None);
     }
+    let entry = cx.payloads(group, view.made.op, Patience::Full)?;
+    let command = entry.command(view.made.index).and_then(|body| Command::decode(body.as_slice()).ok());
+    Ok(after_ms.filter(|_| !matches!(command, Some(Command::Extended(ExtendedCommand::Declare(_))))))
 }
 
 pub(crate) fn find_schedule(

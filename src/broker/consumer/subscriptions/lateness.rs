@@ -1,12 +1,14 @@
 //! Learns of late settlements that a consumer has sent to other nodes.
 //!
 //! A window sees only that its deliveries expire, as it would if the consumer dropped them. The
-//! partitions know the difference, so the subscription asks them after an expiry.
+//! partitions know the difference, so the subscription asks them after an expiry. Before schema 3 they do not,
+//! and many expiries count as lateness.
 
 use std::sync::Arc;
 
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{FateQuery, FateView};
+use chronon_core::model::Form;
 use chronon_core::types::Timestamp;
 
 use super::{Event, Subscription, Subscriptions};
@@ -35,10 +37,16 @@ impl Subscriptions {
         subscription.lateness_read = Some(self.tasks.spawn(shared, read, end));
     }
 
-    pub(super) fn on_lateness(&mut self, shared: &Shared, call: CallId, stale_at: Option<Timestamp>) {
+    pub(super) fn on_lateness(&mut self, shared: &mut Shared, call: CallId, stale_at: Option<Timestamp>) {
         let Some(subscription) = self.open.get_mut(&call) else { return };
         subscription.lateness_read = None;
-        let Some(stale_at) = stale_at else { return };
+        let Some(stale_at) = stale_at else {
+            let mut groups = subscription.feeds.iter().map(|feed| self.feeds.get(*feed).join.partition.group);
+            if groups.any(|group| shared.form(group) == Form::Folded) {
+                subscription.window.presume_stale(shared.now());
+            }
+            return;
+        };
         // This node's clock may differ from the cluster's by more than a short lease. The deadline of
         // the newest grant is in the cluster's time, and at most one lease away.
         let deadlines = subscription.feeds.iter().map(|feed| self.feeds.get(*feed).newest_deadline);

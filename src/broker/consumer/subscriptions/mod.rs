@@ -26,6 +26,7 @@ use crate::api::internal::{
     CallId, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe, SubscribeTopics,
 };
 use crate::io::Effect;
+use crate::report::Holdings;
 use crate::router::stall_reason;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
@@ -266,6 +267,18 @@ impl Subscriptions {
                 }
             }
         }
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        let own = vec![
+            ("tasks of subscriptions", self.tasks.len()),
+            ("opening subscriptions", self.opening.len()),
+            ("subscriptions", self.open.len()),
+            ("members", self.members.len()),
+            ("subscriptions of patterns", self.following.len()),
+            ("settlements", self.settling),
+        ];
+        [own, self.feeds.holdings(), self.settler.holdings()].concat()
     }
 
     fn on_feed_changed(&mut self, shared: &mut Shared, call: CallId, id: FeedId) {

@@ -20,12 +20,14 @@ use crate::format::Packer;
 use crate::report::{CompactionReason as Reason, Report};
 use crate::task::{Context, Next, Step};
 use crate::topics;
+use crate::units::u64_of;
 use plan::{Planner, Survey};
 
 /// The totals of one compaction.
 #[derive(Clone, Copy, Debug, Default)]
 struct Done {
     events: usize,
+    bytes: usize,
     /// Settled events that were retained for replay and are now dropped.
     ended: usize,
 }
@@ -53,8 +55,11 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
         let Some(survey) = planner.plan(began, overlong, &cuts, lacks_space) else { return Ok(Next::Again) };
         let reason = survey.reason;
         let compacted = cx.attempt("compact an archive", |cx| compact(cx, group, survey))?;
-        if let Some((below, Done { events, ended })) = compacted.flatten() {
+        if let Some((below, Done { events, bytes, ended })) = compacted.flatten() {
             planner.compacted(reason, below);
+            if let Some(excess) = overlong.filter(|_| reason == Reason::Overlong) {
+                planner.copied(excess, u64_of(bytes));
+            }
             cx.report(Report::Compacted { group, below, events, ended, reason })?;
         }
         // A survey reads the whole state, so it gets a bounded share of the time.
@@ -120,7 +125,7 @@ fn relocate(
     done: &mut Done,
 ) -> Step<usize> {
     let Held { topic, id, .. } = &held[0];
-    let (_, moves) = cx.collect(0, |cx, bytes, moves| {
+    let (bytes, moves) = cx.collect(0, |cx, bytes, moves| {
         let Some(next) = held.get(moves.len()).filter(|next| next.id == *id && next.topic == *topic) else {
             return Ok(Next::Done);
         };
@@ -129,7 +134,7 @@ fn relocate(
             holder => {
                 let (accepted_at, event) = cx.next_event(group, next.stored)?;
                 let size = event_bytes(&event);
-                if *bytes > 0 && *bytes + size > BATCH_BYTES {
+                if *bytes > 0 && *bytes + size > cx.config().limits.bulk_bytes() {
                     return Ok(Next::Done);
                 }
                 *bytes += size;
@@ -163,6 +168,7 @@ fn relocate(
             }
         }
         (done.events, done.ended) = (done.events + events.len(), done.ended + ended.len());
+        done.bytes += bytes;
         let carry = EventsCommand::Carry { topic: topic.clone(), id: *id, events, ended };
         topics::execute::<EventsAnswer>(cx, &partition, |encoding| {
             encoding.encode_with(carry.clone(), packer.fields.clone())
@@ -171,7 +177,5 @@ fn relocate(
     Ok(moves.len())
 }
 
-/// The size of one command, unless its only event is larger.
-const BATCH_BYTES: usize = 1 << 20;
 /// A round that waited for an unavailable cluster must not delay the next one for long.
 const PAUSE_MAX: Duration = Duration::from_secs(300);

@@ -29,6 +29,8 @@ pub(super) struct Planner {
     /// The end of the last prefix that was compacted. The node drops it within seconds.
     free_below: Op,
     full_rounds: u32,
+    /// The excess at the last compaction of an overlong archive, if its copies took more than half of that.
+    futile_chunks: u64,
     /// The time and the longest prefix of the last survey for a sparse one.
     surveyed: Option<(Duration, Overlong)>,
 }
@@ -52,7 +54,7 @@ impl Reason {
 
 impl Planner {
     pub(super) fn new(archiving: Archiving) -> Self {
-        Self { archiving, free_below: Op::GENESIS, full_rounds: 0, surveyed: None }
+        Self { archiving, free_below: Op::GENESIS, full_rounds: 0, futile_chunks: 0, surveyed: None }
     }
 
     /// Returns the survey for this round, if one is due. `cuts` are ordered shortest first.
@@ -73,7 +75,10 @@ impl Planner {
                 self.survey(Reason::DiskFull, cuts, longest)
             };
         }
-        let least = u64::from(self.archiving.chunks_max / 16).max(1);
+        if overlong.is_none() {
+            self.futile_chunks = 0;
+        }
+        let least = u64::from(self.archiving.chunks_max / 16).max(1).max(2 * self.futile_chunks);
         let overlong = overlong.filter(|overlong| overlong.chunks >= least);
         if let Some(survey) = overlong.and_then(|cut| self.survey(Reason::Overlong, &[cut], cut.chunks)) {
             return Some(survey);
@@ -93,6 +98,13 @@ impl Planner {
         if reason == Reason::DiskStillFull {
             self.full_rounds = 0;
         }
+    }
+
+    /// Notes the size of the copies from the excess of an overlong archive. A survey counts only payloads, so
+    /// they may take as much as was freed. The excess must then double first, or they would be moved without end.
+    pub(super) fn copied(&mut self, excess: Overlong, bytes: u64) {
+        let is_futile = bytes > excess.chunks * u64::from(self.archiving.chunk_bytes) / 2;
+        self.futile_chunks = if is_futile { excess.chunks } else { 0 };
     }
 
     fn survey(&self, reason: Reason, cuts: &[Overlong], aim: u64) -> Option<Survey> {
@@ -171,6 +183,16 @@ mod tests {
         assert!(planner.plan(now + SURVEY_AGAIN_AFTER, None, &[cut(8)], false).is_some());
         planner.compacted(Reason::Sparse, cut(9).below);
         assert!(planner.plan(now + SURVEY_AGAIN_AFTER, None, &[cut(9)], false).is_none());
+    }
+
+    #[test]
+    fn copies_that_free_nothing_are_not_moved_again_until_the_excess_doubles() {
+        let mut planner = planner();
+        let mut plans = |chunks| {
+            let survey = planner.plan(Duration::ZERO, Some(cut(chunks)), &[], false);
+            survey.inspect(|_| planner.copied(cut(chunks), 16 << 20)).is_some()
+        };
+        assert_eq!([16, 16, 31, 32, 16].map(&mut plans), [true, false, false, true, true]);
     }
 
     #[test]

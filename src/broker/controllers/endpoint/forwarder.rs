@@ -19,6 +19,7 @@ use crate::api::internal::{KnownTopic, Membership, Partition, Refused, event_byt
 use crate::batches::Batches;
 use crate::format::packed;
 use crate::io::PostId;
+use crate::report::Holdings;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Context, Step, Tasks};
@@ -116,6 +117,14 @@ impl Forwarder {
                 answer.map_or_else(Vec::new, |answer| arrivals(ids, answer))
             }
         }
+    }
+
+    pub(super) fn holdings(&self) -> Holdings {
+        vec![
+            ("tasks of forwards", self.tasks.len()),
+            ("queues of forwards", self.queues.len()),
+            ("stale forwards", self.stale.len()),
+        ]
     }
 
     fn enqueue(&mut self, shared: &mut Shared, topic: &Arc<KnownTopic>, forward: Forward) {

@@ -32,7 +32,7 @@ use chronon_status::EndpointReport;
 use crate::api::internal::{KnownTopic, Partition, Refused};
 use crate::consumer::{Check, FeedEvent, FeedId, Feeds, Join, Settler};
 use crate::io::PostId;
-use crate::report::{EndpointChange, Report};
+use crate::report::{EndpointChange, Holdings, Report};
 use crate::scheduler::{Outcome, Owner, Waiter, id_of};
 use crate::shared::Shared;
 use crate::task::{TaskId, Tasks};
@@ -236,6 +236,17 @@ impl Endpoints {
                 Some(Event::Paused(key, result)) => self.on_paused(shared, &key, result),
             },
         }
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        let own = vec![
+            ("endpoints", self.served.len()),
+            ("attempts", self.attempts.len()),
+            ("started deliveries", self.started.len()),
+            ("slots of posts", self.load.count),
+            ("bytes of posts", self.load.bytes),
+        ];
+        [own, self.feeds.holdings(), self.settler.holdings(), self.forwarder.holdings()].concat()
     }
 
     /// Opens a lane for each endpoint in each partition that this node leads, and closes all others.

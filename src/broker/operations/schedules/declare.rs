@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::internal::{Declaration, EventData, FieldTable, ScheduleGuard};
+use chronon_core::events::internal::{Declaration, EventData, FieldTable};
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, Rule};
 
 use super::stored::{await_planner, describe, settled};
 use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
 use crate::format::Packer;
-use crate::recurrence::{self, Terms, occurrence};
+use crate::recurrence::{self, Series, Terms, occurrence};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::{self, Definition, Revised, ScheduleRecord};
 
@@ -41,9 +41,8 @@ pub(super) fn declare(
         let partition = record.as_ref().map_or(&home, |record| &record.partition);
         let before =
             record.as_ref().map(|record| Definition::read(cx, partition.group, &record.view)).transpose()?;
-        let guard = record.as_ref().map(ScheduleRecord::guard);
         let (request, rule) = wanted(cx, before.as_deref())?;
-        *outcome = Edit { partition, before, guard, request, rule }.store(cx, after_ms)?;
+        *outcome = Edit { partition, before, record: record.as_ref(), request, rule }.store(cx, after_ms)?;
         Ok(Next::again_if(*outcome == Declared::Overtaken))
     })?;
     let record = settled(cx, topic, name)?;
@@ -53,7 +52,7 @@ pub(super) fn declare(
 struct Edit<'a> {
     partition: &'a Partition,
     before: Option<Arc<Definition>>,
-    guard: Option<ScheduleGuard>,
+    record: Option<&'a ScheduleRecord>,
     request: SetSchedule,
     rule: Rule,
 }
@@ -62,7 +61,9 @@ impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, after_ms: Option<i64>) -> Step<Declared> {
         let Some(event) = self.template(cx)? else { return Ok(Declared::Stored) };
         topics::reserve_for_schedule(cx, self.partition, &self.request.name, &self.rule, &event)?;
+        cx.scope(|cx| self.gather_ids(cx, &event))?;
         let has_terms = Terms::of(&event) != Ok(Terms::default());
+        let count_start_ms = self.start_of_new_count(&event);
         let mut packer = Packer::new(topics::form_for(cx, self.partition.group, [&event])?);
         let mut declaration = Declaration {
             topic: self.partition.state_name(),
@@ -77,6 +78,7 @@ impl Edit<'_> {
         if let Some(before) = &self.before {
             self.hand_over(cx, before, &mut declaration)?;
         }
+        declaration.after_ms = declaration.after_ms.into_iter().chain(count_start_ms).min();
         match topics::revise(cx, self.partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(Declared::Stored),
             Revised::Overtaken => Ok(Declared::Overtaken),
@@ -115,6 +117,33 @@ impl Edit<'_> {
         Ok(Some(terms?.stored_in(event)))
     }
 
+    fn gather_ids(&self, cx: &mut Context<'_>, template: &EventData) -> Step<()> {
+        let Some((record, before)) = self.record.zip(self.before.as_ref()) else { return Ok(()) };
+        let terms = Terms::of(template).map_err(Refused::invalid)?;
+        if recurrence::is_same(&before.view.rule, &self.rule) && before.terms == terms {
+            return Ok(());
+        }
+        let zone = cx.zone(recurrence::zone_name(&self.rule))?;
+        topics::gather_for_edit(
+            cx,
+            record,
+            Series { rule: &self.rule, zone: &zone, terms, ..before.series() },
+        )
+    }
+
+    /// Returns the time after which a count begins that this edit starts. The instants between then and the
+    /// commit count, so they must occur. A restore has its options in the template, and starts none.
+    fn start_of_new_count(&self, template: &EventData) -> Option<i64> {
+        let options = &self.request.options;
+        let start_ms = Terms::of(template).ok()?.counted_after(options)?;
+        match &self.before {
+            Some(before) if before.terms.counted_after(options) == Some(start_ms) => {
+                before.start_of_count().ok()?
+            }
+            _ => Some(start_ms),
+        }
+    }
+
     /// Provides for the past instants of the stored schedule, which the new one may not name.
     fn hand_over(
         &self,
@@ -140,9 +169,14 @@ impl Edit<'_> {
         }
         // Only its jitter holds this occurrence back. It fires now, which needs no room in the topic.
         let event = EventData { due: Due::At(now_ms), ..occurrence(&current.view, &current.template, at) };
-        match topics::publish_occurrences(cx, self.partition, self.guard, vec![event])?
-            .swap_remove(0)
-            .published
+        match topics::publish_occurrences(
+            cx,
+            self.partition,
+            self.record.map(ScheduleRecord::guard),
+            vec![event],
+        )?
+        .swap_remove(0)
+        .published
         {
             Published::Accepted { .. } | Published::Duplicate { .. } => Ok(()),
             Published::Refused(refusal) => Err(Refused::invalid(error_text::of_refusal(&refusal)).into()),

@@ -12,7 +12,7 @@ use crate::api::internal::{
     Backfill, Backfilled, DeleteSchedule, Field, GetSchedule, ListSchedules, PauseSchedule, Receipt, Refused,
     Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
 };
-use crate::recurrence::{self, Terms, occurrence};
+use crate::recurrence::{self, Series, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics::{self, Definition, ScheduleRecord};
@@ -85,10 +85,14 @@ pub(crate) fn restore(
     after_ms: Option<i64>,
 ) -> Step<(Schedule, Declared)> {
     let rule = rule_of(request)?;
-    Terms::of(&request.event).map_err(Refused::invalid)?;
+    let terms = Terms::of(&request.event).map_err(Refused::invalid)?;
     let zone = cx.zone(recurrence::zone_name(&rule))?;
     cx.once(|shared| recurrence::instants(&rule, &zone, shared.scheduler.wall_ms(), 1))?
         .map_err(Refused::invalid)?;
+    let known = topics::get(cx, &request.topic)?;
+    let home = cx.placement().partition_of(&known, &request.name);
+    let series = Series { topic: &request.topic, name: &request.name, rule: &rule, zone: &zone, terms };
+    cx.scope(|cx| topics::gather_occurrences(cx, &home, series, &request.event, after_ms))?;
     declare(cx, &request.topic, &request.name, after_ms, |_, _| Ok((request.clone(), rule.clone())))
 }
 

@@ -96,6 +96,25 @@ pub struct AccessPage {
     rows: Vec<Row>,
 }
 
+impl AccessPage {
+    /// Leaves the rows after the first `count` to the next page. Returns false if there are none.
+    #[doc(hidden)]
+    pub fn shorten(&mut self, count: usize) -> bool {
+        if self.rows.len() <= count {
+            return false;
+        }
+        self.rows.truncate(count);
+        let after = self.rows.last().map(|Row(content)| match content {
+            Content::Settings(_) => Key::Settings,
+            Content::Identity(name, _) => Key::Identity(name.clone()),
+            Content::Token(token) => Key::Token(TokenId::of(&token.hash)),
+            Content::Revoked(id, _) => Key::Revoked(*id),
+        });
+        self.next = Some(AccessQuery { known_revision: None, after });
+        true
+    }
+}
+
 /// A row of a snapshot or a page.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]

@@ -1,0 +1,119 @@
+//! Copies the ids of a schedule's occurrences to the partition in which it runs next.
+//!
+//! A partition deduplicates only by its own ids. Without these, it would plan the occurrences again that have
+//! fired ahead of its clock or of the plan, and those that stay behind or were cancelled.
+
+use std::sync::Arc;
+
+use chronon_core::events::{
+    EventName, EventState, EventView, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
+    MovedEvent, NameHash, PastEnd, PastName,
+};
+use chronon_core::types::Timestamp;
+
+use super::partition::{command, log_time_ms, view};
+use super::schema::fates_of_all;
+use crate::api::internal::{Partition, Refused};
+use crate::recurrence::{Series, occurrence_name};
+use crate::task::{Context, Next, Step};
+use crate::units::signed;
+
+/// The copy of one schedule's ids.
+pub(super) struct IdCopy<'a> {
+    pub series: Series<'a>,
+    pub sources: &'a [Partition],
+    pub target: &'a Partition,
+    /// The time after which the target's plan starts, unless its clock is earlier.
+    pub after_ms: Option<i64>,
+    /// The search ends at the first page after this time that has no id.
+    pub stopped_ms: i64,
+}
+
+impl IdCopy<'_> {
+    /// Asks `is_wanted` before each command. Returns false as soon as that does.
+    pub(super) fn run(
+        &self,
+        cx: &mut Context<'_>,
+        is_wanted: &dyn Fn(&mut Context<'_>) -> Step<bool>,
+    ) -> Step<bool> {
+        let now_ms = log_time_ms(cx, self.target)?;
+        let start_ms =
+            self.after_ms.unwrap_or(now_ms).min(now_ms) - signed(self.series.terms.options.jitter_ms);
+        let accepted_at = Timestamp::from_nanos(u64::try_from(now_ms).unwrap_or_default() * NANOS_PER_MS);
+        let (.., is_current) = cx.repeat((start_ms, 0, true), |cx, (after_ms, pages, is_current)| {
+            let instants =
+                cx.once(|_| self.series.instants(*after_ms, PAGE_INSTANTS))?.map_err(Refused::invalid)?;
+            let Some(last) = instants.last() else { return Ok(Next::Done) };
+            let holders = holders_of(cx, self.sources, self.series.name, &instants)?;
+            let known: Vec<(i64, usize)> =
+                instants.iter().zip(holders).filter_map(|(at, holder)| Some((*at, holder?))).collect();
+            let names = cx.each(&known, |cx, (at, holder)| {
+                let event = occurrence_name(self.series.name, *at);
+                let end = match event_view(cx, &self.sources[*holder], &event)?.map(|event| event.state) {
+                    Some(EventState::Cancelled) => PastEnd::Cancelled,
+                    _ => PastEnd::Settled,
+                };
+                Ok(PastName { name: NameHash::of(&event), accepted_at, end })
+            })?;
+            if !names.is_empty() {
+                *is_current = is_wanted(cx)?;
+                if !*is_current {
+                    return Ok(Next::Done);
+                }
+                let remember =
+                    EventsCommand::Remember { topic: self.target.state_name(), names: names.to_vec() };
+                command(cx, self.target, &remember)?;
+            }
+            *after_ms = *last;
+            *pages += 1;
+            Ok(Next::again_if(*pages < PAGES_MAX && (!names.is_empty() || instants[0] <= self.stopped_ms)))
+        })?;
+        Ok(is_current)
+    }
+}
+
+/// Returns for each instant whether one of these partitions knows the id of the schedule's occurrence.
+pub(crate) fn known_occurrences(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    name: &str,
+    instants: &[i64],
+) -> Step<Vec<bool>> {
+    Ok(holders_of(cx, partitions, name, instants)?.iter().map(Option::is_some).collect())
+}
+
+pub(super) fn event_view(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    event: &EventName,
+) -> Step<Option<EventView>> {
+    match &*view(cx, partition, EventsQuery::Event { topic: partition.state_name(), event: event.clone() })? {
+        EventsView::Event(event) => Ok(event.clone()),
+        _ => Ok(None),
+    }
+}
+
+/// Returns for each instant the index of a partition that knows the id of its occurrence.
+fn holders_of(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    name: &str,
+    instants: &[i64],
+) -> Step<Vec<Option<usize>>> {
+    cx.scope(|cx| {
+        let event = |at: &i64| MovedEvent { name: NameHash::of(&occurrence_name(name, *at)), grant: None };
+        let events: Arc<[MovedEvent]> = cx.once(|_| instants.iter().map(event).collect())?;
+        let views =
+            fates_of_all(cx, partitions, |topic| FateQuery::MayKnow { topic, source: None, events: events.to_vec() })?;
+        let knows = |view: &FateView, index: usize| {
+            matches!(view, FateView::MayKnow { events, .. } if events.get(index) == Some(&true))
+        };
+        Ok((0..instants.len()).map(|index| views.iter().position(|view| knows(view, index))).collect())
+    })
+}
+
+/// A page covers more than the occurrences that are planned ahead.
+const PAGE_INSTANTS: usize = 64;
+/// These cover one backfill.
+const PAGES_MAX: usize = 160;
+const NANOS_PER_MS: u64 = 1_000_000;
