@@ -16,6 +16,7 @@ use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
 use super::names::{CALM_URLS, CAMPAIGN_URL, CUSTOMER_URLS, MIX_URLS};
+use super::reports::Reports;
 use super::silences::Silences;
 use super::tuning;
 use crate::config::BrokerSetup;
@@ -55,6 +56,7 @@ pub(crate) struct Host {
     /// invariant that requires it.
     rests_until: Option<(u64, &'static str)>,
     silences: Option<Silences>,
+    reports: Reports,
 }
 
 impl Host {
@@ -77,6 +79,7 @@ impl Host {
             led: Vec::new(),
             changed_at: 0,
             rests_until: None,
+            reports: Reports::default(),
             silences: setup.placement.as_ref().map(|placement| Silences::new(placement.replace_after_ns)),
         })
     }
@@ -89,10 +92,18 @@ impl Host {
         &self.led
     }
 
+    /// Returns the name and the amount of each resource that the broker holds.
+    pub(super) fn holdings(&self) -> Vec<(&'static str, usize)> {
+        let mut holdings = self.broker.holdings();
+        holdings.push(("members in the metric", self.reports.members.unsigned_abs() as usize));
+        holdings
+    }
+
     /// Feeds one input, and returns the effects.
     pub(crate) fn step(&mut self, now: Now, input: Input, findings: &mut Findings) -> Vec<Effect> {
         let at = now.monotonic.as_nanos();
         self.see_input(at, &input);
+        self.reports.see_input(&input);
         let mut effects = Vec::new();
         let is_rejection =
             matches!(input, Input::Posted { outcome: PostOutcome::Rejected { status: 422, .. }, .. });
@@ -103,6 +114,7 @@ impl Host {
             });
         }
         effects.iter().for_each(|effect| self.see_effect(at, effect, findings));
+        self.reports.see_effects(&effects, findings);
         if self.publishes.len() > 1 {
             let (bytes, max) = (self.publishes.values().sum::<usize>(), self.publish_bytes_max);
             findings.check("BuffersBounded", bytes <= max, || {

@@ -31,6 +31,7 @@ mod names;
 pub(crate) mod pages;
 pub(crate) mod placement;
 pub(crate) mod receiver;
+mod reports;
 mod silences;
 pub(crate) mod tuning;
 pub(crate) mod users;

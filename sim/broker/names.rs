@@ -174,3 +174,16 @@ pub(super) fn due_text(due_ms: i64) -> String {
         _ => format!("due at {:.3} s", (due_ms - START_MS) as f64 / 1000.0),
     }
 }
+
+/// Rules in UTC that do not fire within a run, each with its next three instants by the calendar.
+pub(super) const DISTANT_RULES: [(&str, [&str; 3]); 7] = [
+    ("30 2 L FEB,APR *", ["2026-02-28T02:30Z", "2026-04-30T02:30Z", "2027-02-28T02:30Z"]),
+    ("0 9 * MAR MON#2", ["2026-03-09T09:00Z", "2027-03-08T09:00Z", "2028-03-13T09:00Z"]),
+    ("0 9 15W 2-4 *", ["2026-02-16T09:00Z", "2026-03-16T09:00Z", "2026-04-15T09:00Z"]),
+    ("0 0 10 2 FRI", ["2026-02-06T00:00Z", "2026-02-10T00:00Z", "2026-02-13T00:00Z"]),
+    ("cron(30 2 ? 3 6L *)", ["2026-03-27T02:30Z", "2027-03-26T02:30Z", "2028-03-31T02:30Z"]),
+    ("0 30 2 ? JUN SAT-MON 2027", ["2027-06-05T02:30Z", "2027-06-06T02:30Z", "2027-06-07T02:30Z"]),
+    ("0 22-2/2 1 7 *", ["2026-07-01T00:00Z", "2026-07-01T02:00Z", "2026-07-01T22:00Z"]),
+];
+/// Rules that cannot be read, or never fire.
+pub(super) const BAD_RULES: [&str; 5] = ["60 * * * *", "0 0 0 * *", "*/0 * * * *", "* * *", "0 0 30 2 *"];

@@ -3,14 +3,61 @@
 //! The core lists up to 1,000 rows at once, which few runs have. Its callers must ask until a page is empty or
 //! says that it is the last, so a shorter page is a valid answer too.
 
-use chronon_core::builtin::BuiltinView;
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::catalog::access::AccessQuery;
 use chronon_core::codec;
+use chronon_core::coordinator::{Coordinated, CoordinatorAnswer, CoordinatorQuery};
 use chronon_core::events::{EventsView, FateView};
 use chronon_core::types::Blob;
 
-/// Returns the answer with at most `rows_max` rows, or `None` if it is no page or is short enough.
-pub(crate) fn shortened(answer: &Blob, rows_max: usize) -> Option<Blob> {
-    let mut view: BuiltinView = codec::decode(answer.as_slice()).ok()?;
+/// The state that a query lists. Its answer does not always show that.
+#[derive(Clone, Copy)]
+pub(crate) enum Listing {
+    Access,
+    Coordinator,
+    TopicsOrEvents,
+}
+
+impl Listing {
+    pub(crate) fn of(body: &Blob) -> Self {
+        let Ok(BuiltinQuery::Value { key }) = codec::decode(body.as_slice()) else {
+            return Self::TopicsOrEvents;
+        };
+        if codec::decode::<AccessQuery>(key.as_slice()).is_ok() {
+            return Self::Access;
+        }
+        match codec::decode::<(u8, CoordinatorQuery)>(key.as_slice()) {
+            Ok((_, query)) if codec::encode(&BuiltinQuery::coordinator(&query)) == body.as_slice() => {
+                Self::Coordinator
+            }
+            _ => Self::TopicsOrEvents,
+        }
+    }
+
+    /// Returns the answer with at most `rows_max` rows, or `None` if it is no page or is short enough.
+    pub(crate) fn shortened(self, answer: &Blob, rows_max: usize) -> Option<Blob> {
+        let view: BuiltinView = codec::decode(answer.as_slice()).ok()?;
+        let value = match self {
+            Self::Access => {
+                let mut page = view.access()?;
+                page.shorten(rows_max).then(|| codec::encode(&page))?
+            }
+            Self::Coordinator => {
+                let mut page = view.coordinator()?.ok()?;
+                match &mut page {
+                    CoordinatorAnswer::Groups(rows) => cut(rows, rows_max)?,
+                    CoordinatorAnswer::Prepared(rows) => cut(rows, rows_max)?,
+                    _ => return None,
+                }
+                codec::encode(&Coordinated::Ok(page))
+            }
+            Self::TopicsOrEvents => return shortened_rows(view, rows_max),
+        };
+        Some(codec::encode(&BuiltinView::Value(Some(value.into()))).into())
+    }
+}
+
+fn shortened_rows(mut view: BuiltinView, rows_max: usize) -> Option<Blob> {
     let entries = view.topic_entries();
     match &mut view {
         BuiltinView::Events(page) => shorten(page, rows_max)?,

@@ -22,6 +22,8 @@ use crate::time::WorldTime;
 pub(crate) struct PlacementHistory {
     catalog: (GroupId, Executor<Builtin>),
     map: Arc<Map>,
+    /// The most active nodes that any map has had.
+    active_max: usize,
     /// The memberships of each group that is not retired, by epoch.
     groups: SortedMap<GroupId, Vec<Membership>>,
     retired: SortedSet<GroupId>,
@@ -54,6 +56,7 @@ impl PlacementHistory {
         Self {
             catalog: (catalog.group, Executor::new(Builtin, catalog.clone())),
             map: Arc::default(),
+            active_max: 0,
             groups: groups.map(|init| (init.group, vec![Membership::founding(init)])).collect(),
             retired: SortedSet::new(),
             replicas: SortedMap::new(),
@@ -102,6 +105,7 @@ impl PlacementHistory {
                 format!("expected a retired group to have no partition, but group {id} has some")
             });
         }
+        self.check_deaths(&map, findings);
         self.map = Arc::new(map);
     }
 
@@ -216,6 +220,19 @@ impl PlacementHistory {
                 .map(|(group, _)| group);
             findings.check("PlacementSettles", lacked.is_none(), || {
                 format!("expected node {node} to store its groups, but it lacks {lacked:?}")
+            });
+        }
+    }
+
+    /// Checks that no node is declared dead that is by itself a third of the cluster. The controller may have
+    /// decided by an earlier map, so the largest one counts.
+    fn check_deaths(&mut self, next: &Map, findings: &mut Findings) {
+        self.active_max = self.active_max.max(self.map.active_nodes().count());
+        let is_dead =
+            |node: &NodeId| next.nodes.get(node).is_some_and(|entry| entry.state == NodeState::Dead);
+        for node in self.map.active_nodes().filter(is_dead) {
+            findings.check("DeathCaused", self.active_max > 3, || {
+                format!("expected no replacement while a third of the nodes is silent, but node {node} counts as dead")
             });
         }
     }

@@ -70,6 +70,8 @@ pub struct BrokerSetup {
     pub outage_every_ns: u64,
     /// The mean time between two deaths of a broker amid the steps of a call. Zero disables them.
     pub interrupt_every_ns: u64,
+    /// The share of the nodes' replies to brokers that are held back under faults, in parts per million.
+    pub slow_replies_ppm: u32,
     /// True to remove a node from the brokers' groups after the fault phase, if there are three.
     pub remove_node: bool,
     /// The changes of nodes that an operator asks the brokers for, ordered by time. With any, a node that
@@ -158,6 +160,7 @@ impl BrokerSetup {
             calm: Vec::new(),
             page_rows: 0,
             interrupt_every_ns: 0,
+            slow_replies_ppm: 0,
         };
         // Nodes of an older build refuse more partitions than groups.
         if draw.below(3) == 0 && world.protocol == ProtocolVersion::LATEST {
@@ -174,6 +177,7 @@ impl BrokerSetup {
             setup.page_rows = draw.between(1, 3) as u32;
         }
         setup.interrupt_every_ns = *draw.pick(&[0, 0, 2 * SECOND]);
+        setup.slow_replies_ppm = *draw.pick(&[0, 0, 50_000, 200_000]);
         setup
     }
 

@@ -59,6 +59,16 @@ impl RunConfig {
             13..=15 | 18 if self.nodes.len() == 1 => CalmTrial::Crowd,
             _ => CalmTrial::Neighbours,
         });
+        // These need contention at one broker, and cost little in a small cluster.
+        if self.nodes.len() <= 2 {
+            let has_other_group = broker.groups.len() > 2;
+            let further = if has_other_group && draw.coin() {
+                CalmTrial::SilentGroup
+            } else {
+                CalmTrial::HangingReceivers
+            };
+            broker.calm.push(if broker.calm.contains(&further) { CalmTrial::Neighbours } else { further });
+        }
         // Tenants measure delays, so the nodes themselves must be quick.
         self.limits.batch_commands_max = self.limits.batch_commands_max.max(8);
         self.limits.queue_requests_max = self.limits.queue_requests_max.max(256);

@@ -500,6 +500,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "CoordinatorTrue",
         "each verdict, rebalance and timeout of the coordinator follows from its commands and their times",
     ),
+    ("NothingLeaks", "A broker without calls and topics holds no task, session, member, slot or buffer."),
+    (
+        "ReportsTrue",
+        "A broker reports each delivery, each refused credential or quota, and each change of the access state.",
+    ),
 ];
 
 #[cfg(test)]

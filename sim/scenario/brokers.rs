@@ -52,6 +52,7 @@ pub(super) struct BrokerShape {
     drain_every: Option<Ns>,
     outage_every: Option<Ns>,
     interrupt_every: Option<Ns>,
+    slow_replies: Option<Share>,
     #[serde(default)]
     remove_node: bool,
     #[serde(default)]
@@ -161,6 +162,7 @@ impl BrokerShape {
             drain_every_ns: span(self.drain_every),
             outage_every_ns: span(self.outage_every),
             interrupt_every_ns: span(self.interrupt_every),
+            slow_replies_ppm: self.slow_replies.map_or(0, Share::ppm),
             remove_node: self.remove_node,
             node_changes,
             edge_events: self.edge_events.map_or(0, Number::get),
@@ -319,11 +321,13 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     if !setup.calm.is_empty() {
         writeln!(f, "calm = {:?}", setup.calm.iter().map(|trial| trial.word()).collect::<Vec<_>>())?;
     }
-    if setup.kafka_late_ppm > 0 {
-        writeln!(f, "kafka_late = {:?}", f64::from(setup.kafka_late_ppm) / 1e6)?;
-    }
-    if setup.webhook_fail_ppm > 0 {
-        writeln!(f, "webhook_fail = {:?}", f64::from(setup.webhook_fail_ppm) / 1e6)?;
+    let shares = [
+        ("kafka_late", setup.kafka_late_ppm),
+        ("webhook_fail", setup.webhook_fail_ppm),
+        ("slow_replies", setup.slow_replies_ppm),
+    ];
+    for (key, ppm) in shares.into_iter().filter(|(_, ppm)| *ppm > 0) {
+        writeln!(f, "{key} = {:?}", f64::from(ppm) / 1e6)?;
     }
     if let Some(GeneratorSetup { every_ns, mix, without }) = &setup.generator {
         writeln!(f, "\n[broker.generator]\nevery = \"{}\"\nmix = {mix}", show_span(*every_ns))?;

@@ -619,6 +619,7 @@ const BROKER: &[Description] = &[
     ("mixes", "count", "0", "dense histories of commands that run without a cluster at the end"),
     ("page_rows", "count", "0", "most rows in a page of the core's answers; 0: its own limits"),
     ("interrupt_every", "span", "\"0s\"", "mean time between two deaths of a broker amid a call"),
+    ("slow_replies", "share", "0.0", "fraction of the replies to brokers that a node holds back"),
     ("tight_limits", "bool", "false", "gives some restarted brokers limits of 1 to 3 under faults"),
     ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
     ("customer", "bool", "false", "adds a user of scheduled webhooks, schedule options and a pattern"),

@@ -182,7 +182,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.answer_broker(index, asker, Ok(NodeReply::Answer(reply.answer)));
             }
             Effect::Answer { route, answer, .. } if let Some(asker) = Asker::on(route) => {
-                let answer = self.with_short_page(answer);
+                let answer = self.with_short_page(route, answer);
                 self.answer_broker(index, asker, Ok(NodeReply::Query(answer)));
             }
             Effect::Found { route, found } if let Some(asker) = Asker::on(route) => {

@@ -10,7 +10,7 @@ use chronon_core::types::GroupId;
 use super::super::history::Findings;
 use super::label::Label;
 use super::line::{Aim, Lane, OpenCall};
-use super::plan::{Failure, Habits, ID_WINDOW_S, Intake, Outlet, RETRY_AFTER_NS, Trouble};
+use super::plan::{CREDITS, Failure, Habits, ID_WINDOW_S, Intake, Outlet, RETRY_AFTER_NS, Trouble};
 use super::posts::OUTAGE_NS;
 use crate::config::CalmTrial;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -26,6 +26,8 @@ pub(super) struct Conditions {
     pub silence: Option<Silence>,
     /// The time that one post of each hanging endpoint takes, if a node has one slot.
     pub hanging_ns: u64,
+    /// The most single publishes that a broker has on their way to one group.
+    pub sending_max: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -52,6 +54,10 @@ pub(super) struct Isolation {
     recalled_at: Option<WorldTime>,
     /// The publishes that ended so early in the silence that no broker may send them afterwards.
     abandoned: SortedSet<Label>,
+    /// Those that ended later in it. Only the ones that were on their way may arrive.
+    dropped: SortedSet<Label>,
+    /// The number of these that have arrived.
+    straggler_count: usize,
     /// The time of the first publish that the silent group left unanswered.
     unanswered_since: Option<WorldTime>,
 }
@@ -83,6 +89,8 @@ impl Isolation {
             ballast_count: 0,
             recalled_at: None,
             abandoned: SortedSet::new(),
+            dropped: SortedSet::new(),
+            straggler_count: 0,
             unanswered_since: None,
         }
     }
@@ -139,7 +147,10 @@ impl Isolation {
                 )
             });
         }
-        findings.check("RecallHolds", !self.abandoned.contains(&label), || {
+        self.straggler_count += usize::from(self.dropped.remove(&label));
+        let was_on_its_way =
+            !self.abandoned.contains(&label) && self.straggler_count <= self.conditions.sending_max;
+        findings.check("RecallHolds", was_on_its_way, || {
             format!(
                 "expected no broker to send {} long after its call had ended, but it arrived{}",
                 label.id(),
@@ -176,9 +187,11 @@ impl Isolation {
         if let Aim::Send { label, lane, .. } = open.aim
             && let Some(silence) = self.silence_of(lane.group)
             && open.asked_at > silence.start
-            && now.after(REQUEST_NS + SLACK_NS) < silence.end
+            && now.after(SLACK_NS) < silence.end
         {
-            self.abandoned.insert(label);
+            let is_early = now.after(REQUEST_NS + SLACK_NS) < silence.end;
+            let labels = if is_early { &mut self.abandoned } else { &mut self.dropped };
+            labels.insert(label);
         }
     }
 
@@ -189,6 +202,16 @@ impl Isolation {
             let id = missed.map(|(label, _)| label.id()).unwrap_or_default();
             format!(
                 "expected a claim to find {id} or to ask for another call, but it ended as idle{}",
+                self.whose()
+            )
+        });
+    }
+
+    /// Checks that a stream does not keep sending to a consumer that is behind. It may need two leases to notice.
+    pub(super) fn check_inbox(&self, count: usize, findings: &mut Findings) {
+        findings.check("BuffersBounded", count < 4 * CREDITS as usize, || {
+            format!(
+                "expected a stream to wait for a slow consumer, but {count} deliveries pile up{}",
                 self.whose()
             )
         });
@@ -224,6 +247,8 @@ impl Isolation {
         let wait_ns = match &open.request {
             Request::Subscribe(_) => return,
             Request::RedriveMatching(_) => self.habits.trouble.ballast().0 * SECOND,
+            // A schedule that changes its partition twice takes a dozen commands.
+            Request::SetSchedule(_) => SLACK_NS,
             request => wait_ns(request),
         };
         let mut allowed_ns = wait_ns + SLACK_NS;
@@ -234,9 +259,13 @@ impl Isolation {
             // A Kafka connection answers in order, so its batches for a group that is down fail at once.
             let is_down =
                 self.unanswered_since.is_some_and(|at| open.asked_at > at.after(REQUEST_NS + SLACK_NS));
-            if !is_down || !matches!(open.request, Request::Produce(_)) {
-                allowed_ns += 2 * REQUEST_NS;
-            }
+            allowed_ns += match open.request {
+                Request::Produce(_) if is_down => 0,
+                Request::PublishBatch(_) => REQUEST_NS + STALL_NS,
+                // It may first wait for half of a request behind other publishes.
+                Request::Publish(_) => 3 * REQUEST_NS / 2 + STALL_NS,
+                _ => 2 * REQUEST_NS,
+            };
         }
         if now.since(open.asked_at) > allowed_ns {
             findings.check("Isolated", false, || {
@@ -278,6 +307,9 @@ impl Isolation {
             (Trouble::BadEvents(Failure::Status(500)), Outlet::Endpoint { breaker: 1.. }) => {
                 (3 * SECOND + work_ns, 4 * SECOND)
             }
+            // The first attempts and the first retries go before later events.
+            (Trouble::BadEvents(Failure::Status(_)), Outlet::Stream | Outlet::Claims { .. }) => (work_ns, 0),
+            (Trouble::Edited, _) => (0, 2 * SECOND),
             (Trouble::BadEvents(Failure::Status(_)) | Trouble::Filtered, _) => (work_ns / 2, 0),
             // The first attempt and the first retry each begin a rest.
             (Trouble::BadEvents(Failure::RetryAfter), _) => (RETRY_AFTER_NS, RETRY_AFTER_NS),
@@ -295,6 +327,8 @@ impl Isolation {
             (Trouble::ExpiringJwts, _) => (0, SECOND),
             (Trouble::FullOfIds, _) => (0, 2 * ID_WINDOW_S * SECOND),
             (Trouble::ReceiverDown, _) => (OUTAGE_NS + 4 * SECOND + work_ns, 0),
+            // The consumer begins late, and takes the events that have piled up one by one.
+            (Trouble::BlockedKey(_), _) => (2 * SECOND, 0),
             (Trouble::Loop, _) => (8 * SECOND, 0),
             (Trouble::Shuffled, _) => (work_ns, 0),
             _ => (0, 0),

@@ -1,32 +1,41 @@
 //! Removes the work that earlier users have left, so that a trial measures only its own.
 
 use chronon_broker::api::internal::{
-    DeleteSchedule, DeleteTopic, ListSchedules, ListTopics, Refused, Request, Response, WEBHOOK_TOPIC_PREFIX,
+    CreateGroup, CreateLog, DeleteSchedule, DeleteTopic, GroupRequest, ListSchedules, ListTopics, Publish,
+    Refused, Request, Response, WEBHOOK_TOPIC_PREFIX, WhenFull,
 };
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Due, EventName};
 
 use super::super::names::CALM_PREFIX;
 use super::line::{Aim, Turn};
 
 #[derive(Clone)]
 pub(super) struct Janitor {
-    keeps_topics: bool,
+    pub keeps_topics: bool,
     /// The calls that have yet to succeed, and are not open.
-    chores: Vec<Request>,
+    pub chores: Vec<Request>,
+    /// The calls that follow those one by one, from the last to the first.
+    setup: Vec<Request>,
 }
 
 impl Janitor {
     /// Deletes every topic.
     pub(super) fn of_topics() -> Self {
-        Self { keeps_topics: false, chores: vec![ListTopics.into()] }
+        Self { keeps_topics: false, chores: vec![ListTopics.into()], setup: Vec::new() }
     }
 
     /// Deletes only the sources of endless work: schedules, and the topics whose receivers may never answer.
+    /// It then adds work that cannot go on.
     pub(super) fn of_schedules() -> Self {
-        Self { keeps_topics: true, ..Self::of_topics() }
+        Self { keeps_topics: true, setup: blocked_work().into_iter().rev().collect(), ..Self::of_topics() }
     }
 
     /// Returns true once the work is done.
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) -> bool {
+        if turn.line.open.is_empty() && self.chores.is_empty() {
+            self.chores.extend(self.setup.pop());
+        }
         if turn.line.open.len() < OPEN_MAX
             && let Some(request) = self.chores.pop()
         {
@@ -57,6 +66,31 @@ impl Janitor {
             Err(_) => self.chores.push(request),
         }
     }
+}
+
+/// Returns the calls for a log whose compaction waits for a consumer group without consumers.
+fn blocked_work() -> Vec<Request> {
+    let topic = format!("{CALM_PREFIX}blocked");
+    let settings = vec![("cleanup.policy".to_owned(), Some("compact".to_owned()))];
+    let mut calls = vec![
+        CreateLog { topic: topic.clone(), partitions: Some(1), settings, validates_only: false }.into(),
+        CreateGroup { topic: topic.clone(), group: "absent".to_owned(), options: GroupRequest::default() }
+            .into(),
+    ];
+    for version in ["old", "new"] {
+        let event = EventData {
+            name: EventName { partition_key: String::new(), message_id: version.to_owned() },
+            ordering_key: "key".to_owned(),
+            due: Due::In(0),
+            expires: None,
+            payload: version.as_bytes().to_vec().into(),
+            meta: Vec::new(),
+            allow_duplicate: false,
+            fields: None,
+        };
+        calls.push(Publish { topic: topic.clone(), event, when_full: WhenFull::Wait }.into());
+    }
+    calls
 }
 
 const OPEN_MAX: usize = 4;

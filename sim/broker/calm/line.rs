@@ -16,7 +16,7 @@ pub(super) struct Line {
     pub open: SortedMap<CallId, OpenCall>,
     pub outbox: Vec<(usize, Input)>,
     pub last_refusal: String,
-    machines: Vec<usize>,
+    pub machines: Vec<usize>,
     last_call: CallId,
 }
 

@@ -8,12 +8,13 @@
 //! | `round`, `tenant` | Run those tenants |
 //! | `janitor` | Removes the work that earlier users have left |
 //! | `line`, `label` | The open calls, and the payloads by which events are recognized |
-//! | `isolation`, `posts`, `quota`, `rest`, `cost` | The oracles |
+//! | `isolation`, `posts`, `quota`, `rest`, `cost`, `leaks` | The oracles |
 
 mod cost;
 mod isolation;
 mod janitor;
 mod label;
+mod leaks;
 mod line;
 mod plan;
 mod posts;
@@ -24,19 +25,22 @@ mod tenant;
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{CallId, Item, Refused, Request, Response};
+use chronon_broker::api::internal::{CallId, ChangePlacement, Item, Refused, Request, Response};
 use chronon_broker::config::Config;
 use chronon_broker::io::{Input, NodeRequest, Post};
 use chronon_broker::report::Report;
-use chronon_core::types::{Entry, GroupId, GroupInit};
+use chronon_core::placement::Change;
+use chronon_core::types::{Entry, GroupId, GroupInit, NodeId};
 
 use super::history::Findings;
+use super::host::Host;
 use super::receiver::Handling;
 use crate::config::{BrokerSetup, CalmTrial};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{SECOND, WorldTime};
 pub(crate) use cost::Traffic;
 use janitor::Janitor;
+use leaks::Leaks;
 use line::{Line, Turn};
 use plan::Plan;
 use rest::Rest;
@@ -59,6 +63,7 @@ pub(crate) struct Calm {
 #[derive(Clone)]
 enum Stage {
     Clearing(Janitor),
+    Emptying(Leaks),
     Resting(Rest),
     Playing(Box<Round>),
     Over,
@@ -90,6 +95,13 @@ impl Calm {
         calm
     }
 
+    /// Has the first janitor remove a dead node, which would keep access control from being enabled.
+    pub(crate) fn decommission(&mut self, node: NodeId) {
+        if let Stage::Clearing(janitor) = &mut self.stage {
+            janitor.chores.push(ChangePlacement { change: Change::Decommission(node) }.into());
+        }
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         matches!(self.stage, Stage::Over)
     }
@@ -110,10 +122,11 @@ impl Calm {
         std::mem::take(&mut self.line.outbox)
     }
 
-    pub(crate) fn tick(&mut self, now: WorldTime, findings: &mut Findings) {
+    pub(crate) fn tick(&mut self, now: WorldTime, hosts: &[Option<Host>], findings: &mut Findings) {
         let turn = &mut Turn { now, line: &mut self.line, draw: &mut self.draw, findings };
         let is_done = match &mut self.stage {
             Stage::Clearing(janitor) => janitor.tick(turn),
+            Stage::Emptying(leaks) => leaks.tick(now, hosts, &turn.line.machines, turn.findings),
             Stage::Resting(rest) => rest.tick(now, turn.findings),
             Stage::Playing(round) => round.tick(turn),
             Stage::Over => return,
@@ -128,16 +141,24 @@ impl Calm {
         }
         self.stage_began_at = now;
         self.line.cancel_all();
-        if !matches!(self.stage, Stage::Clearing(_)) {
-            return self.clear();
+        match &self.stage {
+            Stage::Clearing(janitor) if !janitor.keeps_topics => {
+                self.stage = Stage::Emptying(Leaks::new(now))
+            }
+            Stage::Clearing(_) | Stage::Emptying(_) => self.begin_trial(now, findings),
+            Stage::Resting(_) | Stage::Playing(_) | Stage::Over => self.clear(),
         }
-        self.stage = match self.plans.pop_front().expect("the janitor works for a trial") {
-            Some(plan) => {
+    }
+
+    fn begin_trial(&mut self, now: WorldTime, findings: &mut Findings) {
+        self.stage = match self.plans.pop_front() {
+            None => Stage::Over,
+            Some(Some(plan)) => {
                 self.wants_restart = true;
                 let turn = &mut Turn { now, line: &mut self.line, draw: &mut self.draw, findings };
                 Stage::Playing(Box::new(Round::new(plan, self.catalog, turn)))
             }
-            None => Stage::Resting(Rest::new(now)),
+            Some(None) => Stage::Resting(Rest::new(now)),
         };
     }
 
@@ -171,7 +192,9 @@ impl Calm {
         match &mut self.stage {
             Stage::Clearing(janitor) => janitor.ended(open.request, result),
             Stage::Playing(round) => round.tenants[open.tenant].ended(&open, result, turn),
-            Stage::Resting(_) | Stage::Over => unreachable!("a stage ends with all of its calls"),
+            Stage::Emptying(_) | Stage::Resting(_) | Stage::Over => {
+                unreachable!("a stage ends with all of its calls")
+            }
         }
     }
 
@@ -187,9 +210,9 @@ impl Calm {
         Some(tenant.posted(now, post, findings))
     }
 
-    pub(crate) fn reported(&mut self, report: &Report) {
+    pub(crate) fn reported(&mut self, report: &Report, findings: &mut Findings) {
         if let Stage::Playing(round) = &mut self.stage {
-            round.tenants.iter_mut().for_each(|tenant| tenant.reported(report));
+            round.reported(report, findings);
         }
     }
 
@@ -216,9 +239,8 @@ impl Calm {
 
     fn clear(&mut self) {
         self.stage = match self.plans.front() {
-            Some(Some(_)) => Stage::Clearing(Janitor::of_topics()),
+            Some(Some(_)) | None => Stage::Clearing(Janitor::of_topics()),
             Some(None) => Stage::Clearing(Janitor::of_schedules()),
-            None => Stage::Over,
         };
     }
 }

@@ -103,6 +103,8 @@ pub(super) enum Trouble {
     Flood {
         cancels: bool,
     },
+    /// A counted schedule gets one key after another, and so moves between partitions.
+    Edited,
     /// Large ballast falls due in random order.
     Shuffled,
 }
@@ -203,6 +205,11 @@ impl Plan {
         config.policy.numbers_from_zero = false;
     }
 
+    /// Returns the most single publishes that a broker has on their way to one group.
+    pub(super) fn sending_max(&self) -> usize {
+        self.limits.sessions * self.limits.batch_items
+    }
+
     pub(super) fn needs_access_control(&self) -> bool {
         self.tenants.iter().any(|habits| matches!(habits.trouble, Trouble::Greedy(_) | Trouble::ExpiringJwts))
     }
@@ -214,6 +221,7 @@ impl Plan {
     fn silence_a_group(&mut self, draw: &mut Draw) {
         self.add(Trouble::Flood { cancels: draw.coin() }, 1, draw);
         self.add(Trouble::None, 5, draw);
+        self.tenants[1].intake = Intake::Batch;
         for habits in self.tenants[1..].iter_mut().filter(|habits| habits.intake != Intake::Webhook) {
             habits.partitions = 3;
             habits.receives_after_ns = *draw.pick(&[0, 2 * SECOND]);
@@ -228,7 +236,7 @@ impl Plan {
             self.limits.batch_items = 2;
             self.silence_ns = 20 * SECOND;
         }
-        self.limits.lookups = 2;
+        self.limits.lookups = draw.between(1, 2) as usize;
         self.length_ns = self.silence_ns;
         self.silences_lookups = draw.coin();
         self.buffers.publishes = 32 << 10;
@@ -239,9 +247,9 @@ impl Trouble {
     fn draw(draw: &mut Draw) -> Self {
         use Recall::{Expiry, MoveEndpoint, PauseGroup, PauseTopic, RemoveEndpoint, Seek};
         use Resource::{Bytes, Connections, PendingEvents, Requests};
-        match draw.below(27) {
+        match draw.below(29) {
             0..=2 => Self::BadEvents(Failure::Status(*draw.pick(&[401, 422, 500, 500, 500]))),
-            3 => Self::BadEvents(Failure::RetryAfter),
+            3 | 22 => Self::BadEvents(Failure::RetryAfter),
             4 | 5 => Self::BadEvents(Failure::NoAnswer),
             6 => Self::DeadPath,
             7..=9 => Self::Backlog,
@@ -254,6 +262,7 @@ impl Trouble {
             19 => Self::ExpiringJwts,
             20 => Self::ReceiverDown,
             21 => Self::Loop,
+            23 => Self::Edited,
             _ => Self::Recalled(*draw.pick(&[
                 PauseGroup,
                 PauseTopic,
@@ -268,7 +277,7 @@ impl Trouble {
     /// Returns the number of ballast events at the start of the trial, and the size of each.
     pub(super) fn ballast(self) -> (u64, usize) {
         match self {
-            Self::None | Self::FullTopic | Self::FullOfIds => (0, 0),
+            Self::None | Self::Edited | Self::FullTopic | Self::FullOfIds => (0, 0),
             Self::Greedy(_) | Self::Flood { .. } => (0, 500),
             Self::BadEvents(Failure::RetryAfter) | Self::Loop => (1, 0),
             Self::BadEvents(Failure::NoAnswer) => (CONCURRENCY.into(), 0),
@@ -277,7 +286,7 @@ impl Trouble {
             Self::Recalled(_) | Self::ReceiverDown => (20, 0),
             Self::BadEvents(Failure::Status(_)) | Self::DeadPath | Self::Filtered => (40, 0),
             Self::SlowConsumer { .. } => (40, 0),
-            Self::Backlog => (60, 1100),
+            Self::Backlog => (90, 1100),
             Self::BlockedKey(count) => (count, 0),
             Self::Shuffled => (200, 1000),
         }
@@ -321,6 +330,7 @@ impl Habits {
             Trouble::None | Trouble::Greedy(_) => *draw
                 .pick(&[Publish, Batch, Replace, Transact, Produce, Produce, Webhook, schedule, schedule]),
             Trouble::FullTopic | Trouble::FullOfIds => schedule,
+            Trouble::Edited => Intake::Schedule(CatchUp::All),
             Trouble::DeadPath => Webhook,
             Trouble::Flood { .. } => Publish,
             _ => *draw.pick(&[Publish, Batch, Transact]),
@@ -330,7 +340,7 @@ impl Habits {
             _ if intake == Webhook => endpoint,
             Trouble::ReceiverDown => Outlet::Endpoint { breaker: *draw.pick(&[2, 5]) },
             Trouble::Loop => Forward,
-            Trouble::FullOfIds => *draw.pick(&[Stream, claims]),
+            Trouble::FullOfIds | Trouble::Edited => *draw.pick(&[Stream, claims]),
             _ if intake == schedule => *draw.pick(&[Stream, claims, endpoint]),
             Trouble::None | Trouble::Greedy(_) | Trouble::FullTopic => {
                 *draw.pick(&[Stream, claims, Fetch, endpoint, Forward])
@@ -354,6 +364,7 @@ impl Habits {
             Trouble::FullTopic | Trouble::FullOfIds | Trouble::ReceiverDown => 1,
             Trouble::Recalled(_) if outlet != Stream => 1,
             Trouble::Backlog
+            | Trouble::Edited
             | Trouble::Recalled(_)
             | Trouble::Flood { .. }
             | Trouble::HangingReceivers { .. } => 3,
@@ -382,6 +393,8 @@ impl Habits {
 
 /// The posts that an endpoint makes at once in a partition.
 pub(super) const CONCURRENCY: u32 = 4;
+/// The deliveries that a stream may have open.
+pub(super) const CREDITS: u32 = 20;
 /// The time from the start of a trial until its recalls and redrives.
 pub(super) const INTERVENTION_NS: u64 = 3 * SECOND;
 /// The window of a topic that is full of ids. It has room for one in each second.

@@ -67,7 +67,9 @@ impl Posts {
                 )
             });
         }
-        if let (Trouble::ReceiverDown, Outlet::Endpoint { breaker }) = (habits.trouble, habits.outlet) {
+        if habits.trouble == Trouble::ReceiverDown
+            && let Outlet::Endpoint { breaker } = habits.outlet
+        {
             self.futile_count += u32::from(!handling.is_processed);
             findings.check("EndpointLimits", self.futile_count <= breaker + CONCURRENCY + PROBES_MAX, || {
                 format!(

@@ -1,9 +1,12 @@
 //! Runs the tenants of one trial: all prepare, all start together, and the trial ends when all are served.
 
+use chronon_broker::api::internal::Refused;
 use chronon_broker::io::NodeRequest;
+use chronon_broker::report::Report;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 
+use super::super::history::Findings;
 use super::cost::Meter;
 use super::isolation::{Conditions, Silence};
 use super::line::Turn;
@@ -24,13 +27,22 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn new(plan: Plan, catalog: GroupId, turn: &mut Turn<'_>) -> Self {
-        let tenants = (0..plan.tenants.len()).map(|index| Tenant::new(index, &plan, turn)).collect();
+        let mut tenants: Vec<Tenant> =
+            (0..plan.tenants.len()).map(|index| Tenant::new(index, &plan, turn)).collect();
+        // Tenants contend most for the limits of a broker that they share.
+        if plan.trial == CalmTrial::SilentGroup && turn.draw.below(4) > 0 {
+            let first = tenants[0].clone();
+            tenants.iter_mut().for_each(|tenant| tenant.use_machines_of(&first));
+        }
         Self { plan, tenants, meter: Meter::default(), catalog, conditions: None }
     }
 
     /// Returns true once the trial is over.
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) -> bool {
-        self.tenants.iter_mut().for_each(|tenant| tenant.tick(turn));
+        // The hanging endpoints get the oldest topic, which any fixed order would prefer.
+        let is_first_alone = self.plan.trial == CalmTrial::HangingReceivers && !self.tenants[0].is_prepared();
+        let active_count = if is_first_alone { 1 } else { self.tenants.len() };
+        self.tenants[..active_count].iter_mut().for_each(|tenant| tenant.tick(turn));
         let Some(conditions) = self.conditions else {
             if self.tenants.iter().all(Tenant::is_prepared) {
                 self.start(turn.now.after(SETTLING_NS));
@@ -46,6 +58,17 @@ impl Round {
             self.meter.judge(count, bytes as u64, turn.findings);
         }
         is_over
+    }
+
+    /// Takes a line of the brokers' logs. Only a full topic is a cause for a controller's final refusal.
+    pub(super) fn reported(&mut self, report: &Report, findings: &mut Findings) {
+        self.tenants.iter_mut().for_each(|tenant| tenant.reported(report));
+        if let Report::Retrying { action, error: error @ Refused::Invalid(_) } = report {
+            let has_cause = self.plan.tenants.iter().any(|habits| habits.trouble == Trouble::FullOfIds);
+            findings.check("RefusalCaused", has_cause, || {
+                format!("expected a broker to {action} in a calm cluster, but it failed: {error}")
+            });
+        }
     }
 
     pub(super) fn drops(&self, now: WorldTime, request: &NodeRequest) -> bool {
@@ -73,7 +96,14 @@ impl Round {
         });
         let end = start.after(self.plan.length_ns + if silence.is_some() { 3 * SECOND } else { 0 });
         let hanging_ns = HANGING_ENDPOINTS * self.plan.tenants[0].trouble.post_timeout_ns();
-        let conditions = Conditions { trial: self.plan.trial, start, end, silence, hanging_ns };
+        let conditions = Conditions {
+            trial: self.plan.trial,
+            start,
+            end,
+            silence,
+            hanging_ns,
+            sending_max: self.plan.sending_max(),
+        };
         self.conditions = Some(conditions);
         self.tenants.iter_mut().for_each(|tenant| tenant.start(conditions));
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronon_broker::api::internal::{
     AdvanceClock, Backup, BackupRecord, ChangeNodes, ChangePlacement, ClusterStatus, DescribePlacement,
-    GetClock, NodeChange, Restore, RestoreProgress, TokenMark, TransferLeader,
+    GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, TokenMark, TransferLeader,
 };
 use chronon_core::placement::Change;
 use chronon_core::types::NodeId;
@@ -57,13 +57,30 @@ pub(super) fn backup(scene: &mut Scene<'_>) -> Option<Backup> {
 
 pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
     let mut records = scene.memory.backups.get(scene.focus)?.clone();
+    // The backup of a log that is about to fill a page of the time index.
+    let skipped = *scene.draw.pick(&[0, 1022]);
     for record in &mut records {
-        // The backup of a cluster whose clock is an hour ahead.
-        if let BackupRecord::Topic { tokens: tokens @ None, .. } = record
-            && scene.draw.below(3) == 0
-        {
-            let at_ms = scene.wall_ms + 3_600_000;
-            *tokens = Some(TokenMark { highest: at_ms.unsigned_abs() * 1000, at_ms });
+        match record {
+            // The backup of a cluster whose clock is an hour ahead.
+            BackupRecord::Topic { tokens: tokens @ None, .. } if scene.one_in(3) => {
+                let at_ms = scene.wall_ms + 3_600_000;
+                *tokens = Some(TokenMark { highest: at_ms.unsigned_abs() * 1000, at_ms });
+            }
+            // The backup of a topic whose limit has just been lowered.
+            BackupRecord::Limits(limits) if scene.one_in(6) => limits.pending_max = Some(1),
+            BackupRecord::Limits(limits) if scene.one_in(6) => limits.payload_bytes_max = Some(1),
+            // The backup of a schedule whose key has just been changed.
+            BackupRecord::Schedule(schedule) if scene.one_in(3) => {
+                schedule.event.ordering_key = scene.text(&["k0", "k1", "k2"])
+            }
+            BackupRecord::Event(saved) => {
+                saved.kafka_offset = saved.kafka_offset.map(|offset| offset + skipped)
+            }
+            BackupRecord::Kafka(KafkaRecord::Bounds { start, end, .. }) => {
+                *start += skipped;
+                *end += skipped;
+            }
+            _ => {}
         }
     }
     Some(Restore { progress: RestoreProgress::default(), records, is_last: true })

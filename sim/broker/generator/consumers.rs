@@ -208,7 +208,11 @@ fn options(scene: &mut Scene<'_>, group: &str) -> GroupRequest {
 fn new_options(scene: &mut Scene<'_>) -> GroupRequest {
     GroupRequest {
         mode: scene.maybe(2, &[Mode::Shared, Mode::Ordered]),
-        start: scene.draw.coin().then(|| start(scene)),
+        start: if scene.is_splitting() {
+            Some(Start::Latest)
+        } else {
+            scene.draw.coin().then(|| start(scene))
+        },
         attempts_max: scene.maybe(2, &ATTEMPTS),
         // With the default, a lost delivery would outlast most of a run.
         ack_timeout: scene.maybe_span(1, &ACK_TIMEOUTS_MS).filter(|_| !scene.one_in(12)),

@@ -11,7 +11,11 @@ use super::scene::Scene;
 
 pub(super) fn publish(scene: &mut Scene<'_>) -> Option<Publish> {
     let when_full = *scene.draw.pick(&[WhenFull::Wait, WhenFull::Refuse]);
-    Some(Publish { topic: scene.topic(), event: scene.event(), when_full })
+    let mut event = scene.event();
+    if scene.one_in(8) {
+        event.name = scene.known_name();
+    }
+    Some(Publish { topic: scene.topic(), event, when_full })
 }
 
 pub(super) fn publish_batch(scene: &mut Scene<'_>) -> Option<PublishBatch> {
@@ -20,6 +24,10 @@ pub(super) fn publish_batch(scene: &mut Scene<'_>) -> Option<PublishBatch> {
 }
 
 pub(super) fn replace(scene: &mut Scene<'_>) -> Option<ReplaceEvent> {
+    // To a broker, this is the retry of a replacement that was interrupted after its first step.
+    if let Some(Publish { topic, event, .. }) = scene.memory.namesake.take() {
+        return Some(ReplaceEvent { topic, event, rearms: false });
+    }
     let event = EventData { name: scene.known_name(), ..scene.event() };
     Some(ReplaceEvent { topic: scene.topic(), event, rearms: scene.draw.coin() })
 }

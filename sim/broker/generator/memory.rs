@@ -2,10 +2,12 @@
 
 use std::collections::VecDeque;
 
-use chronon_broker::api::internal::{BackupRecord, CallId, Claimed, Delivered, Item, Request, Response};
+use chronon_broker::api::internal::{
+    BackupRecord, CallId, Claimed, Delivered, Item, Publish, Request, Response,
+};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{Link, MemberRef, ProducerEpoch, TopicPartition};
-use chronon_core::events::{Disposition, Settlement};
+use chronon_core::events::{Disposition, Due, Published, Settlement};
 
 use crate::random::Draw;
 
@@ -25,6 +27,8 @@ pub(super) struct Memory {
     pub backups: SortedMap<&'static str, Vec<BackupRecord>>,
     /// Until a restore has succeeded, more sequels lead to one.
     pub has_restored: bool,
+    /// The publish of an event whose name another partition may have too.
+    pub namesake: Option<Publish>,
     /// The id of the last named transaction.
     pub transaction: Option<String>,
     pub tokens: Vec<u64>,
@@ -71,6 +75,14 @@ impl Memory {
             ) => {
                 return self.hold(deliveries, draw);
             }
+            (Request::Publish(call), Response::Publish(receipt))
+                if call.event.due == Due::In(0)
+                    && matches!(receipt.published, Published::Accepted { .. })
+                    && draw.below(3) == 0 =>
+            {
+                self.namesake = Some(call.clone());
+                &["ReplaceEvent"]
+            }
             (_, Response::DeleteTopic(_)) => {
                 let has_backup = self.backups.contains_key(focus);
                 let next = if has_backup { "Restore" } else { *draw.pick(&["CreateTopic", "CreateLog"]) };
@@ -86,7 +98,9 @@ impl Memory {
                 }
                 return;
             }
-            (_, Response::AlterTopic(_)) if draw.below(3) == 0 => {
+            (_, Response::AlterTopic(_) | Response::SetSchedule(_) | Response::UpdateSchedule(_))
+                if draw.below(3) == 0 =>
+            {
                 return self.continue_with(&["Backup"], focus);
             }
             (_, Response::CreateLog(Ok(_))) => {

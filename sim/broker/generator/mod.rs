@@ -4,7 +4,8 @@
 //! meet, and it reads the topics of all users. Each call goes to any node, with any credential. The draws
 //! name every field of a call, so a new field does not compile until it is drawn. `model` judges the results.
 //!
-//! After the faults, it makes only the calls without which an event could not finish.
+//! After the faults, it makes the calls without which an event could not finish. It also repeats the last call
+//! of each kind that has asked for a retry, until that gets a final answer.
 
 mod access;
 mod cluster;
@@ -16,6 +17,7 @@ mod scene;
 mod schedules;
 mod table;
 mod topics;
+mod transitions;
 
 use std::collections::VecDeque;
 
@@ -34,6 +36,7 @@ use memory::Memory;
 use scene::Scene;
 pub(crate) use table::KINDS;
 use table::{Kind, kind_of, named};
+use transitions::Transitions;
 
 #[derive(Clone)]
 pub(crate) struct Generator {
@@ -58,6 +61,9 @@ pub(crate) struct Generator {
     open: SortedMap<CallId, Planned>,
     /// The calls that repeat one whose outcome is unknown.
     retries: VecDeque<Planned>,
+    /// The last call of each kind that has asked for a retry, with its refusal.
+    unanswered: SortedMap<&'static str, (Planned, Refused)>,
+    transitions: Transitions,
 }
 
 /// A call that the generator wants to make.
@@ -101,24 +107,60 @@ impl Generator {
             calls_at: WorldTime::ZERO,
             open: SortedMap::new(),
             retries: VecDeque::new(),
+            unanswered: SortedMap::new(),
+            transitions: Transitions::default(),
         }
     }
 
-    pub(super) fn tick(&mut self, moment: Moment<'_>) -> Vec<Planned> {
+    pub(super) fn tick(&mut self, mut moment: Moment<'_>) -> Vec<Planned> {
         // The older schemas promise less, and the scripted users cover them.
-        if moment.now < self.calls_at || !moment.logs.is_activated() {
+        if !moment.logs.is_activated() {
             return Vec::new();
         }
+        let is_due = moment.now >= self.calls_at;
         if moment.is_healed {
-            return self.sweep(moment);
+            return if is_due { self.sweep(moment) } else { Vec::new() };
         }
+        let mut calls = if is_due { self.burst(&mut moment) } else { Vec::new() };
+        self.aim_at_transitions(&moment, &mut calls);
+        calls
+    }
+
+    /// Draws the calls for the topics that are amid a change, or just past one.
+    fn aim_at_transitions(&mut self, moment: &Moment<'_>, calls: &mut Vec<Planned>) {
+        let Some(randomness) = self.randomness else { return };
+        let is_being_created = |topic: &str| {
+            let mut planned = self.open.values().chain(calls.iter());
+            planned.any(|call| {
+                call.focus == topic && matches!(call.request, Request::CreateTopic(_) | Request::CreateLog(_))
+            })
+        };
+        for (topic, names) in self.transitions.targets(moment.logs, is_being_created) {
+            let mut draw =
+                randomness.draw(Purpose::Workload, moment.now.as_nanos(), &[2, calls.len() as u64]);
+            let kind = named(draw.pick::<&str>(names));
+            if self.open.len() + calls.len() < 2 * OPEN_MAX
+                && !self.is_restoring(topic)
+                && self.kinds.iter().any(|enabled| enabled.name == kind.name)
+                && let Some(mut planned) = self.draw(kind, topic, moment, draw)
+            {
+                // The calls before and after a change meet only at the same broker.
+                if kind.name == "Publish" && planned.draw.below(4) > 0 {
+                    planned.machine = 0;
+                }
+                calls.push(planned);
+            }
+        }
+    }
+
+    fn burst(&mut self, moment: &mut Moment<'_>) -> Vec<Planned> {
         if self.randomness.is_none() {
             self.calls_at = moment.now;
         }
         let randomness = *self.randomness.get_or_insert_with(|| Randomness::new(moment.draw.word(), 0));
         let mut draw = randomness.draw(Purpose::Workload, self.draw_count, &[]);
         self.calls_at = self.calls_at.after(draw.below(2 * self.every_ns + 1));
-        if draw.below(6) == 0 || self.is_restoring() {
+        if draw.below(6) == 0 || self.is_restoring(self.focus) {
             self.focus = *draw.pick(&MIX_TOPICS);
         }
         let mut calls: Vec<Planned> = self.retries.drain(..).collect();
@@ -129,9 +171,11 @@ impl Generator {
         }
         for _ in 0..count {
             self.draw_count += 1;
-            let draw = randomness.draw(Purpose::Workload, self.draw_count, &[1]);
-            if self.open.len() + calls.len() < OPEN_MAX {
-                calls.extend(self.draw(&moment, draw));
+            let mut draw = randomness.draw(Purpose::Workload, self.draw_count, &[1]);
+            if self.open.len() + calls.len() < OPEN_MAX
+                && let Some(kind) = self.next_kind(moment.logs, &mut draw)
+            {
+                calls.extend(self.draw(kind, self.focus, moment, draw));
             }
         }
         calls
@@ -164,9 +208,15 @@ impl Generator {
             Ok(response) => response,
             Err(refusal) => {
                 let is_repeatable = planned.page_count == 0 && !is_endless(&planned.request);
-                if matches!(refusal, Refused::Unavailable(_)) && is_repeatable && planned.draw.coin() {
+                if matches!(refusal, Refused::Unavailable(_))
+                    && is_repeatable
+                    && planned.patience_ns < HEALED_PATIENCE_NS
+                    && planned.draw.coin()
+                {
                     planned.machine = planned.draw.below(self.nodes.len() as u64) as usize;
                     self.retries.push_back(planned);
+                } else if is_repeatable && must_pass(&planned.request, refusal) {
+                    self.unanswered.insert(planned.request.name(), (planned, refusal.clone()));
                 }
                 return None;
             }
@@ -184,19 +234,30 @@ impl Generator {
         (!next.is_empty() && planned.page_count < PAGES_MAX).then_some(planned)
     }
 
-    /// Returns true once every call has ended.
-    pub(super) fn is_idle(&self) -> bool {
-        self.open.is_empty()
+    /// Describes a call that still lacks a final answer.
+    pub(super) fn unfinished(&self) -> Option<String> {
+        let refused = self
+            .unanswered
+            .values()
+            .map(|(planned, refusal)| format!("{refusal:?} answers {:?}", planned.request));
+        refused
+            .chain(self.open.values().map(|planned| format!("nothing answers {:?}", planned.request)))
+            .next()
     }
 
-    fn draw(&mut self, moment: &Moment<'_>, mut draw: Draw) -> Option<Planned> {
-        let kind = self.next_kind(moment.logs, &mut draw)?;
+    fn draw(
+        &mut self,
+        kind: &Kind,
+        focus: &'static str,
+        moment: &Moment<'_>,
+        mut draw: Draw,
+    ) -> Option<Planned> {
         let mut scene = Scene {
             draw: &mut draw,
             wall_ms: moment.wall_ms,
             logs: moment.logs,
             memory: &mut self.memory,
-            focus: self.focus,
+            focus,
             nodes: &self.nodes,
             has_officer: self.has_officer,
         };
@@ -219,7 +280,7 @@ impl Generator {
             credential,
             machine,
             patience_ns,
-            focus: self.focus,
+            focus,
             page_count: 0,
             draw,
         })
@@ -234,7 +295,7 @@ impl Generator {
                 return Some(kind);
             }
         }
-        let is_absent = !logs.catalog().topics.contains_key(self.focus) && !self.is_restoring();
+        let is_absent = !logs.catalog().topics.contains_key(self.focus) && !self.is_restoring(self.focus);
         let suggestion = match draw.below(4) {
             0 => None,
             _ if self.memory.follow_ups.is_empty() && is_absent => {
@@ -260,10 +321,10 @@ impl Generator {
         None
     }
 
-    fn is_restoring(&self) -> bool {
+    fn is_restoring(&self, topic: &str) -> bool {
         self.open
             .values()
-            .any(|planned| planned.focus == self.focus && matches!(planned.request, Request::Restore(_)))
+            .any(|planned| planned.focus == topic && matches!(planned.request, Request::Restore(_)))
     }
 
     /// Acknowledges what it holds, or else does the next round of chores.
@@ -298,7 +359,12 @@ impl Generator {
             focus: self.focus,
             page_count: 0,
         };
-        requests.into_iter().map(plan).collect()
+        let mut calls: Vec<Planned> = requests.into_iter().map(plan).collect();
+        for (planned, _) in std::iter::from_fn(|| Some(self.unanswered.pop_first()?.1)).take(OPEN_MAX) {
+            let machine = moment.draw.below(self.nodes.len() as u64) as usize;
+            calls.push(Planned { machine, patience_ns: HEALED_PATIENCE_NS, ..planned });
+        }
+        calls
     }
 }
 
@@ -333,6 +399,18 @@ fn is_endless(request: &Request) -> bool {
             | R::WatchCredential(_)
             | R::Administer(_)
     )
+}
+
+/// Returns true for a refusal whose cause ends with the faults.
+fn must_pass(request: &Request, refusal: &Refused) -> bool {
+    use Request as R;
+    match request {
+        // These may name a node that never answers.
+        R::TransferLeader(_) | R::ChangeNodes(_) | R::ChangePlacement(_) => false,
+        // Other users may hold all long polls.
+        R::Claim(_) | R::ClaimTopics(_) | R::Fetch(_) => matches!(refusal, Refused::Unavailable(_)),
+        _ => matches!(refusal, Refused::Unavailable(_) | Refused::Overloaded(_)),
+    }
 }
 
 /// Without these, the other calls would have nothing to work on. A restore needs all of the last three.
@@ -400,4 +478,6 @@ const PAGES_MAX: u32 = 12;
 const FOLLOW_UPS_MAX: usize = 12;
 /// Longer than a broker retries a request.
 const PATIENCE_NS: u64 = 10 * SECOND;
+/// Long enough for a backup or a restore.
+const HEALED_PATIENCE_NS: u64 = 40 * SECOND;
 const SWEEP_EVERY_NS: u64 = 300 * MILLISECOND;

@@ -71,13 +71,29 @@ impl Scene<'_> {
 
     /// Returns a consumer group for a consumer.
     pub(super) fn group(&mut self) -> String {
+        if self.is_splitting() && !self.one_in(4) {
+            return self.text(&["late", "later", "latest"]);
+        }
         self.text(&["red", "red", "green", "blue"])
+    }
+
+    pub(super) fn is_splitting(&self) -> bool {
+        self.logs.catalog().topic(self.focus).is_some_and(|entry| !entry.layout.pending.is_empty())
     }
 
     /// Returns a consumer group for an operator, which may be that of an endpoint.
     pub(super) fn any_group(&mut self) -> String {
         let groups = self.groups_of(self.focus);
-        if !groups.is_empty() && !self.one_in(5) {
+        // One that some partition lacks is amid a change.
+        let partition_count = self.present().places(self.focus).len();
+        let is_partial = |view: &&GroupView| {
+            groups.iter().filter(|other| other.name == view.name).count() < partition_count
+        };
+        if let Some(view) = groups.iter().find(is_partial)
+            && self.draw.coin()
+        {
+            view.name.clone()
+        } else if !groups.is_empty() && !self.one_in(5) {
             self.draw.pick(&groups).name.clone()
         } else if self.one_in(4) {
             format!("{ENDPOINT_GROUP_PREFIX}{}", self.text(&ENDPOINTS))

@@ -8,7 +8,7 @@ use chronon_broker::api::internal::{
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{EventName, Expires};
 
-use super::super::names::{MIX_HEADER, MIX_ORIGIN};
+use super::super::names::{BAD_RULES, DISTANT_RULES, MIX_HEADER, MIX_ORIGIN};
 use super::scene::Scene;
 use crate::config::SimZone;
 
@@ -22,7 +22,7 @@ pub(super) fn set(scene: &mut Scene<'_>) -> Option<SetSchedule> {
     Some(SetSchedule {
         topic: scene.topic(),
         name: scene.text(&NAMES),
-        cron,
+        cron: if scene.one_in(20) { scene.text(&BAD_RULES) } else { cron },
         zone,
         every_ms,
         event,
@@ -121,6 +121,9 @@ pub(super) fn webhook(scene: &mut Scene<'_>) -> Option<ScheduleWebhook> {
 
 /// Returns a cron expression with its zone, or an interval.
 fn rule(scene: &mut Scene<'_>) -> (String, String, u64) {
+    if scene.one_in(6) {
+        return (scene.draw.pick(&DISTANT_RULES).0.to_owned(), "UTC".to_owned(), 0);
+    }
     if scene.draw.coin() {
         return (String::new(), String::new(), *scene.draw.pick(&[1000, 2000, 5000]));
     }

@@ -4,6 +4,7 @@ use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
+use chronon_core::placement::Map;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op};
 
 use super::findings::Findings;
@@ -15,7 +16,7 @@ pub(super) struct LogTimes {
     ends: SortedMap<GroupId, (Op, i64)>,
     /// The groups of events that have not activated schema 2.
     inactive: SortedSet<GroupId>,
-    /// The groups that have activated schema 3.
+    /// The groups that have activated schema 3, or were retired without it.
     continuous: SortedSet<GroupId>,
 }
 
@@ -43,6 +44,12 @@ impl LogTimes {
                 }
             }
         }
+    }
+
+    pub(super) fn note_retired(&mut self, map: &Map) {
+        let retired =
+            self.ends.keys().filter(|group| **group >= FIRST_FOUNDED && !map.groups.contains_key(group));
+        self.continuous.extend(retired.copied());
     }
 
     /// Returns true if all groups but the catalog have schema 2.

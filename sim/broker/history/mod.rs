@@ -24,10 +24,13 @@ mod splits;
 mod topics;
 mod vault;
 
+use std::sync::Arc;
+
 use chronon_broker::api::internal::{CallId, Delivered, Fate, Item, Refused, Request, Response};
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::events::EventName;
+use chronon_core::placement::Map;
 use chronon_core::types::{Entry, GroupId, GroupInit, Membership, Op};
 
 use super::names::{CAMPAIGN_URL, CUSTOMER_URLS, HOOK, ORDERS, TICKS, VAULT};
@@ -193,6 +196,11 @@ impl History {
     /// Returns true if every group has schema 3.
     pub(crate) fn has_newest_schema(&self) -> bool {
         self.logs.have_all_schema_3()
+    }
+
+    pub(crate) fn mapped(&mut self, map: &Arc<Map>) {
+        self.nodes.mapped(map, &mut self.findings);
+        self.logs.note_retired(map);
     }
 
     /// Returns the events whose fate only a query can tell.

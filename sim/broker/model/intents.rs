@@ -6,6 +6,7 @@ use chronon_broker::api::internal::{
 };
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{NewEvent, TopicConfig};
+use chronon_core::model::Form;
 use chronon_core::types::Blob;
 
 use super::super::names::{MIX_HOOK_TOPIC, MIX_META_KEYS};
@@ -19,16 +20,23 @@ struct Intent {
     request: Request,
     /// The payloads of its events that a partition has accepted.
     accepted: Vec<Blob>,
+    /// The newest form of commands that its broker had used when it arrived.
+    form: Form,
 }
 
 impl Intents {
     /// Adds a call. A restore also stands for the calls that its records describe.
-    pub(super) fn add(&mut self, call: CallId, request: &Request) {
+    pub(super) fn add(&mut self, call: CallId, request: &Request, form: Form) {
         let mut requests = vec![request.clone()];
         if let Request::Restore(restore) = request {
             requests.extend(restore.records.iter().filter_map(request_of));
         }
-        self.0.extend(requests.into_iter().map(|request| Intent { call, request, accepted: Vec::new() }));
+        self.0.extend(requests.into_iter().map(|request| Intent {
+            call,
+            request,
+            accepted: Vec::new(),
+            form,
+        }));
     }
 
     /// Removes a call that can have no further effect.
@@ -44,6 +52,15 @@ impl Intents {
         }
     }
 
+    /// Returns true if a partition has accepted an event that only this call has.
+    pub(super) fn has_stored(&self, call: CallId) -> bool {
+        let is_shared = |payload: &Blob| {
+            let others = self.0.iter().filter(|intent| intent.call != call);
+            others.flat_map(|intent| events_of(&intent.request)).any(|(_, event)| event.payload == *payload)
+        };
+        self.0.iter().any(|intent| intent.call == call && !intent.accepted.iter().all(is_shared))
+    }
+
     pub(super) fn requests(&self) -> impl Iterator<Item = &Request> {
         self.0.iter().map(|intent| &intent.request)
     }
@@ -55,6 +72,12 @@ impl Intents {
     /// Returns true if a call has an event, whether or not a partition has accepted it.
     pub(super) fn has_event(&self, topic: &str, event: &NewEvent) -> bool {
         self.any(|request| carries(request, topic, event))
+    }
+
+    /// Returns true if only brokers that knew of the upgrade were asked to publish an event.
+    pub(super) fn needs_topic_id(&self, topic: &str, event: &NewEvent) -> bool {
+        let mut carriers = self.0.iter().filter(|intent| carries(&intent.request, topic, event));
+        self.has_event(topic, event) && carriers.all(|intent| intent.form == Form::Tagged)
     }
 
     /// Charges an accepted event to a call that has it. Returns that call, unless each has had its turn.

@@ -41,6 +41,8 @@ pub(super) struct Ledger {
     pub posted: SortedSet<(String, String, Vec<u8>)>,
     /// The versions of each schedule, by topic and name.
     pub schedules: SortedMap<(String, String), Vec<Declared>>,
+    /// The partition and offset of each occurrence that has not been withdrawn, by topic number and id.
+    pub occurrences: SortedMap<(u32, String), (i32, u64)>,
     /// The transactions that have staged something, by number.
     pub transactions: SortedMap<u64, Transaction>,
 }

@@ -131,6 +131,10 @@ impl Logs {
         groups.all(|group| self.replicas[group].executor.schema().has(Feature::NEWEST))
     }
 
+    pub(super) fn is_formatted(&self, group: GroupId) -> bool {
+        self.formatted.contains(&group)
+    }
+
     pub(crate) fn catalog(&self) -> &Arc<Catalog> {
         self.catalogs.last()
     }

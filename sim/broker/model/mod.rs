@@ -9,7 +9,7 @@
 //! | `posts` | A post has the fields of its endpoint and its event. |
 //! | `chores` | After the faults, every change completes and every event finishes. |
 //!
-//! `Unavailable` and `Overloaded` need no cause.
+//! `Unavailable` and `Overloaded` need no cause under faults. The generator repeats such calls afterwards.
 
 mod call;
 mod chores;
@@ -31,11 +31,13 @@ use chronon_broker::api::internal::{CallId, Credential, Item, Refused, Request, 
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::model::Form;
 use chronon_core::types::{Entry, GroupInit};
 
 use super::history::Findings;
 use super::names::START_MS;
 use super::tuning::ACCESS_AGE_MAX;
+use crate::oracle::decode::events::is_tagged;
 use crate::time::{MILLISECOND, WorldTime};
 use call::{Call, Listing};
 pub(super) use chores::chores;
@@ -59,6 +61,8 @@ pub(crate) struct Model {
     webhooks: Vec<ScheduleWebhook>,
     /// The lead of each machine's wall clock over the true time, in milliseconds.
     clock_leads: Vec<Timeline<i64>>,
+    /// The newest form of commands that each machine's broker has used since its start.
+    forms: Vec<Form>,
 }
 
 impl Model {
@@ -71,6 +75,7 @@ impl Model {
             listing: None,
             webhooks: Vec::new(),
             clock_leads: vec![Timeline::new(0); machines],
+            forms: vec![Form::Folded; machines],
         }
     }
 
@@ -111,6 +116,17 @@ impl Model {
             };
             executed.iter().for_each(|command| effects.check(command));
         }
+    }
+
+    /// Records a command that a broker has sent.
+    pub(crate) fn sent(&mut self, machine: usize, body: &[u8]) {
+        if is_tagged(body) {
+            self.forms[machine] = Form::Tagged;
+        }
+    }
+
+    pub(crate) fn restarted(&mut self, machine: usize) {
+        self.forms[machine] = Form::Folded;
     }
 
     /// Records a broker's reading of its wall clock.
@@ -158,7 +174,7 @@ impl Model {
             listing: listing.unwrap_or(Listing { began_at: now, rows: Vec::new() }),
         };
         self.calls.insert(id, call);
-        self.intents.add(id, request);
+        self.intents.add(id, request, self.forms[machine]);
     }
 
     /// Checks an item of a stream.
@@ -283,6 +299,13 @@ impl Model {
         let window = Window { logs: &self.logs, since: call.asked_at };
         let verdicts = || self.verdicts(now, call, call.asked_at);
         let is_caused = match refusal {
+            // This refusal says that nothing was stored.
+            Refused::Overloaded(_)
+                if matches!(request, Request::Publish(_) | Request::PublishBatch(_))
+                    && self.intents.has_stored(call.id) =>
+            {
+                false
+            }
             Refused::Unavailable(_) | Refused::Overloaded(_) => {
                 return findings.waive("RefusalCaused: the refusal asks for a retry");
             }

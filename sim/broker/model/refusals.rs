@@ -9,7 +9,7 @@ use chronon_core::events::{
     EventName, EventStatus, EventsQuery, EventsView, FateReport, GrantId, GroupOptions, Start,
 };
 
-use super::super::names::{BAD_PAGE, MIX_HOOK_TOPIC, MIX_TOPICS};
+use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPIC, MIX_TOPICS};
 use super::intents::restores;
 use super::logs::{Content, Place};
 use super::rights::{Need, Scope, matches_pattern, needs};
@@ -38,7 +38,9 @@ pub(super) fn is_malformed(request: &Request) -> bool {
         R::RedriveMatching(call) => {
             call.died_from_ms.zip(call.died_before_ms).is_some_and(|(from, before)| from >= before)
         }
-        R::SetSchedule(call) => call.cron.is_empty() == (call.every_ms == 0),
+        R::SetSchedule(call) => {
+            call.cron.is_empty() == (call.every_ms == 0) || BAD_RULES.contains(&call.cron.as_str())
+        }
         R::Backfill(call) => call.to_ms < call.from_ms,
         R::SetEndpoint(call) => {
             call.concurrency == Some(0) || call.secrets.iter().any(|secret| secret.len() < 32)

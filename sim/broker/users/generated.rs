@@ -24,8 +24,12 @@ impl Generated {
 
     pub(crate) fn owed(&self, findings: &mut Findings) {
         self.model.owed(findings);
-        findings.check("UsersServed", self.generator.is_idle(), || {
-            "expected the generator to finish, but its calls go on".to_owned()
+        let unfinished = self.generator.unfinished();
+        findings.check("UsersServed", unfinished.is_none(), || {
+            format!(
+                "expected each call to get a final answer after the faults, but {:.600}",
+                unfinished.unwrap_or_default()
+            )
         });
     }
 

@@ -67,6 +67,7 @@ impl Keeper {
             if self.reader.is_free(turn.now) && !turn.is_healed {
                 self.plan_read(turn);
             }
+            self.disturb_live_backup(turn);
             if has_written && self.writer.duties.is_empty() && self.reader.duties.is_empty() {
                 let pause = PauseTopic { topic: VAULT.to_owned(), pauses: true };
                 self.reader.duties.extend(turn.draw.coin().then(|| pause.into()));
@@ -112,7 +113,8 @@ impl Keeper {
         turn: &mut Turn<'_>,
     ) {
         let was_deleted = matches!((request, &result), (Request::DeleteTopic(_), Err(Refused::NotFound(_))));
-        self.reader.end(result.is_ok() || was_deleted, 3 * SECOND, turn);
+        let pause_ns = if turn.history.has_newest_schema() { 3 * SECOND } else { SECOND / 2 };
+        self.reader.end(result.is_ok() || was_deleted, pause_ns, turn);
         let duties = &mut self.reader.duties;
         match (request, result) {
             (Request::ListScheduled(call), Ok(Response::ListScheduled(page))) if !page.next.is_empty() => {
@@ -184,6 +186,25 @@ impl Keeper {
             }
         };
         self.reader.duties.push_back(request);
+    }
+
+    /// Keeps events moving while a backup runs without a cut, and has to follow them.
+    fn disturb_live_backup(&mut self, turn: &mut Turn<'_>) {
+        let is_running =
+            self.reader.calls_at.is_none() && matches!(self.reader.duties.front(), Some(Request::Backup(_)));
+        if is_running
+            && !turn.history.has_newest_schema()
+            && self.writer.duties.is_empty()
+            && self.count < DISTURBING_EVENTS_MAX
+        {
+            let change = if self.scheduled.is_empty() {
+                self.publish(Due::In(turn.draw.below(100)), turn)
+            } else {
+                self.reschedule(turn)
+            };
+            self.writer.duties.push_back(change);
+            self.writer.calls_at = Some(turn.now);
+        }
     }
 
     fn publish(&mut self, due: Due, turn: &mut Turn<'_>) -> Request {
@@ -287,5 +308,7 @@ fn delete() -> Request {
 
 /// The writer publishes this many events without a pause.
 const EVENTS_MIN: u64 = 6;
+/// The writer disturbs no backup once it has published this many.
+const DISTURBING_EVENTS_MAX: u64 = 40;
 /// A restore is dozens of commands in a row, and goes on after its client has given up.
 const PATIENCE_NS: u64 = 60 * SECOND;

@@ -29,6 +29,10 @@ pub(crate) fn open_log(body: &[u8]) -> Option<(LogCommand, FieldSizes)> {
     Some((command, sizes))
 }
 
+pub(crate) fn is_tagged(body: &[u8]) -> bool {
+    body.starts_with(&TAGGED)
+}
+
 /// Returns true if a folded command is one about fates, schedules or splits.
 pub(crate) fn is_extended(command: &[u8]) -> bool {
     command.starts_with(&EXTENDED)

@@ -4,6 +4,7 @@ use chronon_broker::api::internal::{CallId, Refused, Request};
 use chronon_broker::io::Input;
 use chronon_core::engine::{DiskOp, LookupResult};
 use chronon_core::kernel::ChrApplication;
+use chronon_core::placement::NodeState;
 use chronon_core::types::NodeId;
 
 use super::{Brokers, CALL_NS};
@@ -34,7 +35,7 @@ impl Brokers {
         let Some(calm) = &mut self.calm else { return self.users.react(now, stimulus, draw) };
         let findings = &mut self.users.history.findings;
         match stimulus {
-            Stimulus::Tick => calm.tick(now, findings),
+            Stimulus::Tick => calm.tick(now, &self.hosts, findings),
             Stimulus::Item { call, item, bytes } => calm.item(now, call, item, bytes, findings),
             Stimulus::Reply { call, result, bytes } => calm.ended(now, call, *result, bytes, findings),
             Stimulus::Disconnect(call) if calm.request_of(call).is_some() => {
@@ -51,7 +52,8 @@ impl Brokers {
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Replaces the users by those of the calm phase. Returns false if the run has none.
     pub(super) fn begin_calm(&mut self) -> bool {
-        let (Some(brokers), Some(setup)) = (&self.brokers, &self.config.broker) else { return false };
+        let Some(brokers) = &self.brokers else { return false };
+        let Some(setup) = &self.config.broker else { return false };
         if setup.calm.is_empty() {
             return false;
         }
@@ -75,7 +77,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 .generated
                 .as_ref()
                 .is_some_and(|generated| generated.model.uses_access_control());
-        let calm = Calm::new(
+        let mut calm = Calm::new(
             self.now,
             (self.config.seed, setup),
             (catalog, uses_access_control),
@@ -87,6 +89,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if let Some(waiver) = waiver {
             brokers.users.history.findings.waive(waiver);
             return false;
+        }
+        for (node, entry) in brokers.placed.iter().flat_map(|placed| &placed.map().nodes) {
+            if entry.state == NodeState::Dead {
+                calm.decommission(*node);
+            }
         }
         brokers.calm = Some(calm);
         for (machine, input) in brokers.users.dismiss() {
@@ -122,7 +129,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     pub(in crate::world) fn count_lookup(&mut self, found: &LookupResult) {
         let now = self.now;
-        if let (Some(calm), LookupResult::Entries(entries)) = (self.calm(), found) {
+        if let Some(calm) = self.calm()
+            && let LookupResult::Entries(entries) = found
+        {
             calm.count(now, Traffic::Read(entries.iter().map(|entry| entry.payload().len() as u64).sum()));
         }
     }

@@ -27,6 +27,7 @@ use super::{Item, World};
 use crate::broker::calm::Calm;
 use crate::broker::history::{Journeys, Placement};
 use crate::broker::host::Host;
+use crate::broker::pages::Listing;
 use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
 use crate::broker::users::{Generated, Stimulus, Users, wall_ms};
@@ -53,6 +54,8 @@ pub(super) struct Brokers {
     placed: Option<PlacementHistory>,
     /// The routes of the commands and remote queries that have reached a node.
     commands: SortedSet<u64>,
+    /// The queries whose answers may be shortened, by route.
+    listings: SortedMap<u64, Listing>,
     outage: Option<Outage>,
     interruption: Interruption,
     /// The routes of the activations that no member's build can be a reason to decline.
@@ -81,6 +84,8 @@ pub(super) enum BrokerEvent {
     Input { machine: usize, boot: u64, input: Input },
     /// A broker that has drained or is interrupted is replaced.
     Restart { machine: usize, boot: u64 },
+    /// A node sends a reply that it has held back.
+    SlowReply { from: usize, asker: Asker, event: Box<Self> },
     /// A broker's request reaches a node.
     Request { asker: Asker, to: usize, request: NodeRequest },
 }
@@ -100,6 +105,7 @@ impl Brokers {
             users,
             calm: None,
             commands: SortedSet::new(),
+            listings: SortedMap::new(),
             outage: None,
             interruption: Interruption::Resting(WorldTime::ZERO),
             activations: SortedSet::new(),
@@ -138,7 +144,9 @@ impl Brokers {
         if let Some(placed) = &mut self.placed {
             let history = &mut self.users.history;
             placed.logged(group, entry, &mut history.findings);
-            history.nodes.mapped(placed.map(), &mut history.findings);
+            if self.calm.is_none() {
+                history.mapped(placed.map());
+            }
         }
     }
 }
@@ -179,6 +187,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
             }
             BrokerEvent::Input { machine, boot, input } => self.step_broker(machine, boot, input),
+            BrokerEvent::SlowReply { from, asker, event } => self.carry_reply(from, asker, *event),
             BrokerEvent::Request { asker, to, request } => self.broker_request_arrives(asker, to, request),
         }
         if let Some(brokers) = &mut self.brokers {
@@ -216,6 +225,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let Some(brokers) = &mut self.brokers else { return };
         if brokers.hosts[machine].take().is_some() {
             brokers.users.history.rates.leads(self.now, machine, &[]);
+            brokers.users.generated.iter_mut().for_each(|generated| generated.model.restarted(machine));
             self.stimulate(Stimulus::Down(machine));
         }
     }

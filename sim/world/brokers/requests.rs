@@ -8,8 +8,9 @@ use chronon_core::types::{GroupId, NodeId, Op};
 use chronon_status::{PeerReport, StatusReport};
 
 use super::BrokerEvent;
-use crate::broker::pages;
+use crate::broker::pages::Listing;
 use crate::env::net::{Endpoint, MessageKind, Subject};
+use crate::time::MILLISECOND;
 use crate::workload::Workload;
 use crate::world::{Item, World};
 
@@ -52,7 +53,26 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     ) {
         let Asker { machine, boot, id } = asker;
         let event = BrokerEvent::Input { machine, boot, input: Input::Reply { id, reply } };
-        self.carry_for_broker((from, machine), asker.subject(MessageKind::Reply), event);
+        match self.lag_of_reply() {
+            Some(lag_ns) => {
+                self.put_broker_event(lag_ns, BrokerEvent::SlowReply { from, asker, event: Box::new(event) })
+            }
+            None => self.carry_reply(from, asker, event),
+        }
+    }
+
+    pub(super) fn carry_reply(&mut self, from: usize, asker: Asker, event: BrokerEvent) {
+        self.carry_for_broker((from, asker.machine), asker.subject(MessageKind::Reply), event);
+    }
+
+    /// Holds a reply back at times. Its call then acts on old knowledge, while others overtake it.
+    fn lag_of_reply(&mut self) -> Option<u64> {
+        let slow_ppm = self.config.broker.as_ref()?.slow_replies_ppm;
+        if slow_ppm == 0 || !self.is_under_faults() {
+            return None;
+        }
+        let mut draw = self.broker_draw();
+        (draw.below(1_000_000) < slow_ppm.into()).then(|| draw.below(LAG_NS_MAX))
     }
 
     pub(super) fn carry_for_broker(
@@ -84,7 +104,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (route, is_old) = (asker.route(), self.machines[to].speaks == ProtocolVersion::V1);
         let input = match request {
             NodeRequest::Command(request) => node::Input::Client { route, request },
-            NodeRequest::Query(query) => node::Input::Query { route, query },
+            NodeRequest::Query(query) => {
+                let has_short_pages = self.config.broker.as_ref().is_some_and(|setup| setup.page_rows > 0);
+                if let Some(brokers) = self.brokers.as_mut().filter(|_| has_short_pages) {
+                    brokers.listings.insert(route.0, Listing::of(&query.body));
+                }
+                node::Input::Query { route, query }
+            }
             NodeRequest::LookUp { group, sought } => node::Input::LookUp { route, group, sought },
             // An old build runs the current code here, so the simulator refuses in its place.
             NodeRequest::Admin(order) if is_old && matches!(order.deed, AdminOp::Activate(_)) => {
@@ -116,12 +142,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.step_node(to, input);
     }
 
-    pub(in crate::world) fn with_short_page(&self, mut answer: QueryAnswer) -> QueryAnswer {
+    pub(in crate::world) fn with_short_page(
+        &mut self,
+        Route(route): Route,
+        mut answer: QueryAnswer,
+    ) -> QueryAnswer {
         let rows_max = self.config.broker.as_ref().map_or(0, |setup| setup.page_rows) as usize;
-        if let QueryAnswer::State { body, .. } = &mut answer
-            && rows_max > 0
+        if let Some(listing) = self.brokers.as_mut().and_then(|brokers| brokers.listings.remove(&route))
+            && let QueryAnswer::State { body, .. } = &mut answer
             && self.is_under_faults()
-            && let Some(page) = pages::shortened(body, rows_max)
+            && let Some(page) = listing.shortened(body, rows_max)
         {
             *body = page;
         }
@@ -145,9 +175,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Returns true for the activation of a newer schema, at a founder that has run only this build's first boot.
     fn must_trust_founders(&self, index: usize, order: &AdminRequest) -> bool {
         let machine = &self.machines[index];
-        let (AdminOp::Activate(schema), Some(process)) = (&order.deed, &machine.process) else {
-            return false;
-        };
+        let AdminOp::Activate(schema) = &order.deed else { return false };
+        let Some(process) = &machine.process else { return false };
         let is_new = self.config.protocol == ProtocolVersion::LATEST && machine.boot == 1;
         is_new
             && !machine.is_paused()
@@ -183,3 +212,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         })
     }
 }
+
+/// Shorter than any attempt of a request.
+const LAG_NS_MAX: u64 = 300 * MILLISECOND;

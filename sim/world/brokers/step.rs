@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronon_broker::drain::ServingState;
-use chronon_broker::io::{Effect, Input};
+use chronon_broker::io::{Effect, Input, NodeRequest};
 use chronon_broker::report::Report;
 use chronon_core::kernel::ChrApplication;
 use jiff::tz::TimeZone;
@@ -107,6 +107,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
             Effect::Send { id, to, request, .. } => {
+                if let Some(generated) = &mut brokers.users.generated
+                    && let NodeRequest::Command(command) = &request
+                {
+                    generated.model.sent(machine, command.command.body.as_slice());
+                }
                 let (asker, to) =
                     (Asker { machine, boot: self.broker_boot(machine), id }, self.machine_of(to));
                 self.interrupt_if_due(machine, &request);
@@ -145,7 +150,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::SetClockAhead(_) => {
                 panic!("a broker that is not on a development node advanced its clock")
             }
-            Effect::Report(report) if let Some(calm) = &mut brokers.calm => calm.reported(&report),
+            Effect::Report(report) if let Some(calm) = &mut brokers.calm => {
+                calm.reported(&report, &mut brokers.users.history.findings)
+            }
             Effect::Report(report) => brokers.users.history.reported(self.now, &report),
             Effect::Drained => {
                 if let Some(chronicle) = &mut self.chronicle {

@@ -113,6 +113,11 @@ impl Tenant {
         tenant
     }
 
+    pub(super) fn use_machines_of(&mut self, other: &Self) {
+        self.publishes_at = other.publishes_at;
+        self.receives_at = other.receives_at;
+    }
+
     pub(super) fn is_prepared(&self) -> bool {
         self.preparations.is_empty()
     }

@@ -163,6 +163,7 @@ impl Tenant {
             backoff_max: Some(Nanos::from_nanos(4 * trouble.backoff_ns())),
             rate_per_s: match trouble {
                 Trouble::Backlog => Some(8),
+                Trouble::Recalled(_) if self.habits.outlet == Outlet::Forward => Some(3),
                 Trouble::Recalled(_) => Some(1),
                 _ => None,
             },

@@ -68,7 +68,10 @@ impl Tenant {
         }
         self.agenda.insert(Act::Probe, turn.now.after(self.habits.probes_after_ns));
         self.agenda.insert(Act::Pester, turn.now);
-        self.agenda.insert(Act::Intervene, turn.now.after(INTERVENTION_NS));
+        // A consumer resubscribes while it has a whole window to work on.
+        let delay_ns =
+            if matches!(trouble, Trouble::SlowConsumer { .. }) { SECOND / 2 } else { INTERVENTION_NS };
+        self.agenda.insert(Act::Intervene, turn.now.after(delay_ns));
     }
 
     pub(super) fn probe(&mut self, turn: &mut Turn<'_>) {
@@ -91,7 +94,10 @@ impl Tenant {
         let aim = if matches!(request, Request::SetSchedule(_)) {
             Aim::Send { label, lane: self.ballast_lane(), delay_ms }
         } else {
-            self.agenda.insert(Act::Probe, turn.now.after(turn.draw.between(SECOND / 3, SECOND)));
+            // More probes must come during a rest than one round of posts takes.
+            let is_resting = self.habits.trouble == Trouble::BadEvents(Failure::RetryAfter);
+            let pause_ns = if is_resting { SECOND / 3 } else { turn.draw.between(SECOND / 3, SECOND) };
+            self.agenda.insert(Act::Probe, turn.now.after(pause_ns));
             Aim::Send { label, lane, delay_ms }
         };
         turn.call(self.index, self.publishes_at, aim, request);
@@ -120,6 +126,18 @@ impl Tenant {
             }
             _ if !is_publishing => return,
             Trouble::Greedy(resource) => return self.spend(resource, turn),
+            Trouble::Edited => {
+                if turn
+                    .line
+                    .find(self.index, |open| matches!(open.request, Request::SetSchedule(_)))
+                    .is_none()
+                {
+                    let mut call = self.schedule(Label::Occurrence(0), CatchUp::All, 1000);
+                    call.event = self.event(Label::Occurrence(0), turn.draw.pick(&self.lanes).key, 0);
+                    turn.call(self.index, self.settles_at, Aim::Check, call);
+                }
+                1300
+            }
             Trouble::FullTopic => {
                 self.send_ballast(turn.draw.between(100, 900), turn);
                 100
@@ -131,7 +149,8 @@ impl Tenant {
                     let open = turn.line.cancel(call);
                     self.oracle().abandon(turn.now, &open);
                 }
-                self.send_ballast(0, turn);
+                // Those that fall due in the silence must be read from its group.
+                self.send_ballast(*turn.draw.pick(&[0, 1500]), turn);
                 90
             }
             _ => return,
@@ -242,6 +261,7 @@ impl Tenant {
             event: self.event(label, self.ballast_lane().key, 0),
             options: ScheduleOptions {
                 catch_up,
+                count: (self.habits.trouble == Trouble::Edited).then_some(100),
                 grace_ms: (catch_up != CatchUp::All).then_some(1500),
                 ..ScheduleOptions::default()
             },

@@ -15,7 +15,7 @@ use super::super::super::names::START_MS;
 use super::super::super::receiver::Handling;
 use super::super::label::Label;
 use super::super::line::{Aim, OpenCall, Turn};
-use super::super::plan::{Failure, Outlet, RETRY_AFTER_NS, Trouble};
+use super::super::plan::{CREDITS, Failure, Outlet, RETRY_AFTER_NS, Trouble};
 use super::super::posts::OUTAGE_NS;
 use super::{Act, GROUP, Tenant};
 use crate::time::{MILLISECOND, WorldTime};
@@ -48,6 +48,8 @@ impl Tenant {
                 None => {}
             }
         }
+        let waiting_count = self.inbox.len();
+        self.oracle().check_inbox(waiting_count, turn.findings);
         for same_member in handled.chunk_by(|(_, first), (_, next)| first.membership == next.membership) {
             self.settle(same_member, turn);
         }
@@ -64,7 +66,9 @@ impl Tenant {
         findings: &mut Findings,
     ) -> Handling {
         let handling = self.handle(now, post, findings);
-        if self.oracle.as_ref().is_some_and(|oracle| oracle.conditions.silence.is_none()) {
+        // Before the start, a broker may still have an endpoint's earlier settings.
+        let conditions = self.oracle.as_ref().map(|oracle| oracle.conditions);
+        if conditions.is_some_and(|conditions| conditions.silence.is_none() && now >= conditions.start) {
             self.posts.check(now, self.habits, post, &handling, findings);
         }
         handling
@@ -121,7 +125,8 @@ impl Tenant {
         let request: Request = match self.habits.outlet {
             Outlet::Endpoint { .. } => return,
             Outlet::Stream | Outlet::Forward => {
-                let credits = if matches!(trouble, Trouble::Recalled(_) | Trouble::Backlog) { 1 } else { 20 };
+                let credits =
+                    if matches!(trouble, Trouble::Recalled(_) | Trouble::Backlog) { 1 } else { CREDITS };
                 let subscription_id =
                     if trouble == Trouble::ExpiringJwts { self.name.clone() } else { String::new() };
                 Subscribe {

@@ -3,7 +3,8 @@
 use chronon_broker::api::internal::{BackupRecord, IfKnown, Request};
 use chronon_core::catalog::TOPIC_SCHEME;
 use chronon_core::events::{
-    Due, EventName, EventState, EventsQuery, EventsView, Expires, Forwarded, NewEvent, Published, Source,
+    Due, EventName, EventState, EventsCommand, EventsQuery, EventsView, Expires, Forwarded, NewEvent,
+    Published, Source,
 };
 use chronon_core::types::Nanos;
 
@@ -20,6 +21,22 @@ impl Effects<'_> {
         self.require(is_caused, || format!("partition {} has accepted {event:?}", place.id));
         self.check_no_other_owner(place, event, *offset);
         self.check_route(place, event);
+    }
+
+    /// Checks a publish without the id of its topic, which a later topic of the same name would accept too.
+    pub(super) fn check_untagged(&mut self, command: &EventsCommand) {
+        let EventsCommand::Publish { topic, events } = command else { return };
+        let Some(place) = self.place(topic).filter(|_| self.window.logs.is_formatted(self.group)) else {
+            return;
+        };
+        for event in events {
+            self.findings.check("KeyPlacement", !self.intents.needs_topic_id(&place.topic, event), || {
+                format!(
+                    "expected an upgraded broker to name the id of topic {}, but it sent {event:?} without",
+                    place.topic
+                )
+            });
+        }
     }
 
     pub(super) fn replaced(&mut self, place: &Place, event: &NewEvent, rearms: bool, result: &Published) {
@@ -46,6 +63,12 @@ impl Effects<'_> {
                 && own_meta(&saved.event.meta) == own_meta(&event.meta)
         };
         let is_restored = |request: &Request| matches!(request, Request::Restore(call) if call.records.iter().any(is_record));
+        if event.name.message_id.contains('@') && self.intents.any(is_restored) {
+            self.note_occurrence(place, event, result);
+        }
+        if matches!(result, Published::Refused(_)) && self.intents.any(is_restored) {
+            self.check_made_room(place, event);
+        }
         // An occurrence passes the fence of a split in this command.
         let is_caused = self.intents.any(is_restored) || self.is_triggered(place, event);
         self.require(is_caused, || format!("partition {} has restored {event:?}", place.id));
@@ -129,6 +152,23 @@ impl Effects<'_> {
             copies.push((place.topic.clone(), Some(event.clone())));
         }
         self.ledger.verdicts.entry(payload).or_default().push((place.id, result.clone()));
+    }
+
+    /// Checks that a restore has at least tried to lift the backup's own limit for an event that exceeds it.
+    fn check_made_room(&mut self, place: &Place, event: &NewEvent) {
+        let versions = self.window.logs.all_versions(&place.topic);
+        let own = versions.iter().filter(|entry| entry.topic.number == number_of(place.id));
+        let mut limits: Vec<u32> = own.map(|entry| entry.topic.config.payload_bytes_max).collect();
+        limits.dedup();
+        // The first limit is that of the creation.
+        let [_, limit] = limits[..] else { return };
+        let sets_it = |record: &BackupRecord| matches!(record, BackupRecord::Limits(saved) if saved.topic == place.topic && saved.payload_bytes_max == Some(limit));
+        let is_of_backup = self
+            .intents
+            .any(|request| matches!(request, Request::Restore(call) if call.records.iter().any(sets_it)));
+        self.findings.check("RestoreEqualsBackup", !is_of_backup || event.payload.as_slice().len() <= limit as usize, || {
+            format!("expected a restore to make room for {event:?}, but the backup's limit of {limit} bytes refused it")
+        });
     }
 
     /// Checks that the events of one key share a partition.

@@ -3,6 +3,7 @@
 
 mod events;
 mod groups;
+mod occurrences;
 mod schedules;
 mod transactions;
 
@@ -20,10 +21,10 @@ use super::intents::Intents;
 use super::ledger::{Act, Ledger};
 use super::logs::{Executed, Place};
 use super::window::Window;
-use crate::oracle::decode::events::open;
+use crate::oracle::decode::events::{is_tagged, open};
 use crate::time::WorldTime;
 pub(super) use groups::is_chosen;
-pub(super) use schedules::{has_parts, rule_of};
+pub(super) use schedules::{distant_instants, has_parts, period_of, rule_of};
 
 /// The check of one entry of an `events` group.
 pub(super) struct Effects<'a> {
@@ -44,11 +45,11 @@ impl Effects<'_> {
         match command {
             Command::Publish(_) => {
                 let (folded, _) = open(executed.body.as_slice());
-                self.base(
-                    codec::decode(&folded).expect("the command is a publish"),
-                    decoded(answer),
-                    &fields,
-                );
+                let command = codec::decode(&folded).expect("the command is a publish");
+                if !is_tagged(executed.body.as_slice()) {
+                    self.check_untagged(&command);
+                }
+                self.base(command, decoded(answer), &fields);
             }
             Command::Base(command) => self.base(command, decoded(answer), &fields),
             Command::Extended(command) => self.extended(command, decoded(answer), &fields),
@@ -64,6 +65,7 @@ impl Effects<'_> {
         }
         let Some(place) = self.place(partition_name(&command)) else { return };
         self.check_start(&place, &command);
+        self.note_withdrawn(&place, &answer);
         match (&command, &answer) {
             (C::Publish { events, .. }, EventsAnswer::Published(results)) => {
                 events.iter().zip(results).for_each(|(event, result)| self.published(&place, event, result));
@@ -95,6 +97,9 @@ impl Effects<'_> {
             (C::Attach { member, .. }, EventsAnswer::Attached { open: granted, .. })
             | (C::Claim { member, .. }, EventsAnswer::Claimed { granted, .. }) => {
                 return self.granted(&place, *member, granted);
+            }
+            (C::Forget { schedule, .. }, _) if !self.is_idle_schedule(&place, schedule) => {
+                self.note_deleted(&place, schedule)
             }
             _ => {}
         }
@@ -183,8 +188,16 @@ impl Effects<'_> {
             (ExtendedCommand::Recur { topic, schedule, rule, event, .. }, ExtendedAnswer::Base(answer)) => {
                 self.base(EventsCommand::Recur { topic, schedule, rule, event }, answer, fields);
             }
-            (ExtendedCommand::Declare(declaration), ExtendedAnswer::Base(_)) => {
+            (ExtendedCommand::Declare(declaration), ExtendedAnswer::Base(answer)) => {
                 let Some(place) = self.place(&declaration.topic) else { return };
+                self.note_withdrawn(&place, &answer);
+                let has_role = fields.get(0).is_some_and(|fields| fields.schedule_role.is_some());
+                if let EventsAnswer::Recurs { until_ms, .. } = answer
+                    && declaration.revision.is_none()
+                    && !has_role
+                {
+                    self.check_continues(&place, &declaration.schedule, &declaration.event, until_ms);
+                }
                 self.declared(
                     &place,
                     &declaration.schedule,

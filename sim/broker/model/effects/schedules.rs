@@ -3,8 +3,9 @@
 use chronon_broker::api::internal::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
 use chronon_broker::format::unfold;
 use chronon_core::events::internal::{EventData, FieldTable, ScheduleRole, Transfer};
-use chronon_core::events::{Due, EventsCommand, Expires, NewEvent, Published, Rule};
+use chronon_core::events::{Due, EventName, EventsCommand, Expires, NewEvent, Published, Rule};
 
+use super::super::super::names::DISTANT_RULES;
 use super::super::intents::own_meta;
 use super::super::ledger::Declared;
 use super::super::logs::Place;
@@ -65,6 +66,7 @@ impl Effects<'_> {
     pub(super) fn planned(&mut self, place: &Place, name: &str, events: &[NewEvent], results: &[Published]) {
         for (event, result) in events.iter().zip(results) {
             self.note_verdict(place, event, result);
+            self.check_occurs_once(place, event, result);
             let declared = self.ledger.versions(&place.topic, name).last().cloned();
             let is_caused = declared
                 .as_ref()
@@ -80,7 +82,8 @@ impl Effects<'_> {
         let is_asked = self.intents.any(|request| match request {
             Request::TriggerSchedule(call) => is_it(&call.topic, &call.name),
             Request::Backfill(call) => {
-                is_it(&call.topic, &call.name) && (call.from_ms..=call.to_ms).contains(&instant_ms(event))
+                is_it(&call.topic, &call.name)
+                    && (call.from_ms..=call.to_ms).contains(&instant_ms(&event.name))
             }
             // A change fires the occurrence that only its jitter holds back.
             Request::SetSchedule(call) => is_it(&call.topic, &call.name),
@@ -124,6 +127,23 @@ pub(in super::super) fn rule_of(cron: &str, zone: &str, every_ms: u64) -> Rule {
         return Rule::Every { ms: every_ms };
     }
     Rule::Cron { expression: cron.to_owned(), zone: if zone.is_empty() { "UTC" } else { zone }.to_owned() }
+}
+
+/// Returns the time between two instants of a rule that fires within a run.
+pub(in super::super) fn period_of(rule: &Rule) -> Option<i64> {
+    match rule {
+        Rule::Every { ms } => Some(*ms as i64),
+        Rule::Cron { expression, .. } => {
+            let step = expression.strip_prefix("*/")?.strip_suffix(" * * * * *")?;
+            Some(1000 * step.parse::<i64>().ok()?)
+        }
+    }
+}
+
+/// Returns the first instants of any other rule.
+pub(in super::super) fn distant_instants(rule: &Rule) -> Option<[i64; 3]> {
+    let (_, labels) = DISTANT_RULES.iter().find(|(text, _)| *rule == rule_of(text, "", 0))?;
+    Some(labels.map(label_ms))
 }
 
 /// Returns true if a version has every part that an update gives.
@@ -196,28 +216,30 @@ fn is_occurrence(name: &str, version: &Declared, event: &NewEvent) -> bool {
 }
 
 fn is_in_time(version: &Declared, event: &NewEvent) -> bool {
-    let at_ms = instant_ms(event);
+    let at_ms = instant_ms(&event.name);
     let options = version.options;
-    // The generator's expressions have a step of two or five seconds.
-    let period_ms = match &version.rule {
-        Rule::Every { ms } => *ms as i64,
-        Rule::Cron { expression, .. } => {
-            if expression.starts_with("*/2") {
-                2000
-            } else {
-                5000
-            }
+    let period_ms = period_of(&version.rule);
+    let counted = options.count.zip(version.counted_from_ms);
+    let is_instant = match period_ms {
+        Some(period_ms) => {
+            at_ms % period_ms == 0
+                && counted.is_none_or(|(count, from_ms)| at_ms < from_ms + i64::from(count) * period_ms)
+        }
+        None => {
+            distant_instants(&version.rule).is_some_and(|first| first.contains(&at_ms) || at_ms > first[2])
         }
     };
-    let counted = options.count.zip(version.counted_from_ms);
-    at_ms % period_ms == 0
-        && counted.is_none_or(|(count, from_ms)| at_ms < from_ms + i64::from(count) * period_ms)
+    is_instant
         && options.start_ms.is_none_or(|start_ms| at_ms >= start_ms)
         && options.end_ms.is_none_or(|end_ms| at_ms <= end_ms)
         && matches!(event.due, Due::At(due_ms) if (at_ms..=at_ms + options.jitter_ms as i64).contains(&due_ms))
 }
 
-fn instant_ms(occurrence: &NewEvent) -> i64 {
-    let (_, label) = occurrence.name.message_id.rsplit_once('@').expect("an occurrence names its instant");
+pub(super) fn instant_ms(occurrence: &EventName) -> i64 {
+    let (_, label) = occurrence.message_id.rsplit_once('@').expect("an occurrence names its instant");
+    label_ms(label)
+}
+
+fn label_ms(label: &str) -> i64 {
     label.parse::<jiff::Timestamp>().expect("the label is an instant").as_millisecond()
 }

@@ -7,10 +7,10 @@ use chronon_broker::api::internal::{
 };
 use chronon_broker::format::unfold;
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{EventsCommand, RecurringView, Rule};
+use chronon_core::events::{EventsCommand, RecurringView};
 
 use super::super::super::names::MIX_HOOK_TOPIC;
-use super::super::effects::{has_parts, rule_of};
+use super::super::effects::{distant_instants, has_parts, period_of, rule_of};
 use super::super::logs::{Content, Place};
 use super::Judge;
 
@@ -85,9 +85,8 @@ impl Judge<'_> {
 
     pub(super) fn backfill(&mut self, call: &Backfill, backfilled: Backfilled) {
         let count = i64::from(backfilled.published + backfilled.duplicates);
-        let is_count = |(_, view): &(Place, RecurringView)| match view.rule {
-            Rule::Every { ms } => count == call.to_ms / ms as i64 - (call.from_ms - 1) / ms as i64,
-            Rule::Cron { .. } => count <= (call.to_ms - call.from_ms) / 1000 + 1,
+        let is_count = |(_, view): &(Place, RecurringView)| {
+            count == period_of(&view.rule).map_or(0, |ms| call.to_ms / ms - (call.from_ms - 1) / ms)
         };
         let is_true = self.stored_schedules(&call.topic, &call.name).iter().any(is_count);
         self.expect_if_steady(&call.topic, is_true, || {
@@ -129,16 +128,16 @@ impl Judge<'_> {
         });
 
         let next_ms = &schedule.next_ms;
-        let is_next = match schedule.rule {
+        let is_next = match period_of(&schedule.rule) {
             _ if schedule.is_paused => next_ms.is_empty(),
-            Rule::Every { ms } if schedule.options == ScheduleOptions::default() => {
-                let ms = ms as i64;
+            _ if schedule.options != ScheduleOptions::default() => next_ms.len() <= 3,
+            Some(ms) => {
                 next_ms.len() == 3
                     && next_ms[0] % ms == 0
                     && next_ms[0] > *self.wall_ms.start()
                     && next_ms.windows(2).all(|pair| pair[1] == pair[0] + ms)
             }
-            _ => next_ms.len() <= 3,
+            None => distant_instants(&schedule.rule).is_some_and(|instants| instants == next_ms[..]),
         };
         self.expect(is_next, || format!("the next due times, not those of {schedule:?}"));
     }

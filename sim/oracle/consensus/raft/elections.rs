@@ -161,6 +161,15 @@ impl RaftModel {
         Err(Broken::new("VoteUpToDate", what))
     }
 
+    /// Checks a granted pre-vote. Candidates with stale logs seldom get further than that.
+    pub(super) fn check_pre_vote(&mut self, node: NodeId, candidate: NodeId) -> Result<(), Broken> {
+        if self.replicas.or_default(node).process.stale_askers.get(candidate) != Some(&true) {
+            return Ok(());
+        }
+        let what = format!("expected no pre-vote for a stale log, but node {candidate} got one");
+        Err(Broken::new("VoteUpToDate", what))
+    }
+
     /// Checks that the log of `node` is not ahead of that of the candidate that gets its vote.
     pub(super) fn check_up_to_date(
         &mut self,

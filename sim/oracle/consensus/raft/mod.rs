@@ -59,6 +59,8 @@ struct Process {
     status: Option<GroupStatus>,
     /// The latest term for which each voter granted a pre-vote.
     pre_votes: SmallMap<NodeId, View>,
+    /// True for each node whose last request for a pre-vote named a log behind the own one.
+    stale_askers: SmallMap<NodeId, bool>,
     /// The latest term in which each voter granted its vote.
     votes: SmallMap<NodeId, View>,
     /// The latest acknowledgement of each follower.
@@ -165,7 +167,12 @@ impl RaftModel {
                 }
                 return Trigger::Leader;
             }
-            RaftMessage::PreVote { .. } => return Trigger::PreVote,
+            RaftMessage::PreVote { last_op, last_term, .. } => {
+                let own = process.status.and_then(|status| self.log_end(&status, group, disk));
+                let is_stale = own.is_some_and(|own| (last_term, last_op) < own);
+                self.replicas.or_default(node).process.stale_askers.insert(from, is_stale);
+                return Trigger::PreVote;
+            }
             RaftMessage::AppendAccepted { op, .. } => raise(process.acks.or_default(from), (term, op)),
             RaftMessage::PreVoteReply { granted: true, .. } => {
                 raise(process.pre_votes.or_default(from), term)
@@ -261,9 +268,9 @@ impl RaftModel {
                 Ok(())
             }
             RaftMessage::CatchUp { to, .. } => group.known(to.get()),
-            RaftMessage::PreVoteReply { .. } => {
+            RaftMessage::PreVoteReply { granted, .. } => {
                 self.compared.add("PreVoteChangesNothing", 1);
-                Ok(())
+                if granted { self.check_pre_vote(node, to) } else { Ok(()) }
             }
             RaftMessage::RequestVote { last_op, last_term, transfer, .. } => {
                 self.check_vote(node, term, node, disk)?;

@@ -35,6 +35,8 @@ struct Users {
     topic: String,
     topic_id: u32,
     revision: u64,
+    /// True if the topic stays a log at its limit of bytes, as a busy Kafka topic is.
+    is_full_log: bool,
     /// Recent message ids, which later events may use again.
     ids: Vec<String>,
     /// The number of ids so far.
@@ -63,6 +65,7 @@ impl Users {
             topic: PartitionName { topic: "t", position }.encode(),
             topic_id: 1,
             revision: 0,
+            is_full_log: seed.is_multiple_of(5),
             ids: Vec::new(),
             id_count: 0,
             deliveries: Vec::new(),

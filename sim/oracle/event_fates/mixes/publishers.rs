@@ -105,14 +105,16 @@ impl Users {
                     return None;
                 };
                 let revision = rows.first().map(|row| row.revision);
+                let planned = rows.iter().flat_map(|row| &row.planned);
+                let kept = planned.filter(|_| self.one_in(3)).cloned().collect();
                 let declaration = Declaration {
                     topic,
                     schedule,
                     rule,
                     event,
                     revision,
-                    after_ms: None,
-                    kept: Vec::new(),
+                    after_ms: self.one_in(4).then(|| self.now_ms() - 150),
+                    kept,
                     transfer: None,
                 };
                 Order::Extended(ExtendedCommand::Declare(declaration))

@@ -30,6 +30,11 @@ impl Users {
         };
         let retentions = [Retention::Queue(0), Retention::Queue(3), Retention::Log, Retention::Log];
         config.set_retention(self.pick(&retentions));
+        if self.is_full_log {
+            config.set_retention(Retention::Log);
+            config.retain_bytes = Some(self.pick(&[60, 150]));
+            config.expires_unsettled = true;
+        }
         self.revision += 1;
         Some(Order::Base(EventsCommand::Open { topic: self.topic.clone(), config, id: self.topic_id }))
     }
