@@ -311,6 +311,8 @@ impl Isolation {
             (Trouble::BadEvents(Failure::Status(_)), Outlet::Stream | Outlet::Claims { .. }) => (work_ns, 0),
             (Trouble::Edited, _) => (0, 2 * SECOND),
             (Trouble::BadEvents(Failure::Status(_)) | Trouble::Filtered, _) => (work_ns / 2, 0),
+            // The answer to a scheduled webhook concerns only that one.
+            (Trouble::BadEvents(Failure::RetryAfter), _) if self.habits.intake == Intake::Webhook => (0, 0),
             // The first attempt and the first retry each begin a rest.
             (Trouble::BadEvents(Failure::RetryAfter), _) => (RETRY_AFTER_NS, RETRY_AFTER_NS),
             // First attempts may take all slots once, or until three have failed at the path.

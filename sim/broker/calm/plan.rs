@@ -248,7 +248,7 @@ impl Trouble {
         use Recall::{Expiry, MoveEndpoint, PauseGroup, PauseTopic, RemoveEndpoint, Seek};
         use Resource::{Bytes, Connections, PendingEvents, Requests};
         match draw.below(29) {
-            0..=2 => Self::BadEvents(Failure::Status(*draw.pick(&[401, 422, 500, 500, 500]))),
+            0..=2 => Self::BadEvents(Failure::Status(*draw.pick(&[401, 410, 422, 500, 500, 500]))),
             3 | 22 => Self::BadEvents(Failure::RetryAfter),
             4 | 5 => Self::BadEvents(Failure::NoAnswer),
             6 => Self::DeadPath,
@@ -332,11 +332,15 @@ impl Habits {
             Trouble::FullTopic | Trouble::FullOfIds => schedule,
             Trouble::Edited => Intake::Schedule(CatchUp::All),
             Trouble::DeadPath => Webhook,
+            Trouble::BadEvents(Failure::Status(410)) => Webhook,
+            Trouble::BadEvents(Failure::RetryAfter) if draw.coin() => Webhook,
             Trouble::Flood { .. } => Publish,
             _ => *draw.pick(&[Publish, Batch, Transact]),
         };
         let outlet = match trouble {
-            Trouble::DeadPath | Trouble::HangingReceivers { .. } => steady_endpoint,
+            Trouble::DeadPath
+            | Trouble::HangingReceivers { .. }
+            | Trouble::BadEvents(Failure::RetryAfter) => steady_endpoint,
             _ if intake == Webhook => endpoint,
             Trouble::ReceiverDown => Outlet::Endpoint { breaker: *draw.pick(&[2, 5]) },
             Trouble::Loop => Forward,
@@ -345,7 +349,6 @@ impl Habits {
             Trouble::None | Trouble::Greedy(_) | Trouble::FullTopic => {
                 *draw.pick(&[Stream, claims, Fetch, endpoint, Forward])
             }
-            Trouble::BadEvents(Failure::RetryAfter) => steady_endpoint,
             Trouble::BadEvents(Failure::NoAnswer) => {
                 *draw.pick(&[Stream, claims, steady_endpoint, steady_endpoint])
             }

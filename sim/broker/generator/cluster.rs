@@ -12,7 +12,7 @@ use chronon_broker::api::internal::{
 use chronon_core::placement::Change;
 use chronon_core::types::NodeId;
 
-use super::super::names::MIX_TOPICS;
+use super::super::names::{MIX_TOPICS, NEVER_MS};
 use super::scene::Scene;
 
 pub(super) fn get_clock(_: &mut Scene<'_>) -> Option<GetClock> {
@@ -74,7 +74,13 @@ pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
                 schedule.event.ordering_key = scene.text(&["k0", "k1", "k2"])
             }
             BackupRecord::Event(saved) => {
-                saved.kafka_offset = saved.kafka_offset.map(|offset| offset + skipped)
+                saved.kafka_offset = saved.kafka_offset.map(|offset| offset + skipped);
+                // The backup of an event that has fallen due since, and may have expired.
+                if saved.due_ms >= NEVER_MS && saved.planned_by.is_empty() && scene.draw.coin() {
+                    saved.due_ms = scene.recent_ms();
+                    saved.ttl_ms = Some(2500);
+                    saved.expires_ms = Some(saved.due_ms + 2500);
+                }
             }
             BackupRecord::Kafka(KafkaRecord::Bounds { start, end, .. }) => {
                 *start += skipped;

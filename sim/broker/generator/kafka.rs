@@ -227,14 +227,23 @@ fn batch(scene: &mut Scene<'_>, partition: &TopicPartition, is_transactional: bo
 
 fn settings(scene: &mut Scene<'_>) -> Vec<(String, Option<String>)> {
     let unique = (100_000 + scene.serial()).to_string();
-    let choices: [(&str, &[&str]); 6] = [
+    let choices: [(&str, &[&str]); 7] = [
         ("cleanup.policy", &["compact", "delete", "compact,delete"]),
         ("retention.ms", &["3000", &unique]),
         ("retention.bytes", &["600", &unique]),
         ("delete.retention.ms", &["0", "1000"]),
         ("min.cleanable.dirty.ratio", &["0.01"]),
+        ("max.compaction.lag.ms", &["5000", &unique]),
         ("segment.ms", &[&unique]),
     ];
+    if scene.one_in(5) {
+        let lagging = [
+            ("cleanup.policy", "compact"),
+            ("min.compaction.lag.ms", "3000"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+        ];
+        return lagging.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+    }
     let mut settings = Vec::new();
     for (key, values) in choices {
         if scene.one_in(4) {

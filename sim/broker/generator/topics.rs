@@ -122,7 +122,10 @@ pub(super) fn set_endpoint(scene: &mut Scene<'_>) -> Option<SetEndpoint> {
         attempts_max: scene.maybe(2, &[0, 1, 3]),
         backoff: scene.maybe_span(2, &[50, 200]),
         backoff_max: scene.maybe_span(1, &[1000, 2000]),
-        secrets: if scene.one_in(3) { vec![secret] } else { Vec::new() },
+        secrets: [secret, format!("whsec_{serial:036}")]
+            .into_iter()
+            .take(*scene.draw.pick(&[0, 0, 0, 1, 2]))
+            .collect(),
         rate_per_s: scene.maybe(4, &[0, 10, 100]),
         breaker_failures: scene.maybe(4, &[0, 2, 10]),
         headers: (!forwards && scene.one_in(3))

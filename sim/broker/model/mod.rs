@@ -106,8 +106,12 @@ impl Model {
             self.ledger.note_new_children(&self.logs, &before);
         }
         if init.group != self.logs.catalog_group {
+            let clocks = (0..self.clock_leads.len())
+                .map(|machine| *self.wall_range(now, machine, WorldTime::ZERO).end());
+            let entry_ms = (entry.header().timestamp().as_nanos() / MILLISECOND) as i64;
             let mut effects = Effects {
                 now,
+                wall_ms_max: clocks.fold(entry_ms, i64::max),
                 group: init.group,
                 window: Window { logs: &self.logs, since: now },
                 intents: &mut self.intents,

@@ -189,6 +189,11 @@ impl History {
                 ExtendedCommand::Replace { event, .. },
                 ExtendedAnswer::Replaced { published: Published::Accepted { offset, .. }, cancelled },
             ) => (&event.name, Some(*offset), cancelled),
+            (_, ExtendedAnswer::Replaced { published, cancelled }) if !cancelled.is_empty() => {
+                return Err(untrue(format!(
+                    "expected a replacement that got {published:?} to cancel nothing, but it cancelled {cancelled:?}"
+                )));
+            }
             (
                 ExtendedCommand::Replace { event, rearms: true, .. },
                 ExtendedAnswer::Replaced { published: Published::Duplicate { .. }, .. },

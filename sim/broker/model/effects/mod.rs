@@ -22,13 +22,15 @@ use super::ledger::{Act, Ledger};
 use super::logs::{Executed, Place};
 use super::window::Window;
 use crate::oracle::decode::events::{is_tagged, open};
-use crate::time::WorldTime;
+use crate::time::{MILLISECOND, WorldTime};
 pub(super) use groups::is_chosen;
 pub(super) use schedules::{distant_instants, has_parts, period_of, rule_of};
 
 /// The check of one entry of an `events` group.
 pub(super) struct Effects<'a> {
     pub now: WorldTime,
+    /// The latest time that any clock or the entry itself has shown, in milliseconds since the Unix epoch.
+    pub wall_ms_max: i64,
     pub group: GroupId,
     /// The states before and after the entry.
     pub window: Window<'a>,
@@ -245,16 +247,26 @@ impl Effects<'_> {
                 });
                 self.require(is_caused, || format!("partition {} has executed {command:?}", place.id));
             }
-            (LogCommand::Compact { log, .. }, _) => {
+            (LogCommand::Compact { log, superseded, .. }, _) => {
                 let Some(place) = self.place(&log.topic) else { return };
-                let versions = self.window.logs.all_versions(&place.topic);
-                let mut policies =
-                    versions.iter().filter_map(|entry| entry.layout.settings.get("cleanup.policy"));
-                let is_caused = policies.any(|policy| policy.contains("compact"));
+                let is_caused = self.may_compact(&place, superseded);
                 self.require(is_caused, || format!("partition {} has executed {command:?}", place.id));
             }
             _ => {}
         }
+    }
+
+    /// Returns true if some version of the topic compacts records of this age.
+    fn may_compact(&self, place: &Place, superseded: &[u64]) -> bool {
+        let newest = superseded.last().and_then(|seq| self.window.kept_at(place, *seq));
+        let age_ms =
+            newest.map_or(i64::MAX, |row| self.wall_ms_max - (row.at.as_nanos() / MILLISECOND) as i64);
+        self.window.logs.all_versions(&place.topic).iter().any(|entry| {
+            let settings = &entry.layout.settings;
+            let lag_ms = settings.get("min.compaction.lag.ms").and_then(|text| text.parse().ok());
+            settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+                && lag_ms <= Some(age_ms)
+        })
     }
 
     /// Returns the partition that this group knows by `name`, if it belongs to the generator.

@@ -12,7 +12,7 @@ use chronon_core::events::{
 };
 use chronon_core::types::GroupId;
 
-use super::super::intents::own_meta;
+use super::super::intents::{own_meta, restores};
 use super::super::logs::{Content, Place, number_of};
 use super::super::refusals::is_scheduled;
 use super::super::settings::has_limits;
@@ -199,8 +199,10 @@ impl Judge<'_> {
                 number_of(*id) > number_of(saved.partition_id) && !matches!(verdict, Published::Refused(_))
             });
             self.expect(is_restored || may_be_left_out, || format!("the restore of {saved:?}"));
-            if is_restored && !self.call.has_rival {
+            if is_restored {
                 self.restored_expiry(saved);
+            }
+            if is_restored && !self.call.has_rival {
                 self.restored_apart(call, saved);
             }
         }
@@ -234,8 +236,19 @@ impl Judge<'_> {
         let copies = self.ledger.events.get(saved.event.payload.as_slice()).into_iter().flatten();
         let mut copies =
             copies.filter(|(topic, _)| *topic == saved.topic).filter_map(|(_, event)| event.as_ref());
-        let Some(copy) =
-            copies.rfind(|copy| copy.name == saved.event.name && copy.due == Due::At(saved.due_ms))
+        // Other restores may have copied it too, with the times of their own backups.
+        let is_again =
+            |request: &&Request| matches!(request, Request::Restore(other) if restores(other, &saved.topic));
+        if self.intents.requests().filter(is_again).count() > 1 {
+            return;
+        }
+        let number = self.window.logs.catalog().topic(&saved.topic).map(|entry| entry.topic.number);
+        let last =
+            self.ledger.verdicts.get(saved.event.payload.as_slice()).and_then(|verdicts| verdicts.last());
+        let is_its_copy =
+            matches!(last, Some((id, Published::Accepted { .. })) if Some(number_of(*id)) == number);
+        let Some(copy) = copies
+            .rfind(|copy| is_its_copy && copy.name == saved.event.name && copy.due == Due::At(saved.due_ms))
         else {
             return;
         };
