@@ -13,14 +13,15 @@ use chronon_core::events::internal::Encoding;
 use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
 use chronon_core::model::{Form, PartitionName};
 use chronon_core::node::Freshness;
-use chronon_core::types::{GroupId, Op};
+use chronon_core::placement::PlacementError;
+use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, Op};
 
 use crate::api::internal::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
 use crate::format::blamed_field;
 use crate::scheduler::Failure;
 use crate::shared::Shared;
 use crate::task::{Catch, Context, Next, Step, refused};
-use crate::units::{u32_of, usize_of};
+use crate::units::{u32_of, u64_of, usize_of};
 
 /// Topics by name.
 type Listing = Arc<Vec<Arc<KnownTopic>>>;
@@ -226,6 +227,15 @@ fn layout_refusal(name: &str, error: LayoutError) -> Refused {
             Refused::blaming(blamed_field(&error.into()), why)
         }
         LayoutError::Pending | LayoutError::OtherRevision => Refused::Unavailable(error.to_string()),
+        LayoutError::Placement(PlacementError::NoRoom { groups, replicas, nodes })
+            if nodes >= u64::from(replicas)
+                && groups * u64::from(replicas) <= nodes * u64_of(NODE_REPLICAS_MAX) =>
+        {
+            Refused::invalid(format!(
+                "cannot give each partition a group of its own: too few nodes are ready for {replicas} replicas, because a \
+             node has just joined or has lost its disk, or a zone is full; see `chronon cluster status`, and try again"
+            ))
+        }
         other => Refused::invalid(other.to_string()),
     }
 }

@@ -58,7 +58,7 @@ pub(super) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
         if let Some((below, Done { events, bytes, ended })) = compacted.flatten() {
             planner.compacted(reason, below);
             if let Some(excess) = overlong.filter(|_| reason == Reason::Overlong) {
-                planner.copied(excess, u64_of(bytes));
+                planner.copied(excess, u64_of(events), u64_of(bytes));
             }
             cx.report(Report::Compacted { group, below, events, ended, reason })?;
         }

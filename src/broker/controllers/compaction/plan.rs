@@ -102,8 +102,9 @@ impl Planner {
 
     /// Notes the size of the copies from the excess of an overlong archive. A survey counts only payloads, so
     /// they may take as much as was freed. The excess must then double first, or they would be moved without end.
-    pub(super) fn copied(&mut self, excess: Overlong, bytes: u64) {
-        let is_futile = bytes > excess.chunks * u64::from(self.archiving.chunk_bytes) / 2;
+    pub(super) fn copied(&mut self, excess: Overlong, events: u64, bytes: u64) {
+        let is_futile =
+            bytes + events * EVENT_OVERHEAD_BYTES > excess.chunks * u64::from(self.archiving.chunk_bytes) / 2;
         self.futile_chunks = if is_futile { excess.chunks } else { 0 };
     }
 
@@ -190,7 +191,7 @@ mod tests {
         let mut planner = planner();
         let mut plans = |chunks| {
             let survey = planner.plan(Duration::ZERO, Some(cut(chunks)), &[], false);
-            survey.inspect(|_| planner.copied(cut(chunks), 16 << 20)).is_some()
+            survey.inspect(|_| planner.copied(cut(chunks), 1 << 15, 8 << 20)).is_some()
         };
         assert_eq!([16, 16, 31, 32, 16].map(&mut plans), [true, false, false, true, true]);
     }
