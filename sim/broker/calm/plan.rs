@@ -171,7 +171,9 @@ impl Plan {
             }
             CalmTrial::HangingReceivers => {
                 plan.add(
-                    Trouble::HangingReceivers { timeout_ns: *draw.pick(&[SECOND / 10, 2 * SECOND]) },
+                    Trouble::HangingReceivers {
+                        timeout_ns: *draw.pick(&[SECOND / 10, 2 * SECOND, 3 * SECOND]),
+                    },
                     1,
                     draw,
                 );

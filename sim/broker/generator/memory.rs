@@ -86,7 +86,7 @@ impl Memory {
             (_, Response::DeleteTopic(_)) => {
                 let has_backup = self.backups.contains_key(focus);
                 let next = if has_backup { "Restore" } else { *draw.pick(&["CreateTopic", "CreateLog"]) };
-                return self.continue_with(&[next], focus);
+                return self.sequels.push_front((next, focus));
             }
             // Other brokers may still know an earlier topic of the name, or fewer partitions.
             (_, Response::CreateTopic(_) | Response::SplitTopic(_) | Response::Restore(_)) => {

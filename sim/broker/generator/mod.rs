@@ -117,11 +117,17 @@ impl Generator {
         if !moment.logs.is_activated() {
             return Vec::new();
         }
+        // A topic must come back before all brokers have learned of its deletion.
+        let is_urgent = matches!(self.memory.sequels.front(), Some(("CreateTopic" | "CreateLog", _)));
         let is_due = moment.now >= self.calls_at;
         if moment.is_healed {
             return if is_due { self.sweep(moment) } else { Vec::new() };
         }
-        let mut calls = if is_due { self.burst(&mut moment) } else { Vec::new() };
+        let mut calls = if is_due || is_urgent && self.open.len() < OPEN_MAX {
+            self.burst(&mut moment)
+        } else {
+            Vec::new()
+        };
         self.aim_at_transitions(&moment, &mut calls);
         calls
     }
@@ -449,7 +455,16 @@ const THEMES: [&[&str]; 9] = [
         "RemoveEndpoint",
     ],
     &["Publish", "ReplaceEvent", "ReplaceEvent", "RescheduleEvents", "CancelEvents", "InspectEvent"],
-    &["SplitTopic", "PublishBatch", "PublishBatch", "Claim", "Subscribe", "SetCredits", "DeleteTopic"],
+    &[
+        "SplitTopic",
+        "PublishBatch",
+        "PublishBatch",
+        "Claim",
+        "Subscribe",
+        "SetCredits",
+        "DeleteTopic",
+        "Fetch",
+    ],
     &["PublishBatch", "PublishBatch", "AlterTopic", "SetSchedule", "Backup"],
     &[
         "PublishBatch",
@@ -461,7 +476,17 @@ const THEMES: [&[&str]; 9] = [
         "ListEvents",
         "BeginTransaction",
     ],
-    &["ConfigureLog", "Produce", "Produce", "Fetch", "ListOffset", "InitProducer", "Claim", "TruncateLog"],
+    &[
+        "ConfigureLog",
+        "Produce",
+        "Produce",
+        "Fetch",
+        "ListOffset",
+        "InitProducer",
+        "Claim",
+        "TruncateLog",
+        "DeleteTopic",
+    ],
     &[
         "EnableAccess",
         "CreateToken",

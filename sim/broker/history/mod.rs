@@ -198,6 +198,10 @@ impl History {
         self.logs.have_all_schema_3()
     }
 
+    pub(crate) fn are_partitions_activated(&self) -> bool {
+        self.logs.are_partitions_activated()
+    }
+
     pub(crate) fn mapped(&mut self, map: &Arc<Map>) {
         self.nodes.mapped(map, &mut self.findings);
         self.logs.note_retired(map);

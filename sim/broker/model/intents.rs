@@ -42,6 +42,8 @@ impl Intents {
     /// Removes a call that can have no further effect.
     pub(super) fn end(&mut self, call: CallId, request: &Request, result: &Result<Response, Refused>) {
         let is_over = match result {
+            // A job that loses its right may have a command on its way.
+            Err(_) if matches!(request, Request::RedriveMatching(_)) => false,
             Ok(_) | Err(Refused::Unauthenticated(_) | Refused::Denied(_) | Refused::OverQuota { .. }) => true,
             Err(Refused::Unavailable(_)) => false,
             // Other calls go to several partitions, and report the first of their failures.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use chronon_broker::records::Records;
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::catalog::access::{AccessQuery, AccessState};
-use chronon_core::catalog::{CatalogQuery, PARTITIONS_MAX, TopicEntry};
+use chronon_core::catalog::{CatalogQuery, PARTITIONS_MAX, TopicChange, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::internal::{Command, EventData};
 use chronon_core::events::{EventsState, LogCommand, PublishedEvents, Stored};
@@ -115,7 +115,7 @@ impl Logs {
             }
         }
         if init.group == self.catalog_group && !executed.is_empty() {
-            self.note_catalog(now, executed.len() > 1);
+            self.note_catalog(now, &executed);
         }
         executed
     }
@@ -204,16 +204,19 @@ impl Logs {
         Some(Content::Event(Box::new(EventData::from_parts(event, fields.get(stored.item)))))
     }
 
-    fn note_catalog(&mut self, now: WorldTime, is_batch: bool) {
+    fn note_catalog(&mut self, now: WorldTime, executed: &[Executed]) {
         let state = self.replicas[&self.catalog_group].executor.state();
         let topics = read_topics(state);
         let access = read_access(state, &self.catalog().access);
         let is_same = topics == self.catalog().topics && Arc::ptr_eq(&access, &self.catalog().access);
-        if is_same {
+        // Two changes of a topic may undo each other.
+        let changes =
+            executed.iter().filter(|command| TopicChange::from_body(command.body.as_slice()).is_some());
+        if is_same && changes.count() < 2 {
             return;
         }
         self.numbered.extend(topics.values().map(|entry| (entry.topic.number, entry.clone())));
-        self.catalogs.push(now, Arc::new(Catalog { topics, access, is_batch }));
+        self.catalogs.push(now, Arc::new(Catalog { topics, access, is_batch: executed.len() > 1 }));
     }
 }
 

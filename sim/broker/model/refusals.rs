@@ -209,8 +209,9 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
                 [entry.topic.partitions, entry.layout.planned_count(entry.topic.partitions)]
             });
             let first = call.from.or_else(|| counts.next());
-            counts.any(|count| Some(count) != first)
+            counts.any(|count| Some(count) != first) || is_dedicated(window, &call.topic)
         }
+        R::GrowLog(call) if is_dedicated(window, &call.topic) => true,
         R::GrowLog(call) => {
             let mut layouts = window.versions(&call.topic).into_iter().flatten().map(|entry| &entry.layout);
             layouts.any(|layout| !layout.pending.is_empty())
@@ -340,6 +341,11 @@ pub(super) fn has_options(options: &GroupOptions, request: &GroupRequest) -> boo
 
 pub(super) fn is_scheduled(status: EventStatus) -> bool {
     status == EventStatus::Scheduled
+}
+
+/// Returns true if a new partition needs a new group. The model does not follow the nodes' room for one.
+fn is_dedicated(window: Window<'_>, topic: &str) -> bool {
+    window.versions(topic).into_iter().flatten().any(|entry| entry.layout.dedicated.is_some())
 }
 
 /// Returns the topics that match one of the patterns.

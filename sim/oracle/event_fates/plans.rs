@@ -6,7 +6,9 @@
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::internal::Declaration;
-use chronon_core::events::{EventsAnswer, EventsCommand, ExtendedAnswer, NewEvent, Published, RecurringView};
+use chronon_core::events::{
+    EventName, EventsAnswer, EventsCommand, ExtendedAnswer, NewEvent, Published, RecurringView,
+};
 use chronon_core::types::Op;
 
 use super::Compared;
@@ -26,6 +28,8 @@ struct Schedule {
     wants_from: u64,
     /// The due time of each occurrence in nanoseconds, by offset.
     planned: SortedMap<u64, u64>,
+    /// The offset of each of their names. A user may publish another event under one.
+    offsets: SortedMap<EventName, u64>,
 }
 
 impl Plans {
@@ -50,6 +54,7 @@ impl Plans {
                     is_paused: false,
                     wants_from: 0,
                     planned: SortedMap::new(),
+                    offsets: SortedMap::new(),
                 });
                 // A redundant pause or resume changes nothing. The revision alone does not show
                 // this, because one entry may change a schedule twice.
@@ -64,6 +69,7 @@ impl Plans {
                     is_paused,
                     wants_from: now,
                     planned: SortedMap::new(),
+                    offsets: SortedMap::new(),
                 };
                 Ok(())
             }
@@ -84,6 +90,11 @@ impl Plans {
                             Published::Accepted { offset, due_ms } => Some((*offset, nanos(*due_ms))),
                             Published::Duplicate { .. } | Published::Refused(_) => None,
                         }));
+                        for (event, result) in events.iter().zip(published) {
+                            if let Published::Accepted { offset, .. } = result {
+                                known.offsets.insert(event.name.clone(), *offset);
+                            }
+                        }
                         // If that time has passed, the next wake-up requests the plan.
                         known.wants_from = half_of(events, published, *until_ms).max(now + 1);
                         Ok(())
@@ -128,7 +139,7 @@ impl Plans {
     /// not withdraw.
     pub(super) fn check_declaration(
         &mut self,
-        Declaration { topic, schedule, after_ms, transfer, .. }: &Declaration,
+        Declaration { topic, schedule, after_ms, transfer, kept: kept_names, .. }: &Declaration,
         answer: &ExtendedAnswer,
         kept: impl Iterator<Item = u64>,
         now: u64,
@@ -137,6 +148,7 @@ impl Plans {
         let mut staying: Vec<u64> = kept.collect();
         if let Some(known) = self.0.get_mut(&(topic.clone(), schedule.clone())) {
             expected_ms = expected_ms.min(known.until_ms);
+            staying.extend(kept_names.iter().filter_map(|name| known.offsets.get(name)));
             known.planned.retain(|offset, _| !staying.contains(offset));
             staying.extend(known.planned.iter().filter(|(_, due)| **due <= now).map(|(offset, _)| offset));
         }

@@ -338,8 +338,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     fn note_upgrade(&mut self) {
         let has_old_build = self.has_old_build();
+        let will_activate =
+            self.config.protocol < ProtocolVersion::LATEST && !has_old_build && !self.has_lost_member();
         if let Some(brokers) = &mut self.brokers {
-            brokers.users.is_upgrading = has_old_build && self.stage == Stage::Faults;
+            // A primary may not have heard of the last node's new build yet.
+            let awaits_schema = will_activate && !brokers.users.history.are_partitions_activated();
+            brokers.users.is_upgrading = awaits_schema || has_old_build && self.stage == Stage::Faults;
         }
     }
 

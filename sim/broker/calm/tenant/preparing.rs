@@ -39,6 +39,11 @@ impl Tenant {
             config.dedup_ids_max = ID_WINDOW_S;
             config.dedup_window = Nanos::from_secs(ID_WINDOW_S);
         }
+        if self.habits.trouble == Trouble::Edited {
+            // Deduplication must not hide an occurrence that is planned again.
+            config.kept_max = 0;
+            config.dedup_window = Nanos::from_secs(3);
+        }
         calls.push(match self.habits.intake {
             Intake::Webhook => self.webhook(Label::Scout(KEYS as u64), 0).into(),
             _ => create(self.topic.clone(), self.habits.partitions, config),

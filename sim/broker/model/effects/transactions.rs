@@ -18,6 +18,8 @@ impl Effects<'_> {
         result: &AppendVerdict,
     ) {
         let verdicts = self.ledger.appends.entry(batch.bytes.as_slice().to_vec()).or_default();
+        // A partition confirms a repeated batch without staging it, even after its transaction.
+        let is_repeated = verdicts.iter().any(|(id, verdict)| *id == place.id && verdict.is_ok());
         verdicts.push((place.id, result.clone()));
         if result.is_err() {
             return;
@@ -35,6 +37,7 @@ impl Effects<'_> {
         self.require(sender.is_some(), || format!("partition {} has appended {batch:?}", place.id));
         if let Some(number) = transaction
             && let Some(Some(id)) = sender
+            && !is_repeated
         {
             self.enrol(number, Author::Kafka(id));
         }

@@ -5,6 +5,7 @@ use chronon_broker::api::internal::{
     Membership, PauseGroup, RedriveMatching, Request, Resolution, ResolveDead, SeekGroup, Settle,
     Settlements, Sought,
 };
+use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{
     DeadView, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId,
     GroupOptions, MemberId, Mode, Settled, Settlement, Start,
@@ -54,6 +55,7 @@ impl Judge<'_> {
     }
 
     pub(super) fn alter_group(&mut self, call: &AlterGroup) {
+        self.has_no_endpoint(&call.topic, &call.group);
         self.in_every_partition(&call.topic, |act| {
             matches!(&act.command, EventsCommand::AlterGroup { group, change, .. } if *group == call.group && *change == call.change)
         });
@@ -80,6 +82,7 @@ impl Judge<'_> {
     }
 
     pub(super) fn delete_group(&mut self, call: &DeleteGroup, deleted: DeletedGroup) {
+        self.has_no_endpoint(&call.topic, &call.group);
         let mut logged = DeletedGroup::default();
         for place in self.window.lasting_places(&call.topic) {
             let mut is_gone = self.window.groups(&place, &call.group).contains(&None);
@@ -138,6 +141,13 @@ impl Judge<'_> {
                 self.renewed(&call.membership, settlements.ack_timeout);
             }
         }
+    }
+
+    /// Checks that a call has not changed the consumer group of an endpoint.
+    fn has_no_endpoint(&mut self, topic: &str, group: &str) {
+        let Some(name) = group.strip_prefix(ENDPOINT_GROUP_PREFIX) else { return };
+        let was_absent = self.window.endpoints(topic, name).contains(&None);
+        self.expect(was_absent, || format!("a refusal, since {group} belongs to an endpoint"));
     }
 
     /// An operator may have shortened the lease, so a renewal tells its length, unless that cannot be read.

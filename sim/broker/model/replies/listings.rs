@@ -139,6 +139,10 @@ impl Judge<'_> {
             let seq = seq.or(found.map(|row| row.rank.2)).unwrap_or(u64::MAX);
             let row = by_position(event.partition.id, seq, event.offset);
             self.row(&expected, row, event);
+            // `row` accepts an event without a position only if its topic was deleted meanwhile.
+            if seq == u64::MAX {
+                continue;
+            }
             let last = last_rows.insert(row.partition_id, row);
             self.expect(last < Some(row), || format!("ascending positions, not {row:?} after {last:?}"));
             expected.required.remove(&row);
