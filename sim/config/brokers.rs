@@ -124,6 +124,8 @@ impl BrokerSetup {
         let schedules = (0..schedule_count).map(|_| draw_cron(&mut draw)).collect();
         let kafka =
             KafkaUser::draw(&mut draw, features.has(Feature::Kafka), features.has(Feature::Transactions));
+        // A member that has lost its disk never reports its new build.
+        let may_keep_old_schema = world.protocol < ProtocolVersion::LATEST && world.has(Feature::Wipes);
         let mut setup = Self {
             placement: None,
             groups,
@@ -152,7 +154,7 @@ impl BrokerSetup {
             node_changes: Vec::new(),
             edge_events: 0,
             access: features.has(Feature::Access),
-            customer: draw.below(4) == 0 && !features.keeps_old_builds,
+            customer: draw.below(4) == 0 && !features.keeps_old_builds && !may_keep_old_schema,
             kafka_late_ppm: if kafka.is_empty() { 0 } else { *draw.pick(&[20_000, 100_000, 250_000]) },
             kafka,
             generator: None,

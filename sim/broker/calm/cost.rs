@@ -106,8 +106,8 @@ mod tests {
             spend(invariant, "bytes", spent, 10, &mut findings);
             (findings.violations.len(), findings.counts.usage.waivers.len())
         };
-        assert_eq!(violations("LogCost", 10), (0, 0));
-        assert_eq!(violations("LogCost", 11), (1, 0));
+        assert_eq!(violations("UnlistedCost", 10), (0, 0));
+        assert_eq!(violations("UnlistedCost", 11), (1, 0));
         for (invariant, (factor, _)) in KNOWN_FAILURES.iter() {
             assert_eq!(violations(invariant, 10), (0, 0));
             assert_eq!(violations(invariant, 10 * factor), (0, 1));

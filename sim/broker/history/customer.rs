@@ -145,7 +145,6 @@ impl Customer {
         &mut self,
         request: &Request,
         result: &Result<Response, Refused>,
-        is_activated: bool,
         findings: &mut Findings,
     ) {
         if let Ok(Response::ListScheduled(_) | Response::ListDead(_) | Response::DescribeEvents(_)) = result {
@@ -176,8 +175,7 @@ impl Customer {
                         schedule.is_refused = true;
                         findings.check(
                             "ValidAccepted",
-                            call.options.end_ms.is_some() && why.contains("never fires")
-                                || !is_activated && why.contains("needs schema 2"),
+                            call.options.end_ms.is_some() && why.contains("never fires"),
                             || format!("expected a valid schedule not to be called invalid, but got {why}"),
                         );
                     }

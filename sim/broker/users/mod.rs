@@ -449,8 +449,7 @@ impl Scene<'_> {
         } else if open.caller == Caller::Kafka {
             turn.history.kafka_answered((call, &request), &result);
         } else if open.caller == Caller::Customer {
-            let is_activated = turn.history.are_partitions_activated();
-            turn.history.customer.answered(&request, &result, is_activated, &mut turn.history.findings);
+            turn.history.customer.answered(&request, &result, &mut turn.history.findings);
         } else if open.caller == Caller::NodeOperator {
             turn.history.nodes.answered(&result, &mut turn.history.findings, &mut turn.history.marks);
         } else if open.caller == Caller::EdgePublisher {
