@@ -8,7 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Summary};
 use chronon_core::events::{EventsQuery, EventsView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
@@ -16,14 +18,18 @@ use chronon_core::types::{GroupId, Op};
 use crate::api::internal::{KnownTopic, Refused, topic_of};
 use crate::report::{GroupSurvey, Report};
 use crate::task::{Context, Next, Step};
-use crate::{coordination, topics};
+use crate::topics;
 
 /// Keeps the broker's cache of the catalog close to the local replica.
 pub(super) fn follow_catalog(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat((None, Seen::default()), |cx, (listed, seen)| {
         let applied = catalog_version(cx, seen)?;
         if applied != *listed && cx.attempt("read the catalog", topics::list_stale)?.is_some() {
-            *listed = applied;
+            // A replica that lags is read again.
+            let (wanted_op, _) = *seen;
+            if Some(cx.once(|shared| shared.catalog.version())?) >= wanted_op {
+                *listed = applied;
+            }
         }
         cx.sleep(cx.config().timeouts.reconcile / 2)?;
         Ok(Next::Again)
@@ -120,24 +126,32 @@ pub(super) fn survey(cx: &mut Context<'_>) -> Step<()> {
     Ok(())
 }
 
-/// The catalog's op at the last call of [`catalog_version`], and its result.
+/// The catalog's op that the last result of [`catalog_version`] reflects, and that result.
 type Seen = (Option<u64>, Option<(bool, u64)>);
 
 /// Returns a value that changes soon after any topic does. That is the catalog's op, until the heartbeats
 /// and offsets of Kafka groups begin to raise it all the time.
 fn catalog_version(cx: &mut Context<'_>, (op, version): &mut Seen) -> Step<Option<(bool, u64)>> {
     let (applied, asks) = cx.once(|shared| (shared.catalog_op(), shared.access.is_active))?;
-    if std::mem::replace(op, applied) != applied {
-        let summary = if asks {
-            cx.attempt("read the catalog", |cx| coordination::summary(cx, Freshness::Stale))?
-        } else {
-            None
-        };
-        let counted =
-            summary.filter(|summary| summary.revision > 0).map(|summary| (true, summary.catalog_changes));
-        *version = counted.or(applied.map(|op| (false, op)));
+    if *op < applied {
+        let summary = if asks { cx.attempt("read the catalog", stale_summary)? } else { None };
+        *op = applied;
+        *version = applied.map(|op| (false, op));
+        if let Some((read_at, summary)) = summary.filter(|(_, summary)| summary.revision > 0) {
+            // Under placement, `applied` may be that of a replica that is ahead of the one which has answered.
+            *op = Some(read_at.get());
+            *version = Some((true, summary.catalog_changes));
+        }
     }
     Ok(*version)
+}
+
+fn stale_summary(cx: &mut Context<'_>) -> Step<(Op, Summary)> {
+    let query = || BuiltinQuery::coordinator(&CoordinatorQuery::Summary);
+    cx.query((cx.placement().catalog, Freshness::Stale), query, |view| match view.coordinator() {
+        Some(Ok(CoordinatorAnswer::Summary(summary))) => Ok(summary),
+        _ => Err(Refused::unexpected(&view)),
+    })
 }
 
 fn reconcile(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
