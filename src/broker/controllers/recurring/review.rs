@@ -31,7 +31,7 @@ pub(super) struct Review {
     reviewed: usize,
     /// An op of the group that `schedules` reflects.
     listed_at: Option<Op>,
-    /// Schedules that need no further review, by topic and name, with the revision and the zone table
+    /// Schedules that need no further review, by topic and name, with the version and the zone table
     /// for which that holds. This keeps the primary from replacing a plan again and again when the
     /// partition refuses one of its occurrences. Each review carries over those that still exist.
     settled: Settled,
@@ -39,7 +39,27 @@ pub(super) struct Review {
 }
 
 type Exceptions = Arc<Vec<(i64, Exception)>>;
-type Settled = PersistentMap<(String, String), (Op, Arc<str>)>;
+type Settled = PersistentMap<(String, String), (Version, Arc<str>)>;
+
+/// The state of a schedule that a review has dealt with.
+#[derive(Clone, Copy)]
+enum Version {
+    /// Every plan of this revision.
+    Revision(Op),
+    /// The plan that ends at `until_ms`.
+    Plan { revision: Op, until_ms: i64 },
+}
+
+impl Version {
+    fn covers(self, schedule: &RecurringView) -> bool {
+        match self {
+            Self::Revision(revision) => revision == schedule.revision,
+            Self::Plan { revision, until_ms } => {
+                revision == schedule.revision && until_ms == schedule.until_ms
+            }
+        }
+    }
+}
 
 impl Review {
     /// Makes the next review due at once, as it is when this node starts to lead the group.
@@ -64,13 +84,13 @@ impl Review {
         let all = Arc::clone(&self.schedules);
         let step = &all[self.reviewed..all.len().min(self.reviewed + STEP_SCHEDULES)];
         let key = |schedule: &RecurringView| (schedule.topic.clone(), schedule.name.clone());
-        let revisions = cx.each(step, |cx, schedule| match self.settled_before.get(&key(schedule)) {
-            Some((revision, of)) if *revision == schedule.revision && *of == table => Ok(Some(*revision)),
+        let versions = cx.each(step, |cx, schedule| match self.settled_before.get(&key(schedule)) {
+            Some((version, of)) if version.covers(schedule) && *of == table => Ok(Some(*version)),
             _ => review(cx, group, schedule),
         })?;
-        for (schedule, revision) in step.iter().zip(revisions.iter()) {
-            if let Some(revision) = revision {
-                self.settled.insert(key(schedule), (*revision, Arc::clone(&table)));
+        for (schedule, version) in step.iter().zip(versions.iter()) {
+            if let Some(version) = version {
+                self.settled.insert(key(schedule), (*version, Arc::clone(&table)));
             }
         }
         self.reviewed += step.len();
@@ -94,17 +114,19 @@ fn list(cx: &mut Context<'_>, group: GroupId) -> Step<Arc<Vec<RecurringView>>> {
     Ok(schedules)
 }
 
-/// Returns the schedule's revision if that needs no further review.
-fn review(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Step<Option<Op>> {
+/// Returns the schedule's version if that needs no further review.
+fn review(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Step<Option<Version>> {
     match verdict(cx, schedule)? {
-        Ok(Verdict::Keep | Verdict::Wait) => Ok(None),
+        Ok(Verdict::Keep) => {
+            Ok(Some(Version::Plan { revision: schedule.revision, until_ms: schedule.until_ms }))
+        }
+        Ok(Verdict::Wait) => Ok(None),
         Ok(Verdict::Replace) => match replace(cx, group, schedule).catch()? {
-            Ok(revision) => Ok(revision),
+            Ok(revision) => Ok(revision.map(Version::Revision)),
             Err(error) => notify(cx, schedule, ScheduleNotice::PlanNotReplaced(error)).map(|()| None),
         },
-        Err(why) => {
-            notify(cx, schedule, ScheduleNotice::RuleUnreadable(why)).map(|()| Some(schedule.revision))
-        }
+        Err(why) => notify(cx, schedule, ScheduleNotice::RuleUnreadable(why))
+            .map(|()| Some(Version::Revision(schedule.revision))),
     }
 }
 
