@@ -72,7 +72,7 @@ const PURGE_EVERY: Duration = Duration::from_secs(1);
 /// The process is nearly idle while it uses less than one core divided by this.
 const IDLE_SHARE: u32 = 20;
 
-/// The name, number and value of each mimalloc option that differs from its default.
+/// The name, number and value of each mimalloc option that matters to a node.
 ///
 /// The bindings do not name these options. The numbers are positions in `mi_option_e` of mimalloc 3
 /// (`include/mimalloc.h`), and a test of `--version` checks them. mimalloc reads both values at every
@@ -82,7 +82,7 @@ const OPTIONS: [(&str, mi_option_t, c_long); 2] = [
     // between log truncations. Otherwise each page of the log is mapped and zeroed again, which
     // costs a tenth of the time of batch publishing.
     ("purge_delay", 15, 10_000),
-    // Returns memory only in whole huge pages (2 MiB), so that they are not split. A device writes a
-    // long flush twice as fast from huge pages as from small ones.
-    ("allow_thp", 43, 2),
+    // Uses huge pages, but also returns parts of them. With 2, only whole ones return: a device then writes
+    // very large payloads faster, but an idle node keeps about 100 MB more.
+    ("allow_thp", 43, 1),
 ];

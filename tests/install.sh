@@ -107,7 +107,7 @@ try_binaries() {
     "$bin/$name" man man >/dev/null
     [ -s "man/$name.1" ] || fail "$name wrote no man page"
   done
-  expect "$version" "^allocator: mimalloc, purge_delay=10000, allow_thp=2$"
+  expect "$version" "^allocator: mimalloc, purge_delay=10000, allow_thp=1$"
   [ "$(uname)" != Linux ] || expect "$version" "^features: io_uring, lab$"
   bounded "$bin/chronon-sim" swarm --seeds 3 | tail -n 1
   publish_and_subscribe "$bin/chronon"

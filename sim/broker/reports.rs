@@ -44,7 +44,7 @@ impl Reports {
         for effect in effects {
             match effect {
                 Effect::Report(Report::Members(change)) => self.members += change,
-                Effect::Report(Report::Delivered { .. }) => self.spare_deliveries += 1,
+                Effect::Report(Report::Delivered { count, .. }) => self.spare_deliveries += i64::from(*count),
                 Effect::Report(Report::Audit(record)) if record.outcome == AuditOutcome::Accepted => {
                     *self.spare_records.entry(record.call).or_default() += 1;
                 }

@@ -147,7 +147,7 @@ impl BrokerSetup {
             webhook_fail_ppm: *draw.pick(&[0, 100_000, 500_000]),
             operator_every_ns: *draw.pick(&[0, SECOND, 4 * SECOND]),
             restore: features.has(Feature::Backup) || features.has(Feature::Restore),
-            edits: draw.below(4) > 0,
+            edits: draw.below(4) > 0 && !may_keep_old_schema,
             drain_every_ns: *draw.pick(&[0, 0, 10 * SECOND]),
             outage_every_ns: *draw.pick(&[0, 0, 5 * SECOND, 20 * SECOND]),
             remove_node,

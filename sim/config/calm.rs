@@ -53,7 +53,7 @@ impl RunConfig {
         broker.calm.push(match draw.below(20) {
             8..=11 if !broker.access && broker.placement.is_none() => CalmTrial::SilentCatalog,
             0 => CalmTrial::SilentCatalog,
-            1 => CalmTrial::Cost,
+            1 | 19 => CalmTrial::Cost,
             2 | 16 => CalmTrial::HangingReceivers,
             3..=7 | 17 if broker.groups.len() > 2 => CalmTrial::SilentGroup,
             13..=15 | 18 if self.nodes.len() == 1 => CalmTrial::Crowd,

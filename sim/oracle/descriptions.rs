@@ -505,6 +505,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "ReportsTrue",
         "A broker reports each delivery, each refused credential or quota, and each change of the access state.",
     ),
+    (
+        "LoansHold",
+        "a payload that a chunk leaves in the journal is durable there for as long as the chunk is listed",
+    ),
 ];
 
 #[cfg(test)]

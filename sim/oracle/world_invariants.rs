@@ -46,6 +46,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "LateEndRefused",
     "LeaseFresh",
     "LoadKept",
+    "LoansHold",
     "LogCost",
     "LogStartJustified",
     "NeverPanics",

@@ -13,6 +13,7 @@ use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema, SideEffect,
     SideEffectId,
 };
+use chronon_core::types::slices::{ExcerptRequest, Slicer};
 use chronon_core::types::{Blob, GroupInit, Op, Timestamp};
 
 use crate::config::{Setup, WorldConfig};
@@ -78,6 +79,22 @@ impl ChrApplication for Standard {
 
     fn is_query_ready(&self, state: &StandardState, request: &BuiltinQuery) -> bool {
         state.builtin().is_none_or(|state| Builtin.is_query_ready(state, request))
+    }
+
+    fn excerpt_request(&self, state: &StandardState, request: &BuiltinQuery) -> Option<ExcerptRequest> {
+        Builtin.excerpt_request(state.builtin()?, request)
+    }
+
+    fn slicer(&self, state: &StandardState) -> Option<Slicer> {
+        Builtin.slicer(state.builtin()?)
+    }
+
+    fn watched_parts(&self, state: &StandardState, request: &BuiltinQuery) -> Option<Vec<u32>> {
+        Builtin.watched_parts(state.builtin()?, request)
+    }
+
+    fn parts_changed_after(&self, state: &StandardState, op: Op) -> Option<Vec<u32>> {
+        Builtin.parts_changed_after(state.builtin()?, op)
     }
 
     fn freeze_request(&self, state: &StandardState, request: &BuiltinQuery) -> Option<FreezeRequest> {

@@ -2,7 +2,7 @@
 
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId};
+use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId, Zeroing};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
 use chronon_core::types::{GroupId, Nanos, NodeId, Op};
@@ -67,6 +67,8 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) corrupt_snapshots: SortedSet<(GroupId, Op)>,
     /// The corrupt archive chunks that have not been rewritten.
     pub(super) corrupt_chunks: SortedSet<(GroupId, u64)>,
+    /// Tells which allocations a real disk would fill with zeros.
+    pub(super) zeroing: Zeroing,
     /// The downtime to apply, once a disk operation other than a read has failed for this process.
     failed: Option<u64>,
     /// The disk image that the next crash leaves. If `None`, the crash draws one at random.
@@ -143,6 +145,7 @@ impl<A: ChrApplication> Machine<A> {
             corrupt_copies: SortedSet::new(),
             corrupt_snapshots: SortedSet::new(),
             corrupt_chunks: SortedSet::new(),
+            zeroing: Zeroing::default(),
             failed: None,
             leaves: None,
             marks: MarkCounts::default(),
@@ -247,6 +250,7 @@ impl<A: ChrApplication> Machine<A> {
 
     /// Submits a disk operation. Returns the time at which it is due, unless the disk stalls.
     pub(super) fn submit(&mut self, now: WorldTime, op: DiskOp) -> WorldTime {
+        self.zeroing.observe(&op);
         let is_write = matches!(op, DiskOp::Write { .. } | DiskOp::Put { .. });
         let start = self.write_limit.as_mut().filter(|_| is_write).map_or(now, |limit| limit.admit(now));
         self.disk.submit(start, op)

@@ -14,6 +14,7 @@
 mod agenda;
 mod brokers;
 mod chronicle;
+mod chunk_files;
 mod clients;
 mod execution;
 mod faults;
@@ -94,6 +95,8 @@ pub struct World<A: ChrApplication, W> {
     now: WorldTime,
     steps: u64,
     steps_now: u32,
+    /// The disk operations that `LoansHold` has checked.
+    loan_checks: u64,
     agenda: Agenda<Item>,
     machines: Vec<Machine<A>>,
     net: SimNet,
@@ -282,6 +285,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             now: WorldTime::ZERO,
             steps: 0,
             steps_now: 0,
+            loan_checks: 0,
             agenda: Agenda::default(),
             machines: Vec::new(),
             net,
@@ -417,6 +421,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub fn counts(&self) -> Counts {
         let mut counts = Counts::default();
         self.oracles.count(&mut counts);
+        counts.add("LoansHold", self.loan_checks);
         self.executions.iter().for_each(|execution| execution.count(&mut counts));
         counts.add("ConfigEqualsLog", self.memberships.iter().map(|known| known.compared).sum());
         self.brokers.iter().for_each(|brokers| brokers.count(&mut counts));

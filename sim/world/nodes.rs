@@ -160,10 +160,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.send(index, to, message);
             }
             Effect::Disk(op) => {
-                self.count_disk_op(self.nodes[index], &op);
+                self.count_disk_op(index, &op);
+                let plain = self.check_loans(index, &op);
                 let machine = &mut self.machines[index];
                 let (node, boot, id) = (machine.node, machine.boot, op.id());
-                self.oracles.see(self.now, &Observed::DiskSubmitted { node, op: &op });
+                self.oracles
+                    .see(self.now, &Observed::DiskSubmitted { node, op: plain.as_ref().unwrap_or(&op) });
                 machine.note_overwritten(&op);
                 let (dies, kind) = (machine.dies_at_this_disk_op(&op), DiskOpKind::of(&op));
                 let due = machine.submit(self.now, op);
@@ -182,6 +184,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.answer_broker(index, asker, Ok(NodeReply::Answer(reply.answer)));
             }
             Effect::Answer { route, answer, .. } if let Some(asker) = Asker::on(route) => {
+                self.count_excerpts(&answer);
                 let answer = self.with_short_page(route, answer);
                 self.answer_broker(index, asker, Ok(NodeReply::Query(answer)));
             }

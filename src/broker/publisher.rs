@@ -23,6 +23,7 @@ use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use crate::task::{Catch, Tasks};
 use crate::topics::{self, PublishCommand};
+use crate::units::usize_of;
 
 /// All publishes that are not answered yet.
 #[derive(Clone)]
@@ -130,7 +131,8 @@ impl Publisher {
         if let Err(full) = shared.admit_publish(bytes) {
             return respond(shared, call, Err(full));
         }
-        let names: SortedSet<&String> = events.iter().map(|(topic, _)| topic).collect();
+        let names: SortedSet<&String> =
+            events.chunk_by(|one, next| one.0 == next.0).map(|run| &run[0].0).collect();
         let names: Vec<String> = names.into_iter().cloned().collect();
         let batch = Batch { events, results: Vec::new(), parts: SortedMap::new(), failure: None, bytes };
         self.batches.insert(call, batch);
@@ -339,13 +341,16 @@ impl Publisher {
         match found {
             Ok(found) => {
                 batch.results = vec![Err(Refused::invalid(String::new())); batch.events.len()];
+                let only = found.values().next().filter(|_| found.len() == 1);
+                let topic_share = batch.events.len() / found.len().max(1);
                 for (index, (topic, event)) in std::mem::take(&mut batch.events).into_iter().enumerate() {
-                    match &found[&topic] {
+                    match only.unwrap_or_else(|| &found[&topic]) {
                         Ok(topic) => {
                             let partition = shared.placement.partition_for(topic, &event);
-                            let (_, indexes, events) = parts
-                                .entry(partition.id)
-                                .or_insert_with(|| (partition, Vec::new(), Vec::new()));
+                            let (_, indexes, events) = parts.entry(partition.id).or_insert_with(|| {
+                                let share = topic_share / usize_of(topic.topic.partitions).max(1);
+                                (partition, Vec::with_capacity(share), Vec::with_capacity(share))
+                            });
                             indexes.push(index);
                             events.push(event);
                         }

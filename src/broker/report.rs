@@ -25,8 +25,8 @@ pub enum Report {
     Retrying { action: &'static str, error: Refused },
     /// The number of consumer-group members at this broker has changed by this much.
     Members(i64),
-    /// An event was handed to a consumer or an endpoint, `late` after it was due and accepted.
-    Delivered { attempt: u32, late: Duration },
+    /// Events were handed to a consumer or an endpoint, `late` after they were due and accepted.
+    Delivered { attempt: u32, late: Duration, count: u32 },
     /// An event of a sampled trace was published.
     TracedPublish { traced: Box<Traced>, partition: Partition, published: Published },
     /// An event of a sampled trace was delivered.
@@ -117,6 +117,8 @@ pub struct GroupSurvey {
     pub next_alarm: Option<Timestamp>,
     /// The partitions, by their names in the group. [`topic_of`](crate::api::internal::topic_of) gives the topic.
     pub partitions: Arc<Vec<(String, PartitionView)>>,
+    /// The message ids that each partition has forgotten within their window, if any.
+    pub forgotten_ids: Arc<Vec<(String, u64)>>,
 }
 
 /// The cause of a compaction.

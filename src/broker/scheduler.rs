@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::node::Answer;
+use chronon_core::types::slices::Excerpt;
 use chronon_core::types::{Blob, Entry, Hash, NodeId, Now, Op};
 use chronon_status::StatusReport;
 
@@ -80,11 +81,18 @@ pub(crate) enum Outcome {
     Answered(Answered),
     /// The answers to several commands or queries, in their order.
     Gathered(Vec<Answered>),
-    Entries(Result<Arc<Vec<Entry>>, Failure>),
+    Entries(Result<LogData, Failure>),
     Statuses(Statuses),
     Admin(Result<Answer, String>),
     Reply(Result<NodeReply, String>),
     Zone(Zone),
+}
+
+/// The result of a lookup.
+#[derive(Clone, Debug)]
+pub(crate) enum LogData {
+    Entries(Arc<Vec<Entry>>),
+    Excerpts(Arc<Vec<Excerpt>>),
 }
 
 /// The status of every node; `None` for one that did not answer in time.

@@ -61,7 +61,8 @@ pub(super) struct FormatArgs {
     #[arg(long, value_name = "N", default_value_t = SESSIONS_MAX, value_parser = clap::value_parser!(u32).range(1..))]
     sessions_max: u32,
     /// Archive each group's committed entries; 4194304:256 keeps the last 256 chunks of 4 MiB. That
-    /// is the default for `events` groups. By default other groups keep only their state and the
+    /// is the default for `events` groups, which keep whatever their topics retain, and compact more
+    /// beyond that length. By default other groups keep only their state and the
     /// entries still in the journal.
     #[arg(long, value_name = "CHUNK_BYTES:CHUNKS", value_parser = archive)]
     archive: Option<Archiving>,

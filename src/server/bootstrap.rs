@@ -105,7 +105,7 @@ fn lone_node_named(
         if let Some(protocol) = protocol {
             require_protocol(data_dir, protocol)?;
         }
-        return Ok(disk::inspect(data_dir)?.identity);
+        return Ok(disk::DataDirectory::open(data_dir).map_err(disk::InspectError::from)?.identity()?);
     }
     // A random cluster id keeps the side-effect ids of different clusters distinct.
     let mut drawn = [0; 16];

@@ -100,6 +100,14 @@ impl Node {
         wait_for("the node ends", || child.try_wait().unwrap());
     }
 
+    /// Reads a number from one of a standalone node's files in `/proc`.
+    pub fn counter(&self, file: &str, label: &str) -> u64 {
+        let Process::Standalone(Running(child)) = &self.process else { panic!("not a standalone node") };
+        let text = std::fs::read_to_string(format!("/proc/{}/{file}", child.id())).unwrap();
+        let line = text.lines().find_map(|line| line.strip_prefix(label)).unwrap();
+        line.split_whitespace().next().unwrap().parse().unwrap()
+    }
+
     pub fn log(&self) -> String {
         read(&self.folder, LOG)
     }

@@ -142,14 +142,14 @@ fn start_injected(name: &str, calls: &str, error: &str, numbers: &str) -> (Folde
     start_with(name, |folder| injecting(folder, "", calls, error, numbers))
 }
 
-/// Like [`start_injected`], but only writes to files under construction fail, with `ENOSPC`.
+/// Like [`start_injected`], but only files under construction fail to grow, with `ENOSPC`.
 fn start_without_space(name: &str, numbers: &str) -> (Folder, Series, LocalCluster) {
     start_with(name, |folder| {
         let data = folder.canonicalize().unwrap().join("node-1");
         let new = [FileId::Segment(1), FileId::Segment(2), FileId::Reserve].map(|file| {
             format!("-P '{}'", DataDirectory::place(&data, file).with_extension("unfinished").display())
         });
-        injecting(folder, &new.join(" "), "write", "ENOSPC", numbers)
+        injecting(folder, &new.join(" "), "write,fallocate", "ENOSPC", numbers)
     })
 }
 

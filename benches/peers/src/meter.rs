@@ -52,7 +52,7 @@ pub fn keep_memory() {
     // SAFETY: no other thread runs yet, and the calls take no pointers.
     unsafe {
         libmimalloc_sys::mi_option_set(PURGE_DELAY, 10_000);
-        libmimalloc_sys::mi_option_set_default(ALLOW_THP, 2);
+        libmimalloc_sys::mi_option_set_default(ALLOW_THP, 1);
     }
 }
 

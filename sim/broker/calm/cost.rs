@@ -16,6 +16,8 @@ pub(crate) enum Traffic {
     Logged(u64),
     /// One write to a node's disk. A new file counts with its size.
     Written(NodeId, u64),
+    /// The part of such a write that holds entries: a flush, or a chunk without its fixed blocks.
+    Stored(NodeId, u64),
     /// The entries that a node has looked up for a broker.
     Read(u64),
 }
@@ -25,6 +27,7 @@ pub(super) struct Meter {
     entries: u64,
     logged: u64,
     written: SortedMap<NodeId, u64>,
+    stored: SortedMap<NodeId, u64>,
     read: u64,
 }
 
@@ -44,6 +47,7 @@ impl Meter {
                 self.logged += bytes;
             }
             Traffic::Written(node, bytes) => *self.written.entry(node).or_default() += bytes,
+            Traffic::Stored(node, bytes) => *self.stored.entry(node).or_default() += bytes,
             Traffic::Read(bytes) => self.read += bytes,
         }
     }
@@ -54,13 +58,10 @@ impl Meter {
         let written = self.written.values().copied().max().unwrap_or_default();
         spend("LogCost", "entries", self.entries, ENTRIES_PER_EVENT * events, findings);
         spend("LogCost", "logged bytes", self.logged, bytes, findings);
-        spend(
-            "WriteCost",
-            "bytes written on a node",
-            written,
-            2 * bytes + self.entries * ENTRY_BYTES,
-            findings,
-        );
+        let stored = self.stored.values().copied().max().unwrap_or_default();
+        let budget = 2 * bytes + self.entries * ENTRY_BYTES;
+        spend("WriteCost", "bytes of flushes and chunks on a node", stored, budget, findings);
+        spend("WriteCost", "bytes written on a node", written, SMALL_FILES_FACTOR * budget, findings);
         spend("ReadCost", "bytes read from the log", self.read, 2 * bytes, findings);
     }
 }
@@ -94,6 +95,10 @@ const EVENT_BYTES: u64 = 400;
 const ENTRIES_PER_EVENT: u64 = 4;
 /// The padding of an entry's flush, and the mark that follows it on an idle journal.
 const ENTRY_BYTES: u64 = 2 * 4096;
+
+/// Each segment and chunk also costs a manifest, and some cost a snapshot. Simulated files are hundreds of times
+/// smaller than real ones, so that dominates here. `tests/processes/storage/cost.rs` counts it at real sizes.
+const SMALL_FILES_FACTOR: u64 = 12;
 
 #[cfg(test)]
 mod tests {

@@ -13,6 +13,7 @@ use super::line::Turn;
 use super::plan::{HANGING_ENDPOINTS, Plan, Trouble};
 use super::tenant::Tenant;
 use crate::config::CalmTrial;
+use crate::oracle::decode::freezes::asks_for_excerpts;
 use crate::time::{SECOND, WorldTime};
 
 #[derive(Clone)]
@@ -78,6 +79,9 @@ impl Round {
             NodeRequest::Command(command) => command.group,
             NodeRequest::Query(query) if query.freshness == Freshness::Linearizable => query.group,
             NodeRequest::LookUp { group, .. } if self.plan.silences_lookups => *group,
+            NodeRequest::Query(query) if self.plan.silences_lookups && asks_for_excerpts(query) => {
+                query.group
+            }
             _ => return false,
         };
         group == silence.group && (silence.start..silence.end).contains(&now)

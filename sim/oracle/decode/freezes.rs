@@ -11,3 +11,8 @@ pub(in crate::oracle) fn freeze_request(query: &Query) -> Option<FreezeRequest> 
     }
     codec::decode::<BuiltinQuery>(query.body.as_slice()).ok()?.freeze_request()
 }
+
+/// Returns true for a query that reads events from the log.
+pub(crate) fn asks_for_excerpts(query: &Query) -> bool {
+    codec::decode::<BuiltinQuery>(query.body.as_slice()).is_ok_and(|query| query.excerpt_request().is_some())
+}

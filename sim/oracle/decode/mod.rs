@@ -2,6 +2,7 @@
 //! reading of consensus messages.
 
 pub(crate) mod archive;
+pub(crate) mod chunk_file;
 pub(crate) mod events;
 pub(crate) mod fields;
 pub(crate) mod freezes;

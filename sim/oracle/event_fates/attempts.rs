@@ -133,6 +133,11 @@ impl Attempts {
         })
     }
 
+    /// Returns true if the event's last listed attempt may have been handed back since.
+    pub(super) fn may_be_released(&self, seq: u64) -> bool {
+        self.events.get(&seq).is_some_and(|recent| recent.latest.may_be_released())
+    }
+
     /// Returns true if the settlement is a late acknowledgement that the group may accept.
     pub(super) fn allows_late(&self, member: MemberId, settlement: &Settlement, times: Times) -> bool {
         let Some(Recent { latest, previous }) = self.recent(settlement.seq, times) else { return false };

@@ -13,7 +13,7 @@ use chronon_core::node::{
 };
 use chronon_core::types::{ClientId, Entry, EntryKind, GroupId, NodeId, Op, RequestNumber};
 
-use crate::oracle::decode::freezes::freeze_request;
+use crate::oracle::decode::freezes::{asks_for_excerpts, freeze_request};
 use crate::oracle::decode::journal;
 use crate::oracle::decode::messages::Act;
 use crate::oracle::small_map::SmallMap;
@@ -181,6 +181,8 @@ impl Admission {
                 number: request.command.number,
                 bytes: request.command.body.as_slice().len(),
             }),
+            // It waits for the disk, as a lookup does, and takes no place in the queue of queries.
+            Input::Query { query, .. } if asks_for_excerpts(query) => Handled::Other,
             Input::Query { route, query } => {
                 let (is_long_poll, lasts) = match query.freshness {
                     Freshness::Awaited { patience } => (true, patience),

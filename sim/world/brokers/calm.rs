@@ -2,10 +2,12 @@
 
 use chronon_broker::api::internal::{CallId, Refused, Request};
 use chronon_broker::io::Input;
-use chronon_core::engine::{DiskOp, LookupResult};
+use chronon_core::engine::{DiskOp, FileId, LookupResult};
 use chronon_core::kernel::ChrApplication;
+use chronon_core::node::QueryAnswer;
 use chronon_core::placement::NodeState;
 use chronon_core::types::NodeId;
+use chronon_core::types::slices::Excerpt;
 
 use super::{Brokers, CALL_NS};
 use crate::broker::calm::{Calm, Traffic};
@@ -115,16 +117,25 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    pub(in crate::world) fn count_disk_op(&mut self, node: NodeId, op: &DiskOp) {
+    pub(in crate::world) fn count_disk_op(&mut self, index: usize, op: &DiskOp) {
+        let node = self.nodes[index];
+        let zeroing = self.machines[index].zeroing;
         let now = self.now;
         let Some(calm) = self.calm() else { return };
         let bytes = match op {
-            DiskOp::Allocate { bytes, .. } => *bytes,
+            DiskOp::Allocate { file, bytes, .. } if zeroing.fills(*file) => *bytes,
+            DiskOp::Allocate { .. } => 0,
             DiskOp::Put { data, .. } => data.as_slice().len() as u64,
             DiskOp::Write { data, .. } => data.bytes() as u64,
             DiskOp::Barrier { .. } | DiskOp::Read { .. } => return,
         };
         calm.count(now, Traffic::Written(node, bytes));
+        let stored = match op {
+            DiskOp::Write { file: FileId::Segment(_), .. } => bytes,
+            DiskOp::Put { .. } => bytes.saturating_sub(CHUNK_FIXED_BYTES),
+            _ => return,
+        };
+        calm.count(now, Traffic::Stored(node, stored));
     }
 
     pub(in crate::world) fn count_lookup(&mut self, found: &LookupResult) {
@@ -133,6 +144,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             && let LookupResult::Entries(entries) = found
         {
             calm.count(now, Traffic::Read(entries.iter().map(|entry| entry.payload().len() as u64).sum()));
+        }
+    }
+
+    pub(in crate::world) fn count_excerpts(&mut self, answer: &QueryAnswer) {
+        let now = self.now;
+        if let Some(calm) = self.calm()
+            && let QueryAnswer::State { body, .. } = answer
+            && let Some(excerpts) = Excerpt::from_answer(body)
+        {
+            calm.count(now, Traffic::Read(excerpts.iter().map(|excerpt| excerpt.bytes() as u64).sum()));
         }
     }
 
@@ -153,3 +174,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
 /// The lead of a log that has passed before the first tenant has prepared.
 const LEAD_MS_MAX: i64 = 1000;
+
+/// A chunk file's map, its first index page, its head and its padding.
+const CHUNK_FIXED_BYTES: u64 = 4 * 4096;

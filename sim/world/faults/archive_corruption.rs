@@ -11,6 +11,7 @@ use super::corruption::{NO_CORRUPTION_AFTER_DISK_LOSS, Spot, Target, TargetName}
 use super::skipped::Injection;
 use crate::env::disk::without_zeros;
 use crate::faults::plan::Damage;
+use crate::oracle::decode::chunk_file;
 use crate::random::Purpose;
 use crate::workload::Workload;
 use crate::world::World;
@@ -39,8 +40,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             );
         }
         files.order_by_key(|(group, number, _)| (std::cmp::Reverse(*number), *group));
-        let eligible =
-            |(group, number, data): &&(GroupId, u64, Bytes)| self.may_lose(node, (*group, *number), data);
+        let eligible = |(group, number, _): &&(GroupId, u64, Bytes)| self.may_lose(node, (*group, *number));
         let (mut chosen, mut count) = (None, 0);
         for chunk in files.iter().filter(eligible).take(usize::try_from(nth).unwrap_or(usize::MAX)) {
             (chosen, count) = (Some(chunk), count + 1);
@@ -69,15 +69,27 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns true if another member holds an intact copy of the chunk, or if the run ignores the
     /// fault budget. Always false while a membership change is pending.
-    fn may_lose(&self, node: NodeId, chunk: (GroupId, u64), data: &Bytes) -> bool {
+    fn may_lose(&self, node: NodeId, chunk: (GroupId, u64)) -> bool {
         let (group, number) = chunk;
         let Some(membership) = self.lasting_membership(group) else { return false };
-        self.config.beyond_budget
-            || membership.members().filter(|member| *member != node).any(|member| {
-                let machine = self.machine(member);
-                let file = FileId::Archive { group, number };
-                let is_intact = !machine.corrupt_chunks.contains(&chunk);
-                is_intact && machine.disk.durable().read(file, 0, data.len()).as_ref() == Some(data)
-            })
+        let file = FileId::Archive { group, number };
+        let intact_copy = |node: NodeId| {
+            let machine = self.machine(node);
+            let disk = machine.disk.durable();
+            let data = disk.read(file, 0, disk.length(file)? as usize)?;
+            // An unreadable block keeps its bytes in the image.
+            let may_be_unreadable = chunk_file::is_mapped(&data) && machine.disk.is_spoilt();
+            let copy = chunk_file::assemble(&data, disk)?;
+            (copy.lost_payloads == 0 && !may_be_unreadable && !machine.corrupt_chunks.contains(&chunk))
+                .then_some(copy.bytes)
+        };
+        let mut others = membership.members().filter(|member| *member != node).filter_map(intact_copy);
+        self.config.beyond_budget || intact_copy(node).is_some_and(|own| others.any(|copy| copy == own))
+    }
+
+    /// Returns true if another node has a corrupt chunk of the group. The flushes of `node` may hold its last copy.
+    pub(super) fn has_corrupt_chunk_elsewhere(&self, node: NodeId, group: GroupId) -> bool {
+        let others = self.machines.iter().filter(|machine| machine.node != node);
+        others.flat_map(|machine| machine.corrupt_chunks.iter()).any(|(other, _)| *other == group)
     }
 }

@@ -11,6 +11,7 @@
 //!   per entry, so corruption on one disk does not depend on corruption on another.
 //! * During membership changes, a departing voter could take the only good copy with it. An entry
 //!   may then be corrupted only if all other voters hold it intact and one of them is to stay.
+//! * Chunks borrow from flushes, so no entry is corrupted while another node lacks a chunk of its group.
 //! * Nothing is corrupted once a disk has been lost.
 //!
 //! A run with `beyond_budget` keeps only the last rule, and also ignores the budgets of manifests,
@@ -336,6 +337,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (machine, beyond) = (self.machine(node), self.config.beyond_budget);
         let whole: OnceCell<SortedMap<NodeId, SortedSet<Hash>>> = OnceCell::new();
         let is_entry_expendable = |group: GroupId, entry: &EntryRecord| {
+            if self.has_corrupt_chunk_elsewhere(node, group) {
+                return false;
+            }
             let op = Op::new(entry.op);
             match self.lasting_membership(group).filter(|of| of.at <= op) {
                 Some(of) => is_expendable(self.config.seed, (group, of), node, op),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::events::{
     DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, Settled, Settlement, Start,
 };
@@ -203,7 +203,13 @@ impl Delivered {
 
     /// Returns a text that names the event in all its attempts, also after a restore.
     pub fn delivery_key(&self) -> String {
-        self.partition.origin_of(self.delivery.offset, self.accepted, &self.event).to_string()
+        self.origin().to_string()
+    }
+
+    /// Returns the first acceptance of the event.
+    #[inline]
+    pub fn origin(&self) -> EventOrigin {
+        self.partition.origin_of(self.delivery.offset, self.accepted, &self.event)
     }
 }
 

@@ -360,7 +360,7 @@ fn claim_from(
 
     let ((_, answer), taken) = cx.collect((0, answer), |cx, (index, answer), taken| {
         let Some(delivery) = granted.get(*index) else { return Ok(Next::Done) };
-        taken.push(take(cx, call, (join, options), delivery, answer)?);
+        taken.push(take(cx, call, (join, options), delivery, &granted[*index..], answer)?);
         *index += 1;
         Ok(Next::Again)
     })?;
@@ -382,6 +382,7 @@ fn take(
     call: CallId,
     (join, options): (&Join, &GroupOptions),
     delivery: &Delivery,
+    upcoming: &[Delivery],
     answer: &mut Answer,
 ) -> Step<Taken> {
     let Join { partition, membership, .. } = join;
@@ -389,7 +390,10 @@ fn take(
     if answer.is_full {
         return released();
     }
-    let (accepted, event) = match cx.next_event(partition.group, delivery.stored).catch()? {
+    let (accepted, event) = match cx
+        .next_event(partition.group, delivery.stored, upcoming.iter().map(|next| next.stored))
+        .catch()?
+    {
         Ok(read) => read,
         Err(error) => {
             cx.report(Report::Retrying { action: "read a claimed event", error })?;

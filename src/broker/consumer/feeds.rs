@@ -19,7 +19,7 @@ use super::joining::Join;
 use crate::api::internal::Refused;
 use crate::report::{Holdings, Report};
 use crate::scheduler::{Outcome, Owner, Waiter};
-use crate::shared::Shared;
+use crate::shared::{CachedEntry, Shared, UPCOMING_MAX};
 use crate::task::{Context, Next, TaskId, Tasks};
 use crate::topics;
 use crate::units::nanos;
@@ -226,15 +226,25 @@ impl<K: Clone> Feeds<K> {
     }
 
     /// Returns the event of the oldest grant and the time at which it was accepted. If it is not
-    /// cached, the feed reads it, and reports a change afterwards.
-    pub(crate) fn next_event(&mut self, shared: &mut Shared, id: FeedId) -> Option<(Timestamp, EventData)> {
+    /// cached, the feed reads it, and reports a change afterwards. `last` holds the feed's previous event.
+    pub(crate) fn next_event(
+        &mut self,
+        shared: &mut Shared,
+        id: FeedId,
+        last: &mut Option<Arc<CachedEntry>>,
+    ) -> Option<(Timestamp, EventData)> {
         let feed = self.feeds.get_mut(&id)?;
         let delivery = &feed.grants.front()?.delivery;
-        let cached = shared.payloads.get(feed.join.partition.group, delivery.stored);
+        if !last.as_ref().is_some_and(|last| last.holds(delivery.stored)) {
+            *last = shared.payloads.holder(feed.join.partition.group, delivery.stored).cloned();
+        }
+        let cached = last.as_ref().and_then(|holder| holder.event(delivery.stored));
         if cached.is_none() && feed.read.is_none() {
             let (join, delivery, grant) = (Arc::clone(&feed.join), delivery.clone(), delivery.grant);
+            let upcoming: Vec<Stored> =
+                feed.grants.iter().take(UPCOMING_MAX).map(|grant| grant.delivery.stored).collect();
             let end = move |read| (id, Event::Read(grant, read));
-            feed.read = Some(self.tasks.spawn(shared, move |cx| join.load(cx, &delivery), end));
+            feed.read = Some(self.tasks.spawn(shared, move |cx| join.load(cx, &delivery, &upcoming), end));
         }
         cached
     }

@@ -80,10 +80,17 @@ impl Join {
         EventsQuery::Deliveries { topic, group, member, after }
     }
 
-    /// Reads the event of a delivery into the cache, and returns its location. Compaction may have
-    /// moved it while the delivery waited. Returns `None` if the delivery is no longer open.
-    pub(crate) fn load(&self, cx: &mut Context<'_>, delivery: &Delivery) -> Step<Option<Stored>> {
-        let Err(error) = cx.next_event(self.partition.group, delivery.stored).catch()? else {
+    /// Reads the event of a delivery and some upcoming ones into the cache, and returns its location. Compaction may
+    /// have moved it while the delivery waited. Returns `None` if the delivery is no longer open.
+    pub(crate) fn load(
+        &self,
+        cx: &mut Context<'_>,
+        delivery: &Delivery,
+        upcoming: &[Stored],
+    ) -> Step<Option<Stored>> {
+        let Err(error) =
+            cx.next_event(self.partition.group, delivery.stored, upcoming.iter().copied()).catch()?
+        else {
             return Ok(Some(delivery.stored));
         };
         let GrantId { op, seq } = delivery.grant;
@@ -96,7 +103,7 @@ impl Join {
         match open.deliveries.iter().find(|open| open.grant == delivery.grant) {
             None => Ok(None),
             Some(open) if open.stored == delivery.stored => Err(error.into()),
-            Some(moved) => cx.next_event(self.partition.group, moved.stored).map(|_| Some(moved.stored)),
+            Some(moved) => cx.event(self.partition.group, moved.stored).map(|_| Some(moved.stored)),
         }
     }
 }

@@ -8,6 +8,7 @@
 
 mod check;
 mod claims;
+mod delivery_map;
 mod feeds;
 mod growth;
 mod handover;

@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{Deliveries, GrantId};
 use chronon_core::types::Op;
 
+use super::delivery_map::DeliveryMap;
 use super::pace::{DeliveryKey, Pace};
 
 /// The open deliveries of one subscription.
@@ -20,7 +21,7 @@ pub(super) struct Window {
     pub lease: Duration,
     /// The number of further deliveries that the stream may receive.
     remaining: u64,
-    open: SortedMap<DeliveryKey, Open>,
+    open: DeliveryMap<Open>,
     /// A lower bound on the ends of the leases. Nearly all deliveries are settled long before, so
     /// they are not sorted by expiry.
     soonest: Option<Duration>,
@@ -38,8 +39,15 @@ struct Open {
 
 impl Window {
     pub(super) fn new(credits: usize, lease: Duration, deliveries_max: u64) -> Self {
-        let (open, pace) = Default::default();
-        Self { credits, lease, remaining: deliveries_max, open, soonest: None, sent: 0, pace }
+        Self {
+            credits,
+            lease,
+            remaining: deliveries_max,
+            open: DeliveryMap::new(),
+            soonest: None,
+            sent: 0,
+            pace: Pace::default(),
+        }
     }
 
     /// Returns the number of open deliveries that the consumer should have.
@@ -64,15 +72,15 @@ impl Window {
     }
 
     pub(super) fn has_open(&self) -> bool {
-        !self.open.is_empty()
+        self.open.len() > 0
     }
 
     pub(super) fn has_open_in(&self, partition: i32) -> bool {
         self.open_in(partition).next().is_some()
     }
 
-    fn open_in(&self, partition: i32) -> impl Iterator<Item = (&DeliveryKey, &Open)> {
-        self.open.range((partition, GrantId::default())..(partition + 1, GrantId::default()))
+    fn open_in(&self, partition: i32) -> impl Iterator<Item = (DeliveryKey, &Open)> {
+        self.open.from(partition).take_while(move |(key, _)| key.0 == partition)
     }
 
     /// Returns the next time at which a slot may become free by itself.
@@ -96,10 +104,12 @@ impl Window {
             return false;
         }
         let before = self.open.len();
-        for (key, open) in self.open.remove_where(|_, open| open.since + lease <= now) {
+        let ended = self.open.iter().filter(|(_, open)| open.since + lease <= now);
+        for (key, open) in ended.map(|(key, open)| (key, *open)).collect::<Vec<_>>() {
+            self.open.remove(&key);
             self.pace.on_expired(now, lease, key, open.number);
         }
-        self.soonest = self.open.values().map(|open| open.since + lease).min();
+        self.soonest = self.open.iter().map(|(_, open)| open.since + lease).min();
         let has_freed = self.open.len() < before;
         if has_freed {
             self.pace.back_off(now, lease, self.credits);
@@ -161,7 +171,7 @@ impl Window {
         // have expired there.
         let is_timely = |open: &Open| now < open.since + self.lease * 9 / 10;
         let over = self.open_in(partition).filter(|((_, grant), open)| is_over(*grant) && is_timely(open));
-        let over: Vec<DeliveryKey> = over.map(|(key, _)| *key).collect();
+        let over: Vec<DeliveryKey> = over.map(|(key, _)| key).collect();
         over.iter().for_each(|key| self.settle(now, *key));
         !over.is_empty()
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use chronon_core::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Summary};
-use chronon_core::events::{EventsQuery, EventsView};
+use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
@@ -193,5 +193,11 @@ fn survey_group(cx: &mut Context<'_>, group: GroupId) -> Step<GroupSurvey> {
         all.extend(partitions.iter().cloned());
         Ok(Next::Again)
     })?;
-    Ok(GroupSurvey { group, next_alarm, partitions })
+    let query = || BuiltinQuery::fates(&FateQuery::ForgottenIds);
+    let (_, forgotten_ids) = cx.query((group, Freshness::Stale), query, |view| match view.fates() {
+        Some(FateView::ForgottenIds(counts)) => Ok(Arc::new(counts)),
+        // A holder of version 0.2.0 does not know the query.
+        _ => Ok(Arc::default()),
+    })?;
+    Ok(GroupSurvey { group, next_alarm, partitions, forgotten_ids })
 }

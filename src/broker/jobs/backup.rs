@@ -346,6 +346,7 @@ impl Reading<'_> {
                 let Some(((row, endings), statuses)) = rows.get(*index).zip(statuses.get(*index)) else {
                     return Ok(Next::Done);
                 };
+                cx.prefetch(self.partition.group, rows[*index..].iter().map(|(row, _)| row.stored))?;
                 *index += 1;
                 if let Some(tally) = tally
                     && self.missing(cx, tally, row.offset, row.stored)?.is_none()
@@ -409,7 +410,13 @@ impl Reading<'_> {
             let query = EventsQuery::Scheduled { topic: self.partition.state_name(), after: *after };
             let (_, view) = self.states.view(cx, self.partition, query)?;
             let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
-            cx.each(rows, |cx, row| self.write_event(cx, (row.offset, row.due_ms, row.stored), None))?;
+            cx.repeat(0, |cx, index| {
+                let Some(row) = rows.get(*index) else { return Ok(Next::Done) };
+                cx.prefetch(self.partition.group, rows[*index..].iter().map(|row| row.stored))?;
+                self.write_event(cx, (row.offset, row.due_ms, row.stored), None)?;
+                *index += 1;
+                Ok(Next::Again)
+            })?;
             *after = rows.last().map(|last| (last.due_ms, last.offset));
             Ok(Next::again_if(after.is_some()))
         })?;
@@ -441,6 +448,7 @@ impl Reading<'_> {
             *after = rows.last().map(|last| (last.due_ms, last.offset));
             (*tally, _) = cx.repeat((tally.clone(), 0), |cx, (tally, index)| {
                 let Some(row) = rows.get(*index) else { return Ok(Next::Done) };
+                cx.prefetch(self.partition.group, rows[*index..].iter().map(|row| row.stored))?;
                 *index += 1;
                 // An event that moves to a later time meets the scan again.
                 if let Some(name) = self.missing(cx, tally, row.offset, row.stored)? {
@@ -465,7 +473,7 @@ impl Reading<'_> {
         if offset >= tally.end_offset && !tally.owed.contains_key(&offset) {
             return Ok(None);
         }
-        let name = cx.scope(|cx| Ok(NameHash::of(&cx.next_event(self.partition.group, stored)?.1.name)))?;
+        let name = cx.scope(|cx| Ok(NameHash::of(&cx.event(self.partition.group, stored)?.name)))?;
         Ok((!tally.recorded.contains_key(&(name, offset))).then_some(name))
     }
 
@@ -478,7 +486,9 @@ impl Reading<'_> {
                 if *next > until {
                     return Ok(Next::Done);
                 }
-                for entry in cx.entries(self.partition.group, *next)?.iter() {
+                for entry in
+                    cx.entries(self.partition.group, *next, cx.config().limits.read_ahead_bytes)?.iter()
+                {
                     *next = entry.op().next();
                     names.extend(changed_events(entry, topic));
                 }
@@ -521,7 +531,7 @@ impl Reading<'_> {
         ready: Option<Ready>,
     ) -> Step<()> {
         emit(cx, self.call, |cx| {
-            let (accepted_at, mut event) = cx.next_event(self.partition.group, stored)?;
+            let (accepted_at, mut event) = cx.next_event(self.partition.group, stored, [])?;
             let origin = self.partition.origin_of(offset, accepted_at, &event);
             event.fields_mut().origin = Some(origin);
             let kafka_offset = ready.as_ref().filter(|_| self.is_numbered).map(|(seq, ..)| *seq);

@@ -74,7 +74,11 @@ fn choose(
                     return Ok(false);
                 }
                 Ok(request.filter.is_empty() || {
-                    let (_, event) = cx.next_event(partition.group, row.stored)?;
+                    let (_, event) = cx.next_event(
+                        partition.group,
+                        row.stored,
+                        dead.iter().filter(|other| other.seq > row.seq).map(|other| other.stored),
+                    )?;
                     request.filter.iter().all(|pair| event.meta.contains(pair))
                 })
             })?;

@@ -53,6 +53,7 @@ pub(crate) fn replay(cx: &mut Context<'_>, call: CallId, request: &Replay) -> St
         if pause > 0 {
             cx.sleep(Duration::from_nanos(u64::try_from(pause).unwrap_or(u64::MAX)))?;
         }
+        cursor.prefetch(cx, usize_of(request.count - *sent))?;
         let count = send_some(cx, call, &cursor.partition, rows)?;
         cursor.advance(count);
         *sent += u64_of(count);
@@ -105,6 +106,7 @@ pub(crate) fn tail(cx: &mut Context<'_>, call: CallId, request: &Tail) -> Step<(
             }
             return Ok(Next::Again);
         };
+        cursor.prefetch(cx, usize::MAX)?;
         let count = send_some(cx, call, &cursor.partition, &cursor.rows()[..run])?;
         cursor.advance(count);
         Ok(Next::Again)
@@ -126,6 +128,7 @@ pub(crate) fn sync(cx: &mut Context<'_>, call: CallId, request: &SyncPartition) 
         refill(cx, std::slice::from_mut(&mut cursor))?;
         let ((_, bytes), events) = cx.collect((PageSize::default(), 0), |cx, (size, bytes), events| {
             let Some(row) = cursor.rows().get(events.len()) else { return Ok(Next::Done) };
+            cx.prefetch(partition.group, cursor.rows()[events.len()..].iter().map(|row| row.stored))?;
             let length = found(&partition, row).read(cx)?.0.event.payload.as_slice().len();
             if !events.is_empty()
                 && *bytes + length > PAGE_BYTES.min(cx.config().limits.page_bytes).min(*room)
@@ -156,6 +159,10 @@ impl Cursor {
             Some((EventsView::Kept { rows, .. }, taken)) => &rows[taken..],
             _ => &[],
         }
+    }
+
+    fn prefetch(&self, cx: &mut Context<'_>, count_max: usize) -> Step<()> {
+        cx.prefetch(self.partition.group, self.rows().iter().take(count_max).map(|row| row.stored))
     }
 
     fn advance(&mut self, count: usize) {

@@ -6,12 +6,11 @@ use std::time::Duration;
 use chronon_core::events::{LogPage, LogRun};
 use chronon_core::types::{Blob, GroupId};
 
-use super::scan::{first_entry, nth};
+use super::scan::{Cursor, Piece, nth};
 use crate::access::Viewer;
 use crate::api::internal::{CallId, Fetch, FetchFrom, Fetched, LogError, Partition, Refused};
 use crate::records::{BatchWriter, copy_batch};
 use crate::router::stall_reason;
-use crate::shared::CachedEntry;
 use crate::task::{Catch, Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::{u32_of, u64_of, usize_of};
@@ -83,6 +82,7 @@ fn fetch_in_order(
     let patience =
         if groups.all(|group| Some(group) == first_group) { Patience::Full } else { Patience::Short };
     let (_, results) = cx.collect((bytes_max, true, None), |cx, (left, takes_any, silent), results| {
+        let later = listed.get(results.len() + 1..).unwrap_or_default();
         let Some((from, listed)) = call.partitions.get(results.len()).zip(listed.get(results.len())) else {
             return Ok(Next::Done);
         };
@@ -98,7 +98,8 @@ fn fetch_in_order(
                 };
                 let stalls_at = cx.once(|shared| shared.now() + shared.router.stalls.threshold())?;
                 let batches =
-                    read(cx, partition.group, (from.offset.cast_unsigned(), page), room, patience).catch()?;
+                    read(cx, partition.group, (from.offset.cast_unsigned(), page), later, room, patience)
+                        .catch()?;
                 if batches.is_err() && cx.now()? >= stalls_at {
                     *silent = Some(partition.group);
                 }
@@ -205,19 +206,24 @@ fn read(
     cx: &mut Context<'_>,
     group: GroupId,
     (from, page): (u64, &LogPage),
+    later: &[Listed],
     room: Room,
     patience: Patience,
 ) -> Step<Blob> {
     if page.is_paused {
         return Ok(Blob::default());
     }
-    let ((_, room), pieces) = cx.collect((0, room), |cx, (done, room), pieces| {
-        let Some(runs) = first_entry(&page.runs[*done..]) else { return Ok(Next::Done) };
+    let ((_, room), pieces) = cx.collect((Cursor::default(), room), |cx, (cursor, room), pieces| {
+        if cursor.is_at_end(&page.runs) {
+            return Ok(Next::Done);
+        }
         room.is_full = room.bytes < BATCH_OVERHEAD && !room.takes_any;
         if !room.is_full {
-            pieces.push(Blob::from(pack(&*cx.payloads(group, runs[0].stored.op, patience)?, runs, room)?));
+            let neighbours = later.iter().flatten().filter(|(partition, _)| partition.group == group);
+            let runs =
+                cursor.read(cx, group, &page.runs, neighbours.flat_map(|(_, page)| &page.runs), patience)?;
+            pieces.push(Blob::from(pack(&runs, room)?));
         }
-        *done += runs.len();
         Ok(Next::again_if(!room.is_full))
     })?;
     let mut pieces = pieces.to_vec();
@@ -235,9 +241,9 @@ fn read(
 }
 
 /// Packs runs of one log entry, as far as there is room. Whole batches are copied as they came.
-fn pack(entry: &CachedEntry, runs: &[LogRun], room: &mut Room) -> Result<Vec<u8>, Refused> {
+fn pack(runs: &[Piece], room: &mut Room) -> Result<Vec<u8>, Refused> {
     let (mut out, mut writer) = (Vec::new(), None::<BatchWriter>);
-    for run in runs {
+    for (run, entry) in runs {
         let mut index = 0;
         while index < run.count && !room.is_full {
             let (offset, stored) = nth(run, index);

@@ -6,11 +6,75 @@ use chronon_core::events::{LogRun, Stored};
 use chronon_core::types::GroupId;
 
 use crate::records::Record;
+use crate::shared::CachedEntry;
 use crate::task::{Context, Next, Patience, Step, Value};
 
-/// Returns the runs at the front that lie in one log entry.
-pub(super) fn first_entry(runs: &[LogRun]) -> Option<&[LogRun]> {
-    runs.chunk_by(|one, next| one.stored.op == next.stored.op).next()
+/// A position in the runs of a page.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Cursor {
+    run: usize,
+    /// The records of that run that were read.
+    taken: u32,
+}
+
+/// Records, and the entry or excerpt that holds them.
+pub(super) type Piece = (LogRun, Arc<CachedEntry>);
+
+impl Cursor {
+    pub(super) fn is_at_end(self, runs: &[LogRun]) -> bool {
+        self.run == runs.len()
+    }
+
+    /// Reads the next records, all of one log entry. `later` has the runs that the caller needs after `runs`.
+    pub(super) fn read<'a>(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: GroupId,
+        runs: &'a [LogRun],
+        later: impl Iterator<Item = &'a LogRun>,
+        patience: Patience,
+    ) -> Step<Arc<Vec<Piece>>> {
+        let Some(first) = self.rest(runs) else { return Ok(Arc::default()) };
+        let others = runs[self.run + 1..].iter().chain(later).map(|run| (run.stored, run.count));
+        let holder = cx.holder(
+            group,
+            first.stored,
+            [(first.stored, first.count)].into_iter().chain(others),
+            patience,
+        )?;
+        let mut cursor = *self;
+        let (cursor, pieces) = cx.once(|shared| {
+            let op = first.stored.op;
+            let mut pieces = vec![cursor.take(first, holder)];
+            while let Some(rest) = cursor.rest(runs).filter(|rest| rest.stored.op == op)
+                && let Some(holder) = shared.payloads.holder(group, rest.stored)
+            {
+                pieces.push(cursor.take(rest, Arc::clone(holder)));
+            }
+            (cursor, Arc::new(pieces))
+        })?;
+        *self = cursor;
+        Ok(pieces)
+    }
+
+    /// Returns the unread part of the current run.
+    fn rest(self, runs: &[LogRun]) -> Option<LogRun> {
+        let mut rest = *runs.get(self.run)?;
+        (rest.seq, rest.stored) = nth(&rest, self.taken);
+        rest.count -= self.taken;
+        Some(rest)
+    }
+
+    fn take(&mut self, mut rest: LogRun, holder: Arc<CachedEntry>) -> Piece {
+        let held = holder.items_from(rest.stored);
+        if held < rest.count {
+            rest.count = held;
+            self.taken += held;
+        } else {
+            *self = Self { run: self.run + 1, taken: 0 };
+        }
+        (rest, holder)
+    }
 }
 
 /// Returns the offset and the location of a run's event.
@@ -25,16 +89,13 @@ pub(crate) fn map_records<T: Value>(
     runs: &[LogRun],
     map: impl Fn(&Record<'_>) -> T,
 ) -> Step<Arc<Vec<(u64, T)>>> {
-    let (_, all) = cx.collect(0, |cx, done, all| {
-        let Some(runs) = first_entry(&runs[*done..]) else { return Ok(Next::Done) };
-        let entry = cx.payloads(group, runs[0].stored.op, Patience::Full)?;
-        for run in runs {
+    let (_, all) = cx.collect(Cursor::default(), |cx, cursor, all| {
+        for (run, entry) in cursor.read(cx, group, runs, std::iter::empty(), Patience::Full)?.iter() {
             for (offset, stored) in (0..run.count).map(|index| nth(run, index)) {
                 all.push((offset, entry.with_record(stored, run.due_ms, &map)?));
             }
         }
-        *done += runs.len();
-        Ok(Next::Again)
+        Ok(Next::again_if(!cursor.is_at_end(runs)))
     })?;
     Ok(all)
 }

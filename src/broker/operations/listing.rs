@@ -85,6 +85,8 @@ pub(super) fn scheduled_in(
     })?;
     let (_, events) = cx.collect(PageSize::default(), |cx, size, events| {
         let Some((partition, row)) = rows.get(events.len()) else { return Ok(Next::Done) };
+        let neighbours = rows[events.len()..].iter().filter(|(other, _)| other.group == partition.group);
+        cx.prefetch(partition.group, neighbours.map(|(_, row)| row.stored))?;
         let found = Found { partition, offset: row.offset, due_ms: row.due_ms, stored: row.stored };
         let Some(event) = size.add(cx, call, found, 0)? else { return Ok(Next::Done) };
         events.push(event);
@@ -118,6 +120,10 @@ pub(crate) fn by_status(cx: &mut Context<'_>, call: CallId, request: &ListEvents
                 let Some(row) = rows.get(listed.len()).filter(|_| listed.len() < room) else {
                     return Ok(Next::Done);
                 };
+                cx.prefetch(
+                    partition.group,
+                    rows[listed.len()..room.min(rows.len())].iter().map(|row| row.stored),
+                )?;
                 let found = Found { partition, offset: row.offset, due_ms: row.due_ms, stored: row.stored };
                 let extra_bytes =
                     row.delivery.as_ref().map_or(0, |(state, _)| state_bytes(state) + request.group.len());

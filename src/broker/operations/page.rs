@@ -24,7 +24,7 @@ impl Found<'_> {
     /// Reads the event, and returns it with its size in a response.
     pub(crate) fn read(self, cx: &mut Context<'_>) -> Step<(StoredEvent, usize)> {
         let Self { partition, offset, due_ms, stored } = self;
-        let (_, event) = cx.next_event(partition.group, stored)?;
+        let event = cx.event(partition.group, stored)?;
         let bytes = delivery_bytes(&partition.topic.name, &event);
         Ok((StoredEvent { partition: partition.clone(), offset, due_ms, event }, bytes))
     }

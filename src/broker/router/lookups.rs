@@ -1,4 +1,6 @@
-//! Reads log entries from the local node, or from another if the local one lacks them.
+//! Reads events or log entries from the local node, or from another if the local one lacks them.
+//!
+//! A node that cannot read an event alone is asked for its whole entry.
 //!
 //! Few lookups run at a time, which bounds the memory of their answers. Tasks that want the same
 //! entry share one lookup. A lookup that every node has refused goes to the back of the queue, so
@@ -9,22 +11,25 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::engine::{At, LogLookup, LookupResult};
-use chronon_core::types::{Entry, GroupId, NodeId, Op};
+use chronon_core::node::{About, Freshness, Query, QueryAnswer};
+use chronon_core::types::slices::{Excerpt, ExcerptRequest, ItemPlace, ItemRun};
+use chronon_core::types::{GroupId, NodeId, Op};
 
 use super::{Job, Router, Silence, describe};
 use crate::io::{NodeReply, NodeRequest};
 use crate::report::Holdings;
-use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
+use crate::scheduler::{Failure, LogData, Outcome, Scheduler, Waiter};
 
 /// The lookups that run or wait.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lookups {
-    waiters: SortedMap<(GroupId, Op), Vec<Waiter>>,
+    waiters: SortedMap<Key, Vec<Waiter>>,
     queue: VecDeque<LookupJob>,
-    /// The group and op of each running lookup.
-    running: SortedSet<(GroupId, Op)>,
+    running: SortedSet<Key>,
     /// The remote node that served the last lookup. It is tried right after the local one, because
     /// an unresponsive node costs a whole timeout.
     last_source: Option<NodeId>,
@@ -32,11 +37,16 @@ pub(super) struct Lookups {
     member_counts: SortedMap<GroupId, usize>,
 }
 
+/// A group, and the op and the first item that a lookup is for.
+type Key = (GroupId, (Op, Option<ItemPlace>));
+
 /// One lookup.
 #[derive(Clone, Debug)]
 pub(super) struct LookupJob {
     group: GroupId,
     op: Op,
+    /// The events to read, or none for the whole entry. The first is required.
+    runs: Vec<ItemRun>,
     read_ahead: u32,
     /// Set by the first round, because the time in the queue before it does not count.
     until: Option<Duration>,
@@ -44,6 +54,20 @@ pub(super) struct LookupJob {
     untried: Vec<NodeId>,
     /// The number of nodes in this round that have dropped the entry.
     gone: usize,
+}
+
+impl LookupJob {
+    /// Returns the answer's excerpts, if they have the required event.
+    fn excerpts_in(&self, answer: &QueryAnswer) -> Option<Vec<Excerpt>> {
+        let QueryAnswer::State { body, .. } = answer else { return None };
+        let required = self.runs.first()?.first;
+        Excerpt::from_answer(body)
+            .filter(|excerpts| excerpts.iter().any(|excerpt| excerpt.run.contains(required)))
+    }
+
+    fn key(&self) -> Key {
+        (self.group, (self.op, self.runs.first().map(|run| run.first)))
+    }
 }
 
 impl Lookups {
@@ -64,7 +88,7 @@ impl Lookups {
             }
             next = self
                 .waiters
-                .range((Excluded((group, Op::new(u64::MAX))), Unbounded))
+                .range((Excluded((group, (Op::new(u64::MAX), None))), Unbounded))
                 .next()
                 .map(|(key, _)| key);
         }
@@ -73,18 +97,20 @@ impl Lookups {
 }
 
 impl Router {
-    /// Reads the log entry at `op`, and up to `read_ahead` bytes of following entries.
+    /// Reads the log entry at `op`, or the first of `runs`, which lies in it. Up to `read_ahead` bytes of the
+    /// following entries or runs come with it.
     pub(crate) fn look_up(
         &mut self,
         scheduler: &mut Scheduler,
         waiter: Waiter,
         (group, op): (GroupId, Op),
+        runs: Vec<ItemRun>,
         read_ahead: u32,
     ) {
-        let waiters = self.lookups.waiters.entry((group, op)).or_default();
+        let job = LookupJob { group, op, runs, read_ahead, until: None, untried: Vec::new(), gone: 0 };
+        let waiters = self.lookups.waiters.entry(job.key()).or_default();
         waiters.push(waiter);
         if waiters.len() == 1 {
-            let job = LookupJob { group, op, read_ahead, until: None, untried: Vec::new(), gone: 0 };
             self.queue_lookup(scheduler, job);
         }
     }
@@ -120,7 +146,7 @@ impl Router {
         while self.lookups.running.len() < self.config.limits.lookups.saturating_mul(2)
             && let Some(job) = self.next_lookup(scheduler.now)
         {
-            self.lookups.running.insert((job.group, job.op));
+            self.lookups.running.insert(job.key());
             let until = job.until.or(Some(scheduler.now + self.config.timeouts.request));
             let untried =
                 in_turn(&self.holders_of(job.group), self.reader(job.group), self.lookups.last_source);
@@ -130,6 +156,17 @@ impl Router {
 
     fn attempt_lookup(&mut self, scheduler: &mut Scheduler, mut job: LookupJob) {
         let node = job.untried.pop().unwrap_or(self.config.node);
+        if job.runs.is_empty() {
+            return self.ask_for_entry(scheduler, node, job);
+        }
+        let wanted = ExcerptRequest { runs: job.runs.clone(), bytes_max: job.read_ahead };
+        let body = codec::encode(&BuiltinQuery::excerpts(&wanted)).into();
+        let query =
+            Query { number: 0, group: job.group, about: About::State, body, freshness: Freshness::Stale };
+        self.send(scheduler, node, NodeRequest::Query(query), Duration::ZERO, Job::Lookup(job));
+    }
+
+    fn ask_for_entry(&mut self, scheduler: &mut Scheduler, node: NodeId, job: LookupJob) {
         let sought = LogLookup { at: At::Op(job.op), room: job.read_ahead };
         let request = NodeRequest::LookUp { group: job.group, sought };
         self.send(scheduler, node, request, Duration::ZERO, Job::Lookup(job));
@@ -142,12 +179,23 @@ impl Router {
         node: NodeId,
         reply: Result<NodeReply, Silence>,
     ) {
-        if let Ok(NodeReply::LookUp(LookupResult::Entries(entries))) = reply {
-            if node != self.config.node {
-                self.lookups.last_source = Some(node);
+        let reply = match reply {
+            Ok(NodeReply::LookUp(LookupResult::Entries(entries))) => {
+                return self.found(scheduler, &job, node, LogData::Entries(Arc::new(entries)));
             }
-            return self.end_lookup(scheduler, &job, &Ok(Arc::new(entries)));
-        }
+            Ok(NodeReply::Query(QueryAnswer::State { op, .. })) if op < job.op => {
+                Ok(NodeReply::LookUp(LookupResult::Later))
+            }
+            Ok(NodeReply::Query(answer)) => {
+                return match job.excerpts_in(&answer) {
+                    Some(excerpts) => {
+                        self.found(scheduler, &job, node, LogData::Excerpts(Arc::new(excerpts)))
+                    }
+                    None => self.ask_for_entry(scheduler, node, job),
+                };
+            }
+            other => other,
+        };
         job.gone += usize::from(matches!(reply, Ok(NodeReply::LookUp(LookupResult::Gone))));
         // A majority suffices. Waiting for a node that is down or lags would cost a whole timeout for
         // each event that compaction has moved, before its reader asks for the new location.
@@ -160,20 +208,22 @@ impl Router {
                 format!("op {} of group {} cannot be read: {}", job.op, job.group, describe(node, reply));
             self.end_lookup(scheduler, &job, &Err(Failure::Unavailable(why)));
         } else {
-            self.lookups.running.remove(&(job.group, job.op));
+            self.lookups.running.remove(&job.key());
             self.pause(scheduler, Job::Lookup(job));
             self.start_lookup(scheduler);
         }
     }
 
-    fn end_lookup(
-        &mut self,
-        scheduler: &mut Scheduler,
-        job: &LookupJob,
-        result: &Result<Arc<Vec<Entry>>, Failure>,
-    ) {
-        self.lookups.running.remove(&(job.group, job.op));
-        for waiter in self.lookups.waiters.remove(&(job.group, job.op)).into_iter().flatten() {
+    fn found(&mut self, scheduler: &mut Scheduler, job: &LookupJob, node: NodeId, data: LogData) {
+        if node != self.config.node {
+            self.lookups.last_source = Some(node);
+        }
+        self.end_lookup(scheduler, job, &Ok(data));
+    }
+
+    fn end_lookup(&mut self, scheduler: &mut Scheduler, job: &LookupJob, result: &Result<LogData, Failure>) {
+        self.lookups.running.remove(&job.key());
+        for waiter in self.lookups.waiters.remove(&job.key()).into_iter().flatten() {
             scheduler.wake(waiter, Outcome::Entries(result.clone()));
         }
         self.start_lookup(scheduler);
@@ -210,7 +260,7 @@ mod tests {
         router.set_nodes(&[1, 2, 3].map(NodeId::new));
         for task in 1..=ops {
             let waiter = Waiter { owner: Owner::Calls, task, turn: 0 };
-            router.look_up(&mut scheduler, waiter, (GroupId::new(4), Op::new(task)), 0);
+            router.look_up(&mut scheduler, waiter, (GroupId::new(4), Op::new(task)), Vec::new(), 0);
         }
         let mut ends = Vec::new();
         loop {
@@ -261,7 +311,7 @@ mod tests {
         scheduler.now += router.stalls.threshold();
         for (task, group) in (1..).zip([4, 4, 4, 4, 5, 5]) {
             let waiter = Waiter { owner: Owner::Calls, task, turn: 0 };
-            router.look_up(&mut scheduler, waiter, (GroupId::new(group), Op::new(task)), 0);
+            router.look_up(&mut scheduler, waiter, (GroupId::new(group), Op::new(task)), Vec::new(), 0);
         }
         assert_eq!(Vec::from_iter(router.lookups.running.iter().map(|(group, _)| group.get())), [4, 5, 5]);
     }

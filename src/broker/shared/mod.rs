@@ -29,6 +29,7 @@ pub(crate) use access::{AccessCopy, AccessUse};
 use backup_names::BackupNames;
 pub(crate) use catalog::{Catalog, Placement};
 use map::MapCopy;
+pub(crate) use payloads::UPCOMING_MAX;
 pub(crate) use payloads::{CachedEntry, PayloadCache};
 pub(crate) use responses::Responses;
 
@@ -189,7 +190,14 @@ impl Shared {
         let due = Duration::from_millis(u64::try_from(delivery.due_ms).unwrap_or_default());
         let late = self.scheduler.wall.saturating_sub(due.max(Duration::from_nanos(accepted.as_nanos())));
         let attempt = delivery.attempt;
-        self.scheduler.report(Report::Delivered { attempt, late });
+        match self.scheduler.effects.last_mut() {
+            Some(Effect::Report(Report::Delivered { attempt: last_attempt, late: last_late, count }))
+                if *last_attempt == attempt && *last_late == late =>
+            {
+                *count += 1
+            }
+            _ => self.scheduler.report(Report::Delivered { attempt, late, count: 1 }),
+        }
         if let Some(traced) = Traced::of(event).map(Box::new) {
             let (partition, group) = (partition.clone(), group.to_owned());
             self.scheduler.report(Report::TracedDelivery { traced, partition, group, attempt });

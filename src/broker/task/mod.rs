@@ -19,6 +19,7 @@
 
 mod concurrent;
 mod journal;
+mod reads;
 mod requests;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,25 +1,23 @@
 //! The things that a task can read and wait for: time, the cluster, the log, zones and memory.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogError;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::codec::{self, CodecError};
-use chronon_core::events::internal::{Encoding, EventData, FamilyAnswer};
-use chronon_core::events::{EventsError, Stored};
+use chronon_core::events::EventsError;
+use chronon_core::events::internal::{Encoding, FamilyAnswer};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
-use chronon_core::types::{Blob, Entry, GroupId, NodeId, Op, Timestamp};
+use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::journal::{Catch, Context, Next, Step, Value};
 use crate::api::internal::{CallId, Item, Refused, error_text};
 use crate::format::blamed_field;
 use crate::io::{NodeReply, NodeRequest, Zone};
 use crate::report::Report;
-use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
-use crate::shared::{CachedEntry, Shared};
+use crate::shared::Shared;
 
 /// The time for which a read waits for its consensus group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -157,79 +155,6 @@ impl Context<'_> {
             },
         );
         Ok(waited??)
-    }
-
-    /// Reads the log entry at `op`, and those that follow within the read-ahead.
-    #[track_caller]
-    pub(crate) fn entries(&mut self, group: GroupId, op: Op) -> Step<Arc<Vec<Entry>>> {
-        let read_ahead = self.config().limits.read_ahead_bytes;
-        self.look_up((group, op), read_ahead, Patience::Full, |_, entries| Ok(entries))
-    }
-
-    /// Reads one event.
-    #[track_caller]
-    pub(crate) fn event(&mut self, group: GroupId, stored: Stored) -> Step<EventData> {
-        Ok(self.read_event(group, stored, 0)?.1)
-    }
-
-    /// Reads an event and the time at which it was accepted, with read-ahead for sequential readers.
-    #[track_caller]
-    pub(crate) fn next_event(&mut self, group: GroupId, stored: Stored) -> Step<(Timestamp, EventData)> {
-        self.read_event(group, stored, self.config().limits.read_ahead_bytes)
-    }
-
-    /// Reads the events of a log entry, with read-ahead.
-    #[track_caller]
-    pub(crate) fn payloads(&mut self, group: GroupId, op: Op, patience: Patience) -> Step<Arc<CachedEntry>> {
-        if let Some(cached) = self.once(|shared| shared.payloads.entry(group, op))? {
-            return Ok(cached);
-        }
-        self.look_up((group, op), self.config().limits.read_ahead_bytes, patience, |shared, entries| {
-            shared.payloads.insert(group, &entries);
-            shared
-                .payloads
-                .entry(group, op)
-                .ok_or_else(|| Refused::Unavailable(format!("group {group} has no events at op {op}")))
-        })
-    }
-
-    #[track_caller]
-    pub(crate) fn read_event(
-        &mut self,
-        group: GroupId,
-        stored: Stored,
-        read_ahead: u32,
-    ) -> Step<(Timestamp, EventData)> {
-        if let Some(cached) = self.once(|shared| shared.payloads.get(group, stored))? {
-            return Ok(cached);
-        }
-        self.look_up((group, stored.op), read_ahead, Patience::Full, |shared, entries| {
-            shared.payloads.insert(group, &entries);
-            let missing = || Refused::Unavailable(format!("group {group} has no event at {stored:?}"));
-            shared.payloads.get(group, stored).ok_or_else(missing)
-        })
-    }
-
-    #[track_caller]
-    fn look_up<T: Value>(
-        &mut self,
-        at: (GroupId, Op),
-        read_ahead: u32,
-        patience: Patience,
-        select: impl FnOnce(&mut Shared, Arc<Vec<Entry>>) -> Result<T, Refused>,
-    ) -> Step<T> {
-        Ok(self.wait(
-            |shared, waiter| {
-                shared.router.look_up(&mut shared.scheduler, waiter, at, read_ahead);
-                (patience == Patience::Short).then(|| shared.now() + shared.router.stalls.threshold())
-            },
-            |shared, outcome| match outcome {
-                Outcome::Entries(entries) => select(shared, entries.map_err(|failure| refused(&failure))?),
-                // The lookup goes on, and a retry joins it.
-                Outcome::Woken => Err(Refused::Unavailable(stall_reason(at.0))),
-                _ => unreachable!("{WRONG_OUTCOME}"),
-            },
-        )??)
     }
 
     /// Fetches every node's status.

@@ -47,7 +47,9 @@ pub(crate) fn decide_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bool> 
 pub(crate) fn refuse_feature<T>(cx: &mut Context<'_>, feature: &str) -> Step<T> {
     // The catalog's own schema proves that all nodes are upgraded, so a member must be silent.
     if cx.once(|shared| shared.access.is_active)? {
-        let why = format!("{feature} waits for a new group to hear from all of its nodes");
+        let why = format!(
+            "{feature} waits for a new group to hear from all of its nodes; start or replace any that `chronon status` shows as not running"
+        );
         return Err(Refused::Unavailable(why).into());
     }
     Err(Refused::needs_upgrade(feature).into())

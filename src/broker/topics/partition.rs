@@ -127,7 +127,7 @@ fn track_fates(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 /// command that changes nothing.
 pub(crate) fn log_time_ms(cx: &mut Context<'_>, partition: &Partition) -> Step<i64> {
     let op = execute_open(cx, partition)?;
-    let at = cx.entries(partition.group, op)?.first().map(|entry| millis(entry.header().timestamp()));
+    let at = cx.entries(partition.group, op, 0)?.first().map(|entry| millis(entry.header().timestamp()));
     Ok(at.ok_or_else(|| Refused::Unavailable(format!("group {} has no entry at op {op}", partition.group)))?)
 }
 

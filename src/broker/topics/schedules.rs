@@ -52,7 +52,7 @@ pub(crate) enum Revised {
 impl Definition {
     pub(crate) fn read(cx: &mut Context<'_>, group: GroupId, view: &RecurringView) -> Step<Arc<Self>> {
         cx.scope(|cx| {
-            let (declared, mut template) = cx.read_event(group, view.made, 0)?;
+            let (declared, mut template) = cx.next_event(group, view.made, [])?;
             let role = template.take_field(|fields| &mut fields.schedule_role);
             let terms = Terms::of(&template).map_err(Refused::invalid)?;
             let zone = cx.zone(recurrence::zone_name(&view.rule))?;
@@ -135,7 +135,7 @@ fn unplanned_count(
     if after_ms.is_none() || view.revision != view.made.op || terms.options.catch_up != CatchUp::All {
         return Ok(None);
     }
-    let entry = cx.payloads(group, view.made.op, Patience::Full)?;
+    let entry = cx.holder(group, view.made, [], Patience::Full)?;
     let command = entry.command(view.made.index).and_then(|body| Command::decode(body.as_slice()).ok());
     Ok(after_ms.filter(|_| !matches!(command, Some(Command::Extended(ExtendedCommand::Declare(_))))))
 }

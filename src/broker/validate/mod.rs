@@ -126,6 +126,9 @@ fn check_meta_key(key: &[u8]) -> Result<(), InvalidEvent> {
 /// ahead.
 #[inline]
 pub fn check_millis(value: i64, now_ms: i64) -> Result<(), InvalidEvent> {
+    if value == 0 {
+        return Ok(());
+    }
     let readings = [
         ("seconds", value.checked_mul(1000), "multiply it by 1,000"),
         ("microseconds", Some(value / 1000), "divide it by 1,000"),

@@ -4,6 +4,8 @@ mod format;
 mod model;
 mod released;
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 
 use crate::catalog::{Catalog, CatalogError, CatalogState};
@@ -14,6 +16,7 @@ use crate::demos::register::{RegisterError, RegisterState, Registers};
 use crate::events::{Events, EventsError, EventsState};
 use crate::kernel::internal::FreezeRequest;
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
+use crate::types::slices::{ExcerptRequest, Slicer};
 use crate::types::{GroupInit, Op, Timestamp};
 use model::{Query, View};
 pub use released::{BuiltinQuery, BuiltinView};
@@ -64,6 +67,12 @@ pub enum BuiltinError {
     /// The group's kind is not one of [`KINDS`].
     #[error("the group is of a kind that this build does not know")]
     UnknownKind,
+}
+
+impl BuiltinState {
+    fn events(&self) -> Option<&EventsState> {
+        if let Self::Events(state) = self { Some(state) } else { None }
+    }
 }
 
 impl ChrApplication for Builtin {
@@ -222,6 +231,26 @@ impl ChrApplication for Builtin {
             | BuiltinState::Register(_)
             | BuiltinState::Unknown => None,
         }
+    }
+
+    fn excerpt_request(&self, state: &BuiltinState, request: &BuiltinQuery) -> Option<ExcerptRequest> {
+        state.events().and_then(|_| request.excerpt_request())
+    }
+
+    fn slicer(&self, state: &BuiltinState) -> Option<Slicer> {
+        state.events()?.slicer()
+    }
+
+    fn watched_parts(&self, state: &BuiltinState, request: &BuiltinQuery) -> Option<Vec<u32>> {
+        match Query::decode(state, request)? {
+            Query::Events(state, query) => state.watched_by(query),
+            Query::Fates(state, query) => state.watched_by_fates(&query),
+            _ => None,
+        }
+    }
+
+    fn parts_changed_after(&self, state: &BuiltinState, op: Op) -> Option<Vec<u32>> {
+        state.events()?.partitions_touched_after(op)
     }
 
     fn has_news(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {

@@ -55,6 +55,11 @@ impl<'a> Fields<'a> {
         Ok(())
     }
 
+    /// Returns the size of the fields that have not been read.
+    pub(crate) fn bytes_left(&self) -> usize {
+        self.rest.len()
+    }
+
     fn skip(&mut self) -> Result<(), CodecError> {
         let (tag, _) = self.read()?;
         if tag.is_multiple_of(2) {

@@ -41,6 +41,11 @@ impl IntervalSet {
 
     /// Adds a number. Returns true if it was absent.
     pub fn insert(&mut self, number: u64) -> bool {
+        if self.last().is_some_and(|last| number.checked_sub(last) == Some(1)) {
+            self.intervals.raise_last_key(number);
+            self.len += 1;
+            return true;
+        }
         let next = self.reaching(number);
         if next.is_some_and(|(first, _)| first <= number) {
             return false;

@@ -5,6 +5,7 @@ mod chunked_deque;
 mod interval_set;
 mod persistent_map;
 mod radix_map;
+mod run_map;
 #[doc(hidden)]
 pub mod sorted;
 #[cfg(test)]
@@ -15,3 +16,4 @@ pub use chunked_deque::ChunkedDeque;
 pub use interval_set::IntervalSet;
 pub use persistent_map::{Iter, PersistentMap};
 pub use radix_map::{Numbered, RadixMap};
+pub(crate) use run_map::{NumberRun, RunMap};

@@ -145,10 +145,12 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     }
 
     /// Removes and returns the value at `key`.
+    #[inline]
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        if self.is_empty() {
-            return None;
-        }
+        if self.is_empty() { None } else { self.search_and_remove(key) }
+    }
+
+    fn search_and_remove(&mut self, key: &K) -> Option<V> {
         let removed = remove(&mut self.root, key);
         self.len -= usize::from(removed.is_some());
         if self.len == 0 && matches!(*self.root, Node::Branch { .. }) {
@@ -166,6 +168,23 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         let key = self.first()?.0.clone();
         self.remove(&key).map(|value| (key, value))
+    }
+
+    /// Replaces the highest key, if there is one, with a higher one.
+    pub(super) fn raise_last_key(&mut self, key: K) {
+        let mut node = Some(&mut self.root);
+        while let Some(current) = node {
+            match Arc::make_mut(current) {
+                Node::Branch { children, .. } => node = children.last_mut(),
+                Node::Leaf { keys, .. } => {
+                    if let Some(last) = keys.last_mut() {
+                        assert!(*last < key, "the keys stay in order");
+                        *last = key;
+                    }
+                    return;
+                }
+            }
+        }
     }
 
     /// Returns the value at `key`, mutably.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::archive::{At, ChunkHead, LogLookup, Overlong, Sealed};
-use super::{DiskOut, Engine, EnginePhase, next_id};
+use super::{DiskOut, Engine, EnginePhase};
 use crate::types::{GroupId, Marks, NodeId, Op};
 
 impl Engine {
@@ -67,8 +67,8 @@ impl Engine {
     /// Returns true if [`Engine::seal_chunk`] can be called for `group` now. Starts any reads that
     /// it needs first.
     pub fn archive_ready(&mut self, group: GroupId, out: &mut DiskOut<'_>) -> bool {
-        let EnginePhase::Running(running) = &mut self.phase else { return false };
-        running.archive_ready(group, &mut || next_id(&mut self.ids), out)
+        self.with_chunk_files(out, |running, mut ids, out| running.archive_ready(group, &mut ids, out))
+            .unwrap_or(false)
     }
 
     /// Seals and writes the next chunk of `group`.
@@ -76,9 +76,7 @@ impl Engine {
     /// `entries` are the committed entries after [`Engine::sealing`], in order, up to the one that
     /// reaches the chunk size. Missing payloads are fetched from a peer later.
     pub fn seal_chunk(&mut self, group: GroupId, entries: &[Sealed], out: &mut DiskOut<'_>) {
-        if let EnginePhase::Running(running) = &mut self.phase {
-            running.seal_chunk(group, entries, next_id(&mut self.ids), out);
-        }
+        self.with_chunk_files(out, |running, ids, out| running.seal_chunk(group, entries, ids(), out));
     }
 
     /// Sets the oldest op that the application of `group` refers to, or `None` if there is none.
@@ -112,8 +110,10 @@ impl Engine {
         skips: bool,
         out: &mut DiskOut<'_>,
     ) -> bool {
-        let EnginePhase::Running(running) = &mut self.phase else { return false };
-        running.take_chunk_file(group, file, skips, next_id(&mut self.ids), out)
+        self.with_chunk_files(out, |running, ids, out| {
+            running.take_chunk_file(group, file, skips, ids(), out)
+        })
+        .unwrap_or(false)
     }
 
     /// Reads part of a chunk for a peer. `piece` is (chunk number, offset, length).
@@ -121,9 +121,7 @@ impl Engine {
     /// The result arrives as [`super::EngineEvent::PieceRead`]. There is no event if the chunk is
     /// absent or unreadable, or if too many reads are in flight.
     pub fn read_piece(&mut self, to: NodeId, group: GroupId, piece: (u64, u64, u32), out: &mut DiskOut<'_>) {
-        if let EnginePhase::Running(running) = &mut self.phase {
-            running.read_piece(to, group, piece, next_id(&mut self.ids), out);
-        }
+        self.with_chunk_files(out, |running, ids, out| running.read_piece(to, group, piece, ids(), out));
     }
 
     /// Returns true if `at` is not past the end of the archive of `group`.
@@ -134,7 +132,7 @@ impl Engine {
     /// Starts a lookup in the archive of `group`, which must reach the entry. Returns false if it
     /// cannot start. The result arrives as [`super::EngineEvent::Found`].
     pub fn look_up(&mut self, token: u64, group: GroupId, sought: LogLookup, out: &mut DiskOut<'_>) -> bool {
-        let EnginePhase::Running(running) = &mut self.phase else { return false };
-        running.look_up(token, group, sought, next_id(&mut self.ids), out)
+        self.with_chunk_files(out, |running, ids, out| running.look_up(token, group, sought, ids(), out))
+            .unwrap_or(false)
     }
 }

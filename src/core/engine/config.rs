@@ -83,6 +83,16 @@ impl EngineConfig {
         Ok(())
     }
 
+    /// Returns the size from which a chunk may leave a payload in the journal.
+    pub(in crate::engine) fn lent_payload_bytes_min(&self) -> u32 {
+        (self.flush_bytes_max / 1024).max(1)
+    }
+
+    /// Returns the memory for the maps and indexes of chunks.
+    pub(in crate::engine) fn index_cache_bytes(&self) -> usize {
+        4 * usize_of(self.flush_bytes_max.into())
+    }
+
     /// Returns the size from which a payload is written without being copied into its flush.
     ///
     /// A flush holds few such payloads, so one system call can take all of its buffers. The

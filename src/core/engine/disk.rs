@@ -72,7 +72,7 @@ impl Notation for DiskOpId {
 #[derive(Clone, Debug, Eq, PartialEq, Encode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum DiskOp {
-    /// Creates or replaces `file` with `bytes` zeros, physically written rather than only reserved.
+    /// Creates or replaces `file` with `bytes` zeros. Later writes to it must need no more space.
     /// Completes once the content and the directory entry are durable.
     ///
     /// With `bytes` of 0, an archive chunk is removed along with all older chunks of its group, and

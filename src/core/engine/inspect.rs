@@ -1,15 +1,15 @@
 //! Offline, read-only inspection of a data directory, using the same logic as recovery.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::engine::archive::{InspectedChunk, inspect_archive};
+use super::chunk_files::assemble;
+use crate::engine::archive::{InspectedChunk, inspect_archives};
 use crate::engine::boots::Witnessed;
-use crate::engine::disk::FileId;
-use crate::engine::disk::ReadFile;
+use crate::engine::disk::{FileId, ReadFile};
 use crate::engine::identity::Identity;
 use crate::engine::journal::findings::{Finding, InspectedFlush};
 use crate::engine::manifest::{Manifest, damaged_copies, places};
@@ -109,7 +109,20 @@ pub fn inspect(mut read: impl FnMut(FileId) -> Option<ReadFile>) -> Result<Inspe
         InspectedSnapshot { slot: meta.slot, group: meta.group, op: meta.name.op, is_whole }
     });
     let snapshots = snapshots.collect();
-    let chunks = body.archives.iter().flat_map(|meta| inspect_archive(meta, &mut read)).collect();
+    // Neighbouring chunks borrow from the same segments.
+    let mut lenders: VecDeque<(FileId, Bytes)> = VecDeque::new();
+    let mut read_shared = |file: FileId| {
+        if let Some((_, bytes)) = lenders.iter().find(|(lender, _)| *lender == file) {
+            return bytes.clone();
+        }
+        let bytes = read(file).unwrap_or_default().bytes;
+        if matches!(file, FileId::Segment(_)) {
+            lenders.truncate(LENDERS_KEPT);
+            lenders.push_front((file, bytes.clone()));
+        }
+        bytes
+    };
+    let chunks = inspect_archives(&body.archives, &mut |chunk| assemble(chunk, &mut read_shared));
     let mut reader =
         LogReader::new(body.groups_max(), body.first_flush, body.last_flush, Verification::Hashes)
             .holding(&body.holdings);
@@ -149,3 +162,6 @@ pub fn inspect(mut read: impl FnMut(FileId) -> Option<ReadFile>) -> Result<Inspe
         logs,
     })
 }
+
+/// The segments that stay in memory beside the one that was read last.
+const LENDERS_KEPT: usize = 7;

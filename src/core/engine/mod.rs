@@ -22,6 +22,7 @@ mod archive;
 mod archiving;
 mod assigning;
 mod boots;
+mod chunk_files;
 mod config;
 mod disk;
 mod format;
@@ -31,6 +32,7 @@ mod identity;
 mod inspect;
 mod journal;
 mod manifest;
+mod payloads;
 #[cfg(test)]
 pub(crate) mod perfect_disk;
 mod reclaiming;
@@ -42,6 +44,7 @@ mod snapshot;
 mod space;
 #[cfg(test)]
 mod tests;
+mod zeroing;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -64,11 +67,13 @@ pub use journal::findings::{Damage, Finding, InspectedFlush, InspectedRecord, Re
 pub use journal::log_writer::LogWriter;
 pub use journal::record::Record;
 pub use journal::retention::Pins;
+pub(crate) use payloads::PayloadRead;
 use recovery::opening::Opening;
 pub use recovery::recovered_log::{RecoveredEntry, RecoveredLog};
 use running::Running;
 pub use snapshot::body::SnapshotBody;
 pub use snapshot::file::SnapshotName;
+pub use zeroing::Zeroing;
 
 use bytes::Bytes;
 
@@ -283,9 +288,7 @@ impl Engine {
 
     /// Advances the scrub. Call it periodically.
     pub fn scrub(&mut self, now: Monotonic, out: &mut DiskOut<'_>) {
-        if let EnginePhase::Running(running) = &mut self.phase {
-            running.scrub(now, &mut || next_id(&mut self.ids), out);
-        }
+        self.with_chunk_files(out, |running, mut ids, out| running.scrub(now, &mut ids, out));
     }
 
     /// Maintains the reserve file, and retries allocations after the disk was full. Call it
@@ -367,6 +370,20 @@ impl Engine {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
         let result = running.maintain(&mut || next_id(&mut self.ids), out);
         self.stopping_at(result)
+    }
+
+    /// Runs a step that may read or write archive chunks. Returns `None` unless the engine is running.
+    fn with_chunk_files<T>(
+        &mut self,
+        out: &mut DiskOut<'_>,
+        step: impl FnOnce(&mut Running, &mut dyn FnMut() -> DiskOpId, &mut DiskOut<'_>) -> T,
+    ) -> Option<T> {
+        let EnginePhase::Running(running) = &mut self.phase else { return None };
+        let ids = &mut || next_id(&mut self.ids);
+        let from = out.ops.len();
+        let result = step(running, ids, out);
+        running.translate_chunk_ops(from, ids, out);
+        Some(result)
     }
 
     fn running(&self) -> Option<&Running> {
@@ -537,6 +554,7 @@ impl Engine {
                     return Ok(None);
                 };
                 running.maintain(&mut ids, out)?;
+                running.translate_chunk_ops(out.ops.len(), &mut ids, out);
                 self.phase = EnginePhase::Running(Box::new(running));
                 Ok(Some(EngineEvent::Opened(opened)))
             }

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{DiskOut, Engine, EnginePhase, Overlong, Running, next_id};
+use super::{DiskOut, Engine, Overlong, Running};
 use crate::types::{GroupId, Monotonic, Op, Ordinal};
 
 impl Engine {
@@ -16,9 +16,9 @@ impl Engine {
         is_held: bool,
         out: &mut DiskOut<'_>,
     ) {
-        if let EnginePhase::Running(running) = &mut self.phase {
-            running.release_archive(now, needed, is_held, &mut || next_id(&mut self.ids), out);
-        }
+        self.with_chunk_files(out, |running, mut ids, out| {
+            running.release_archive(now, needed, is_held, &mut ids, out)
+        });
     }
 
     /// Lists the archive's prefixes that are retained only because of references, shortest first.
@@ -31,10 +31,24 @@ impl Engine {
         self.running().into_iter().flat_map(Running::outdated_snapshots).collect()
     }
 
-    /// Like [`Engine::oldest_entries`], but for a journal that is within its limit and should still
-    /// shrink, because space is scarce or the node is nearly idle.
+    /// Like [`Engine::oldest_entries`], but for a journal that is within its limit and beyond its target.
     pub(crate) fn entries_to_compact(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
         self.running()?.entries_to_compact()
+    }
+
+    /// Returns true if the journal has hardly grown for some seconds.
+    pub(crate) fn is_calm(&self) -> bool {
+        self.running().is_some_and(Running::is_calm)
+    }
+
+    /// Returns the bytes that the journal can take without a new file.
+    pub(crate) fn journal_room(&self) -> u64 {
+        self.running().map_or(0, |running| running.journal.room())
+    }
+
+    /// Returns the bytes up to the journal's limit, if they are few and this node's own snapshots or chunks lag.
+    pub(crate) fn journal_headroom(&self) -> Option<u64> {
+        self.running()?.journal_headroom()
     }
 
     /// Returns true if copying `bytes` of entries to the journal's end gains space.

@@ -11,6 +11,7 @@
 
 use alloc::vec::Vec;
 
+use crate::collections::sorted::SortedSet;
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId, Removal};
 use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos};
 
@@ -74,6 +75,18 @@ impl Space {
 
     /// Returns true if a file may be allocated now.
     pub(in crate::engine) fn may_allocate(&self) -> bool {
+        // A deletion can free thousands of segments. Unless their space is needed, writers do not wait for that.
+        self.may_resize() || (!self.is_scarce && self.segment_being_cut().is_some())
+    }
+
+    pub(in crate::engine) fn segment_being_cut(&self) -> Option<u32> {
+        match self.resizing {
+            Some((_, Sizing::Nothing(Removal::File(FileId::Segment(slot))))) => Some(slot),
+            _ => None,
+        }
+    }
+
+    pub(in crate::engine) fn may_resize(&self) -> bool {
         !self.waits && self.resizing.is_none()
     }
 
@@ -138,6 +151,14 @@ impl Space {
     /// Queues an unused file for truncation.
     pub(in crate::engine) fn release(&mut self, file: FileId) {
         self.remove(Removal::of(file));
+    }
+
+    /// Like [`Self::release`] for many segments.
+    pub(in crate::engine) fn release_segments(&mut self, slots: &SortedSet<u32>) {
+        self.unused.retain(
+            |removal| !matches!(removal, Removal::File(FileId::Segment(slot)) if slots.contains(slot)),
+        );
+        self.unused.extend(slots.iter().map(|slot| Removal::File(FileId::Segment(*slot))));
     }
 
     /// Queues a removal, unless it is queued.

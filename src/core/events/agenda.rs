@@ -7,7 +7,7 @@
 use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
-use crate::collections::PersistentMap;
+use crate::collections::{NumberRun, PersistentMap};
 use crate::events::api::command::MemberId;
 use crate::types::Timestamp;
 
@@ -70,10 +70,19 @@ pub(in crate::events) struct Agenda {
 impl Agenda {
     pub(in crate::events) fn set(&mut self, at: Timestamp, alarm: Alarm) {
         let (run, bit) = alarm.in_run();
+        self.set_bits(at, run, bit);
+    }
+
+    /// Sets an alarm like `first` for each sequence number of a run.
+    pub(in crate::events) fn set_all(&mut self, at: Timestamp, first: Alarm, seqs: NumberRun) {
+        self.set_bits(at, first.in_run().0, seqs.mask());
+    }
+
+    fn set_bits(&mut self, at: Timestamp, run: Alarm, mask: u64) {
         match self.alarms.get_mut(&(at, run)) {
-            Some(bits) => *bits |= bit,
+            Some(bits) => *bits |= mask,
             None => {
-                self.alarms.insert((at, run), bit);
+                self.alarms.insert((at, run), mask);
             }
         }
     }
@@ -83,11 +92,20 @@ impl Agenda {
     /// # Panics
     /// If the alarm is not set, which means that the agenda has diverged from the state.
     pub(in crate::events) fn clear(&mut self, at: Timestamp, alarm: Alarm) {
-        let (run, bit) = alarm.in_run();
-        let Some(bits) = self.alarms.get_mut(&(at, run)).filter(|bits| **bits & bit != 0) else {
+        self.clear_bits(at, alarm, alarm.in_run().1);
+    }
+
+    /// Reverses [`Self::set_all`].
+    pub(in crate::events) fn clear_all(&mut self, at: Timestamp, first: Alarm, seqs: NumberRun) {
+        self.clear_bits(at, first, seqs.mask());
+    }
+
+    fn clear_bits(&mut self, at: Timestamp, alarm: Alarm, mask: u64) {
+        let (run, _) = alarm.in_run();
+        let Some(bits) = self.alarms.get_mut(&(at, run)).filter(|bits| **bits & mask == mask) else {
             panic!("{alarm:?} at {at} is missing from the agenda");
         };
-        *bits ^= bit;
+        *bits ^= mask;
         if *bits == 0 {
             self.alarms.remove(&(at, run));
         }

@@ -75,7 +75,7 @@ impl Partition {
     fn room(&self, now: Timestamp) -> Room {
         Room {
             pending: self.config.pending_max.saturating_sub(self.schedule.len()),
-            ids: self.ids.room(now, &self.config, usize_of(OCCURRENCES_MAX)),
+            ids: self.ids.room(now, self.id_limits(), usize_of(OCCURRENCES_MAX)),
         }
     }
 

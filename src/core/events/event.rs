@@ -65,6 +65,13 @@ pub struct EventOrigin {
     pub accepted_at: Timestamp,
 }
 
+impl EventOrigin {
+    /// Returns the parts of the text before and after the offset.
+    pub fn text_ends(self) -> [String; 2] {
+        [alloc::format!("{}:", self.partition_id), alloc::format!(":{:x}", self.accepted_at.as_nanos())]
+    }
+}
+
 impl fmt::Display for EventOrigin {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}:{}:{:x}", self.partition_id, self.offset, self.accepted_at.as_nanos())

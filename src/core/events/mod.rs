@@ -98,6 +98,7 @@ use log_state::Participants;
 use model::Command;
 pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
+use partition::table::Partitions;
 use recurring::Plan;
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
 pub use released::{FATES_SCHEMA, LOG_KEPT_MAX, RECORD_META_BYTES_MAX, RECORD_META_KEY};
@@ -116,7 +117,7 @@ pub mod internal {
         Transfer, UnplannedPage,
     };
     pub use super::event::{EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts};
-    pub use super::format::{Carriers, Encoding, Envelope, Family, FamilyAnswer};
+    pub use super::format::{Carriers, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer};
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
 }
 
@@ -131,7 +132,7 @@ pub struct Events;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct EventsState {
     numbers: PersistentMap<String, u32>,
-    partitions: PersistentMap<u32, Partition>,
+    partitions: Partitions,
     /// The most recently deleted topic ids, with the op of each deletion. They keep a gateway with
     /// a stale catalog from reopening a topic.
     closed: BTreeMap<u32, Op>,
@@ -158,6 +159,7 @@ impl ChrApplication for Events {
         ctx: &mut ApplyContext<'_>,
     ) -> Result<Bytes, EventsError> {
         let moment = Moment { now: ctx.timestamp(), op: ctx.op() };
+        state.partitions.begin_entry(moment.op);
         match event {
             Event::Command(body) => match state.apply(body, ctx.index(), moment) {
                 Ok(answer) => Ok(Bytes::from(answer)),
@@ -192,6 +194,7 @@ impl ChrApplication for Events {
     }
 
     fn migrate(&self, state: &mut EventsState, _from: Schema, to: Schema) {
+        state.partitions.forget_touches();
         state.activate(to);
     }
 

@@ -52,8 +52,7 @@ impl NameHash {
     pub(in crate::events) fn new(partition_key: &str, message_id: &str) -> Self {
         let length = u64_of(partition_key.len()).to_le_bytes();
         let hash = Hash::of_pieces(&[&length, partition_key.as_bytes(), message_id.as_bytes()]);
-        let (first, _) = hash.as_bytes().split_at(16);
-        Self(first.iter().fold(0, |number, byte| number << 8 | u128::from(*byte)))
+        Self::from_bytes(hash.as_bytes().as_chunks().0[0])
     }
 
     pub(in crate::events) fn tag(self) -> NameTag {
@@ -63,7 +62,7 @@ impl NameHash {
 
 /// Returns the hash by which ordered consumer groups tell ordering keys apart.
 pub fn ordering_hash(key: &[u8]) -> u64 {
-    Hash::of(key).as_bytes().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
+    u64::from_be_bytes(Hash::of(key).as_bytes().as_chunks().0[0])
 }
 
 impl NameTag {

@@ -18,7 +18,7 @@ use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
-use crate::types::u64_of;
+use crate::types::{Op, u64_of};
 
 impl EventsState {
     pub(crate) fn view(&self, query: &EventsQuery) -> EventsView {
@@ -115,6 +115,20 @@ impl EventsState {
         group.member(*member).is_none() || group.in_flight_of(*member, *after).next().is_some()
     }
 
+    /// Returns the only partitions whose change can make this query ready.
+    pub(crate) fn watched_by(&self, query: &EventsQuery) -> Option<Vec<u32>> {
+        match query {
+            EventsQuery::Watch { topic, .. }
+            | EventsQuery::Buffered { topic, .. }
+            | EventsQuery::Deliveries { topic, .. } => Some(Vec::from([self.number_of(topic)?])),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn partitions_touched_after(&self, op: Op) -> Option<Vec<u32>> {
+        self.partitions.touched_after(op)
+    }
+
     pub(super) fn partition_of(&self, topic: &str) -> Option<&Partition> {
         self.partitions.get(&self.number_of(topic)?)
     }
@@ -188,7 +202,7 @@ impl Partition {
             kept_bytes: self.backlog.bytes(),
             first_seq: self.backlog.first_seq(),
             ids: self.ids.len(),
-            ids_since: self.ids.next_eviction(&self.config),
+            ids_since: self.ids.next_eviction(self.id_limits()),
             groups: self.present().map(|(_, group)| self.group_seen(group)).collect(),
         }
     }

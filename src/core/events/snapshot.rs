@@ -65,6 +65,7 @@ enum Row {
     Transaction(Box<ParticipantRow>),
     Partition(Box<(Head, Envelope)>),
     Received(u64, Received),
+    ForgottenIds(u64),
 }
 
 /// The fields of a partition other than its collections.
@@ -100,6 +101,7 @@ impl Head {
 #[bincode(crate = "crate::codec::wire")]
 enum RowKey {
     Head,
+    ForgottenIds,
     Splits,
     Log(LogKey),
     Duplicate((NameTag, u64)),
@@ -237,7 +239,9 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
 /// Returns the rows that schema 2 adds to a partition, after `after`.
 fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (RowKey, Row)> {
     let (duplicates, keyed, acknowledged) = match after {
-        RowKey::Head | RowKey::Splits | RowKey::Log(_) => (Some(None), Some(None), Some(None)),
+        RowKey::Head | RowKey::ForgottenIds | RowKey::Splits | RowKey::Log(_) => {
+            (Some(None), Some(None), Some(None))
+        }
         RowKey::Duplicate(last) => (Some(Some(last)), Some(None), Some(None)),
         RowKey::Keyed(last) => (None, Some(Some(last)), Some(None)),
         RowKey::AcknowledgedEarlier(last) => (None, None, Some(Some(last))),
@@ -246,13 +250,16 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
     let duplicates = duplicates.into_iter().flat_map(|last| partition.ids.duplicates.saved(last));
     let keyed = keyed.into_iter().flat_map(|last| partition.ids.keyed.saved(last));
     let acknowledged = acknowledged.into_iter().flat_map(|last| partition.acknowledged_earlier.behind(last));
-    let splits = (after == RowKey::Head && partition.splits != Splits::default())
+    let forgotten = (after == RowKey::Head && partition.ids.forgotten_early > 0)
+        .then_some((RowKey::ForgottenIds, Row::ForgottenIds(partition.ids.forgotten_early)));
+    let splits = (after < RowKey::Splits && partition.splits != Splits::default())
         .then(|| (RowKey::Splits, Row::Splits(Box::new((partition.splits.clone(), partition.ids.older)))));
     let last = if let RowKey::Log(last) = after { Some(last) } else { None };
     let log =
         (after <= RowKey::Splits || last.is_some()).then(|| partition.log.saved(last)).into_iter().flatten();
-    splits
+    forgotten
         .into_iter()
+        .chain(splits)
         .chain(log.map(|(key, row)| (RowKey::Log(key), Row::Log(Box::new(row)))))
         .chain(duplicates.map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, named))))
         .chain(keyed.map(|(id, slot)| (RowKey::Keyed((id, slot.offset)), Row::Keyed(id, slot))))
@@ -332,6 +339,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         }
         Row::Duplicate(tag, named) => partition.ids.duplicates.put(tag, named),
         Row::Splits(splits) => (partition.splits, partition.ids.older) = *splits,
+        Row::ForgottenIds(count) => partition.ids.forgotten_early = count,
         Row::Keyed(id, slot) => partition.ids.keyed.add(id, slot),
         Row::AcknowledgedEarlier(seq) => {
             partition.acknowledged_earlier.insert(seq);

@@ -18,6 +18,9 @@ impl Feature {
             | Self::Layouts
             | Self::Placement => 2,
             Self::FairRetries
+            | Self::GrantRuns
+            | Self::IndexedChunks
+            | Self::ScheduledIdsApart
             | Self::OldestFirst
             | Self::StaleSettlements
             | Self::ScheduleContinuity

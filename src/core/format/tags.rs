@@ -7,6 +7,11 @@
 // Commands of the event database.
 /// The variant index of `EventsCommand::Publish`, which is decoded in place.
 pub(crate) const PUBLISH: u32 = 1;
+/// The variant indexes of the other commands that are cut into slices, each within its family.
+pub(crate) const CARRY: u32 = 24;
+pub(crate) const EXTENDED_RESTORE: u32 = 5;
+pub(crate) const LOG_APPEND: u32 = 0;
+pub(crate) const LOG_STAGE: u32 = 1;
 pub(crate) const EXTENDED: u32 = 2 << 16;
 pub(crate) const LOG: u32 = 3 << 16;
 /// A command in an envelope of tagged fields, or the answer to one.
@@ -28,6 +33,8 @@ pub(crate) const ENTRIES_QUERY: u8 = b'T';
 // The node's own queries, to the catalog or the event database, and its answers.
 pub(crate) const FREEZE_QUERY: u8 = b'F';
 pub(crate) const FREEZE_ANSWER: u32 = 0x46 << 16;
+pub(crate) const EXCERPT_QUERY: u8 = b'X';
+pub(crate) const EXCERPT_ANSWER: u32 = 0x58 << 16;
 
 /// Splits a command's body into its tag and the rest.
 pub(crate) fn split(body: &[u8]) -> Option<(u32, &[u8])> {

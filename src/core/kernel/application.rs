@@ -10,6 +10,7 @@ use crate::codec::{self, wire};
 use crate::kernel::freeze::FreezeRequest;
 use crate::kernel::side_effect::{Place, SideEffect, SideEffectId, SideEffectOutcome};
 use crate::model::Feature;
+use crate::types::slices::{ExcerptRequest, Slicer};
 use crate::types::{GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, Timestamp};
 
 /// A version of an application's behaviour. A group changes it only through an activation entry in
@@ -257,6 +258,30 @@ pub trait ChrApplication: Clone {
     /// Unstable: returns the request for a frozen state that a query carries. The node then answers it.
     #[doc(hidden)]
     fn freeze_request(&self, _state: &Self::State, _request: &Self::QueryRequest) -> Option<FreezeRequest> {
+        None
+    }
+
+    /// Unstable: returns the request for items of the log that a query carries. The node then answers it.
+    #[doc(hidden)]
+    fn excerpt_request(&self, _state: &Self::State, _request: &Self::QueryRequest) -> Option<ExcerptRequest> {
+        None
+    }
+
+    /// Unstable: returns the functions that find the items of commands. The directory then takes format 17.
+    #[doc(hidden)]
+    fn slicer(&self, _state: &Self::State) -> Option<Slicer> {
+        None
+    }
+
+    /// Unstable: numbers the parts of the state whose change can make a long poll ready. `None` is all of it.
+    #[doc(hidden)]
+    fn watched_parts(&self, _state: &Self::State, _request: &Self::QueryRequest) -> Option<Vec<u32>> {
+        None
+    }
+
+    /// Unstable: numbers the parts that the entries after `_op` may have changed. `None` is all of them.
+    #[doc(hidden)]
+    fn parts_changed_after(&self, _state: &Self::State, _op: Op) -> Option<Vec<u32>> {
         None
     }
 

@@ -22,6 +22,12 @@ pub enum Feature {
     FairRetries,
     /// A consumer group records when a consumer last settled too late.
     StaleSettlements,
+    /// Chunk files have an index of their events, and no release up to 0.2.0 opens the directory.
+    IndexedChunks,
+    /// Scheduled events do not count against the limit of message ids, unless the topic is strict.
+    ScheduledIdsApart,
+    /// The open deliveries of a group without order do not record their keys.
+    GrantRuns,
     /// The catalog holds identities and tokens.
     AccessControl,
     /// Another access command always precedes the one that enables access control.

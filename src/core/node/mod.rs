@@ -20,6 +20,7 @@ mod halts;
 mod heartbeat;
 mod inspection;
 mod io;
+mod long_polls;
 mod queries;
 mod released;
 mod status;
@@ -55,6 +56,8 @@ pub use io::{
 use io::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
 pub use released::{Effect, Effects, Input, Message};
 pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
+use storage::eviction::Eviction;
+use storage::excerpts::ExcerptQueries;
 use storage::pacer::Pacer;
 pub use storage::reclaiming::PinnedArchive;
 use storage::restoring::Restoring;
@@ -92,6 +95,8 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     application: A,
     engine: Engine,
     pacer: Pacer,
+    eviction: Eviction,
+    excerpt_queries: ExcerptQueries,
     prng: Prng,
     guard: Guard,
     lifecycle: Lifecycle<A>,
@@ -190,6 +195,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             application,
             engine,
             pacer: Pacer::default(),
+            eviction: Eviction::default(),
+            excerpt_queries: ExcerptQueries::default(),
             prng: Prng::from_key(entropy),
             guard: Guard::NONE,
             lifecycle: Lifecycle::NotStarted,
@@ -387,7 +394,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     self.follow_assignment(effects);
                     self.send_heartbeats(effects);
                     self.expire_queries(effects);
+                    self.register_slicers();
                     self.shorten_journal(effects);
+                    self.evict_payloads(effects);
                     self.drive_snapshot_transfer(effects);
                     self.resume_halted_groups(effects);
                     self.drive_chunk_fetch(effects);
@@ -406,7 +415,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     fn on_disk(&mut self, done: DiskDone, effects: &mut NodeEffects) {
-        if matches!(self.lifecycle, Lifecycle::Halted(_)) {
+        if matches!(self.lifecycle, Lifecycle::Halted(_)) || self.on_reloaded(&done, effects) {
             return;
         }
         let flush_started = self.engine.owed_since();
@@ -446,6 +455,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Ok(None) => {}
             Err(error) => self.halt_on_engine_error(error, effects),
         }
+        self.answer_excerpts(effects);
         self.fetch_next(effects);
         self.archive(effects);
         self.continue_handshake(effects);
@@ -566,6 +576,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.engine.flush(self.now.monotonic, out);
         if !self.disk_ops.is_empty() {
             self.pacer.started(self.now.monotonic, bytes);
+            self.brake_near_limit(bytes - self.engine.staged_bytes());
         }
         self.emit_disk_ops(effects);
     }

@@ -7,6 +7,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use super::long_polls::LongPolls;
 use super::{Lifecycle, Node, NodeEffects};
 use crate::codec;
 use crate::consensus::{ReadTicket, Replica};
@@ -14,6 +15,7 @@ use crate::kernel::internal::FreezeRequest;
 use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt};
 use crate::node::freezes::Freezes;
 use crate::node::io::{About, Freshness, NodeEffect, Query, QueryAnswer, Route};
+use crate::types::slices::ExcerptRequest;
 use crate::types::{Blob, GroupId, Mark, Marks, Monotonic, Nanos, Op, u64_of};
 
 /// The pending queries of one group.
@@ -22,7 +24,7 @@ pub(in crate::node) struct Queries<A: ChrApplication> {
     /// Linearizable queries, answered in order of arrival.
     waiting: VecDeque<Waiting<A>>,
     /// Long polls.
-    awaiting: Vec<LongPoll<A>>,
+    awaiting: LongPolls<LongPoll<A>>,
     /// The applied op at which the long polls were last checked.
     looked_at: Op,
     pub freezes: Freezes<A>,
@@ -46,6 +48,8 @@ struct LongPoll<A: ChrApplication> {
     number: u64,
     request: DecodedQuery<A>,
     until: Monotonic,
+    /// The parts of the state that it watches, unless it watches all.
+    parts: Option<Vec<u32>>,
 }
 
 /// A decoded query.
@@ -64,6 +68,16 @@ impl<A: ChrApplication> DecodedQuery<A> {
             Self::Dead(_) => true,
             Self::Freeze(request) => freezes.is_ready(request),
         }
+    }
+
+    fn watched_parts(&self, executor: &Executor<A>) -> Option<Vec<u32>> {
+        let Self::State(request) = self else { return None };
+        executor.application().watched_parts(executor.state(), request)
+    }
+
+    fn excerpt_request(&self, executor: &Executor<A>) -> Option<ExcerptRequest> {
+        let Self::State(request) = self else { return None };
+        executor.application().excerpt_request(executor.state(), request)
     }
 
     fn read(query: &Query, executor: &Executor<A>) -> Result<Self, QueryAnswer> {
@@ -85,7 +99,7 @@ impl<A: ChrApplication> Default for Queries<A> {
     fn default() -> Self {
         Self {
             waiting: VecDeque::new(),
-            awaiting: Vec::new(),
+            awaiting: LongPolls::default(),
             looked_at: Op::GENESIS,
             freezes: Freezes::default(),
         }
@@ -124,25 +138,29 @@ impl<A: ChrApplication> Queries<A> {
             let answer = answer(replica, executor, &self.freezes, request);
             effects.push(NodeEffect::Answer { route, number, answer });
         }
-        if self.looked_at != executor.applied() {
-            self.looked_at = executor.applied();
+        let looked_at = core::mem::replace(&mut self.looked_at, executor.applied());
+        if looked_at != executor.applied() && self.awaiting.len() > 0 {
+            let changed = executor.application().parts_changed_after(executor.state(), looked_at);
             let is_over = |awaiting: &LongPoll<A>, freezes: &Freezes<A>| {
+                // A part may have been replaced by one of another number, whose changes the poll would miss.
                 awaiting.request.is_query_ready(executor, freezes)
+                    || awaiting.parts.is_some() && awaiting.request.watched_parts(executor) != awaiting.parts
             };
-            self.answer_long_polls(is_over, replica, executor, effects);
+            self.answer_long_polls(changed, is_over, replica, executor, effects);
         }
     }
 
     /// Answers the long polls that satisfy `is_over`.
     fn answer_long_polls(
         &mut self,
+        changed: Option<Vec<u32>>,
         mut is_over: impl FnMut(&LongPoll<A>, &Freezes<A>) -> bool,
         replica: &Replica,
         executor: &Executor<A>,
         effects: &mut NodeEffects,
     ) {
         for LongPoll { route, number, request, .. } in
-            self.awaiting.extract_if(.., |awaiting| is_over(awaiting, &self.freezes))
+            self.awaiting.take(changed, |awaiting| is_over(awaiting, &self.freezes))
         {
             let answer = answer(replica, executor, &self.freezes, request);
             effects.push(NodeEffect::Answer { route, number, answer });
@@ -157,7 +175,8 @@ impl<A: ChrApplication> Queries<A> {
     pub(in crate::node) fn end_all(&mut self, answer: &QueryAnswer, effects: &mut NodeEffects) {
         self.freezes = Freezes::default();
         let waiting = self.waiting.drain(..).map(|waiting| (waiting.route, waiting.number));
-        let awaiting = self.awaiting.drain(..).map(|awaiting| (awaiting.route, awaiting.number));
+        let awaiting =
+            self.awaiting.take(None, |_| true).into_iter().map(|awaiting| (awaiting.route, awaiting.number));
         for (route, number) in waiting.chain(awaiting) {
             effects.push(NodeEffect::Answer { route, number, answer: answer.clone() });
         }
@@ -229,6 +248,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if let Some(halt) = group.halted() {
             return Err(QueryAnswer::Halted(halt.clone()));
         }
+        if let Some(wanted) = request.excerpt_request(group.executor()) {
+            return self.read_excerpts(route, query, &wanted, effects);
+        }
         if let DecodedQuery::Freeze(freeze) = &request {
             self.receive_freeze(query.group, freeze);
         }
@@ -251,7 +273,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.with_group(query.group, effects, |group, ctx| match query.freshness {
             Freshness::Awaited { patience } => {
                 let until = now.after(patience.min(LONG_POLL_TIMEOUT_MAX));
-                group.queries.awaiting.push(LongPoll { route, number, request, until });
+                let parts = request.watched_parts(group.executor());
+                group
+                    .queries
+                    .awaiting
+                    .add(LongPoll { route, number, request, until, parts: parts.clone() }, parts);
             }
             Freshness::Linearizable | Freshness::Stale => {
                 let (ticket, since) = (group.replica.start_read(ctx), now);
@@ -293,6 +319,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             group.queries.expire(now, patience, effects, &mut self.marks);
             let mut queries = core::mem::take(&mut group.queries);
             queries.answer_long_polls(
+                None,
                 |awaiting, _| awaiting.until <= now,
                 &group.replica,
                 group.executor(),

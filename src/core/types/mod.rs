@@ -18,6 +18,8 @@ mod prng;
 mod protocol;
 mod quorum;
 mod raft_marks;
+#[doc(hidden)]
+pub mod slices;
 #[cfg(test)]
 mod tests;
 mod time;

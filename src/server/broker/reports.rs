@@ -33,7 +33,9 @@ impl Reports {
         match report {
             Report::Retrying { action, error } => tracing::debug!(%error, "cannot {action} yet"),
             Report::Members(change) => _ = self.metrics.members.inc_by(change),
-            Report::Delivered { attempt, late } => self.metrics.delivered(attempt, late),
+            Report::Delivered { attempt, late, count } => {
+                (0..count).for_each(|_| self.metrics.delivered(attempt, late))
+            }
             Report::TracedPublish { traced, partition, published } => {
                 log_publish(&traced, &partition, &published)
             }
@@ -80,7 +82,7 @@ impl Reports {
                     tracing::info!(%group, %below, events, ended, ?reason, "compacted the archive: old events were appended to the log again, so their chunks can be deleted");
                 }
                 if reason == CompactionReason::DiskStillFull && ended > 0 {
-                    tracing::warn!(%group, ended, "the disk is full: the oldest settled events were dropped before their retention ended; add space or lower the topics' retention");
+                    tracing::warn!(%group, ended, "the disk is full: the oldest settled events of topics without retention settings were dropped; add space");
                 }
             }
             Report::Schedule { topic, schedule, notice } => {

@@ -15,6 +15,8 @@ use crate::metrics::{ConsumerTotals, GatewayMetrics, TopicTotals};
 #[derive(Debug, Default)]
 pub(super) struct Sample {
     topics: BTreeMap<String, TopicTotals>,
+    /// By topic.
+    forgotten_ids: BTreeMap<String, u64>,
     consumers: BTreeMap<(String, String), ConsumerSample>,
 }
 
@@ -33,7 +35,10 @@ impl Sample {
     /// Returns the sample that follows this one, after exporting it.
     pub(super) fn next(&self, groups: &[GroupSurvey], metrics: &GatewayMetrics) -> Self {
         let mut sample = Self::default();
-        for GroupSurvey { group, next_alarm, partitions } in groups {
+        for GroupSurvey { group, next_alarm, partitions, forgotten_ids } in groups {
+            for (name, count) in forgotten_ids.iter() {
+                *sample.forgotten_ids.entry(topic_of(name).to_owned()).or_default() += count;
+            }
             metrics.overdue(group.get(), next_alarm.map_or(Duration::ZERO, ago));
             partitions.iter().for_each(|(name, partition)| sample.add(topic_of(name), partition));
         }
@@ -76,6 +81,7 @@ impl Sample {
         }
         for (topic, totals) in self.topics.iter().take(SERIES_MAX) {
             metrics.topic(topic, *totals);
+            metrics.ids_forgotten(topic, self.forgotten_ids.get(topic).copied().unwrap_or_default());
         }
         for ((topic, group), consumer) in self.consumers.iter().take(SERIES_MAX) {
             metrics.consumer_group(topic, group, consumer.totals);
@@ -99,8 +105,21 @@ impl Sample {
         paused.into_iter().chain(running).take(SERIES_MAX).collect()
     }
 
-    /// Logs each group that has lost deliveries since `before`, whether it has series or not.
+    /// Logs the losses of each topic and group since `before`, whether it has series or not.
     fn warn_of_losses(&self, before: &Self) {
+        for (topic, total) in &self.forgotten_ids {
+            // A crowded topic forgets an id with each publish, so the warning repeats only when the total has doubled.
+            if before.forgotten_ids.get(topic).and_then(|earlier| earlier.checked_ilog2())
+                != total.checked_ilog2()
+            {
+                tracing::warn!(
+                    topic,
+                    total,
+                    "message ids were forgotten within the deduplication window, so a late retry can be accepted twice; \
+                     raise the limit with `chronon topic alter TOPIC --dedup-ids N`"
+                );
+            }
+        }
         for (name @ (topic, group), now) in &self.consumers {
             let before = before.consumers.get(name).copied().unwrap_or_default();
             if let Some(count) = growth(before.dead_dropped, now.dead_dropped) {
@@ -175,7 +194,7 @@ mod tests {
         let (old, new) = (many("old"), many("new"));
         old.export(&Sample::default(), &metrics.gateway);
         let full = series(&metrics, "topic=\"old").len();
-        assert_eq!(full, 9 * SERIES_MAX);
+        assert_eq!(full, 10 * SERIES_MAX);
         new.export(&old, &metrics.gateway);
         assert_eq!((series(&metrics, "topic=\"old").len(), series(&metrics, "topic=\"new").len()), (0, full));
     }

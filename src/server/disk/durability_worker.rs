@@ -108,6 +108,7 @@ impl DurabilityWorker {
     }
 
     fn perform(&mut self, op: DiskOp) {
+        self.directory.observe(&op);
         match op {
             DiskOp::Write { id, file, offset, data } => {
                 let write = Write { id, file, offset, data: align_pieces(data) };

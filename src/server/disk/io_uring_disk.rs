@@ -242,6 +242,7 @@ impl IoUringDisk {
 
 impl VirtualDisk for IoUringDisk {
     fn submit(&mut self, op: DiskOp) {
+        self.directory.observe(&op);
         match op {
             DiskOp::Barrier { id } => {
                 self.barriers.push_back((id, self.last));

@@ -33,7 +33,7 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use chronon_core::engine::{BLOCK_BYTES, FileId, Identity, Inspection, ReadFile};
+use chronon_core::engine::{BLOCK_BYTES, FileId, Identity, Inspection, ReadFile, Zeroing};
 use chronon_core::types::GroupId;
 use chronon_core::types::Protocols;
 use lock::DirectoryLock;
@@ -108,6 +108,7 @@ pub struct DataDirectory {
     lock: DirectoryLock,
     /// For each group, the chunk number up to which this process has removed all chunks.
     removed: Mutex<BTreeMap<GroupId, u64>>,
+    zeroing: Mutex<Zeroing>,
 }
 
 /// Directory permissions that give access to the owner only.
@@ -138,7 +139,7 @@ impl DataDirectory {
         if let Some(parent) = path.canonicalize().map_err(io("resolve it"))?.parent() {
             sync_directory(parent).map_err(io("sync its parent"))?;
         }
-        Ok(Self { path: path.to_owned(), lock, removed: Mutex::default() })
+        Ok(Self { path: path.to_owned(), lock, removed: Mutex::default(), zeroing: Mutex::default() })
     }
 
     /// Opens a formatted data directory.
@@ -147,7 +148,8 @@ impl DataDirectory {
     /// [`DirectoryError`], in particular when another process uses it.
     pub fn open(path: &Path) -> Result<Self, DirectoryError> {
         let lock = lock(path)?;
-        let directory = Self { path: path.to_owned(), lock, removed: Mutex::default() };
+        let directory =
+            Self { path: path.to_owned(), lock, removed: Mutex::default(), zeroing: Mutex::default() };
         if !directory.path_of(FileId::Manifest).is_file() {
             let has_journal = fs::read_dir(path.join(JOURNAL)).is_ok_and(|mut files| files.next().is_some());
             let path = path.to_owned();
@@ -216,7 +218,12 @@ impl DataDirectory {
     /// Makes the writes of earlier processes durable, so that nothing read from now on can be lost
     /// later.
     pub(super) fn flush_device(&self) -> io::Result<()> {
+        let archive = self.path.join(ARCHIVE);
         match File::open(self.path_of(FileId::Manifest)) {
+            // A chunk may have been renamed into place, and this process frees what only its old file borrowed.
+            Ok(manifest) if archive.is_dir() && fs::read_dir(&archive)?.next().is_some() => {
+                manifest.sync_data().and_then(|()| sync_directory(&archive))
+            }
             Ok(manifest) => manifest.sync_data(),
             // Nothing was written yet.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-use chronon_core::engine::{FileId, Removal};
+use chronon_core::engine::{DiskOp, FileId, Removal};
 use chronon_core::types::GroupId;
 use rustix::fs::OFlags;
 
 use super::{ARCHIVE, DataDirectory, UNFINISHED, sync_directory};
 use crate::disk::aligned::{AlignedBuffer, is_aligned};
-use crate::platform::open_direct;
+use crate::platform::{create_reserved, open_direct};
 
 /// A file that has been written but not yet synced or renamed.
 #[derive(Debug)]
@@ -46,16 +46,27 @@ impl DataDirectory {
             Some(Removal::Archive(group)) => return self.remove_archive(group),
             Some(Removal::File(_)) => {
                 return match OpenOptions::new().write(true).open(&path) {
+                    Ok(file) if file.metadata()?.len() == 0 => Ok(()),
                     Ok(file) => file.set_len(0).and_then(|()| file.sync_all()),
                     Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                     Err(error) => Err(error),
                 };
             }
         }
-        let zeros = AlignedBuffer::new(LATE_PIECE_BYTES);
-        let zeros = |_, most: usize| &zeros.as_slice()[..most.min(LATE_PIECE_BYTES)];
-        let begun = self.begin(path, |unfinished| write_whole(unfinished, bytes, pace, zeros))?;
+        let fills = self.zeroing.lock().unwrap_or_else(PoisonError::into_inner).fills(file);
+        let begun = self.begin(path, |unfinished| {
+            if !fills && let Some(reserved) = create_reserved(unfinished, bytes)? {
+                return Ok(reserved);
+            }
+            let zeros = AlignedBuffer::new(LATE_PIECE_BYTES);
+            write_whole(unfinished, bytes, pace, |_, most| &zeros.as_slice()[..most.min(LATE_PIECE_BYTES)])
+        })?;
         self.finish(&[begun]).into_iter().collect()
+    }
+
+    /// Takes note of an operation that is submitted, to choose how later files are allocated.
+    pub(crate) fn observe(&self, op: &DiskOp) {
+        self.zeroing.lock().unwrap_or_else(PoisonError::into_inner).observe(op);
     }
 
     /// Starts to replace `file` with `data`. [`DataDirectory::finish`] completes the replacement.

@@ -18,7 +18,7 @@ pub struct DiskUsage {
 /// The disk usage of the journal.
 #[derive(Clone, Debug)]
 pub struct JournalUsage {
-    /// The segment files, sorted by name.
+    /// The segment files that take space, sorted by name. Some only hold payloads of the archive.
     pub segments: Vec<SegmentUsage>,
     /// Free bytes on the file system.
     pub available_bytes: u64,
@@ -49,6 +49,7 @@ impl DiskUsage {
             let name = entry.file_name().to_string_lossy().into_owned();
             segments.push(SegmentUsage { name, bytes: known.len(), written_at: known.modified()? });
         }
+        segments.retain(|segment| segment.bytes > 0);
         segments.sort_by(|a, b| a.name.cmp(&b.name));
         let system = rustix::fs::statvfs(&self.data_dir)?;
         Ok(JournalUsage { segments, available_bytes: system.f_bavail.saturating_mul(system.f_frsize) })

@@ -33,6 +33,7 @@ pub struct GatewayMetrics {
     open: Family<Labels, Gauge>,
     dead: Family<Labels, Gauge>,
     dead_dropped: Family<Labels, Counter>,
+    ids_forgotten: Family<Labels, Counter>,
     expired: Family<Labels, Gauge>,
     overdue: Family<Labels, Seconds>,
     breakers: Family<Labels, Gauge>,
@@ -129,6 +130,7 @@ impl Default for GatewayMetrics {
             open: Family::default(),
             dead: Family::default(),
             dead_dropped: Family::default(),
+            ids_forgotten: Family::default(),
             expired: Family::default(),
             overdue: Family::default(),
             breakers: Family::default(),
@@ -140,6 +142,15 @@ impl Default for GatewayMetrics {
             certificate_files_expire: Family::default(),
         }
     }
+}
+
+/// Sets a counter to a total from the replicated state. A lower one belongs to a new owner of the same name.
+fn set_total(family: &Family<Labels, Counter>, labels: &Labels, total: u64) {
+    let counted = family.get_or_create(labels).get();
+    if total < counted {
+        family.remove(labels);
+    }
+    family.get_or_create(labels).inc_by(total.checked_sub(counted).unwrap_or(total));
 }
 
 impl GatewayMetrics {
@@ -211,6 +222,7 @@ impl GatewayMetrics {
             "Dead letters that were deleted because of the topic's dead letter limit or retention",
             self.dead_dropped.clone(),
         );
+        to.register("topic_message_ids_forgotten", "Message ids that were forgotten within the deduplication window, because of the topic's limit of ids", self.ids_forgotten.clone());
         to.register_with_unit(
             "group_timer_overdue",
             "Time by which the next timer of a consensus group is overdue",
@@ -296,18 +308,18 @@ impl GatewayMetrics {
 
     /// Sets the number of dead letters that a consumer group has dropped since it was created.
     pub fn dead_letters_dropped(&self, topic: &str, group: &str, total: u64) {
-        let labels = group_labels(topic, group);
-        let counted = self.dead_dropped.get_or_create(&labels).get();
-        if total < counted {
-            // The group was deleted and created again: the counter starts over.
-            self.dead_dropped.remove(&labels);
-        }
-        self.dead_dropped.get_or_create(&labels).inc_by(total.checked_sub(counted).unwrap_or(total));
+        set_total(&self.dead_dropped, &group_labels(topic, group), total);
+    }
+
+    /// Sets the number of message ids that a topic has forgotten within their window.
+    pub(crate) fn ids_forgotten(&self, topic: &str, total: u64) {
+        set_total(&self.ids_forgotten, &topic_labels(topic), total);
     }
 
     /// Removes the series of a topic.
     pub fn forget_topic(&self, topic: &str) {
         let labels = topic_labels(topic);
+        self.ids_forgotten.remove(&labels);
         for family in [&self.scheduled, &self.ready, &self.message_ids, &self.dedup_window] {
             family.remove(&labels);
         }

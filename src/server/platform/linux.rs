@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
-use rustix::fs::OFlags;
+use rustix::fs::{FallocateFlags, OFlags};
 use rustix::time::ClockId;
 
 /// A descriptor that any thread can make readable: an eventfd.
@@ -110,3 +110,13 @@ pub(crate) const BOOT_CLOCK: ClockId = ClockId::Boottime;
 const MADV_COLLAPSE: libc::c_int = 25;
 #[cfg(target_env = "gnu")]
 const _: () = assert!(MADV_COLLAPSE == libc::MADV_COLLAPSE);
+
+/// Creates a file of zeros whose blocks are allocated and not written. Returns `None` if the file system cannot.
+pub(crate) fn create_reserved(path: &Path, bytes: u64) -> io::Result<Option<File>> {
+    let file = File::create(path)?;
+    match rustix::io::retry_on_intr(|| rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes)) {
+        Ok(()) => Ok(Some(file)),
+        Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}

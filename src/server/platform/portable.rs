@@ -107,3 +107,9 @@ const OPEN_MAX: u64 = 10_240;
 pub(crate) fn wait_precisely(_selector: &impl AsFd, timeout: Duration) -> Duration {
     timeout
 }
+
+/// Returns `None`, because no portable call promises that later writes find space. The caller writes zeros.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn create_reserved(_path: &Path, _bytes: u64) -> io::Result<Option<File>> {
+    Ok(None)
+}

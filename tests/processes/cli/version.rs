@@ -17,12 +17,12 @@ fn the_version_names_the_commit_and_the_settings() {
     assert_eq!(version("-V", &[]), lines[..1]);
     assert_eq!(lines[2], "overflow checks: on");
     assert_eq!(lines[3].contains("io_uring"), cfg!(all(feature = "io_uring", target_os = "linux")));
-    assert_eq!(lines[4], "allocator: mimalloc, purge_delay=10000, allow_thp=2");
+    assert_eq!(lines[4], "allocator: mimalloc, purge_delay=10000, allow_thp=1");
 }
 
 /// mimalloc reads the variables by name, so this also checks the option numbers in `src/allocator.rs`.
 #[test]
 fn variables_override_the_allocator_settings() {
-    let lines = version("--version", &[("MIMALLOC_PURGE_DELAY", "77"), ("MIMALLOC_ALLOW_THP", "1")]);
-    assert_eq!(lines[4], "allocator: mimalloc, purge_delay=77, allow_thp=1");
+    let lines = version("--version", &[("MIMALLOC_PURGE_DELAY", "77"), ("MIMALLOC_ALLOW_THP", "2")]);
+    assert_eq!(lines[4], "allocator: mimalloc, purge_delay=77, allow_thp=2");
 }

@@ -46,7 +46,7 @@ fn a_pending_event_survives_compaction_and_does_not_pin_the_archive() {
     let cluster = started(nodes(&folder, 1).for_events().with_archive(ARCHIVE));
     let server = format!("http://{}", cluster.grpc_address(0));
     for topic in ["t", "waits"] {
-        let made = ["topic", "create", topic, "--server", &server];
+        let made = ["topic", "create", topic, "--retain-bytes", "8192", "--server", &server];
         assert!(std::process::Command::new(CHRONON).args(made).output().unwrap().status.success());
     }
     block_on(async {

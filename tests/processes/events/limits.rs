@@ -35,7 +35,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 use crate::common::folder::{CHRONON, Folder};
 use crate::common::launch::{nodes_of, program_after, started};
-use crate::common::node::http_get;
+use crate::common::node::{Node, http_get};
 use crate::common::wait::{WAIT_MAX, block_on, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -417,4 +417,17 @@ fn ports_that_are_full_of_idle_connections_still_answer_and_keep_subscriptions()
         let delivery = timeout(TIMEOUT, deliveries.message()).await.unwrap().unwrap().unwrap();
         assert_eq!(delivery.event.unwrap().message_id, "after");
     });
+}
+
+#[test]
+fn ids_that_are_forgotten_early_are_counted_and_logged() {
+    let node = Node::dev("forgotten-ids");
+    node.text("topic create t --partitions 1 --dedup-ids 2");
+    (0..3).for_each(|id| drop(node.text(&format!("publish t x --id waits-{id} --in 1d"))));
+    for id in 0..5 {
+        node.text(&format!("publish t x --id {id} --in 1d"));
+        node.text(&format!("schedule cancel t {id}"));
+    }
+    wait_until("the metric", || node.get("/metrics").contains("message_ids_forgotten_total{topic=\"t\"} 3"));
+    wait_until("the warning", || node.log().contains("--dedup-ids"));
 }

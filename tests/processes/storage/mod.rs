@@ -2,5 +2,7 @@
 
 mod archive;
 mod corruption;
+#[cfg(target_os = "linux")]
+mod cost;
 mod crash_test;
 mod space;

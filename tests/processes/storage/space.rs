@@ -10,6 +10,7 @@ use crate::common::launch::nodes;
 use crate::common::space_load::{
     BATCH_EVENTS, BATCH_MIB, assert_shrinks, mib_in, publish, settle, start, topic,
 };
+use crate::common::wait::wait_until;
 
 fn single_node(folder: &Folder) -> LocalCluster {
     nodes(folder, 1).for_events()
@@ -25,7 +26,7 @@ async fn an_idle_node_returns_the_space_of_a_deleted_topic_after_a_restart() {
         publish(&events, "t").await.unwrap();
     }
     let (archive, journal) = (cluster.data_dir(0).join("archive"), cluster.data_dir(0).join("journal"));
-    assert!(mib_in(&archive) > 20 && mib_in(&journal) > 64);
+    assert!(mib_in(&journal) > 80);
     topic(&cluster, &["delete", "t", "--confirm", "t"]);
     cluster.kill(0);
     cluster.start(0).unwrap();
@@ -48,7 +49,15 @@ async fn an_event_for_next_year_does_not_pin_the_settled_events_behind_it() {
         settle(&events, "t", BATCH_EVENTS).await;
     }
     // Up to seven chunks of one batch each are not worth a compaction.
-    assert_shrinks(&cluster.data_dir(0).join("archive"), 20).await;
+    let chunks = || {
+        cluster
+            .data_dir(0)
+            .join("archive")
+            .read_dir()
+            .unwrap()
+            .filter(|file| file.as_ref().unwrap().path().extension().is_some_and(|kind| kind == "chunk"))
+    };
+    wait_until("the settled chunks are dropped", || chunks().count() <= 10);
     events.run_now("t", "far").await.unwrap();
     assert_eq!(settle(&events, "t", 1).await, b"next year");
 }

@@ -377,7 +377,9 @@ impl Consumers {
             && released_at > granted
             && attempt.checked_add(1) == Some(next)
             && !self.attempts.has_seen(seq, granted)
-            && self.granted.get(&seq).is_none_or(|(grant, ..)| grant.op < released_at)
+            && self.granted.get(&seq).is_none_or(|(grant, ..)| {
+                grant.op < released_at || grant.op == released_at && self.attempts.may_be_released(seq)
+            })
             && [attempt, next].iter().all(|number| !self.ended.contains(&(seq, *number)))
     }
 

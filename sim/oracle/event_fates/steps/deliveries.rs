@@ -1,6 +1,6 @@
 //! An exact model of one consumer group: its options, leases, ack deadlines, backoffs and attempts.
 
-use chronon_core::collections::sorted::SortedMap;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
     DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, EventsQuery, GrantId, GroupChange,
     GroupOptions, GroupView, MemberId, Mode, Settled, Settlement, Start,
@@ -31,6 +31,8 @@ pub(super) struct Group {
     refused: Vec<u64>,
     /// True if the current entry is a claim that got fewer deliveries than it asked for.
     claim_has_room: bool,
+    /// The members that have missed a deadline, or may have while the model did not know the group.
+    ever_late: SortedSet<MemberId>,
     /// The reported number of expired events.
     expired: u64,
     /// True from an expiry until the next grant. Retention runs after granting, so a credit that it
@@ -152,6 +154,7 @@ impl Group {
             is_placed: true,
             refused: Vec::new(),
             claim_has_room: false,
+            ever_late: SortedSet::new(),
             expired: 0,
             may_idle: false,
             turns: Turns::default(),
@@ -300,6 +303,7 @@ impl Group {
                     if until.min(lease) <= now {
                         *stage = failed(&self.options, attempt, (lease < until).then_some(AT_ONCE), now);
                         ended.push(*seq);
+                        self.ever_late.insert(member);
                     }
                 }
                 Stage::Resting { attempts, until } if until <= now => {
@@ -371,6 +375,9 @@ impl Group {
         }
         self.may_idle |=
             std::mem::replace(&mut self.expired, view.expired) != view.expired || !after.is_whole;
+        if !after.is_whole {
+            self.ever_late.extend(self.members.keys().copied());
+        }
         if after.is_whole {
             self.check_credits_used(&view.name, change, key, compared)?;
             self.check_polls(&view.name, change, compared)?;
@@ -498,16 +505,32 @@ impl Group {
         let has_room =
             |(id, member): (&MemberId, &Member)| self.held_by(*id).count() < member.credits as usize;
         let is_paused = self.is_paused || change.config.is_paused;
+        let has_credits = |(id, member): (&MemberId, &Member)| member.credits > 0 && !has_room((id, member));
+        // A repeated retry waits for a busy member, if all that have room may be hung.
+        let holds_repeats = change.step.schema.has(Feature::FairRetries)
+            && !self.claim_has_room
+            && self.members.iter().any(has_credits)
+            && self
+                .members
+                .iter()
+                .filter(|member| has_room(*member))
+                .all(|(id, _)| self.ever_late.contains(id));
         let has_room = !is_paused && (self.claim_has_room || self.members.iter().any(has_room));
         let key = |seq: &u64| change.after.row(*seq).and_then(|row| key(row.offset));
+        let is_held_repeat =
+            |stage: &Stage| holds_repeats && matches!(stage, Stage::Waiting { attempts: None | Some(2..) });
         let is_free = |seq: &u64| {
             let busy = |(other, stage): (&u64, &Stage)| {
-                matches!(stage, Stage::Open { .. } | Stage::Held { .. } | Stage::Resting { .. })
+                (matches!(stage, Stage::Open { .. } | Stage::Held { .. } | Stage::Resting { .. })
+                    || is_held_repeat(stage))
                     && key(other) == key(seq)
             };
             self.options.mode == Mode::Shared || !self.stages.iter().any(busy)
         };
-        let mut waiting = self.stages.iter().filter(|(_, stage)| matches!(stage, Stage::Waiting { .. }));
+        let mut waiting = self
+            .stages
+            .iter()
+            .filter(|(_, stage)| matches!(stage, Stage::Waiting { .. }) && !is_held_repeat(stage));
         compared.credits_used += u64::from(has_room);
         match has_room.then(|| waiting.find(|(seq, _)| is_free(seq))).flatten() {
             None => self.may_idle = false,

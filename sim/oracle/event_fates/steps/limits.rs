@@ -281,7 +281,11 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
     let is_refused = results
         .iter()
         .any(|result| matches!(result.into(), PublishOutcome::Refused(Rejection::TooManyIds(_))));
-    let is_crowded = ids.0 + events.len() as u64 > config.dedup_ids_max;
+    let limit = |scheduled: u64| {
+        let are_apart = step.schema.has(Feature::ScheduledIdsApart) && !config.strict;
+        config.dedup_ids_max.saturating_add(if are_apart { scheduled } else { 0 })
+    };
+    let is_crowded = ids.0 + events.len() as u64 > limit(before.view.scheduled);
     if !is_crowded && !is_refused {
         return Ok(());
     }
@@ -293,11 +297,11 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
         id.accepted_at.as_nanos().saturating_add(config.dedup_window.as_nanos()) > step.now
     };
     let early = was.iter().filter(|id| !is_kept(id)).filter(is_early).count() as u64;
-    let room_needed = (ids.0 + events.len() as u64).saturating_sub(config.dedup_ids_max);
+    let room_needed = (ids.0 + events.len() as u64).saturating_sub(limit(before.view.scheduled));
     // A replacement takes over an id, whatever its age.
     let replaces = events.iter().any(|event| event.allow_duplicate);
     let allowed_early = if config.strict { 0 } else { room_needed };
-    let expected = if ids.1 > config.dedup_ids_max.max(ids.0) {
+    let expected = if ids.1 > limit(change.after.view.scheduled).max(ids.0) {
         "to stay within its limit"
     } else if !evicted.is_empty() && !replaces {
         "to evict its oldest ids first"

@@ -128,6 +128,7 @@ impl Subscriptions {
         let feed = self.feeds.get(id);
         let (join, Some(options)) = (Arc::clone(&feed.join), feed.options.clone()) else { return Halt::Idle };
         let Join { partition, membership, .. } = &*join;
+        let mut holder = None;
         loop {
             let Some(grant) = self.feeds.get(id).grants.front() else { return Halt::Idle };
             // An event that the filter excludes needs no slot.
@@ -147,7 +148,9 @@ impl Subscriptions {
                     return Halt::Idle;
                 }
             }
-            let Some((accepted, event)) = self.feeds.next_event(shared, id) else { return Halt::Idle };
+            let Some((accepted, event)) = self.feeds.next_event(shared, id, &mut holder) else {
+                return Halt::Idle;
+            };
             let feed = self.feeds.get(id);
             let Some(mut grant) = feed.grants.pop_front() else { return Halt::Idle };
             if !event.matches(&options.filter) {
@@ -159,6 +162,9 @@ impl Subscriptions {
                 grant.is_wanted = true;
                 feed.grants.push_front(grant);
                 return if window.has_slot() { Halt::NoRoom(bytes) } else { Halt::Idle };
+            }
+            if deliveries.is_empty() {
+                deliveries.reserve(window.free_slots().min(feed.grants.len() + 1));
             }
             let delivery = grant.delivery;
             feed.shown = delivery.grant;

@@ -1,4 +1,6 @@
 //! Decides when an archive is compacted, and up to where. See docs/internals/storage.md.
+//!
+//! Compaction comes to rest because the copies take less than the prefix that they free.
 
 use std::time::Duration;
 
@@ -7,20 +9,18 @@ use chronon_core::types::{Archiving, Op};
 
 use crate::report::CompactionReason as Reason;
 
-/// A sparse prefix is compacted once it has this many chunks.
+/// Within the archive's configured length, a prefix is compacted once it has this many chunks.
 const SPARSE_CHUNKS_MIN: u64 = 8;
-/// A prefix is sparse if its events take no more than its length divided by this.
-const SPARSE_SHARE: u64 = 8;
-/// Bytes that one compaction of a sparse prefix moves at most.
-const SPARSE_BYTES_MAX: u64 = 32 << 20;
-/// The same on a full disk, where the copies must fit the journal's remaining room.
-const FULL_BYTES_MAX: u64 = 8 << 20;
-/// A full disk gets this many rounds to recover before settled events are dropped.
+/// A full disk gets this many fruitless rounds before settled events are dropped.
 const LOSSLESS_ROUNDS: u32 = 2;
-/// The estimated cost of an event beside its payload.
-const EVENT_OVERHEAD_BYTES: u64 = 256;
+/// The least estimate of the stored size of an event beside its payload and meta.
+const EVENT_OVERHEAD_BYTES: u64 = 128;
 /// An archive that has not changed is surveyed this often: its events may have ended.
 const SURVEY_AGAIN_AFTER: Duration = Duration::from_secs(30);
+/// A survey reads much of the state, so one that finds nothing is followed by a pause this many times as long.
+const REST_TIMES: u32 = 100;
+/// A survey that waited for an unavailable cluster must not delay the next one for long.
+const REST_MAX: Duration = Duration::from_secs(300);
 
 /// The compaction schedule of one group.
 #[derive(Clone, Debug)]
@@ -29,123 +29,147 @@ pub(super) struct Planner {
     /// The end of the last prefix that was compacted. The node drops it within seconds.
     free_below: Op,
     full_rounds: u32,
-    /// The excess at the last compaction of an overlong archive, if its copies took more than half of that.
-    futile_chunks: u64,
-    /// The time and the longest prefix of the last survey for a sparse one.
+    last_copies: Overhead,
+    /// The time and the longest prefix of the last survey while there was space.
     surveyed: Option<(Duration, Overlong)>,
+    rests_until: Duration,
+}
+
+/// The stored size of some events beside their payloads and meta. The state does not have the sizes of ids,
+/// keys and templates, so a survey expects as many events like the last copies.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Overhead {
+    pub events: u64,
+    pub bytes: u64,
+}
+
+/// A prefix that may be worth compacting.
+#[derive(Clone, Copy, Debug)]
+struct Candidate {
+    cut: Overlong,
+    events: u64,
+    /// The further bytes that it may hold.
+    room: u64,
 }
 
 /// Counts the events in each candidate prefix, and rules out those that hold too much.
 #[derive(Clone, Debug)]
 pub(super) struct Survey {
     pub reason: Reason,
-    /// Each prefix with the bytes that it may still hold, shortest first.
-    candidates: Vec<(Overlong, u64)>,
-    /// The preferred length in chunks.
-    aim: u64,
+    /// Shortest first.
+    candidates: Vec<Candidate>,
+    last_copies: Overhead,
+    /// The length of the longest prefix, in chunks.
+    pinned_chunks: u64,
 }
 
 impl Reason {
-    /// Returns true if settled events that are kept for replay are dropped instead of moved.
+    /// Returns true if settled events are dropped, where their topic has no retention settings.
     pub(super) fn drops_settled(self) -> bool {
-        matches!(self, Self::Overlong | Self::DiskStillFull)
+        self == Self::DiskStillFull
+    }
+
+    /// Returns the largest share of a prefix that may be live, in eighths.
+    fn live_eighths_max(self) -> u64 {
+        match self {
+            Self::Sparse => 2,
+            Self::Overlong => 4,
+            Self::DiskFull | Self::DiskStillFull => 7,
+        }
     }
 }
 
 impl Planner {
     pub(super) fn new(archiving: Archiving) -> Self {
-        Self { archiving, free_below: Op::GENESIS, full_rounds: 0, futile_chunks: 0, surveyed: None }
+        Self {
+            archiving,
+            free_below: Op::GENESIS,
+            full_rounds: 0,
+            last_copies: Overhead::default(),
+            surveyed: None,
+            rests_until: Duration::ZERO,
+        }
     }
 
     /// Returns the survey for this round, if one is due. `cuts` are ordered shortest first.
-    pub(super) fn plan(
-        &mut self,
-        now: Duration,
-        overlong: Option<Overlong>,
-        cuts: &[Overlong],
-        lacks_space: bool,
-    ) -> Option<Survey> {
+    pub(super) fn plan(&mut self, now: Duration, cuts: &[Overlong], lacks_space: bool) -> Option<Survey> {
         self.full_rounds = if lacks_space { self.full_rounds.saturating_add(1) } else { 0 };
-        if lacks_space {
-            let longest = cuts.last()?.chunks;
-            return if self.full_rounds > LOSSLESS_ROUNDS {
-                // History goes a quarter at a time, so that no more is lost than it takes.
-                self.survey(Reason::DiskStillFull, cuts, longest.div_ceil(4))
-            } else {
-                self.survey(Reason::DiskFull, cuts, longest)
-            };
-        }
-        if overlong.is_none() {
-            self.futile_chunks = 0;
-        }
-        let least = u64::from(self.archiving.chunks_max / 16).max(1).max(2 * self.futile_chunks);
-        let overlong = overlong.filter(|overlong| overlong.chunks >= least);
-        if let Some(survey) = overlong.and_then(|cut| self.survey(Reason::Overlong, &[cut], cut.chunks)) {
-            return Some(survey);
-        }
         let longest = *cuts.last()?;
-        if self.surveyed.is_some_and(|(at, cut)| cut == longest && now < at + SURVEY_AGAIN_AFTER) {
+        if lacks_space {
+            let is_lasting = self.full_rounds > LOSSLESS_ROUNDS;
+            return self.survey(if is_lasting { Reason::DiskStillFull } else { Reason::DiskFull }, cuts);
+        }
+        let is_unchanged =
+            self.surveyed.is_some_and(|(at, cut)| cut == longest && now < at + SURVEY_AGAIN_AFTER);
+        if is_unchanged || now < self.rests_until {
             return None;
         }
         self.surveyed = Some((now, longest));
-        let short = cuts.partition_point(|cut| cut.chunks < SPARSE_CHUNKS_MIN);
-        self.survey(Reason::Sparse, &cuts[short..], longest.chunks)
-    }
-
-    /// Notes that nothing refers to the log below `below` any more.
-    pub(super) fn compacted(&mut self, reason: Reason, below: Op) {
-        self.free_below = self.free_below.max(below);
-        if reason == Reason::DiskStillFull {
-            self.full_rounds = 0;
+        if longest.chunks >= u64::from(self.archiving.chunks_max) {
+            return self.survey(Reason::Overlong, cuts);
         }
+        self.survey(Reason::Sparse, &cuts[cuts.partition_point(|cut| cut.chunks < SPARSE_CHUNKS_MIN)..])
     }
 
-    /// Notes the size of the copies from the excess of an overlong archive. A survey counts only payloads, so
-    /// they may take as much as was freed. The excess must then double first, or they would be moved without end.
-    pub(super) fn copied(&mut self, excess: Overlong, events: u64, bytes: u64) {
-        let is_futile =
-            bytes + events * EVENT_OVERHEAD_BYTES > excess.chunks * u64::from(self.archiving.chunk_bytes) / 2;
-        self.futile_chunks = if is_futile { excess.chunks } else { 0 };
+    /// Notes that nothing refers to the log below `below` any more, and the overhead of the copies.
+    pub(super) fn compacted(&mut self, below: Op, copies: Overhead) {
+        self.free_below = self.free_below.max(below);
+        self.full_rounds = 0;
+        self.last_copies = copies;
     }
 
-    fn survey(&self, reason: Reason, cuts: &[Overlong], aim: u64) -> Option<Survey> {
+    /// Notes that a survey has found nothing to do.
+    pub(super) fn rest(&mut self, now: Duration, took: Duration) {
+        self.rests_until = now + (took * REST_TIMES).min(REST_MAX);
+    }
+
+    fn survey(&self, reason: Reason, cuts: &[Overlong]) -> Option<Survey> {
         let budget = |cut: &Overlong| {
-            let bytes = cut.chunks * u64::from(self.archiving.chunk_bytes);
-            match reason {
-                Reason::Overlong => bytes / 2,
-                Reason::Sparse => SPARSE_BYTES_MAX.min(bytes / SPARSE_SHARE),
-                Reason::DiskFull | Reason::DiskStillFull => FULL_BYTES_MAX.min(bytes / 2),
-            }
+            cut.chunks * u64::from(self.archiving.chunk_bytes) * reason.live_eighths_max() / 8
         };
         let pinned = cuts.iter().filter(|cut| cut.below > self.free_below);
-        let candidates: Vec<_> = pinned.map(|cut| (*cut, budget(cut))).collect();
-        (!candidates.is_empty()).then_some(Survey { reason, candidates, aim })
+        let candidates: Vec<_> =
+            pinned.map(|cut| Candidate { cut: *cut, events: 0, room: budget(cut) }).collect();
+        let pinned_chunks = candidates.last()?.cut.chunks;
+        Some(Survey { reason, candidates, last_copies: self.last_copies, pinned_chunks })
     }
 }
 
 impl Survey {
     /// The end of the longest remaining candidate. Later events need not be counted.
     pub(super) fn below(&self) -> Option<Op> {
-        self.candidates.last().map(|(cut, _)| cut.below)
+        self.candidates.last().map(|longest| longest.cut.below)
     }
 
     /// Counts an event whose payload of `bytes` lies at `op`.
-    pub(super) fn count(&mut self, op: Op, bytes: u32, is_settled: bool) {
-        if is_settled && self.reason.drops_settled() {
+    pub(super) fn count(&mut self, op: Op, bytes: u32, is_expendable: bool) {
+        if is_expendable && self.reason.drops_settled() {
             return;
         }
-        // An overlong archive has to shrink even if its events are many and short.
-        let overhead = if self.reason == Reason::Overlong { 0 } else { EVENT_OVERHEAD_BYTES };
-        let cost = u64::from(bytes) + overhead;
-        self.candidates.retain(|(cut, left)| op >= cut.below || cost <= *left);
-        for (_, left) in self.candidates.iter_mut().filter(|(cut, _)| op < cut.below) {
-            *left -= cost;
-        }
+        let copies = self.last_copies;
+        self.candidates.retain_mut(|prefix| {
+            if op >= prefix.cut.below {
+                return true;
+            }
+            let learned = if prefix.events < copies.events { copies.bytes / copies.events } else { 0 };
+            prefix.events += 1;
+            let room = prefix.room.checked_sub(u64::from(bytes) + learned.max(EVENT_OVERHEAD_BYTES));
+            prefix.room = room.unwrap_or_default();
+            room.is_some()
+        });
     }
 
     /// The end of the prefix to compact, once all events have been counted.
     pub(super) fn choice(&self) -> Option<Op> {
-        self.candidates.iter().min_by_key(|(cut, _)| cut.chunks.abs_diff(self.aim)).map(|(cut, _)| cut.below)
+        let chosen = if self.reason.drops_settled() {
+            // History goes a quarter at a time, so that no more is lost than it takes.
+            self.candidates
+                .iter()
+                .min_by_key(|prefix| prefix.cut.chunks.abs_diff(self.pinned_chunks.div_ceil(4)))
+        } else {
+            self.candidates.iter().max_by_key(|prefix| prefix.room)
+        };
+        chosen.map(|prefix| prefix.cut.below)
     }
 }
 
@@ -155,8 +179,8 @@ mod tests {
 
     const MIB: u32 = 1 << 20;
 
-    fn planner() -> Planner {
-        Planner::new(Archiving { chunk_bytes: MIB, chunks_max: 256 })
+    fn planner(chunks_max: u32) -> Planner {
+        Planner::new(Archiving { chunk_bytes: MIB, chunks_max })
     }
 
     /// A prefix of chunks that hold ten ops each.
@@ -164,61 +188,65 @@ mod tests {
         Overlong { below: Op::new(10 * chunks + 1), chunks }
     }
 
+    /// Surveys 16 chunks with settled events, each given by its op and size. Returns the chunks to compact.
+    fn chosen(planner: &mut Planner, lacks_space: bool, events: &[(u64, u32)]) -> Option<u64> {
+        let mut survey = planner.plan(Duration::ZERO, &[4, 8, 12, 16].map(cut), lacks_space)?;
+        events.iter().for_each(|(op, bytes)| survey.count(Op::new(*op), *bytes, true));
+        survey.choice().map(|below| below.get() / 10)
+    }
+
     #[test]
     fn a_sparse_prefix_is_compacted_up_to_the_backlog() {
-        let cuts = [4, 8, 12, 16].map(cut);
-        let mut survey = planner().plan(Duration::ZERO, None, &cuts, false).unwrap();
-        survey.count(Op::new(1), 100, false);
-        assert_eq!(survey.choice(), Some(cut(16).below));
-        survey.count(Op::new(130), 3 * MIB, false);
-        assert_eq!((survey.below(), survey.choice()), (Some(cut(12).below), Some(cut(12).below)));
-        survey.count(Op::new(2), 2 * MIB, true);
-        assert_eq!(survey.choice(), None, "settled events are moved too, and four chunks are too few");
+        assert_eq!(chosen(&mut planner(256), false, &[(1, 100)]), Some(16));
+        assert_eq!(chosen(&mut planner(256), false, &[(1, 100), (130, 2 * MIB)]), Some(12));
+        assert_eq!(chosen(&mut planner(256), false, &[(1, 100), (50, 4 * MIB)]), None);
     }
 
     #[test]
-    fn an_unchanged_archive_is_surveyed_rarely() {
-        let (mut planner, now) = (planner(), Duration::ZERO);
-        assert!(planner.plan(now, None, &[cut(8)], false).is_some());
-        assert!(planner.plan(now + SURVEY_AGAIN_AFTER / 2, None, &[cut(8)], false).is_none());
-        assert!(planner.plan(now + SURVEY_AGAIN_AFTER, None, &[cut(8)], false).is_some());
-        planner.compacted(Reason::Sparse, cut(9).below);
-        assert!(planner.plan(now + SURVEY_AGAIN_AFTER, None, &[cut(9)], false).is_none());
+    fn an_overlong_archive_moves_settled_events_if_half_of_it_is_dead() {
+        assert_eq!(chosen(&mut planner(16), false, &[(1, 7 * MIB)]), Some(16));
+        assert_eq!(chosen(&mut planner(16), false, &[(1, 9 * MIB)]), None);
     }
 
     #[test]
-    fn copies_that_free_nothing_are_not_moved_again_until_the_excess_doubles() {
-        let mut planner = planner();
-        let mut plans = |chunks| {
-            let survey = planner.plan(Duration::ZERO, Some(cut(chunks)), &[], false);
-            survey.inspect(|_| planner.copied(cut(chunks), 1 << 15, 8 << 20)).is_some()
-        };
-        assert_eq!([16, 16, 31, 32, 16].map(&mut plans), [true, false, false, true, true]);
+    fn a_full_disk_moves_much_older_data_to_free_what_was_deleted() {
+        assert_eq!(chosen(&mut planner(256), true, &[(1, 13 * MIB)]), Some(16));
     }
 
     #[test]
-    fn a_disk_that_stays_full_loses_a_quarter_of_its_settled_events() {
-        let (mut planner, cuts) = (planner(), [2, 4, 8, 16].map(cut));
-        let round = |planner: &mut Planner| {
-            let mut survey = planner.plan(Duration::ZERO, Some(cut(16)), &cuts, true).unwrap();
-            (1..=160).for_each(|op| survey.count(Op::new(op), MIB / 10, true));
-            (survey.reason, survey.choice())
-        };
-        for _ in 0..LOSSLESS_ROUNDS {
-            assert_eq!(round(&mut planner), (Reason::DiskFull, None));
-        }
-        assert_eq!(round(&mut planner), (Reason::DiskStillFull, Some(cut(4).below)));
-        planner.compacted(Reason::DiskStillFull, cut(4).below);
-        assert_eq!(round(&mut planner), (Reason::DiskFull, None), "the node gets time to recover");
+    fn a_disk_that_stays_full_drops_a_quarter_of_the_history() {
+        let mut planner = planner(256);
+        let rounds = [(); 3].map(|()| chosen(&mut planner, true, &[(1, 16 * MIB)]));
+        assert_eq!(rounds, [None, None, Some(4)]);
+        planner.compacted(cut(4).below, Overhead::default());
+        assert_eq!(chosen(&mut planner, true, &[(1, 16 * MIB)]), None);
     }
 
     #[test]
-    fn unsettled_events_are_never_moved_in_bulk_on_a_full_disk() {
-        let mut planner = planner();
-        for _ in 0..2 * LOSSLESS_ROUNDS {
-            let mut survey = planner.plan(Duration::ZERO, None, &[cut(100)], true).unwrap();
-            survey.count(Op::new(1), 9 * MIB, false);
-            assert_eq!(survey.choice(), None);
-        }
+    fn events_with_long_keys_are_copied_once() {
+        let events = [(1, 1); 8000];
+        let mut planner = planner(256);
+        assert_eq!(chosen(&mut planner, true, &events), Some(16));
+        planner.compacted(Op::GENESIS, Overhead { events: 8000, bytes: 8000 * 2000 });
+        assert_eq!(chosen(&mut planner, true, &events), None);
+    }
+
+    #[test]
+    fn one_large_template_does_not_make_every_event_look_large() {
+        let mut planner = planner(256);
+        planner.compacted(Op::GENESIS, Overhead { events: 1, bytes: 100_000 });
+        assert_eq!(chosen(&mut planner, false, &[(1, 1); 8000]), Some(16));
+    }
+
+    #[test]
+    fn only_a_full_disk_ends_the_rest_after_a_survey() {
+        let mut planner = planner(256);
+        let cuts = [cut(8)];
+        assert!(planner.plan(Duration::ZERO, &cuts, false).is_some());
+        assert!(planner.plan(Duration::from_secs(29), &cuts, false).is_none());
+        planner.rest(Duration::ZERO, Duration::from_secs(1));
+        assert!(planner.plan(Duration::from_secs(99), &cuts, false).is_none());
+        assert!(planner.plan(Duration::from_secs(99), &cuts, true).is_some());
+        assert!(planner.plan(Duration::from_secs(100), &cuts, false).is_some());
     }
 }

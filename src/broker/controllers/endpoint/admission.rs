@@ -18,7 +18,7 @@ use super::shares::Survey;
 use super::{Endpoints, Event, Key, Lane, Load, Served};
 use crate::api::internal::event_bytes;
 use crate::consumer::{Grant, settlement};
-use crate::shared::Shared;
+use crate::shared::{Shared, UPCOMING_MAX};
 use crate::units::{duration, u32_of, usize_of};
 
 /// The result of trying to start a delivery.
@@ -198,9 +198,12 @@ impl Endpoints {
             if lane.read.is_none() {
                 let join = Arc::clone(&lane.join);
                 let delivery = waiting.delivery.clone();
+                let upcoming: Vec<_> =
+                    lane.queue.iter().take(UPCOMING_MAX).map(|waiting| waiting.delivery.stored).collect();
                 let key = served.key.clone();
                 let end = move |result| Event::Read(key.clone(), partition, grant, result);
-                lane.read = Some(self.tasks.spawn(shared, move |cx| join.load(cx, &delivery), end));
+                lane.read =
+                    Some(self.tasks.spawn(shared, move |cx| join.load(cx, &delivery, &upcoming), end));
             }
             return Start::Idle;
         };

@@ -18,6 +18,7 @@ use crate::format::tags;
 use crate::kernel::internal::FreezeRequest;
 use crate::placement::{MapQuery, MapView};
 use crate::types::Blob;
+use crate::types::slices::ExcerptRequest;
 
 impl<'a> Query<'a> {
     /// Returns `None` for a query that is malformed, or that the group's application does not have.
@@ -101,6 +102,19 @@ impl BuiltinQuery {
     pub fn freeze_request(&self) -> Option<FreezeRequest> {
         let Self::Value { key } = self else { return None };
         codec::decode(key.as_slice().strip_prefix(&[tags::FREEZE_QUERY])?).ok()
+    }
+
+    /// Unstable: wraps a request for items of the log in the same way. Only builds that support schema 3 know it.
+    #[doc(hidden)]
+    pub fn excerpts(request: &ExcerptRequest) -> Self {
+        Self::Value { key: Blob::from(codec::encode(&(tags::EXCERPT_QUERY, request))) }
+    }
+
+    /// Unstable: unwraps [`Self::excerpts`].
+    #[doc(hidden)]
+    pub fn excerpt_request(&self) -> Option<ExcerptRequest> {
+        let Self::Value { key } = self else { return None };
+        codec::take_within::<_, { 64 << 10 }>(&mut key.as_slice().strip_prefix(&[tags::EXCERPT_QUERY])?).ok()
     }
 
     /// Wraps a query for the catalog's access state in the same way.

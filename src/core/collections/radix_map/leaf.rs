@@ -4,7 +4,7 @@
 //! A miss usually reads no entry, and a hit reads one. Entries are stored in blocks of one size, so
 //! growing moves no entry, and any leaf can reuse the memory that another frees.
 
-use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::hint::black_box;
@@ -20,10 +20,11 @@ pub(super) struct Leaf<K, V> {
     lowest: Option<K>,
     fingerprints: [u8; ENTRIES_MAX],
     /// The entry storage. Slots from `len` on hold meaningless values.
-    blocks: [Option<Block<K, V>>; ENTRIES_MAX / BLOCK_ENTRIES],
+    blocks: [Option<Block<K, V>>; ENTRIES_MAX.div_ceil(BLOCK_ENTRIES)],
 }
 
-type Block<K, V> = Box<[(K, V); BLOCK_ENTRIES]>;
+/// Clones share blocks, so an insertion during a snapshot copies one block and not the whole leaf.
+type Block<K, V> = Arc<[(K, V); BLOCK_ENTRIES]>;
 
 impl<K, V> Default for Leaf<K, V> {
     fn default() -> Self {
@@ -72,7 +73,7 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
 
     pub(super) fn value_mut(&mut self, place: usize) -> &mut V {
         let Some(block) = &mut self.blocks[place / BLOCK_ENTRIES] else { panic!("no entry is at {place}") };
-        &mut block[place % BLOCK_ENTRIES].1
+        &mut Arc::make_mut(block)[place % BLOCK_ENTRIES].1
     }
 
     pub(super) fn lowest(&self) -> Option<usize> {
@@ -158,8 +159,8 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
     fn set(&mut self, place: usize, entry: (K, V)) {
         self.fingerprints[place] = entry.0.fingerprint();
         match &mut self.blocks[place / BLOCK_ENTRIES] {
-            Some(block) => block[place % BLOCK_ENTRIES] = entry,
-            none => *none = Some(Box::new([entry; BLOCK_ENTRIES])),
+            Some(block) => Arc::make_mut(block)[place % BLOCK_ENTRIES] = entry,
+            none => *none = Some(Arc::new([entry; BLOCK_ENTRIES])),
         }
     }
 
@@ -178,5 +179,6 @@ fn bytes_like(word: [u8; WORD_BYTES], byte: u8) -> u128 {
 }
 
 pub(super) const ENTRIES_MAX: usize = 128;
-const BLOCK_ENTRIES: usize = 8;
+/// With the reference counts and the padding for alignment, ten entries of 48 bytes fill one of the allocator's size classes.
+const BLOCK_ENTRIES: usize = 10;
 const WORD_BYTES: usize = 16;

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use super::{Beat, Replica};
 use crate::consensus::Context;
 use crate::engine::Record;
-use crate::types::{Mark, Marks, NodeId, Op, Ordinal};
+use crate::types::{Entry, EntryHeader, Mark, Marks, NodeId, Op, Ordinal};
 
 impl Replica {
     /// Returns the op up to which every member has released its journal. No member will request
@@ -93,6 +93,43 @@ impl Replica {
         self.live_ops(to, through).all(|op| !self.log.is_missing(op))
     }
 
+    /// Returns true if [`Self::copy_entries`] would need an evicted payload.
+    pub(crate) fn has_evicted(&self, to: Op, through: Ordinal) -> bool {
+        self.live_ops(to, through).any(|op| self.log.is_evicted(op))
+    }
+
+    /// Drops from memory the payloads up to `archived` that every member holds, except for the last `kept_bytes`.
+    pub(crate) fn evict_payloads(
+        &mut self,
+        archived: Op,
+        kept_bytes: u64,
+        is_readable: impl Fn(&EntryHeader) -> bool,
+    ) {
+        let peers = (0..self.members.taking_part()).filter(|member| *member != self.members.me());
+        // A primary sends its last entry again at times.
+        let own = archived.min(self.applied.previous().unwrap_or_default()).min(self.log.durable_to());
+        self.log.evict(peers.map(|peer| self.complete[peer]).fold(own, Op::min), kept_bytes, is_readable);
+    }
+
+    pub(crate) fn want_payloads_above(&mut self, op: Op) {
+        self.log.want_above(op);
+    }
+
+    /// Returns the next evicted entry whose payload the node must pass to [`Self::restore_payload`].
+    pub(crate) fn next_wanted_payload(&mut self) -> Option<EntryHeader> {
+        self.log.next_wanted()
+    }
+
+    /// Takes the result of reading an evicted entry, which is `None` if its record is corrupt.
+    pub(crate) fn restore_payload(&mut self, op: Op, entry: Option<Entry>) {
+        self.log.restore(op, entry.map(Entry::into_payload));
+    }
+
+    /// Returns the highest op whose evicted payload has proved corrupt. A snapshot must cover it.
+    pub(crate) fn lost_payload(&self) -> Op {
+        self.log.lost_payload()
+    }
+
     /// Returns the size in bytes of the entries that the journal must retain for this group.
     pub fn live_bytes(&self) -> u64 {
         self.log.bytes()
@@ -103,6 +140,7 @@ impl Replica {
     /// once held the entry.
     pub(crate) fn copy_entries(&mut self, ctx: &mut Context<'_>, to: Op, through: Ordinal) {
         for op in self.live_ops(to, through).collect::<Vec<_>>() {
+            assert!(!self.log.is_evicted(op), "a copy of op {op} needs its payload");
             let ordinal = match (self.log.entry(op), self.log.header(op)) {
                 (Some(entry), _) => self.record(ctx, entry),
                 (None, Some(header)) => {

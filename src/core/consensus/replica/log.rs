@@ -4,8 +4,8 @@
 use bytes::Bytes;
 
 use crate::collections::ChunkedDeque;
-use crate::engine::{RecoveredEntry, archived_bytes};
-use crate::types::{Entry, EntryHeader, Hash, Op, Ordinal, Timestamp, u64_of, usize_of};
+use crate::engine::{BLOCK_BYTES, RecoveredEntry, archived_bytes};
+use crate::types::{Entry, EntryHeader, EntryKind, Hash, Op, Ordinal, Timestamp, u64_of, usize_of};
 
 /// The log of a replica.
 ///
@@ -22,6 +22,12 @@ pub(super) struct Log {
     /// Every slot from the released op up to this one is intact and has a durable record. Advanced
     /// lazily.
     recorded_to: Op,
+    /// Eviction has passed the slots up to this op.
+    evicted_to: Op,
+    /// The evicted payloads above this op are to be read again.
+    wanted_above: Option<Op>,
+    /// The highest op whose payload was evicted, and whose record then proved corrupt.
+    lost_payload: Op,
 }
 
 /// The entry that precedes the lowest slot.
@@ -55,6 +61,8 @@ enum Body {
     Held(Bytes, Ordinal),
     /// In memory and durable.
     Durable(Bytes),
+    /// Durable and applied, but only in the journal. It is never nacked.
+    Evicted,
 }
 
 impl Base {
@@ -78,7 +86,16 @@ impl Slot {
 impl Log {
     pub(super) fn new(base: Base) -> Self {
         let (covered_to, durable_to, recorded_to) = (base.op, base.op, base.op);
-        Self { base, slots: ChunkedDeque::default(), covered_to, durable_to, recorded_to }
+        Self {
+            base,
+            slots: ChunkedDeque::default(),
+            covered_to,
+            durable_to,
+            recorded_to,
+            evicted_to: base.op,
+            wanted_above: None,
+            lost_payload: Op::GENESIS,
+        }
     }
 
     pub(super) fn head_op(&self) -> Op {
@@ -137,7 +154,7 @@ impl Log {
     pub(super) fn entry(&self, op: Op) -> Option<Entry> {
         let slot = self.slot(op)?;
         let payload = match &slot.body {
-            Body::Missing | Body::Faulty => return None,
+            Body::Missing | Body::Faulty | Body::Evicted => return None,
             Body::Held(payload, _) | Body::Durable(payload) => payload.clone(),
         };
         Some(Entry::trusted(slot.header, payload))
@@ -171,7 +188,8 @@ impl Log {
 
     /// Returns true if the entry at `op` would survive a crash, in the journal or in the snapshot.
     pub(super) fn is_durable(&self, op: Op) -> bool {
-        op <= self.covered_to || self.slot(op).is_some_and(|slot| matches!(slot.body, Body::Durable(_)))
+        op <= self.covered_to
+            || self.slot(op).is_some_and(|slot| matches!(slot.body, Body::Durable(_) | Body::Evicted))
     }
 
     /// Returns the lowest op above `op` that has no payload.
@@ -315,6 +333,57 @@ impl Log {
         self.base = below;
         self.recorded_to = below.op;
         true
+    }
+
+    pub(super) fn is_evicted(&self, op: Op) -> bool {
+        self.slot(op).is_some_and(|slot| matches!(slot.body, Body::Evicted))
+    }
+
+    /// Drops the payloads of commands up to `to` that `is_readable` accepts, except for the last `kept_bytes`.
+    pub(super) fn evict(&mut self, to: Op, kept_bytes: u64, is_readable: impl Fn(&EntryHeader) -> bool) {
+        self.evicted_to = self.evicted_to.max(self.base.op);
+        // Each slot counts as a block at least, which bounds this scan.
+        let cost = |slot: &Slot| u64::from(slot.header.payload_bytes()).max(u64_of(BLOCK_BYTES));
+        let mut bytes: u64 =
+            self.slots_above(self.evicted_to).take_while(|slot| slot.header.op() <= to).map(cost).sum();
+        while bytes > kept_bytes
+            && let Some(slot) = self.slot_mut(self.evicted_to.next())
+        {
+            bytes -= cost(slot);
+            if matches!(slot.body, Body::Durable(_))
+                && slot.header.kind() == EntryKind::Commands
+                && is_readable(&slot.header)
+            {
+                slot.body = Body::Evicted;
+            }
+            self.evicted_to = self.evicted_to.next();
+        }
+    }
+
+    pub(super) fn want_above(&mut self, op: Op) {
+        self.wanted_above = Some(self.wanted_above.map_or(op, |earlier| earlier.min(op)));
+    }
+
+    /// Returns the lowest evicted entry that is wanted.
+    pub(super) fn next_wanted(&mut self) -> Option<EntryHeader> {
+        let above = self.wanted_above.take()?;
+        let header = self.slots_above(above).find(|slot| matches!(slot.body, Body::Evicted))?.header;
+        self.wanted_above = Some(header.op());
+        Some(header)
+    }
+
+    /// Takes an evicted payload back. Without one, the entry is faulty, as it would be after a restart.
+    pub(super) fn restore(&mut self, op: Op, payload: Option<Bytes>) {
+        let Some(slot) = self.slot_mut(op).filter(|slot| matches!(slot.body, Body::Evicted)) else { return };
+        slot.body = payload.map_or(Body::Faulty, Body::Durable);
+        if slot.is_missing() {
+            self.lost_payload = self.lost_payload.max(op);
+        }
+        self.evicted_to = self.evicted_to.min(op.previous().unwrap_or_default());
+    }
+
+    pub(super) fn lost_payload(&self) -> Op {
+        self.lost_payload
     }
 
     fn push(&mut self, header: EntryHeader, body: Body, recorded: Option<Ordinal>) {

@@ -22,8 +22,9 @@ impl Replica {
     }
 
     /// Rewrites the entry at `op` from memory after its record was found corrupt. Does nothing if
-    /// the payload is missing or a write is already in flight.
+    /// the payload is missing or a write is already in flight. An evicted payload is lost.
     pub(crate) fn rewrite_entry(&mut self, ctx: &mut Context<'_>, op: Op) {
+        self.log.restore(op, None);
         if let Some(entry) = self.log.entry(op).filter(|_| self.log.is_durable(op)) {
             ctx.marks.hit(Mark::RottenWrittenAgain);
             let ordinal = self.record(ctx, entry);
@@ -125,6 +126,11 @@ impl Replica {
             self.send(ctx, from, VsrMessage::Covered { to: first });
         }
         while op <= to.min(self.log.head_op()) && entries.len() < most {
+            if self.log.is_evicted(op) {
+                // The peer asks again.
+                self.log.want_above(op.previous().unwrap_or_default());
+                break;
+            }
             if let Some(entry) = self.log.entry(op) {
                 bytes += u64_of(entry.payload().len());
                 if !entries.is_empty() && bytes > u64::from(ctx.limits.repair_bytes_max) {

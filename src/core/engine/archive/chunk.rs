@@ -349,3 +349,44 @@ pub(in crate::engine) fn open(group: GroupId, file: &Bytes) -> Option<ChunkHead>
     (parent == head.last && padding.len() < BLOCK_BYTES && padding.iter().all(|byte| *byte == 0))
         .then_some(head)
 }
+
+/// The head of a chunk with its complete name, and each entry's header with the offset of its payload.
+#[derive(Debug)]
+pub(in crate::engine) struct Contents {
+    pub head: ChunkHead,
+    pub entries: Vec<(EntryHeader, u32)>,
+}
+
+impl Contents {
+    /// Verifies all but the payloads.
+    pub(in crate::engine) fn of(chunk: &[u8]) -> Option<Self> {
+        let mut head = ChunkHead::read(chunk)?;
+        let lines = head.lines(chunk)?;
+        head.name.last_time = lines.last()?.0;
+        let entry = |(_, from): &(Timestamp, u64)| {
+            let header = EntryHeader::from_layout(chunk.get(usize_of(*from)..)?).ok()?;
+            Some((header, u32::try_from(usize_of(*from) + ENTRY_HEADER_BYTES).ok()?))
+        };
+        Some(Self { head, entries: lines.iter().map(entry).collect::<Option<_>>()? })
+    }
+}
+
+/// Joins two damaged copies of a chunk. The result has each entry that is intact in either.
+pub(in crate::engine) fn join_copies(first: &Bytes, second: &Bytes) -> Bytes {
+    let filled = |base: &Bytes, other: &Bytes| {
+        let head = ChunkHead::read(base)?;
+        let mut joined = base.to_vec();
+        let mut end = None;
+        for (op, (_, from)) in (head.first_op.get()..).map(Op::new).zip(head.lines(base)?) {
+            end = [base, other].into_iter().find_map(|copy| {
+                let entry = entry_in(copy, 0, &(from..head.name.bytes), head.group, op)?;
+                let place = usize_of(from)..usize_of(from + archived_bytes(entry.header()));
+                joined.get_mut(place.clone())?.copy_from_slice(&copy[place.clone()]);
+                Some(place.end)
+            });
+        }
+        end.into_iter().for_each(|end| joined[end..].fill(0));
+        Some(Bytes::from(joined))
+    };
+    filled(first, second).or_else(|| filled(second, first)).unwrap_or_else(|| first.clone())
+}

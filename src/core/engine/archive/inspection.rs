@@ -1,10 +1,11 @@
 //! Offline verification of every chunk in a group's archive.
 
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
-use super::{ArchiveMeta, archive_file, open};
-use crate::engine::disk::FileId;
-use crate::engine::disk::ReadFile;
+use bytes::Bytes;
+
+use super::{ArchiveMeta, ChunkName, open};
 use crate::types::{GroupId, Op, Timestamp};
 
 /// A chunk that the archive should contain.
@@ -31,30 +32,53 @@ pub struct InspectedRun {
     pub bytes: u64,
 }
 
-/// Verifies an archive's chunks, newest first, each against the link in a later chunk. A chunk that
+/// The verification of one archive.
+struct Walk {
+    group: GroupId,
+    numbers: RangeInclusive<u64>,
+    /// The names that the last intact chunk links to, newest first.
+    names: Vec<ChunkName>,
+    chunks: Vec<InspectedChunk>,
+}
+
+/// Verifies each archive's chunks, newest first, each against the link in a later chunk. A chunk that
 /// no readable chunk links to counts as lost.
-pub(in crate::engine) fn inspect_archive(
-    meta: &ArchiveMeta,
-    read: &mut impl FnMut(FileId) -> Option<ReadFile>,
+///
+/// All archives go back in time together, because chunks of the same age borrow from the same segments.
+pub(in crate::engine) fn inspect_archives(
+    metas: &[ArchiveMeta],
+    read: &mut impl FnMut((GroupId, u64)) -> Bytes,
 ) -> Vec<InspectedChunk> {
-    let group = meta.group;
-    let mut names = Vec::from([meta.newest]);
-    let mut chunks = Vec::new();
-    for number in (meta.first..=meta.newest.number).rev() {
-        names.retain(|name| name.number <= number);
-        let name = names.first().copied().filter(|name| name.number == number);
-        let file = read(archive_file(group, number)).unwrap_or_default();
-        let head = open(group, &file.bytes).filter(|head| Some(head.name) == name);
+    let walk = |meta: &ArchiveMeta| Walk {
+        group: meta.group,
+        numbers: meta.first..=meta.newest.number,
+        names: Vec::from([meta.newest]),
+        chunks: Vec::new(),
+    };
+    let mut walks: Vec<Walk> = metas.iter().map(walk).collect();
+    let next_time = |walk: &&mut Walk| walk.names.first().map(|name| name.last_time);
+    while let Some(walk) = walks.iter_mut().filter(|walk| !walk.numbers.is_empty()).max_by_key(next_time)
+        && let Some(number) = walk.numbers.next_back()
+    {
+        walk.verify(number, &read((walk.group, number)));
+    }
+    walks.into_iter().flat_map(|walk| walk.chunks).collect()
+}
+
+impl Walk {
+    fn verify(&mut self, number: u64, chunk: &Bytes) {
+        self.names.retain(|name| name.number <= number);
+        let name = self.names.first().copied().filter(|name| name.number == number);
+        let head = open(self.group, chunk).filter(|head| Some(head.name) == name);
         let holds = head.as_ref().map(|head| InspectedRun {
             first: head.first_op,
             last: head.name.last_op,
             last_time: head.name.last_time,
             bytes: head.name.bytes,
         });
-        chunks.push(InspectedChunk { group, number, holds });
+        self.chunks.push(InspectedChunk { group: self.group, number, holds });
         if let Some(head) = head {
-            names = head.earlier;
+            self.names = head.earlier;
         }
     }
-    chunks
 }

@@ -7,7 +7,7 @@
 //! to a peer    pieces of the file are read and sent; the receiver verifies the chunk
 //! ```
 //!
-//! The manifest links only to the newest chunk, which links to the earlier ones. Startup reads no
+//! The manifest links only to the newest chunk, which links to the earlier ones. Startup waits for no
 //! chunk. Chunks are dropped oldest first, once they are unreferenced and the archive is over its
 //! limit, or sooner (`release.rs`).
 
@@ -24,8 +24,8 @@ use core::ops::Bound;
 use bytes::Bytes;
 use chunk::names_after;
 pub use chunk::{At, ChunkName, LogLookup, Sealed, archived_bytes};
-pub(in crate::engine) use chunk::{ChunkHead, HEAD_BYTES, open};
-pub(in crate::engine) use inspection::inspect_archive;
+pub(in crate::engine) use chunk::{ChunkHead, Contents, HEAD_BYTES, join_copies, open};
+pub(in crate::engine) use inspection::inspect_archives;
 pub use inspection::{InspectedChunk, InspectedRun};
 pub(in crate::engine) use length::Lengths;
 pub use length::Overlong;
@@ -84,6 +84,8 @@ pub(in crate::engine) struct ArchiveStore {
     pub lengths: Lengths,
     /// Head reads in flight to learn the last ops of chunks, at most one per group.
     end_reads: Vec<(DiskOpId, GroupId, u64)>,
+    /// The read that finds the name of an unreadable chunk.
+    name_read: Option<(DiskOpId, GroupId, u64)>,
     releases: SortedMap<GroupId, Release>,
 }
 
@@ -120,7 +122,7 @@ impl ArchiveMeta {
         (self.first > 1).then(|| archive_file(self.group, self.first - 1))
     }
 
-    fn has(&self, number: u64) -> bool {
+    pub(in crate::engine) fn has(&self, number: u64) -> bool {
         (self.first..=self.newest.number).contains(&number)
     }
 }
@@ -202,6 +204,23 @@ impl ArchiveStore {
         }
     }
 
+    /// Marks a chunk as corrupt, once the next chunk's head has given its name.
+    pub(in crate::engine) fn mark_unreadable(
+        &mut self,
+        meta: &ArchiveMeta,
+        number: u64,
+        ids: &mut impl FnMut() -> DiskOpId,
+        out: &mut DiskOut<'_>,
+    ) {
+        if number == meta.newest.number {
+            self.mark_corrupt(meta.group, meta.newest);
+        } else if !self.is_corrupt((meta.group, number)) && self.name_read.is_none() {
+            let id = ids();
+            out.push(head_of(id, meta.group, number + 1));
+            self.name_read = Some((id, meta.group, number));
+        }
+    }
+
     fn read_ends(
         &mut self,
         group: GroupId,
@@ -237,27 +256,23 @@ impl ArchiveStore {
         self.put(WritingChunk { id, group, name, meta: Some(meta) }, file, out);
     }
 
-    /// Accepts a complete chunk from a peer and returns true if it is used.
+    /// Accepts a verified chunk from a peer and returns true if it is used.
     ///
     /// The chunk may replace a corrupt one or be the next one. With `skips` it may be a later one,
     /// because the peers have dropped those in between.
     pub(in crate::engine) fn take(
         &mut self,
         (group, before, chunks_max): (GroupId, Option<&ArchiveMeta>, u32),
-        file: &Bytes,
+        (head, file): (ChunkHead, Bytes),
         skips: bool,
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> bool {
-        let Some(head) = open(group, file) else {
-            out.marks.hit(Mark::ChunkRefused);
-            return false;
-        };
         let name = head.name;
         if let Some(before) = before.filter(|before| name.number <= before.newest.number) {
             let is_wanted = before.has(name.number) && self.corrupt.get(&(group, name.number)) == Some(&name);
             if is_wanted {
-                self.put(WritingChunk { id, group, name, meta: None }, Blob(file.clone()), out);
+                self.replace(group, name, file, id, out);
             }
             return is_wanted;
         }
@@ -270,8 +285,20 @@ impl ArchiveStore {
         self.lengths.learn(group, &[name]);
         let meta = self.lengths.with(before, group, name, chunks_max);
         self.names.insert(group, names_after(name, &head.earlier));
-        self.put(WritingChunk { id, group, name, meta: Some(meta) }, Blob(file.clone()), out);
+        self.put(WritingChunk { id, group, name, meta: Some(meta) }, Blob(file), out);
         true
+    }
+
+    /// Writes a new file for a chunk that the archive has.
+    pub(in crate::engine) fn replace(
+        &mut self,
+        group: GroupId,
+        name: ChunkName,
+        chunk: Bytes,
+        id: DiskOpId,
+        out: &mut DiskOut<'_>,
+    ) {
+        self.put(WritingChunk { id, group, name, meta: None }, Blob(chunk), out);
     }
 
     fn put(&mut self, chunk: WritingChunk, data: Blob, out: &mut DiskOut<'_>) {
@@ -377,6 +404,14 @@ impl ArchiveStore {
             }
             return Some(None);
         }
+        if let Some((_, group, number)) = self.name_read.take_if(|(id, ..)| *id == done.id) {
+            let links = ChunkHead::read(&bytes).filter(|head| head.group == group).map(|head| head.earlier);
+            let name = links.into_iter().flatten().find(|name| name.number == number);
+            if let Some(name) = name.filter(|_| of(group).is_some_and(|meta| meta.has(number))) {
+                self.mark_corrupt(group, name);
+            }
+            return Some(None);
+        }
         if let Some(index) = self.heads.iter().position(|read| read.id == done.id) {
             let read = self.heads.swap_remove(index);
             self.take_head(read, &bytes, ids, out);
@@ -441,8 +476,9 @@ impl ArchiveStore {
                     self.corrupt.remove(&(group, name.number));
                 }
                 (None, true) => {
-                    marks.hit(Mark::ChunkRepaired);
-                    self.corrupt.remove(&(group, name.number));
+                    if self.corrupt.remove(&(group, name.number)).is_some() {
+                        marks.hit(Mark::ChunkRepaired);
+                    }
                     self.headless.remove(&(group, name.number));
                 }
                 (None, false) => {}

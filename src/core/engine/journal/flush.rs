@@ -155,6 +155,8 @@ pub(in crate::engine) struct BuiltFlush {
     pub copied: Bytes,
     pub hash: Hash,
     pub directory: Directory,
+    /// The offset of the body.
+    pub head_bytes: usize,
 }
 
 /// Returns an upper bound on the size of a flush.
@@ -208,7 +210,7 @@ pub(in crate::engine) fn build(plan: &FlushPlan<'_>, buffer: Vec<u8>) -> BuiltFl
         }
     }
     let (data, copied) = writer.finish();
-    BuiltFlush { data, copied, hash, directory }
+    BuiltFlush { data, copied, hash, directory, head_bytes }
 }
 
 impl FlushPlan<'_> {
@@ -219,7 +221,7 @@ impl FlushPlan<'_> {
 
 /// Yields each copy of a record with its offset in the body. The second copies of hard states come
 /// last, in separate blocks.
-fn placed<'a>(
+pub(super) fn placed<'a>(
     plan: &'a FlushPlan<'_>,
     head_bytes: usize,
 ) -> impl Iterator<Item = (usize, Ordinal, &'a Record)> {

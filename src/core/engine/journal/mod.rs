@@ -8,6 +8,7 @@ pub(super) mod footer;
 pub(super) mod idle;
 pub(super) mod large_segments;
 pub(super) mod log_writer;
+pub(super) mod payloads;
 pub(super) mod record;
 pub(super) mod retention;
 pub(super) mod sizes;

@@ -15,12 +15,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::payloads::{PayloadPlace, Payloads};
 use crate::engine::EngineConfig;
 use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut, FileId};
 use crate::engine::holdings::Holdings;
 use crate::engine::journal::findings::RecordName;
 use crate::engine::journal::flush::{
-    Directory, DirectoryLine, FlushPlan, build, directory_bytes, flush_bytes_bound,
+    Directory, DirectoryLine, FlushPlan, build, directory_bytes, flush_bytes_bound, placed,
 };
 use crate::engine::journal::flush_buffers::FlushBuffers;
 use crate::engine::journal::footer::{Footer, footer_bytes};
@@ -29,7 +30,7 @@ use crate::engine::journal::log_writer::{LogWriter, Measure};
 use crate::engine::journal::record::Record;
 use crate::engine::journal::retention::{FlushPlace, SegmentContents};
 use crate::engine::manifest::SegmentMeta;
-use crate::types::{GroupId, Hash, Mark, Marks, Monotonic, Op, Ordinal, u64_of, usize_of};
+use crate::types::{EntryHeader, GroupId, Hash, Mark, Marks, Monotonic, Op, Ordinal, u64_of, usize_of};
 
 /// A large flush starts only while fewer than this many flushes are in flight.
 const LONG_FLUSHES_MAX: usize = 8;
@@ -59,6 +60,7 @@ pub(in crate::engine) struct Journal {
     durable: u64,
     in_flight: VecDeque<InFlight>,
     buffers: FlushBuffers,
+    payloads: Payloads,
     /// The time at which the journal went idle, if its last flush of records still needs a barrier
     /// mark.
     idle_since: Option<Monotonic>,
@@ -144,6 +146,7 @@ impl Journal {
             durable: number.saturating_sub(u64::from(!holds_records)),
             in_flight: VecDeque::new(),
             buffers: FlushBuffers::default(),
+            payloads: Payloads::default(),
             // Write a barrier mark at once. Until another flush follows the previous boot's last
             // one, that flush's directory has no second copy.
             idle_since: named.then(Monotonic::default),
@@ -197,6 +200,16 @@ impl Journal {
         }
     }
 
+    /// Returns the place of a large payload that is durable in a flush of this process.
+    pub(in crate::engine) fn payload_place(&self, header: &EntryHeader) -> Option<PayloadPlace> {
+        self.payloads.get(header, self.barrier)
+    }
+
+    /// Returns the bytes that the open segment's file has used.
+    pub(in crate::engine) fn open_bytes(&self) -> u64 {
+        self.segment.at
+    }
+
     /// Returns the ordinal of each group's newest durable hard state.
     pub(in crate::engine) fn promised(&self) -> &BTreeMap<GroupId, Ordinal> {
         &self.promised
@@ -213,6 +226,9 @@ impl Journal {
     pub(in crate::engine) fn forget_sealed(&mut self, freed: usize) {
         self.first_flush = self.first_flush_after(freed);
         self.sealed.drain(..freed);
+        if freed > 0 {
+            self.payloads.forget_below(self.first_flush);
+        }
     }
 
     /// Returns true if a flush of the staged records can start now.
@@ -386,6 +402,15 @@ impl Journal {
         };
         let longest = usize_of(u64::from(self.config.flush_bytes_max)) + 2 * BLOCK_BYTES;
         let built = build(&plan, self.buffers.take(bound - measure.lent, longest));
+        for (offset, _, record) in placed(&plan, built.head_bytes) {
+            if let Record::Entry(entry) = record
+                && entry.header().payload_bytes() >= self.config.lent_payload_bytes_min()
+            {
+                let SegmentMeta { slot, bytes: file_bytes, .. } = self.segment.meta;
+                let offset = plan.at + u64_of(built.head_bytes + offset);
+                self.payloads.add(entry.header(), plan.number, PayloadPlace { slot, offset, file_bytes });
+            }
+        }
         let bytes = built.data.bytes();
         assert!(bytes <= bound, "a flush fits the room before the segment's footer");
         assert!(bytes.is_multiple_of(BLOCK_BYTES), "no two flushes share a block");

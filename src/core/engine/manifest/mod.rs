@@ -48,9 +48,11 @@ pub(in crate::engine) const COPY_BYTES: usize = 16 << 10;
 pub(in crate::engine) const AREA_BYTES: usize = COPIES * COPY_BYTES;
 /// Size of the file.
 pub(in crate::engine) const FILE_BYTES: usize = 2 * AREA_BYTES;
-/// The version of the entire on-disk format, once placement has assigned groups.
-const FORMAT_VERSION: u32 = 16;
-/// The version before that, if a group runs Raft. Its manifest lacks the last field, `holdings`.
+/// The version of the entire on-disk format, once chunk files may be mapped.
+const FORMAT_VERSION: u32 = 17;
+/// The version before that, if placement has assigned groups. Its manifest lacks the last field.
+const FORMAT_VERSION_PLACED: u32 = 16;
+/// The version before that, if a group runs Raft. Its manifest lacks `holdings` too.
 const FORMAT_VERSION_RAFT: u32 = 15;
 /// The version if all groups run VSR. Its manifest lacks `protocols` too.
 const FORMAT_VERSION_VSR: u32 = 14;
@@ -114,16 +116,23 @@ pub(in crate::engine) struct ManifestBody {
     pub reserve: u64,
     /// The consensus protocol of each group of `identity`.
     pub protocols: Protocols,
-    /// The groups that placement has assigned. This and `protocols` must stay the last fields.
+    /// The groups that placement has assigned.
     pub holdings: Holdings,
+    /// Set once chunk files may be mapped. No segment since then has had this slot or a higher one. The last
+    /// three fields must keep their order.
+    pub segment_slots: Option<u32>,
 }
 
 impl ManifestBody {
     /// Returns the oldest format version that can hold the body, and the body's encoding in it.
     fn to_bytes(&self) -> (u32, Vec<u8>) {
         let mut bytes = codec::encode(self);
-        if self.holdings.is_assigned() {
+        if self.segment_slots.is_some() {
             return (FORMAT_VERSION, bytes);
+        }
+        bytes.truncate(bytes.len() - codec::encode(&self.segment_slots).len());
+        if self.holdings.is_assigned() {
+            return (FORMAT_VERSION_PLACED, bytes);
         }
         bytes.truncate(bytes.len() - codec::encode(&self.holdings).len());
         if !self.protocols.are_all_vsr() {
@@ -134,12 +143,11 @@ impl ManifestBody {
     }
 
     fn from_bytes(version: u32, bytes: &[u8]) -> Result<Self, String> {
-        let decoded = match version {
-            FORMAT_VERSION => codec::decode(bytes),
-            FORMAT_VERSION_RAFT => codec::decode(&[bytes, &codec::encode(&Holdings::default())].concat()),
-            FORMAT_VERSION_VSR => {
-                codec::decode(&[bytes, &codec::encode(&(Protocols::default(), Holdings::default()))].concat())
-            }
+        let missing_fields = match version {
+            FORMAT_VERSION => Vec::new(),
+            FORMAT_VERSION_PLACED => codec::encode(&None::<u32>),
+            FORMAT_VERSION_RAFT => codec::encode(&(Holdings::default(), None::<u32>)),
+            FORMAT_VERSION_VSR => codec::encode(&(Protocols::default(), Holdings::default(), None::<u32>)),
             _ => {
                 return Err(format!(
                     "the directory has format version {version}, and this build reads {FORMAT_VERSION_VSR} to \
@@ -148,7 +156,8 @@ impl ManifestBody {
                 ));
             }
         };
-        decoded.map_err(|error| format!("the manifest's copies are whole but say nothing readable: {error}"))
+        codec::decode(&[bytes, &missing_fields].concat())
+            .map_err(|error| format!("the manifest's copies are whole but say nothing readable: {error}"))
     }
 
     /// Returns the replicas that the directory holds, ascending by group.
@@ -193,10 +202,23 @@ impl ManifestBody {
         known.map_or(Witnessed::default(), |(_, witnessed)| *witnessed)
     }
 
-    /// Returns the lowest slot used by neither a live segment nor `kept`, so that freed slots are
-    /// reused.
-    pub(in crate::engine) fn free_segment_slot(&self, kept: &[SegmentMeta]) -> u32 {
-        lowest_free(|slot| self.segments.iter().chain(kept).all(|meta| meta.slot != slot))
+    /// Returns the lowest slot that has no live segment and is not kept, so that freed slots are reused.
+    pub(in crate::engine) fn free_segment_slot(&self, is_kept: impl Fn(u32) -> bool) -> u32 {
+        lowest_free(|slot| !is_kept(slot) && !self.has_segment(slot))
+    }
+
+    pub(in crate::engine) fn has_segment(&self, slot: u32) -> bool {
+        self.segments.iter().any(|meta| meta.slot == slot)
+    }
+
+    /// Returns a slot above those of all segments that are live or may be lent.
+    pub(in crate::engine) fn segment_slots_end(&self) -> u32 {
+        self.segments
+            .iter()
+            .map(|meta| meta.slot.saturating_add(1))
+            .chain(self.segment_slots)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns the entries of `files` whose file holds no live segment, once per file.
@@ -247,6 +269,7 @@ impl Manifest {
             reserve: 0,
             protocols: Protocols::default(),
             holdings: Holdings::default(),
+            segment_slots: None,
         };
         Self { sequence: 1, body }
     }

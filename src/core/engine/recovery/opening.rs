@@ -262,7 +262,9 @@ impl Opening {
                 (SegmentMeta { slot, bytes, generation, from: 0, end: None }, true)
             }
             (None, None) => {
-                let (slot, bytes) = (body.free_segment_slot(&[]), self.config.segment_bytes);
+                // Only the census of the running engine tells which of the earlier slots are lent.
+                let slot = body.free_segment_slot(|slot| Some(slot) < body.segment_slots);
+                let bytes = self.config.segment_bytes;
                 empty.retain(|meta| meta.slot != slot);
                 (SegmentMeta { slot, bytes, generation, from: 0, end: None }, false)
             }
@@ -352,11 +354,12 @@ impl Opening {
     fn record(
         &mut self,
         manifest: Manifest,
-        body: ManifestBody,
+        mut body: ManifestBody,
         read: Read,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Result<(), EngineError> {
+        body.segment_slots = body.segment_slots.map(|_| body.segment_slots_end());
         let mut manifest = ManifestStore::opened(manifest);
         manifest.write(body, ids, out).map_err(EngineError::Storage)?;
         self.step = Step::Recording { manifest, read };
@@ -412,7 +415,9 @@ fn sealed(before: &ManifestBody, log: &ReadLog, nonce: u64) -> (ManifestBody, Ve
     body.segments = before.segments.iter().zip(&log.ends).filter_map(ended).collect();
     body.last_flush = log.journal.tail.as_ref().map_or(before.last_flush, |tail| tail.number);
     body.boots.begin(nonce, body.last_flush);
-    let empty = body.unused(&before.segments);
+    let mut empty = body.unused(&before.segments);
+    // The part of a file before an empty segment may still be lent to chunks.
+    empty.retain(|meta| meta.from == 0 || body.segment_slots.is_none());
     (body, empty)
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::Running;
 use super::changes::Changes;
 use crate::engine::EngineConfig;
-use crate::engine::archive::{ArchiveMeta, At, LogLookup, Overlong, Sealed, meta_of, reaches};
+use crate::engine::archive::{ArchiveMeta, At, LogLookup, Overlong, Sealed, meta_of, open, reaches};
 use crate::engine::disk::{DiskOpId, DiskOut};
 use crate::engine::manifest::ManifestBody;
 use crate::engine::manifest::store::ManifestStore;
@@ -193,7 +193,12 @@ impl Running {
             return false;
         }
         let before = self.archive_meta(group).copied();
-        self.archive.take((group, before.as_ref(), chunks_max), file, skips, id, out)
+        let verified = |file: Bytes| Some((open(group, &file)?, file));
+        let Some(chunk) = verified(file.clone()).or_else(|| verified(self.salvage(file)?)) else {
+            out.marks.hit(Mark::ChunkRefused);
+            return false;
+        };
+        self.archive.take((group, before.as_ref(), chunks_max), chunk, skips, id, out)
     }
 
     /// Reads a piece of a chunk for a peer.
@@ -249,7 +254,10 @@ impl Running {
 
     /// Deletes the dropped chunks once a manifest with these changes is current.
     pub(super) fn archives_installed(&mut self, changes: &Changes, marks: &mut dyn Marks) {
-        changes.archives.values().for_each(|meta| self.archive.installed(meta));
+        for meta in changes.archives.values() {
+            self.archive.installed(meta);
+            self.drop_chunks_below(meta.group, meta.first);
+        }
         let shortened = changes.archives.values().filter(|meta| changes.shortened.contains(&meta.group));
         for file in shortened.filter_map(ArchiveMeta::last_dropped) {
             marks.hit(Mark::ChunkDropped);

@@ -69,13 +69,15 @@ impl Running {
             self.writer.forget(group);
             self.snapshots.renewed(group);
             self.archive.forget(group);
+            self.files.slicers.remove(&group);
+            self.drop_chunks_below(group, u64::MAX);
             self.reclaiming.forget(group);
             self.scrub.forget(group);
             self.space.remove(Removal::Archive(group));
         }
     }
 
-    fn is_assigning(&self) -> bool {
+    pub(super) fn is_assigning(&self) -> bool {
         self.assigned.is_some() || self.pending.holdings.is_some() || self.installing.holdings.is_some()
     }
 

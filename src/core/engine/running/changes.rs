@@ -37,6 +37,8 @@ pub(super) struct Changes {
     pub witnessed: bool,
     /// The reserve's new size: after its allocation, or 0 before its release.
     pub reserve: Option<u64>,
+    /// True if the directory is to take format 17.
+    pub maps_chunks: bool,
     /// The new set of groups.
     pub holdings: Option<Holdings>,
     /// The snapshots of the groups that it drops.
@@ -51,6 +53,7 @@ impl Changes {
             && self.archives.is_empty()
             && self.freed.is_empty()
             && !self.rewrites
+            && !self.maps_chunks
             && !self.announces
             && self.amnesia.is_none()
             && !self.witnessed
@@ -84,6 +87,9 @@ impl Changes {
         }
         if self.announces {
             body.boots.announce();
+        }
+        if self.maps_chunks || body.segment_slots.is_some() {
+            body.segment_slots = Some(body.segment_slots_end());
         }
         body.incoming = self.incoming.unwrap_or(body.incoming);
         body.reserve = self.reserve.unwrap_or(body.reserve);

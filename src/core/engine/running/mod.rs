@@ -4,8 +4,10 @@
 mod archiving;
 mod assigning;
 mod changes;
+mod chunk_files;
 mod receiving;
 mod reclaiming;
+mod rewriting;
 mod segments;
 
 use alloc::collections::BTreeMap;
@@ -17,8 +19,10 @@ use changes::Changes;
 use reclaiming::Reclaiming;
 use segments::PendingSpare;
 
+use self::rewriting::Rewrites;
 use crate::engine::archive::{ArchiveMeta, ArchiveStore};
 use crate::engine::boots::{Amnesia, Witnessed};
+use crate::engine::chunk_files::ChunkFiles;
 use crate::engine::disk::{DiskDone, DiskOpId, DiskOut, DiskOutcome, FileId, Removal};
 use crate::engine::holdings::Holdings;
 use crate::engine::journal::idle::Calm;
@@ -63,6 +67,8 @@ pub(in crate::engine) struct Running {
     copied: Option<(u64, Ordinal)>,
     snapshots: SnapshotStore,
     archive: ArchiveStore,
+    pub files: ChunkFiles,
+    rewrites: Rewrites,
     scrub: Scrub,
     space: Space,
     calm: Calm,
@@ -102,6 +108,12 @@ impl Running {
             scrub: Scrub::new(config.scrub_every, config.scrub_bytes_per_second),
             snapshots,
             archive: ArchiveStore::default(),
+            files: ChunkFiles::new(
+                &manifest.body().archives,
+                manifest.body().segment_slots.unwrap_or_default(),
+                config.index_cache_bytes(),
+            ),
+            rewrites: Rewrites::default(),
             space,
             calm: Calm::default(),
             reclaiming: Reclaiming::default(),
@@ -137,7 +149,10 @@ impl Running {
             self.writer.mark_durable(through);
             Some(EngineEvent::Durable(through))
         } else {
-            self.take_done(done, ids, out)?
+            let from = out.ops.len();
+            let event = self.translate_done(done).map(|done| self.take_done(&done, ids, out)).transpose()?;
+            self.translate_chunk_ops(from, ids, out);
+            event.flatten()
         };
         self.maintain(ids, out)?;
         Ok(event)
@@ -152,6 +167,7 @@ impl Running {
     ) -> Result<(), EngineError> {
         self.advance_incoming(ids, out);
         self.advance_assignment();
+        self.reuse_returned_segments();
         self.make_spare(ids, out);
         self.free_segments();
         self.write_manifest(ids, out)
@@ -235,6 +251,8 @@ impl Running {
         }
         self.calm.observe(now, self.journal.written(), self.config.segment_bytes);
         if self.space.tries(now) {
+            self.repeat_census(ids, out);
+            self.rewrites.tick();
             self.try_for_space(ids, out);
         }
         self.resize_next(ids, out);
@@ -269,16 +287,19 @@ impl Running {
         let wanted = self.reserve_wanted();
         let is_wrong = held < wanted || (held > wanted && self.calm.is_on());
         let is_wanted = is_wrong && !is_changing && !self.space.will_cut(FileId::Reserve);
-        let may_be_made = !self.journal.wants_spare() && !self.is_saving() && self.space.may_allocate();
+        let may_be_made = !self.journal.wants_spare() && !self.is_saving() && self.space.may_resize();
         if is_wanted && may_be_made {
             self.space.make_reserve(wanted, ids, out);
         }
     }
 
-    /// Returns the target size of the reserve: one segment plus two copies of the largest snapshot.
+    /// Returns the target size of the reserve: room for the journal, plus two copies of the largest snapshot.
     fn reserve_wanted(&self) -> u64 {
         let largest = self.manifest.body().snapshots.iter().map(|meta| meta.name.file_bytes()).max();
-        (self.config.segment_bytes + 2 * largest.unwrap_or(0)).next_multiple_of(self.config.segment_bytes)
+        // A journal whose segments are all lent needs two new ones before it can reuse any.
+        let segments = if self.lends() && self.files.table.has_loans() { 3 } else { 1 };
+        (segments * self.config.segment_bytes + 2 * largest.unwrap_or(0))
+            .next_multiple_of(self.config.segment_bytes)
     }
 
     /// Advances the scrub.
@@ -419,7 +440,8 @@ impl Running {
             marks.hit(Mark::SegmentsFreed);
         }
         self.journal.forget_sealed(changes.freed.len());
-        self.recycled.extend(self.manifest.body().unused(&changes.freed));
+        let unused = self.manifest.body().unused(&changes.freed);
+        self.recycled.extend(unused.into_iter().filter(|meta| !self.files.table.is_lent(meta.slot)));
         if let Some(gone) = changes.replaced.and_then(|meta| self.snapshots.replaced(meta)) {
             self.space.release(gone.file());
         }

@@ -13,6 +13,8 @@ use crate::types::{GroupId, Mark, Marks, Op, Ordinal};
 
 /// Number of slots above the highest live one that may hold orphaned files.
 const ORPHAN_SLOTS_MAX: u32 = 8;
+/// Segments that return from the archive are kept for reuse up to this number.
+const RETURNED_SPARES_MAX: usize = 4;
 /// Target number of sealed segments after an allocation has run out of space.
 const SCARCE_SEALED_TARGET: u32 = 2;
 /// A nearly idle node keeps a journal of its snapshots' size divided by this. The journal's entries
@@ -55,11 +57,37 @@ impl Running {
     /// Truncates orphaned segment files, which an earlier process freed and did not reuse.
     pub(super) fn release_orphan_segments(&mut self) {
         let body = self.manifest.body();
-        let is_named = |slot: u32| body.segments.iter().any(|meta| meta.slot == slot);
-        let is_kept = |slot: u32| self.recycled.iter().any(|meta| meta.slot == slot);
-        let slots = body.segments.iter().map(|meta| meta.slot).max().unwrap_or_default();
-        let nameless = (0..=slots + ORPHAN_SLOTS_MAX).filter(|slot| !is_named(*slot) && !is_kept(*slot));
-        nameless.for_each(|slot| self.space.release(FileId::Segment(slot)));
+        let slots = 0..body.segment_slots_end() + ORPHAN_SLOTS_MAX;
+        let orphans = slots.filter(|slot| !body.has_segment(*slot) && !self.keeps_segment(*slot)).collect();
+        self.space.release_segments(&orphans);
+    }
+
+    /// Returns true if a segment's file has a use that the current manifest does not show.
+    fn keeps_segment(&self, slot: u32) -> bool {
+        let spares = [self.spare.map(|spare| spare.meta), self.pending.spare, self.installing.spare];
+        self.files.table.is_lent(slot)
+            || self.space.segment_being_cut() == Some(slot)
+            || spares.iter().flatten().chain(&self.recycled).any(|meta| meta.slot == slot)
+    }
+
+    /// Recycles or truncates the segments that have left the journal and that no chunk borrows from any more.
+    pub(super) fn reuse_returned_segments(&mut self) {
+        for (slot, bytes) in self.files.table.take_returned() {
+            if self.manifest.body().has_segment(slot)
+                || self.keeps_segment(slot)
+                || self.space.will_cut(FileId::Segment(slot))
+            {
+                continue;
+            }
+            if self.recycled.len() < RETURNED_SPARES_MAX {
+                self.recycled.push(SegmentMeta { slot, bytes, generation: 0, from: 0, end: None });
+            } else {
+                self.space.release(FileId::Segment(slot));
+            }
+        }
+        if self.files.table.end_census() {
+            self.release_orphan_segments();
+        }
     }
 
     /// Starts to prepare a spare segment if there is none, so that rolling never waits for the
@@ -97,7 +125,7 @@ impl Running {
         }
         // Keep the files of other sizes until this allocation succeeds, because it may run out of
         // space.
-        let slot = self.manifest.body().free_segment_slot(&self.recycled);
+        let slot = self.manifest.body().free_segment_slot(|slot| self.keeps_segment(slot));
         let was_released = self.space.keep(FileId::Segment(slot));
         let meta = SegmentMeta { slot, bytes, generation, from: 0, end: None };
         let id = ids();
@@ -243,11 +271,9 @@ impl Running {
         (is_too_long || has_corrupt).then(|| self.needed_of_oldest())?
     }
 
-    /// Like [`Self::oldest_entries`], for a journal that is within its limit and should still
-    /// shrink.
+    /// Like [`Self::oldest_entries`], for a journal that is within its limit and beyond its target.
     pub(in crate::engine) fn entries_to_compact(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
-        let should_shrink = (self.space.is_scarce() || self.calm.is_on()) && self.surplus() > 0;
-        (should_shrink && !self.is_copying() && !self.journal.is_blocked())
+        (self.surplus() > 0 && !self.is_copying() && !self.journal.is_blocked())
             .then(|| self.needed_of_oldest())?
     }
 
@@ -261,7 +287,23 @@ impl Running {
             // A snapshot may release the entries without a copy.
             self.pins().is_none_or(|pins| pins.snapshots.is_empty())
         };
-        is_due && 2 * bytes <= self.sealed_bytes()
+        // A busy node copies only the tails of quiet groups. The others soon release their entries.
+        let share = if self.space.is_scarce() || self.calm.is_on() { 2 } else { 8 };
+        is_due && share * bytes <= self.sealed_bytes()
+    }
+
+    pub(in crate::engine) fn is_calm(&self) -> bool {
+        self.calm.is_on()
+    }
+
+    /// Returns the bytes up to the journal's limit, in the second half of the way from its target.
+    pub(in crate::engine) fn journal_headroom(&self) -> Option<u64> {
+        let oldest = self.journal.sealed().front()?;
+        let length = self.sealed_bytes() - oldest.meta.bytes + self.journal.open_bytes();
+        let headroom = self.journal_bytes_max().saturating_sub(length);
+        let target = u64::from(self.config.sealed_segments_target).max(self.segments_a_snapshot());
+        let margin = (self.most_sealed() - target) * self.config.segment_bytes;
+        (2 * headroom < margin && !self.space.is_full() && self.is_pinned_by_entries()).then_some(headroom)
     }
 
     fn needed_of_oldest(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {

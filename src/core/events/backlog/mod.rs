@@ -135,7 +135,7 @@ impl Backlog {
     /// # Panics
     /// If the event is no longer retained, which means that a group settled it twice.
     pub(in crate::events) fn settle(&mut self, seq: u64, holders: impl Fn(u64, &Ready) -> u32) {
-        let ends = self.events.update(seq, |ready| {
+        let ends = self.events.update_settlement(seq, |ready| {
             let groups = holders(seq, ready);
             ready.settled_by += 1;
             ready.ends_with(groups)

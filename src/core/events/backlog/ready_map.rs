@@ -108,6 +108,21 @@ impl ReadyMap {
         Some(result)
     }
 
+    /// Like [`Self::update`], for a change of only `settled_by` and `ended`.
+    pub(super) fn update_settlement<T>(
+        &mut self,
+        seq: u64,
+        change: impl FnOnce(&mut Ready) -> T,
+    ) -> Option<T> {
+        let page = self.pages.get_mut(&(seq / PLACES))?;
+        let place = place_of(seq);
+        let mut ready = page.get(place)?;
+        let result = change(&mut ready);
+        page.rows[rank(page.present, place)].settled_by = ready.settled_by;
+        page.set_flags(place, ready.ended, ready.expired);
+        Some(result)
+    }
+
     pub(super) fn remove(&mut self, seq: u64) -> Option<Ready> {
         let number = seq / PLACES;
         let page = self.pages.get_mut(&number)?;
@@ -125,6 +140,7 @@ impl ReadyMap {
 }
 
 impl Page {
+    #[inline]
     fn get(&self, place: u32) -> Option<Ready> {
         if !has(self.present, place) {
             return None;

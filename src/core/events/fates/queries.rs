@@ -110,6 +110,8 @@ pub enum FateQuery {
         /// The sequence numbers there of events that the source has not finished.
         seqs: Vec<u64>,
     },
+    /// The partitions that have forgotten message ids within their window. Schema 3 counts them.
+    ForgottenIds,
 }
 
 /// The answer to a [`FateQuery`].
@@ -155,6 +157,8 @@ pub enum FateView {
     /// The selected sequence numbers.
     #[doc(hidden)]
     Arrived(Vec<u64>),
+    /// The name of each such partition, and the number of ids.
+    ForgottenIds(Vec<(String, u64)>),
 }
 
 /// The events that one partition knows under a name.

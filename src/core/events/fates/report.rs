@@ -5,11 +5,11 @@ use alloc::vec::Vec;
 use super::status::delivery_status;
 use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, Statuses};
 use crate::collections::sorted::Order as _;
-use crate::events::EventsState;
 use crate::events::api::view::{EventsQuery, EventsView};
 use crate::events::ids::{Fate, Named};
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
+use crate::events::{EventsState, LogId};
 use crate::model::Feature;
 
 impl EventsState {
@@ -17,6 +17,7 @@ impl EventsState {
     pub fn fates(&self, query: &FateQuery) -> FateView {
         let view = match query {
             FateQuery::Schema => Some(FateView::Schema(self.schema.0)),
+            FateQuery::ForgottenIds => Some(self.forgotten_ids()),
             FateQuery::IsTracking => Some(FateView::IsTracking(self.schema.has(Feature::Fates))),
             FateQuery::Named { topic, event } => {
                 self.partition_of(topic).map(|partition| FateView::Named(partition.named(event)))
@@ -68,6 +69,26 @@ impl EventsState {
         }
         let FateQuery::Event { known, .. } = query else { return true };
         !matches!(self.fates(query), FateView::Event(report) if report == *known)
+    }
+
+    /// Returns the only partitions whose change can give this query news.
+    pub(crate) fn watched_by_fates(&self, query: &FateQuery) -> Option<Vec<u32>> {
+        match query {
+            FateQuery::Event { topic, .. } => Some(Vec::from([self.number_of(topic)?])),
+            FateQuery::Logs { reads, .. } => {
+                let number = |log: &LogId| {
+                    Some(self.partition_of(&log.topic).filter(|known| known.id == log.id)?.number)
+                };
+                reads.iter().map(|read| number(&read.log)).collect()
+            }
+            _ => None,
+        }
+    }
+
+    fn forgotten_ids(&self) -> FateView {
+        let crowded =
+            self.partitions.values().filter(|known| known.ids.forgotten_early > 0 && known.closes.is_none());
+        FateView::ForgottenIds(crowded.map(|known| (known.name.clone(), known.ids.forgotten_early)).collect())
     }
 
     fn rows(&self, query: &EventsQuery) -> Option<FateView> {

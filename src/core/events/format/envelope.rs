@@ -8,6 +8,7 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use crate::codec::fields::{Fields, put};
 use crate::codec::wire::error::{DecodeError, EncodeError};
@@ -62,6 +63,16 @@ impl Envelope {
         let Some(mut rest) = tags::strip(body, tags::TAGGED) else { return Ok((Self::default(), body)) };
         let fields: &[u8] = codec::take_in_place(&mut rest)?;
         Ok((Self::from_bytes(fields)?, rest))
+    }
+
+    /// Like [`Self::open`], but returns only the range of the body that has the rows of optional fields.
+    pub(super) fn locate_field_rows(body: &[u8]) -> Option<(Range<usize>, &[u8])> {
+        let Some(mut positional) = tags::strip(body, tags::TAGGED) else { return Some((0..0, body)) };
+        let mut reader = Fields::new(codec::take_in_place(&mut positional).ok()?);
+        reader.take_bytes(POSITIONS).ok()?;
+        let Some(table) = reader.take_bytes(EVENT_FIELDS).ok()? else { return Some((0..0, positional)) };
+        let end = body.len() - positional.len() - reader.bytes_left();
+        Some((end - table.len().checked_sub(size_of::<u64>())?..end, positional))
     }
 
     /// Reverses [`Self::open`] for the tagged form.

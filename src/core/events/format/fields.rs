@@ -103,8 +103,17 @@ impl FieldTable {
         if !(1..=ROWS_MAX).contains(&count) {
             return Err(CodecError::Malformed(alloc::format!("optional fields for {count} events")));
         }
+        let table = Self::from_rows(bytes)?;
+        if u64_of(table.0.len()) != count {
+            return Err(CodecError::Malformed("the table of optional fields has another length".into()));
+        }
+        Ok(table)
+    }
+
+    /// Decodes rows without their count.
+    pub(super) fn from_rows(mut bytes: &[u8]) -> Result<Self, CodecError> {
         let mut rows = Vec::<FieldRow>::new();
-        for _ in 0..count {
+        while !bytes.is_empty() && u64_of(rows.len()) < ROWS_MAX {
             let (item, row): (u32, &[u8]) = codec::take_in_place(&mut bytes)?;
             if rows.last().is_some_and(|last| last.item >= item) {
                 return Err(CodecError::Malformed("optional fields are out of order".into()));

@@ -4,7 +4,11 @@ mod answers;
 mod envelope;
 mod families;
 mod fields;
+mod positional;
 mod published;
+mod slices;
+#[cfg(test)]
+mod tests;
 
 use alloc::string::String;
 use alloc::vec;
@@ -23,6 +27,7 @@ pub use answers::FamilyAnswer;
 pub use envelope::{Carriers, Envelope};
 pub use families::{Encoding, Family};
 pub use published::PublishedEvents;
+pub use slices::ExcerptContent;
 
 impl<'a> Command<'a> {
     /// Decodes a command's body.
@@ -64,7 +69,10 @@ impl<'a> Command<'a> {
 
     fn decode_positional(body: &'a [u8]) -> Result<Self, CodecError> {
         match tags::split(body) {
-            Some((tags::PUBLISH, rest)) => codec::decode_in_place(rest).map(Self::Publish),
+            Some((tags::PUBLISH, rest)) => {
+                // The derived decoder says what is wrong.
+                positional::publish(rest).map_or_else(|| codec::decode_in_place(rest), Ok).map(Self::Publish)
+            }
             Some((tags::EXTENDED, rest)) => codec::decode(rest).map(Self::Extended),
             Some((tags::LOG, rest)) => codec::decode(rest).map(Self::Log),
             _ => codec::decode(body).map(Self::Base),

@@ -1,18 +1,18 @@
 //! Encodes a `Publish` command, and reads single events from it.
 
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::envelope::Envelope;
 use super::families::Encoding;
+use super::positional::take_event;
 use crate::codec;
 use crate::codec::wire::error::EncodeError;
 use crate::codec::wire::{Encode, Encoder};
 use crate::events::api::command::NewEvent;
 use crate::events::event::{EventData, FieldTable};
-use crate::events::in_place::EventInPlace;
 use crate::events::name::EventName;
 use crate::format::tags;
 use crate::model::{Form, PartitionName};
@@ -21,9 +21,11 @@ use crate::types::Blob;
 /// An index of the events in an encoded `Publish` command. It stores only the start of each event.
 #[derive(Debug)]
 pub struct PublishedEvents {
-    body: Bytes,
-    starts: Vec<usize>,
-    fields: FieldTable,
+    pub(super) body: Bytes,
+    /// The index of the first event. An excerpt may begin within a command.
+    pub(super) first: u32,
+    pub(super) starts: Vec<usize>,
+    pub(super) fields: FieldTable,
 }
 
 /// Encodes as a list of [`NewEvent`], without building one.
@@ -71,9 +73,14 @@ impl PublishedEvents {
         let (_topic, count): (&str, u64) = codec::take_in_place(&mut rest).ok()?;
         let start = |_| {
             let start = body.len() - rest.len();
-            codec::take_in_place::<EventInPlace<'_>>(&mut rest).ok().map(|_| start)
+            take_event(&mut rest).map(|_| start)
         };
-        Some(Self { starts: (0..count).map(start).collect::<Option<_>>()?, body: body.clone(), fields })
+        Some(Self {
+            starts: (0..count).map(start).collect::<Option<_>>()?,
+            body: body.clone(),
+            first: 0,
+            fields,
+        })
     }
 
     /// Unstable: like [`Self::get`], with the optional fields.
@@ -86,14 +93,14 @@ impl PublishedEvents {
 
     /// Decodes the event at this index, without copying its payload.
     pub fn get(&self, item: usize) -> Option<NewEvent> {
-        let event: EventInPlace<'_> =
-            codec::take_in_place(&mut &self.body[*self.starts.get(item)?..]).ok()?;
+        let start = *self.starts.get(item.checked_sub(usize::try_from(self.first).ok()?)?)?;
+        let event = take_event(&mut &self.body[start..])?;
         Some(NewEvent {
             name: EventName {
-                partition_key: event.partition_key.to_string(),
+                partition_key: owned(event.partition_key),
                 message_id: event.message_id.to_string(),
             },
-            ordering_key: event.ordering_key.to_string(),
+            ordering_key: owned(event.ordering_key),
             due: event.due,
             expires: event.expires,
             payload: Blob(self.body.slice_ref(event.payload)),
@@ -101,6 +108,12 @@ impl PublishedEvents {
             allow_duplicate: event.allow_duplicate,
         })
     }
+}
+
+/// Most keys are empty, and `to_string` is slow even then.
+#[inline]
+fn owned(text: &str) -> String {
+    if text.is_empty() { String::new() } else { text.to_string() }
 }
 
 #[cfg(test)]

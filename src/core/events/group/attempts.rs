@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 
 use super::Group;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::NumberRun;
 use crate::types::Timestamp;
 
 /// An attempt to deliver an event to a consumer group, once it has ended.
@@ -82,6 +83,13 @@ impl Group {
         if !self.records_attempts {
             return;
         }
+        if outcome == AttemptOutcome::Succeeded
+            && !self.histories.contains_key(&seq)
+            && !self.successes.contains_key(&seq)
+        {
+            self.successes.insert(seq, Success { number, at, status: None });
+            return;
+        }
         let reason = reason.get(..reason.floor_char_boundary(ATTEMPT_REASON_BYTES_MAX)).unwrap_or_default();
         let attempt = DeliveryAttempt { number, at, outcome, status: None, reason: reason.to_string() };
         if let Some(history) = self.histories.get_mut(&seq) {
@@ -89,11 +97,21 @@ impl Group {
                 history.remove(0);
             }
             history.push(attempt);
-        } else if outcome == AttemptOutcome::Succeeded && !self.successes.contains_key(&seq) {
-            self.successes.insert(seq, Success { number, at, status: None });
         } else {
             let earlier = self.successes.remove(&seq).map(Success::attempt);
             self.histories.insert(seq, earlier.into_iter().chain([attempt]).collect());
+        }
+    }
+
+    /// Adds the same successful attempt to each event of a run.
+    pub(super) fn note_successes(&mut self, seqs: NumberRun, number: u32, at: Timestamp) {
+        let has_history =
+            self.histories.ceiling(&seqs.first()).is_some_and(|(seq, _)| seqs.numbers().contains(seq));
+        if self.records_attempts
+            && (has_history || !self.successes.insert_run(seqs, Success { number, at, status: None }))
+        {
+            seqs.numbers()
+                .for_each(|seq| self.note_attempt(seq, (number, AttemptOutcome::Succeeded), "", at));
         }
     }
 
@@ -101,8 +119,8 @@ impl Group {
     pub(in crate::events) fn note_status(&mut self, seq: u64, status: u16) {
         if let Some(last) = self.histories.get_mut(&seq).and_then(|history| history.last_mut()) {
             last.status = Some(status);
-        } else if let Some(success) = self.successes.get_mut(&seq) {
-            success.status = Some(status);
+        } else if let Some(success) = self.successes.get(&seq) {
+            self.successes.insert(seq, Success { status: Some(status), ..*success });
         }
     }
 }

@@ -4,6 +4,7 @@ use core::ops::Bound;
 
 use super::members::Member;
 use super::{Group, GroupKey, Moment, Open};
+use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
 use crate::types::{Timestamp, u64_of};
@@ -54,13 +55,14 @@ impl Group {
         let share = self.buffered(end).min(room).div_ceil(u64::max(with_room, 1));
         let mut run: Option<(MemberId, u64)> = None;
         let mut steps = 0;
+        let mut granted: Option<(NumberRun, Open)> = None;
         while room > 0 && self.has_buffered(end) {
             if steps == STEPS_MAX {
                 self.defer_work(place, moment, agenda);
-                return;
+                break;
             }
             steps += 1;
-            let Some((queue, seq, attempts)) = self.next_buffered(end) else { return };
+            let Some((queue, seq, attempts)) = self.next_buffered(end) else { break };
             if queue == Queue::New && self.is_passed_over(seq) {
                 continue;
             }
@@ -76,11 +78,11 @@ impl Group {
                 }
                 Candidate::Expires if queue == Queue::Repeats => {
                     self.repeats.push(seq, attempts, Timestamp::default());
-                    return;
+                    break;
                 }
                 Candidate::Expires => {
                     self.again.insert(seq, attempts);
-                    return;
+                    break;
                 }
             };
             if self.head.options.mode == Mode::Ordered && self.is_blocked(seq, attempts, key) {
@@ -90,12 +92,16 @@ impl Group {
             let next = goes_on.or_else(|| self.next_member().map(|member| (member, share)));
             let Some((member, left)) = next else { panic!("there is room for {room} more") };
             run = Some((member, left.saturating_sub(1)));
-            self.open_delivery(place, (seq, attempts, key), member, moment, agenda);
+            let open = self.assign((seq, attempts, key), member, moment);
+            if !granted.as_mut().is_some_and(|(seqs, shared)| *shared == open && seqs.extend(seq)) {
+                self.open_deliveries(place, granted.replace((NumberRun::of(seq), open)), agenda);
+            }
             room -= 1;
             if queue == Queue::Repeats || attempts == 0 {
                 self.repeats.yields = queue == Queue::Repeats;
             }
         }
+        self.open_deliveries(place, granted, agenda);
     }
 
     /// Sets an alarm so that the next log entry continues to grant or to retire, unless one is set.
@@ -139,7 +145,10 @@ impl Group {
             Some(_) => false,
             None => !(has_new && self.repeats.yields),
         };
-        if is_repeats_turn && let Some((seq, attempts)) = self.repeats.pop() {
+        if is_repeats_turn
+            && !self.holds_repeats()
+            && let Some((seq, attempts)) = self.repeats.pop()
+        {
             return Some((Queue::Repeats, seq, attempts));
         }
         if let Some((seq, attempts)) = self.again.pop_first() {
@@ -151,6 +160,17 @@ impl Group {
         let seq = self.head.next;
         self.head.next += 1;
         Some((Queue::New, seq, 0))
+    }
+
+    /// Returns true if repeats must wait for a member that is busy, because all that have room may be hung.
+    /// Such members would otherwise take the same events at each timeout, until no attempt is left.
+    fn holds_repeats(&self) -> bool {
+        let mut prompt = self.members.values().filter(|member| !member.is_late && member.credits > 0);
+        self.has_repeats() && prompt.clone().next().is_some() && prompt.all(|member| member.room() == 0)
+    }
+
+    pub(in crate::events) fn has_repeats(&self) -> bool {
+        self.repeats.len() > 0
     }
 
     /// Returns true if another event blocks the key, and queues this one behind it. Otherwise this
@@ -197,25 +217,29 @@ impl Group {
         next
     }
 
-    fn open_delivery(
-        &mut self,
-        GroupKey { topic, group }: GroupKey,
-        (seq, attempts, key): (u64, u32, u64),
-        member: MemberId,
-        moment: Moment,
-        agenda: &mut Agenda,
-    ) {
+    /// Takes one of the member's credits. Returns the delivery for [`Self::open_deliveries`].
+    fn assign(&mut self, (seq, attempts, key): (u64, u32, u64), member: MemberId, moment: Moment) -> Open {
         let (attempt, granted) = (attempts.saturating_add(1), moment.op);
         let until = moment.after(self.head.options.ack_timeout);
         // The event may have been discarded before a seek.
         self.unsettled.remove(&seq);
         self.outcomes.remove(&seq);
-        let replaced = self.open.insert(seq, Open { member, attempt, granted, until, key });
-        assert!(replaced.is_none(), "event {seq} has one open delivery");
-        agenda.set(until, Alarm::Unsettled { topic, group, seq });
         let holder = self.members.get_mut(&member).expect("only a member gets a delivery");
         holder.open.insert(GrantId { op: granted, seq });
         assert!(u64_of(holder.open.len()) <= u64::from(holder.credits), "a grant needs a free credit");
+        Open { member, attempt, granted, until, key }
+    }
+
+    fn open_deliveries(
+        &mut self,
+        GroupKey { topic, group }: GroupKey,
+        granted: Option<(NumberRun, Open)>,
+        agenda: &mut Agenda,
+    ) {
+        let Some((seqs, open)) = granted else { return };
+        let is_new = self.open.insert_run(seqs, open);
+        assert!(is_new, "each event of {seqs:?} has one open delivery");
+        agenda.set_all(open.until, Alarm::Unsettled { topic, group, seq: seqs.first() }, seqs);
     }
 }
 

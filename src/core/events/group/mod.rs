@@ -39,7 +39,7 @@ pub(in crate::events) use saved::{GroupRow, GroupRowKey};
 pub(in crate::events) use settle::Ended;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, PersistentMap};
+use crate::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::api::command::{DeadLetter, GrantId, GroupOptions, MemberId};
 use crate::events::api::error::EventsError;
 use crate::events::status::EventStatus;
@@ -73,7 +73,7 @@ pub(in crate::events) struct Open {
     pub attempt: u32,
     pub granted: Op,
     pub until: Timestamp,
-    /// The hash of the event's ordering key.
+    /// The hash of the event's ordering key. Under schema 3, it is zero unless the group is ordered.
     pub key: u64,
 }
 
@@ -121,7 +121,7 @@ pub(in crate::events) struct Head {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::events) struct Group {
     pub(in crate::events) head: Head,
-    open: PersistentMap<u64, Open>,
+    open: RunMap<Open>,
     resting: PersistentMap<u64, Backoff>,
     /// Events to grant before any new one, with their attempts so far.
     again: PersistentMap<u64, u32>,
@@ -149,7 +149,7 @@ pub(in crate::events) struct Group {
     pub(in crate::events) stale_at: Option<Timestamp>,
     /// True once schema 2 is active. See `attempts.rs` for this and the next two fields.
     pub(in crate::events) records_attempts: bool,
-    successes: PersistentMap<u64, Success>,
+    successes: RunMap<Success>,
     histories: PersistentMap<u64, Vec<DeliveryAttempt>>,
     members: BTreeMap<MemberId, Member>,
 }
@@ -177,7 +177,7 @@ impl Group {
     pub(in crate::events) fn restored(head: Head) -> Self {
         Self {
             head,
-            open: PersistentMap::default(),
+            open: RunMap::default(),
             resting: PersistentMap::default(),
             again: PersistentMap::default(),
             repeats: Repeats::default(),
@@ -192,7 +192,7 @@ impl Group {
             overdue: PersistentMap::default(),
             stale_at: None,
             records_attempts: false,
-            successes: PersistentMap::default(),
+            successes: RunMap::default(),
             histories: PersistentMap::default(),
             members: BTreeMap::new(),
         }

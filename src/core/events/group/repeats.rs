@@ -6,6 +6,7 @@
 //! Invariants:
 //! * Repeats are granted in the order in which their backoffs ended.
 //! * While a new event can be granted, no two repeats are granted in a row.
+//! * A member that has missed a deadline gets no repeat while another with credits has not.
 
 use crate::collections::PersistentMap;
 use crate::types::Timestamp;

@@ -8,7 +8,7 @@ use super::{
     Backoff, DeadLetter, DeliveryAttempt, Group, GroupKey, Member, Open, Overdue, Success, Unsettled,
 };
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, PersistentMap};
+use crate::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::MemberId;
 use crate::events::status::EventStatus;
@@ -127,8 +127,8 @@ impl Group {
             | GroupRowKey::StaleAt => 0,
         };
         let last = last(after);
-        let open = section(&self.open, after, (Open(0), Open(u64::MAX)), &last)
-            .map(|(seq, open)| GroupRow::Open(*seq, *open));
+        let open = run_section(&self.open, after, (Open(0), Open(u64::MAX)), last)
+            .map(|(seq, open)| GroupRow::Open(seq, open));
         let resting = section(&self.resting, after, (Backoff(0), Backoff(u64::MAX)), &last)
             .map(|(seq, backoff)| GroupRow::Backoff(*seq, backoff.clone()));
         let again = section(&self.again, after, (Again(0), Again(u64::MAX)), &last)
@@ -153,8 +153,8 @@ impl Group {
         let overdue = section(&self.overdue, after, (Overdue(0), Overdue(u64::MAX)), &last)
             .map(|(seq, overdue)| GroupRow::Overdue(*seq, *overdue));
         let dead = dead.chain(unsettled).chain(earlier).chain(revived).chain(outcomes).chain(overdue);
-        let successes = section(&self.successes, after, (Success(0), Success(u64::MAX)), &last)
-            .map(|(seq, success)| GroupRow::Success(*seq, *success));
+        let successes = run_section(&self.successes, after, (Success(0), Success(u64::MAX)), last)
+            .map(|(seq, success)| GroupRow::Success(seq, success));
         let histories = section(&self.histories, after, (History(0), History(u64::MAX)), &last)
             .map(|(seq, history)| GroupRow::History(*seq, history.clone()));
         let dead = dead.chain(successes).chain(histories);
@@ -238,4 +238,15 @@ fn numbers(
 ) -> impl Iterator<Item = u64> + use<'_> {
     let from = (after >= first).then_some(number);
     (after <= last).then(|| set.behind(from)).into_iter().flatten()
+}
+
+/// Like [`section`], for a map of runs.
+fn run_section<V: Copy + Eq>(
+    map: &RunMap<V>,
+    after: GroupRowKey,
+    (first, last): (GroupRowKey, GroupRowKey),
+    seq: u64,
+) -> impl Iterator<Item = (u64, V)> {
+    let from = if after < first { 0 } else { seq.saturating_add(1) };
+    (after <= last).then(|| map.from(from)).into_iter().flatten()
 }

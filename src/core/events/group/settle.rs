@@ -7,6 +7,7 @@ use alloc::string::{String, ToString};
 
 use super::repeats::REPEAT_ATTEMPTS;
 use super::{AttemptOutcome, Backoff, DeadLetter, Group, GroupKey, Moment, Open, Unsettled};
+use crate::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{Disposition, MemberId, Mode, Settlement};
 use crate::events::topic::WHY_BYTES_MAX;
@@ -83,6 +84,29 @@ impl Group {
         Ok(None)
     }
 
+    /// Acknowledges deliveries that were granted together with `first`, and records their attempts. Returns
+    /// `None`, and changes nothing, if they must be settled one by one.
+    pub(in crate::events) fn acknowledge_run(
+        &mut self,
+        place: GroupKey,
+        member: MemberId,
+        (first, seqs): (&Settlement, NumberRun),
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> Option<impl Iterator<Item = Ended> + use<>> {
+        let is_held =
+            |open: &Open| (open.member, open.attempt, open.granted) == (member, first.attempt, first.granted);
+        let open = self.open.remove_run_if(seqs, is_held)?;
+        agenda.clear_all(open.until, unsettled(place, first.seq), seqs);
+        self.set_late(open.member, false);
+        self.note_successes(seqs, open.attempt, moment.now);
+        for each in seqs.numbers() {
+            self.take_from_member(member, open.granted, each);
+            self.pass(each, open.key);
+        }
+        Some(seqs.numbers().map(|seq| Ended { seq }))
+    }
+
     /// Fails a delivery whose ack timeout alarm has fired. With `accepts_late_acks`, its member may
     /// still acknowledge it.
     pub(in crate::events) fn time_out(
@@ -104,7 +128,7 @@ impl Group {
         }
     }
 
-    pub(super) fn set_late(&mut self, member: MemberId, is_late: bool) {
+    pub(in crate::events) fn set_late(&mut self, member: MemberId, is_late: bool) {
         if let Some(known) = self.members.get_mut(&member) {
             known.is_late = is_late;
         }
@@ -313,9 +337,10 @@ impl Group {
     }
 
     fn prolong(&mut self, place: GroupKey, seq: u64, moment: Moment, agenda: &mut Agenda) {
-        if let Some(open) = self.open.get_mut(&seq) {
+        if let Some(mut open) = self.open.get(&seq).copied() {
             agenda.clear(open.until, unsettled(place, seq));
             open.until = moment.after(self.head.options.ack_timeout);
+            self.open.insert(seq, open);
             agenda.set(open.until, unsettled(place, seq));
         }
     }

@@ -21,7 +21,6 @@ use crate::events::api::view::EventState;
 use crate::events::name::{EventName, NameHash, NameTag};
 use crate::events::schedule::Slot;
 use crate::events::status::EventStatus;
-use crate::events::topic::TopicConfig;
 use crate::types::{Nanos, Timestamp, u64_of};
 
 /// The stored form of [`EventState`]. A scheduled event also has its due time, which locates it in
@@ -113,6 +112,17 @@ pub(in crate::events) struct Ids {
     pub(in crate::events) keyed: KeyedEvents,
     /// Empty unless the partition was split.
     pub(in crate::events) older: OlderNames,
+    /// The names that were evicted within their window. Zero before schema 3.
+    pub(in crate::events) forgotten_early: u64,
+}
+
+/// The limits of a table at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::events) struct IdLimits {
+    pub ids_max: u64,
+    pub window: Nanos,
+    pub is_strict: bool,
+    pub counts_evictions: bool,
 }
 
 /// The number of names whose events are below an offset.
@@ -182,9 +192,9 @@ impl Ids {
     }
 
     /// Prefetches the memory for inserting these names, and for the evictions that this may cause.
-    pub(in crate::events) fn prefetch(&self, names: &[NameHash], now: Timestamp, config: &TopicConfig) {
+    pub(in crate::events) fn prefetch(&self, names: &[NameHash], now: Timestamp, limits: IdLimits) {
         self.names.prefetch(names);
-        if self.len() >= config.dedup_ids_max || self.is_oldest_over(now, config.dedup_window) {
+        if self.len() >= limits.ids_max || self.is_oldest_over(now, limits.window) {
             self.names.prefetch(&self.ended.values().take(names.len()).copied().collect::<Vec<_>>());
         }
     }
@@ -207,7 +217,7 @@ impl Ids {
         past: &PastName,
         offset: u64,
         now: Timestamp,
-        config: &TopicConfig,
+        limits: IdLimits,
     ) -> bool {
         let fate = match past.end {
             PastEnd::Settled => Fate::Settled,
@@ -215,8 +225,8 @@ impl Ids {
             PastEnd::Expired => Fate::Expired { seq: NOWHERE },
         };
         let named = Named { offset, accepted_at: past.accepted_at.min(now), fate };
-        let is_news = !named.is_over(now, config.dedup_window) && self.get(past.name).is_none();
-        if !is_news || !self.make_room(config) {
+        let is_news = !named.is_over(now, limits.window) && self.get(past.name).is_none();
+        if !is_news || !self.make_room(limits, now) {
             return false;
         }
         self.add(past.name, named);
@@ -310,28 +320,31 @@ impl Ids {
 
     /// Evicts a name if the table is full and the topic allows it. Returns true if another name
     /// fits.
-    pub(in crate::events) fn make_room(&mut self, config: &TopicConfig) -> bool {
-        if self.len() < config.dedup_ids_max {
+    pub(in crate::events) fn make_room(&mut self, limits: IdLimits, now: Timestamp) -> bool {
+        if self.len() < limits.ids_max {
             return true;
         }
-        !config.strict && self.forget_oldest()
+        let is_early = limits.counts_evictions && !self.is_oldest_over(now, limits.window);
+        let has_evicted = !limits.is_strict && self.forget_oldest();
+        self.forgotten_early += u64::from(has_evicted && is_early);
+        has_evicted
     }
 
     /// Returns true if `count` more names fit, after the evictions that the topic allows.
-    pub(in crate::events) fn has_room_for(&self, count: u64, config: &TopicConfig) -> bool {
-        let evictable = if config.strict { 0 } else { u64_of(self.ended.len()) };
-        self.len() + count <= config.dedup_ids_max.saturating_add(evictable)
+    pub(in crate::events) fn has_room_for(&self, count: u64, limits: IdLimits) -> bool {
+        let evictable = if limits.is_strict { 0 } else { u64_of(self.ended.len()) };
+        self.len() + count <= limits.ids_max.saturating_add(evictable)
     }
 
     /// Returns the number of further names that fit. It looks at up to `scanned_max` old names.
-    pub(in crate::events) fn room(&self, now: Timestamp, config: &TopicConfig, scanned_max: usize) -> u64 {
-        let freeable = if config.strict {
+    pub(in crate::events) fn room(&self, now: Timestamp, limits: IdLimits, scanned_max: usize) -> u64 {
+        let freeable = if limits.is_strict {
             let oldest = self.ended.values().take(scanned_max).filter_map(|name| self.names.get(name));
-            oldest.take_while(|named| named.is_over(now, config.dedup_window)).count()
+            oldest.take_while(|named| named.is_over(now, limits.window)).count()
         } else {
             self.ended.len()
         };
-        config.dedup_ids_max.saturating_sub(self.len()).saturating_add(u64_of(freeable))
+        limits.ids_max.saturating_sub(self.len()).saturating_add(u64_of(freeable))
     }
 
     /// Returns the snapshot rows after `after`, in ascending order.
@@ -343,8 +356,8 @@ impl Ids {
     }
 
     /// Returns the acceptance time of the name that the next insertion would evict, if any.
-    pub(in crate::events) fn next_eviction(&self, config: &TopicConfig) -> Option<Timestamp> {
-        let is_crowded = self.len() >= config.dedup_ids_max && !config.strict;
+    pub(in crate::events) fn next_eviction(&self, limits: IdLimits) -> Option<Timestamp> {
+        let is_crowded = self.len() >= limits.ids_max && !limits.is_strict;
         self.oldest().filter(|_| is_crowded).map(|named| named.accepted_at)
     }
 

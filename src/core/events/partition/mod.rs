@@ -12,6 +12,7 @@ pub(super) mod retention;
 mod settlement;
 pub(super) mod splitting;
 mod staging;
+pub(super) mod table;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -22,14 +23,14 @@ use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::Deliveries;
 use crate::events::api::command::{
-    Due, Ending, Expires, GroupOptions, MemberId, PastName, RestoredEvent, Start, Stored,
+    Due, Ending, Expires, GroupOptions, MemberId, Mode, PastName, RestoredEvent, Start, Stored,
 };
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::backlog::Backlog;
 use crate::events::event::{FIELDS_BYTES_MAX, FieldTable};
 use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::group::{Candidate, Group, GroupKey, Moment};
-use crate::events::ids::{Fate, Ids, Named, PREFETCH_MAX};
+use crate::events::ids::{Fate, IdLimits, Ids, Named, PREFETCH_MAX};
 use crate::events::in_place::EventInPlace;
 use crate::events::log_state::LogState;
 use crate::events::name::{EventName, NameHash, ordering_hash};
@@ -104,6 +105,18 @@ impl Partition {
         }
     }
 
+    pub(in crate::events) fn id_limits(&self) -> IdLimits {
+        let TopicConfig { dedup_ids_max, dedup_window, strict, .. } = self.config;
+        let are_apart = self.schema.has(Feature::ScheduledIdsApart);
+        let scheduled = if are_apart && !strict { self.schedule.len() } else { 0 };
+        IdLimits {
+            ids_max: dedup_ids_max.saturating_add(scheduled),
+            window: dedup_window,
+            is_strict: strict,
+            counts_evictions: are_apart,
+        }
+    }
+
     /// Prefetches the memory that publishing these events will touch.
     pub(in crate::events) fn prefetch(
         &self,
@@ -111,7 +124,7 @@ impl Partition {
         names: &[NameHash],
         moment: Moment,
     ) {
-        self.ids.prefetch(names, moment.now, &self.config);
+        self.ids.prefetch(names, moment.now, self.id_limits());
         let slots = events
             .iter()
             .zip(self.next_offset..)
@@ -139,7 +152,7 @@ impl Partition {
         if known.is_none() && self.log.staged_as(name).is_some() {
             return PublishOutcome::Refused(Rejection::IdInTransaction);
         }
-        if known.is_none() && !self.ids.make_room(&self.config) {
+        if known.is_none() && !self.ids.make_room(self.id_limits(), moment.now) {
             return PublishOutcome::Refused(Rejection::TooManyIds(self.config.dedup_ids_max));
         }
         let due_ms = due_ms(event.due, moment);
@@ -223,7 +236,7 @@ impl Partition {
     /// Adds a message id from a backup. Returns the offset that it assigned, if any.
     pub(in crate::events) fn remember(&mut self, past: &PastName, now: Timestamp) -> Option<u64> {
         let offset = self.next_offset;
-        let is_taken = self.ids.remember(past, offset, now, &self.config);
+        let is_taken = self.ids.remember(past, offset, now, self.id_limits());
         self.next_offset += u64::from(is_taken);
         self.note_moved_ids(now);
         is_taken.then_some(offset)
@@ -399,13 +412,15 @@ impl Partition {
             let (place, end) = (self.place(number), self.backlog.next_seq());
             let Some(group) = self.groups.get_mut(&number) else { continue };
             let backlog = &self.backlog;
+            // Without their keys, the grants of one entry are equal, and the group stores them as a run.
+            let needs_keys = group.head.options.mode == Mode::Ordered || !self.schema.has(Feature::GrantRuns);
             let candidate = |seq| match backlog.get(seq) {
                 None => Candidate::Gone,
                 Some(ready) if ready.expired => Candidate::Expired,
                 Some(ready) if ready.expires.is_some_and(|expires| expires <= moment.now) => {
                     Candidate::Expires
                 }
-                Some(ready) => Candidate::Key(ready.record.key),
+                Some(ready) => Candidate::Key(if needs_keys { ready.record.key } else { 0 }),
             };
             if !self.config.is_paused {
                 group.grant(place, end, candidate, moment, agenda);
@@ -434,9 +449,17 @@ impl Partition {
         let place = self.place(number);
         let Some(group) = self.groups.get_mut(&number) else { return Ok(Deliveries::default()) };
         let before = group.begin_claim(place, (member, count, lease), moment, agenda)?;
+        if self.schema.has(Feature::FairRetries) {
+            // A member that asks for work is not hung.
+            group.set_late(member, false);
+        }
         self.grant(Some(number), moment, agenda);
         let claimer = self.groups.get_mut(&number);
         let granted = claimer.map(|group| group.end_claim(member, &before)).unwrap_or_default();
+        if self.groups.get(&number).is_some_and(Group::has_repeats) {
+            // They may have waited for the credits that have just ended.
+            self.grant(Some(number), moment, agenda);
+        }
         let Some(group) = self.groups.get(&number) else { return Ok(Deliveries::default()) };
         let deliveries = granted.into_iter().filter_map(|seq| self.delivery(group, seq)).collect();
         Ok(Deliveries { deliveries, more: false })

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use crate::collections::NumberRun;
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{EventsAnswer, Settled};
 use crate::events::api::command::{Disposition, GrantId, MemberId, Settlement};
@@ -35,8 +36,22 @@ impl Partition {
             return Err(not_a_member);
         }
         let mut results = Vec::with_capacity(settlements.len());
-        for (settlement, is_filtered) in settlements {
+        let takes_runs = statuses.is_empty() && self.schema.has(Feature::GrantRuns);
+        // The settlements before this index belong to a run that could not be settled at once.
+        let mut singly_until = 0;
+        while let Some((settlement, is_filtered)) = settlements.get(results.len()).cloned() {
             let Some(group) = self.groups.get_mut(&number) else { break };
+            if takes_runs
+                && results.len() >= singly_until
+                && let Some(seqs) = leading_acks(&settlements[results.len()..])
+            {
+                singly_until = results.len() + seqs.len();
+                if let Some(run) = group.acknowledge_run(place, member, (&settlement, seqs), moment, agenda) {
+                    run.for_each(|each| self.settled(&each));
+                    results.resize(singly_until, Settled::Done);
+                    continue;
+                }
+            }
             let (seq, attempt, status) =
                 (settlement.seq, settlement.attempt, statuses.get(results.len()).copied().flatten());
             // The group records failures itself, because timeouts cause them too.
@@ -82,4 +97,19 @@ impl Partition {
         let in_hand = GrantId { op: moment.op.previous().unwrap_or_default(), seq: in_hand };
         Ok(EventsAnswer::Settled { results, granted, floor, in_hand })
     }
+}
+
+/// Returns the events of the first settlements, if several acknowledge neighbours of one grant.
+fn leading_acks(settlements: &[(Settlement, bool)]) -> Option<NumberRun> {
+    let mut acks = settlements.iter().map_while(|(settlement, is_filtered)| {
+        (matches!(settlement.disposition, Disposition::Ack) && !is_filtered).then_some(settlement)
+    });
+    let first = acks.next()?;
+    let mut seqs = NumberRun::of(first.seq);
+    for ack in acks {
+        if (ack.attempt, ack.granted) != (first.attempt, first.granted) || !seqs.extend(ack.seq) {
+            break;
+        }
+    }
+    (seqs.len() > 1).then_some(seqs)
 }

@@ -94,7 +94,7 @@ impl Partition {
             self.ids.duplicates.put(name.tag(), named);
         } else {
             // Publishers may have filled the table since the check. It then exceeds its limit.
-            self.ids.make_room(&self.config);
+            self.ids.make_room(self.id_limits(), moment.now);
             self.ids.add(name, named);
         }
         if let (Some(id), Fate::Scheduled { .. }) = (bare_id, fate) {
@@ -124,7 +124,7 @@ impl Partition {
     /// Checks that further names and scheduled events fit. Each staged event counts as both.
     pub(super) fn check_room(&self, names: u64, scheduled: u64) -> Result<(), Rejection> {
         let staged = u64_of(self.log.staged_count());
-        if names > 0 && !self.ids.has_room_for(names + staged, &self.config) {
+        if names > 0 && !self.ids.has_room_for(names + staged, self.id_limits()) {
             return Err(Rejection::TooManyIds(self.config.dedup_ids_max));
         }
         if scheduled > 0 && self.schedule.len() + scheduled + staged > self.config.pending_max {

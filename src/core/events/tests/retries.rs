@@ -94,3 +94,21 @@ fn a_group_records_when_a_consumer_settled_too_late() {
     assert_eq!(stale_ms_after(Disposition::Release), None);
     assert_eq!(stale_ms_after(Disposition::Ack), Some(1700));
 }
+
+#[test]
+fn a_repeat_waits_for_a_busy_member_instead_of_returning_to_a_hung_one() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.upgrade();
+    fixture.attach("g", 1, 1, options(Mode::Shared));
+    fixture.publish("first", "", Due::In(0));
+    fixture.attach("g", 2, 1, options(Mode::Shared));
+    fixture.publish("second", "", Due::In(0));
+    for _ in 0..20 {
+        fixture.pass(100);
+        fixture.settle("g", 1, vec![settlement(0, 1, Disposition::InProgress)]).expect("a member");
+        fixture.settle("g", 2, Vec::new()).expect("a member");
+    }
+    assert_eq!(fixture.open("g", 2), []);
+    fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
+    assert_eq!(fixture.open("g", 1), [(1, 3)]);
+}

@@ -27,6 +27,7 @@ use crate::node::heartbeat::GroupBeat;
 use crate::node::io::{Answer, NodeEffect, NodeEffects, Reply, Request, Route};
 use crate::node::queries::Queries;
 use crate::node::status::{ArchiveRot, GroupStatus, Role};
+use crate::types::slices::Slicer;
 use crate::types::{
     ClientId, EntryHeader, EntryKind, Epoch, GroupId, Hash, Mark, Marks, Monotonic, Nanos, NodeId, Op,
     Quorums, RequestNumber, Timestamp, u64_of, usize_of,
@@ -53,6 +54,8 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     led: bool,
     /// Time since which this replica has kept other members from freeing journal segments.
     holds_floor_since: Option<Monotonic>,
+    /// An applied op, and the result of [`Self::releases_below`] there. Computing it visits every partition.
+    known_release: Option<(Op, Option<Op>)>,
     /// True if the journal is too long and this group's share is too large to copy forward.
     pub keeps_too_much: bool,
     /// Number of consecutive heartbeats without a clock quorum.
@@ -104,6 +107,7 @@ impl<A: ChrApplication> Group<A> {
             waking: None,
             led: false,
             holds_floor_since: None,
+            known_release: None,
             keeps_too_much: false,
             heartbeats_without_clock: 0,
             is_outvoted: false,
@@ -233,7 +237,20 @@ impl<A: ChrApplication> Group<A> {
     /// The op below which the archive may drop chunks whatever its length. Returns `None` if the
     /// application keeps its history, or the group is halted.
     pub(in crate::node) fn releases_below(&self) -> Option<Op> {
-        self.halted.is_none().then(|| self.executor.releases_below())?
+        match self.known_release {
+            _ if self.halted.is_some() => None,
+            Some((applied, release)) if applied == self.executor.applied() => release,
+            _ => self.executor.releases_below(),
+        }
+    }
+
+    /// Spares [`Self::releases_below`] its work until the next entry.
+    pub(in crate::node) fn remember_release(&mut self) {
+        self.known_release = self.halted.is_none().then(|| (self.executor.applied(), self.releases_below()));
+    }
+
+    pub(in crate::node) fn slicer(&self) -> Option<Slicer> {
+        self.executor.application().slicer(self.executor.state())
     }
 
     pub(in crate::node) fn executor(&self) -> &Executor<A> {

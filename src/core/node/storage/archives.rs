@@ -37,10 +37,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 continue;
             }
             let Some((from, to)) = chunk.due(replica, sealing) else { continue };
-            if yields || !self.engine.archive_ready(id, out) {
+            // A payload that is not durable in the journal yet would have to be copied.
+            let awaits_flush = to > replica.durable_to()
+                && self.engine.lends_payloads()
+                && self.engine.owed_since().is_some();
+            if yields || awaits_flush || !self.engine.archive_ready(id, out) {
                 continue;
             }
             group.report_references(&mut self.engine);
+            group.slicer().into_iter().for_each(|slicer| self.engine.set_slicer(id, slicer));
             let ops = (from.get()..=to.get()).map(Op::new);
             let replica = &group.replica;
             let entries: Vec<_> = ops.filter_map(|op| replica.committed(op)).collect();

@@ -6,11 +6,12 @@
 use alloc::vec::Vec;
 use core::num::NonZeroU64;
 
+use super::pacer::UNPACED_BYTES;
 use crate::consensus::Replica;
 use crate::engine::DiskOut;
 use crate::kernel::ChrApplication;
 use crate::node::{Lifecycle, Node, NodeEffects};
-use crate::types::{GroupId, Mark, Marks, Op, Protocol};
+use crate::types::{GroupId, Mark, Marks, Nanos, Op, Protocol, u64_of};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Frees the journal segments that are no longer needed. To unpin the oldest segment, it
@@ -76,6 +77,25 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
+    /// Delays the next flush if the journal grows faster than snapshots and chunks release it. The rate is that
+    /// at which the rest would last for [`BRAKING_TIME`], so it falls as the limit comes nearer.
+    pub(in crate::node) fn brake_near_limit(&mut self, flushed_bytes: usize) {
+        let Lifecycle::Running(running) = &self.lifecycle else { return };
+        // Without work in progress, waiting would release nothing.
+        let is_releasing = || {
+            running.writing.is_some() || !self.engine.can_save_snapshot() || !self.engine.can_write_chunk()
+        };
+        if flushed_bytes >= UNPACED_BYTES
+            && is_releasing()
+            && let Some(headroom) = self.engine.journal_headroom()
+        {
+            let span = Nanos::from_nanos(
+                BRAKING_TIME.as_nanos().saturating_mul(u64_of(flushed_bytes)) / headroom.max(1),
+            );
+            self.pacer.brake(self.now.monotonic, span.min(self.config.timeouts.heartbeat));
+        }
+    }
+
     /// Runs the engine's disk space management and scrubbing.
     pub(in crate::node) fn maintain_disk(&mut self, effects: &mut NodeEffects) {
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
@@ -112,6 +132,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             if group.is_none_or(|group| !is_too_long && !group.replica.is_whole(*to, through)) {
                 return;
             }
+            // The archive has the evicted entries, so the next snapshot releases them.
+            if group.is_some_and(|group| group.replica.has_evicted(*to, through)) {
+                return;
+            }
         }
         // Live entries must be at most half of the journal, or copying would gain nothing. If the
         // groups together retain more, each within its quota, the journal grows to twice their
@@ -127,3 +151,5 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.engine.note_copied_forward();
     }
 }
+
+const BRAKING_TIME: Nanos = Nanos::from_secs(2);

@@ -1,6 +1,8 @@
 //! The node's use of its storage engine: recovery, snapshots, archives and disk space.
 
 pub(super) mod archives;
+pub(super) mod eviction;
+pub(super) mod excerpts;
 pub(super) mod journal_length;
 pub(super) mod pacer;
 pub(super) mod reclaiming;

@@ -33,7 +33,7 @@ const GAP_MAX: Nanos = Nanos::from_millis(2);
 const FADE: Nanos = Nanos::from_secs(30);
 const BACKOFF: Nanos = Nanos::from_secs(30);
 /// A flush of this size already batches well.
-const UNPACED_BYTES: usize = 8 << 10;
+pub(super) const UNPACED_BYTES: usize = 8 << 10;
 
 /// Derives the gap between flushes from their latencies.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,6 +44,8 @@ pub(in crate::node) struct Pacer {
     gap_min: Nanos,
     /// The end of the gap after the last flush.
     gap_ends: Monotonic,
+    /// Until this time, large flushes wait too.
+    brake_ends: Monotonic,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -92,7 +94,16 @@ impl Pacer {
 
     /// Returns the number of bytes that a flush needs to start at `now`.
     pub(in crate::node) fn threshold(&self, now: Monotonic) -> usize {
+        if now < self.brake_ends {
+            return usize::MAX;
+        }
         self.holds_until(now).map_or(0, |_| UNPACED_BYTES)
+    }
+
+    /// Makes every flush wait for `span`.
+    pub(in crate::node) fn brake(&mut self, now: Monotonic, span: Nanos) {
+        self.gap_ends = self.gap_ends.max(now.after(span));
+        self.brake_ends = self.gap_ends;
     }
 
     /// Records the start of a flush of `bytes`.

@@ -17,6 +17,8 @@ pub struct PinnedArchive {
     pub cuts: Vec<Overlong>,
     /// The group refuses commands for lack of space.
     pub lacks_space: bool,
+    /// The bytes that this node's journal can take without a new file.
+    pub journal_room: u64,
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -26,7 +28,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Lifecycle::Running(running) = &self.lifecycle else { return None };
         let group = self.group(id).filter(|group| group.replica.leads())?;
         let cuts = self.engine.archive_cuts(id, group.releases_below()?);
-        Some(PinnedArchive { cuts, lacks_space: running.lacks_space(group, self.config.node, &self.engine) })
+        Some(PinnedArchive {
+            cuts,
+            lacks_space: running.lacks_space(group, self.config.node, &self.engine),
+            journal_room: self.engine.journal_room(),
+        })
     }
 
     /// Suspends or resumes the dropping of unreferenced chunks, for a long read such as a backup.
@@ -37,9 +43,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Drops unreferenced chunks, replaces outdated snapshots, and compacts the journal.
     pub(in crate::node) fn reclaim_space(&mut self, effects: &mut NodeEffects) {
-        let Lifecycle::Running(running) = &self.lifecycle else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
-        for group in &running.groups {
+        for group in &mut running.groups {
+            group.remember_release();
             if let Some(needed) = group.releases_below() {
                 let is_frozen = group.queries.freezes.oldest_referenced_op().is_some_and(|op| op < needed);
                 self.engine.release_archive(
@@ -67,6 +74,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             let Some(group) = self.group(*id).filter(|group| group.replica.is_whole(*to, through)) else {
                 return;
             };
+            if group.replica.has_evicted(*to, through) {
+                return;
+            }
             bytes += group.replica.live_bytes();
         }
         if oldest.is_empty() || !self.engine.may_compact(bytes) {

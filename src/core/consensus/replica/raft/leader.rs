@@ -60,6 +60,9 @@ impl Replica {
             }
             let entries = self.batch_after(sent, ctx.limits);
             let Some(last) = entries.last().map(Entry::op) else {
+                if self.log.is_evicted(sent.next()) {
+                    self.log.want_above(sent);
+                }
                 return self.request_catch_up(ctx, to, sent.next().max(self.log.base_op()));
             };
             self.send_append(ctx, to, sent, entries);

@@ -1,0 +1,89 @@
+//! The partitions of a consensus group, with a short record of those that recent entries have touched.
+//!
+//! The record lets a node test only the long polls of those partitions. It is not replicated state.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::ops::Deref;
+
+use super::Partition;
+use crate::collections::PersistentMap;
+use crate::types::Op;
+
+/// Partitions by number.
+#[derive(Clone, Debug, Default)]
+pub(in crate::events) struct Partitions {
+    by_number: PersistentMap<u32, Partition>,
+    /// `None` until the first entry after a restore or a migration.
+    touches: Option<Touches>,
+}
+
+#[derive(Clone, Debug)]
+struct Touches {
+    /// The entry that is being applied.
+    op: Op,
+    /// The list has every touch of the later entries.
+    complete_after: Op,
+    list: VecDeque<(Op, u32)>,
+}
+
+impl Partitions {
+    pub(in crate::events) fn begin_entry(&mut self, op: Op) {
+        let complete_after = op.previous().unwrap_or_default();
+        self.touches.get_or_insert_with(|| Touches { op, complete_after, list: VecDeque::new() }).op = op;
+    }
+
+    pub(in crate::events) fn forget_touches(&mut self) {
+        self.touches = None;
+    }
+
+    /// Returns the partitions that the entries after `op` may have changed, or `None` if that is unknown.
+    pub(in crate::events) fn touched_after(&self, op: Op) -> Option<Vec<u32>> {
+        let touches = self.touches.as_ref().filter(|touches| touches.complete_after <= op)?;
+        Some(touches.list.iter().rev().take_while(|(at, _)| *at > op).map(|(_, number)| *number).collect())
+    }
+
+    pub(in crate::events) fn get_mut(&mut self, number: &u32) -> Option<&mut Partition> {
+        self.touch(*number);
+        self.by_number.get_mut(number)
+    }
+
+    pub(in crate::events) fn insert(&mut self, number: u32, partition: Partition) {
+        self.touch(number);
+        self.by_number.insert(number, partition);
+    }
+
+    pub(in crate::events) fn remove(&mut self, number: &u32) {
+        self.touch(*number);
+        self.by_number.remove(number);
+    }
+
+    fn touch(&mut self, number: u32) {
+        let Some(Touches { op, complete_after, list }) = &mut self.touches else { return };
+        list.pop_back_if(|(_, last)| *last == number);
+        list.push_back((*op, number));
+        if list.len() > TOUCHES_MAX
+            && let Some((oldest, _)) = list.pop_front()
+        {
+            *complete_after = oldest;
+        }
+    }
+}
+
+impl Deref for Partitions {
+    type Target = PersistentMap<u32, Partition>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.by_number
+    }
+}
+
+impl PartialEq for Partitions {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_number == other.by_number
+    }
+}
+
+impl Eq for Partitions {}
+
+const TOUCHES_MAX: usize = 128;
