@@ -162,6 +162,7 @@ step_instructions() {
   use_environment outside-clients
   require valgrind
   python3 benches/instructions.py "$RELEASE_NODE"
+  python3 benches/instructions.py "$RELEASE_NODE" --batched
 }
 
 step_gunicorn() {

@@ -88,7 +88,8 @@ fn generate_internal(
 
 /// Generates the code of all but the `omitted` types, for which it refers to the exported ones.
 fn generate(files: FileDescriptorSet, omitted: &Names, out_dir: &Path) -> Result<(), Box<dyn Error>> {
-    let mut builder = tonic_prost_build::configure().bytes(".").out_dir(out_dir);
+    let mut builder =
+        tonic_prost_build::configure().bytes(".").codec_path("crate::grpc_codec::Codec").out_dir(out_dir);
     for name in omitted {
         builder = builder.extern_path(name, format!("crate::proto{}", name.replace('.', "::")));
     }

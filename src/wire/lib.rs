@@ -1,6 +1,8 @@
 //! Types that clients and servers share: the node protocol, status reports and the gRPC messages.
 
+mod batch_decoder;
 pub mod causes;
+mod grpc_codec;
 pub mod handshake;
 #[doc(hidden)]
 pub mod internal;

@@ -44,3 +44,6 @@ pub fn shorten(text: &mut String, max: usize) {
         *text = text[..text.floor_char_boundary(max)].to_owned();
     }
 }
+
+/// The deliveries that one `AckRanges` call acknowledges.
+pub const ACKS_MAX: usize = 4096;

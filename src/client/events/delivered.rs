@@ -9,6 +9,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
+use super::batches::RunPlace;
 use super::error::EventsError;
 use super::event::millis;
 use super::exchange::{Exchange, Requester};
@@ -23,6 +24,8 @@ pub struct Delivered {
     delivery: pb::Delivery,
     delivery_key: String,
     receipt: Receipt,
+    /// `None` for a delivery from a node of version 0.2.0 or earlier.
+    place: Option<RunPlace>,
     /// Tells the renewal task, if there is one, that the delivery was settled or dropped.
     settled: Option<watch::Sender<()>>,
     liveness: Arc<()>,
@@ -36,10 +39,21 @@ pub(super) struct Receipt {
 }
 
 impl Delivered {
-    pub(super) fn new(mut delivery: internal::Delivery, acks: Requester<Acks>) -> Self {
+    pub(super) fn new(
+        mut delivery: internal::Delivery,
+        place: Option<RunPlace>,
+        acks: Requester<Acks>,
+    ) -> Self {
         let delivery_key = std::mem::take(&mut delivery.delivery_key);
         let receipt = Receipt { id: delivery.delivery_id.clone(), acks };
-        Self { delivery: delivery.into(), delivery_key, receipt, settled: None, liveness: Arc::default() }
+        Self {
+            delivery: delivery.into(),
+            delivery_key,
+            receipt,
+            place,
+            settled: None,
+            liveness: Arc::default(),
+        }
     }
 
     /// Returns a reference that dies when the delivery is dropped.
@@ -95,6 +109,12 @@ impl Delivered {
     /// [`EventsError::Refused`] if it is too late, in which case the event is delivered again. A
     /// retry after a lost response can also cause this.
     pub async fn ack(&self) -> Result<(), EventsError> {
+        self.stop_renewal();
+        if let Some(place) = &self.place
+            && let Some(result) = place.ack().await
+        {
+            return result;
+        }
         self.settle(pb::Disposition::Ack, "", None).await
     }
 

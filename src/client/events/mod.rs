@@ -6,6 +6,7 @@
 //!
 //! The [crate documentation](crate) has an example.
 
+mod batches;
 mod bearer;
 mod clock;
 mod connection;

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::Stream;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
 
+use super::batches::RangeAcks;
 use super::connection::{Gateways, PAUSE};
 use super::delivered::{Acks, Delivered};
 use super::error::{EventsError, is_transient};
@@ -22,10 +22,12 @@ use super::exchange::Requester;
 use super::held::Held;
 use super::login::Relogin;
 use super::renewal::{Buffered, Renewal};
+use chronon_wire::internal::cronos_db::Delivery;
 use chronon_wire::internal::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::internal::ext::multi_topic_service_client::MultiTopicServiceClient;
 use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::ext::SubscribeTopicsRequest;
+use chronon_wire::proto::ext::batch_service_client::BatchServiceClient;
+use chronon_wire::proto::ext::{DeliveryBatch, SubscribeTopicsRequest};
 
 /// A builder for a subscription. The consumer group is created if it does not exist.
 #[derive(Clone, Debug)]
@@ -207,6 +209,7 @@ async fn run(
     let mut outage = Outage::None;
     let mut relogin = gateways.relogin();
     let mut held = Held::default();
+    let ranges = RangeAcks::new(gateways.clone());
     loop {
         let connected = tokio::select! {
             connected = gateways.connect() => connected,
@@ -221,7 +224,7 @@ async fn run(
                 &mut outage,
                 &mut relogin,
                 &mut held,
-                (&acks, &renewal),
+                (&acks, &ranges, &renewal),
                 &out,
             )
             .await
@@ -260,7 +263,7 @@ async fn take(
     outage: &mut Outage,
     relogin: &mut Relogin<'_>,
     held: &mut Held,
-    (acks, renewal): (&Requester<Acks>, &Renewal),
+    (acks, ranges, renewal): (&Requester<Acks>, &RangeAcks, &Renewal),
     out: &mpsc::Sender<Result<Buffered, EventsError>>,
 ) -> Result<(), Status> {
     let mut request = wanted.clone();
@@ -268,37 +271,85 @@ async fn take(
         // The gateway counts repeats against the limit.
         request.max_events = request.max_events.saturating_add(held.expected_repeats());
     }
-    let (sender, requests) = mpsc::channel(1);
-    let sent = sender.send(request.clone()).await;
-    sent.map_err(|error| Status::unavailable(error.to_string()))?;
-    let mut deliveries = if let Some(topics) = topics {
-        let mut client = MultiTopicServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
-        client.subscribe(SubscribeTopicsRequest { topics, subscription: Some(request) }).await?.into_inner()
-    } else {
-        let mut client = EventServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
-        client.subscribe(ReceiverStream::new(requests)).await?.into_inner()
-    };
+    let mut deliveries = Deliveries::open(channel, request, topics).await?;
     outage.ends();
     relogin.accepted();
-    while let Some(delivery) = deliveries.message().await? {
-        let delivered = Delivered::new(delivery, acks.clone());
-        if !held.admit(&delivered) {
-            continue;
+    while let Some(batch) = deliveries.next(acks, ranges).await? {
+        for delivered in batch {
+            if !held.admit(&delivered) {
+                continue;
+            }
+            let buffered = renewal.buffer(delivered);
+            if out.send(Ok(buffered)).await.is_err() {
+                return Ok(());
+            }
+            if wanted.max_events == 1 {
+                // That was the last delivery. Keep the stream open, so that the member can settle what
+                // it holds.
+                out.closed().await;
+                return Ok(());
+            }
+            wanted.max_events = wanted.max_events.saturating_sub(1);
         }
-        let buffered = renewal.buffer(delivered);
-        if out.send(Ok(buffered)).await.is_err() {
-            break;
-        }
-        if wanted.max_events == 1 {
-            // That was the last delivery. Keep the stream open, so that the member can settle what
-            // it holds.
-            out.closed().await;
-            break;
-        }
-        wanted.max_events = wanted.max_events.saturating_sub(1);
     }
-    drop(sender);
     Ok(())
+}
+
+/// The stream of a subscription at one node.
+enum Deliveries {
+    Batched(Streaming<DeliveryBatch>),
+    /// A node of version 0.2.0 or earlier has no `BatchService`.
+    Single(Streaming<Delivery>),
+}
+
+impl Deliveries {
+    async fn open(
+        channel: Channel,
+        wanted: pb::SubscribeRequest,
+        topics: Option<Vec<String>>,
+    ) -> Result<Self, Status> {
+        let request = SubscribeTopicsRequest {
+            topics: topics.clone().unwrap_or_default(),
+            subscription: Some(wanted.clone()),
+        };
+        let mut client =
+            BatchServiceClient::new(channel.clone()).max_decoding_message_size(DELIVERY_BYTES_MAX);
+        match client.subscribe(request.clone()).await {
+            Err(status) if status.code() == Code::Unimplemented => {}
+            opened => return Ok(Self::Batched(opened?.into_inner())),
+        }
+        let opened = if topics.is_some() {
+            MultiTopicServiceClient::new(channel)
+                .max_decoding_message_size(DELIVERY_BYTES_MAX)
+                .subscribe(request)
+                .await
+        } else {
+            let requests = tokio_stream::once(wanted);
+            EventServiceClient::new(channel)
+                .max_decoding_message_size(DELIVERY_BYTES_MAX)
+                .subscribe(requests)
+                .await
+        };
+        Ok(Self::Single(opened?.into_inner()))
+    }
+
+    async fn next(
+        &mut self,
+        acks: &Requester<Acks>,
+        ranges: &RangeAcks,
+    ) -> Result<Option<Vec<Delivered>>, Status> {
+        Ok(match self {
+            Self::Single(stream) => {
+                stream.message().await?.map(|delivery| vec![Delivered::new(delivery, None, acks.clone())])
+            }
+            Self::Batched(stream) => stream.message().await?.map(|batch| {
+                let deliveries = batch.runs.into_iter().flat_map(|run| ranges.unpack(run));
+                deliveries
+                    .map(|(delivery, place)| Delivered::new(delivery, Some(place), acks.clone()))
+                    .collect()
+            }),
+        })
+    }
 }
 
 /// The maximum message size: an event with the largest payload, plus overhead.

@@ -22,14 +22,36 @@ pub(crate) fn published(
     now_ms: i64,
 ) -> Result<(String, EventData), Refused> {
     let mut event = event.ok_or_else(|| Refused::invalid("event is required".to_owned()))?;
-    check_event(&event, now_ms)?;
-    Ok((std::mem::take(&mut event.topic), read_event(event, allow_duplicate, Origin::User)?))
+    take_published(&mut event, allow_duplicate, now_ms)
+}
+
+/// Like [`published`], for an event that stays in its batch.
+#[inline]
+pub(crate) fn take_published(
+    event: &mut Event,
+    allow_duplicate: bool,
+    now_ms: i64,
+) -> Result<(String, EventData), Refused> {
+    check_event(event, now_ms)?;
+    Ok((std::mem::take(&mut event.topic), take_event(event, allow_duplicate, Origin::User)?))
 }
 
 /// Validates and converts an event.
-pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) -> Result<EventData, Refused> {
-    let mut meta: Vec<(String, String)> = event.meta.into_iter().collect();
-    meta.sort();
+pub(crate) fn read_event(
+    mut event: Event,
+    allow_duplicate: bool,
+    origin: Origin,
+) -> Result<EventData, Refused> {
+    take_event(&mut event, allow_duplicate, origin)
+}
+
+#[inline]
+fn take_event(event: &mut Event, allow_duplicate: bool, origin: Origin) -> Result<EventData, Refused> {
+    let mut meta: Vec<(String, String)> = Vec::new();
+    if !event.meta.is_empty() {
+        meta.extend(event.meta.drain());
+        meta.sort();
+    }
     let draft = Draft {
         message_id: &event.message_id,
         ordering_key: &event.ordering_key,
@@ -61,11 +83,11 @@ pub(crate) fn read_event(event: Event, allow_duplicate: bool, origin: Origin) ->
     let partition_key = meta.iter().find(|(key, _)| key == "partition_key");
     let partition_key = partition_key.map(|(_, value)| value.clone()).unwrap_or_default();
     Ok(EventData {
-        name: EventName { partition_key, message_id: event.message_id },
-        ordering_key: event.ordering_key,
+        name: EventName { partition_key, message_id: std::mem::take(&mut event.message_id) },
+        ordering_key: std::mem::take(&mut event.ordering_key),
         due,
         expires,
-        payload: Blob(event.payload),
+        payload: Blob(std::mem::take(&mut event.payload)),
         meta,
         allow_duplicate,
         fields: None,
@@ -155,7 +177,7 @@ pub(crate) fn unplaced_event(offset: u64, due_ms: i64, event: EventData) -> Even
 
 /// The expiry time of an event, or 0. A time to live counts from `start_ms`: the due time, or the
 /// time of acceptance if the event was due before that.
-fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
+pub(crate) fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
     match expires {
         Some(Expires::At(at)) => at,
         Some(Expires::After(ttl_ms)) => start_ms.saturating_add(signed(ttl_ms)),

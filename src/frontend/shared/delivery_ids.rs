@@ -16,6 +16,12 @@ pub(crate) fn delivery_id(of: &Membership, grant: GrantId, attempt: u32) -> Stri
     id
 }
 
+/// Returns the parts of a delivery's id before and after its sequence number.
+pub(crate) fn delivery_id_ends(membership: &Membership, granted: Op, attempt: u32) -> [String; 2] {
+    let Membership { partition, group, member } = membership;
+    [format!("{partition}."), format!(".{}.{attempt}.{:x}.{group}", granted.get(), member.0)]
+}
+
 /// Parses a delivery id into its member, grant and attempt.
 pub(crate) fn read_delivery_id(id: &str) -> Option<(Membership, GrantId, u32)> {
     let mut parts = id.splitn(6, '.');

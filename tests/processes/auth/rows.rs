@@ -169,6 +169,10 @@ pub(super) fn services(delivery: &str, peer: &str) -> Vec<(&'static str, Vec<Row
             ("SetEndpoint", Manage, message!(ext::EndpointDefinition { endpoint: forwarding })),
             ("ListEndpoints", Sight, message!(ext::ListEndpointsRequest { topic: "t" })),
         ]),
+        ("cronos_db.ext.v1.BatchService", vec![
+            ("Subscribe", Consume, message!(ext::SubscribeTopicsRequest { topics: [String::from("t")], subscription: member.clone() })),
+            ("AckRanges", Consume, message!(ext::AckRangesRequest { ranges: [ext::AckRange { first_delivery_id: delivery.to_string(), count: 1 }] })),
+        ]),
         ("cronos_db.ext.v1.MultiTopicService", vec![
             ("Subscribe", Consume, message!(ext::SubscribeTopicsRequest { topics: [String::from("t")], subscription: member })),
             ("Claim", ConsumePattern, message!(ext::ClaimTopicsRequest { topics: ["t".to_owned(), "t*".to_owned()], claim: claim })),

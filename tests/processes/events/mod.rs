@@ -1,6 +1,7 @@
 //! The event database on real nodes.
 
 mod backups;
+mod batches;
 mod client;
 mod commands;
 mod compaction;

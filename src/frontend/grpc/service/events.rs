@@ -42,28 +42,34 @@ impl Api {
     /// Publishes the valid events of a batch.
     async fn publish_batch_of(
         &self,
-        events: Vec<pb::Event>,
+        mut events: Vec<pb::Event>,
         allow_duplicate: bool,
         trace: &TraceHeaders,
     ) -> Result<Vec<pb::PublishResponse>, Refused> {
         let (now_ms, count) = (now_ms(), events.len());
         let (mut valid, mut invalid) = (Vec::with_capacity(count), Vec::new());
-        for (index, event) in events.into_iter().enumerate() {
-            match convert::published(Some(event), allow_duplicate, now_ms).and_then(with_payload) {
-                Ok(event) => valid.push(trace.added(event)),
+        for (index, event) in events.iter_mut().enumerate() {
+            match convert::take_published(event, allow_duplicate, now_ms) {
+                Ok((_, event)) if event.payload.0.is_empty() => invalid.push((index, NO_PAYLOAD.to_owned())),
+                Ok(event) => valid.push(event),
                 Err(why) => invalid.push((index, why.to_string())),
             }
         }
+        drop(events);
+        valid.iter_mut().for_each(|(_, event)| trace.add_to(event));
         let receipts = self.call(PublishBatch { events: valid }).await?;
         let mut receipts = receipts.into_iter().map(|receipt| receipt.map_err(|error| error.to_string()));
         let mut invalid = invalid.into_iter().peekable();
         let result = |index| {
             invalid.next_if(|(at, _)| *at == index).map(|(_, why)| Err(why)).or_else(|| receipts.next())
         };
-        Ok((0..count)
-            .filter_map(result)
-            .map(|result| result.map_or_else(convert::invalid, convert::response))
-            .collect())
+        let mut responses = Vec::with_capacity(count);
+        responses.extend(
+            (0..count)
+                .filter_map(result)
+                .map(|result| result.map_or_else(convert::invalid, convert::response)),
+        );
+        Ok(responses)
     }
 }
 
@@ -186,10 +192,12 @@ impl EventService for Api {
 /// Refuses an empty payload, as ChronosDB does. Chronon's own calls accept one.
 fn with_payload((topic, event): (String, EventData)) -> Result<(String, EventData), Refused> {
     if event.payload.as_slice().is_empty() {
-        return Err(Refused::invalid("payload is required".to_owned()));
+        return Err(Refused::invalid(NO_PAYLOAD.to_owned()));
     }
     Ok((topic, event))
 }
+
+const NO_PAYLOAD: &str = "payload is required";
 
 pub(super) fn subscribe_call(wanted: pb::SubscribeRequest) -> Result<Subscribe, Status> {
     let options = Wanted {
@@ -250,6 +258,9 @@ fn changed_credits(request: &pb::SubscribeRequest, topic: &str, group: &str) -> 
 
 /// Shortens the error texts of the last results until the answer fits a default gRPC client.
 fn fitted(mut answer: pb::PublishBatchResponse) -> pb::PublishBatchResponse {
+    if answer.success && answer.duplicate_count == 0 {
+        return answer;
+    }
     let mut excess = answer.encoded_len().saturating_sub(ANSWER_BYTES_MAX);
     for result in answer.results.iter_mut().rev() {
         if excess == 0 {

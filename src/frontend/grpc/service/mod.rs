@@ -2,6 +2,7 @@
 
 mod acks;
 mod admin;
+mod batches;
 mod chronosdb;
 mod clock;
 mod dead_letters;
@@ -40,6 +41,7 @@ use chronon_wire::internal::cronos_db::raft_service_server::RaftServiceServer;
 use chronon_wire::internal::cronos_db::replication_service_server::ReplicationServiceServer;
 use chronon_wire::internal::cronos_db::transaction_service_server::TransactionServiceServer;
 use chronon_wire::internal::ext::access_service_server::AccessServiceServer;
+use chronon_wire::internal::ext::batch_service_server::BatchServiceServer;
 use chronon_wire::internal::ext::clock_service_server::ClockServiceServer;
 use chronon_wire::internal::ext::cluster_service_server::ClusterServiceServer;
 use chronon_wire::internal::ext::consensus_service_server::ConsensusServiceServer;
@@ -165,6 +167,7 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(ClusterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(ClockServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(MultiTopicServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(BatchServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(RecurringServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(WebhookServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(AccessServiceServer::new(api()).max_decoding_message_size(ACCESS_REQUEST_BYTES_MAX))

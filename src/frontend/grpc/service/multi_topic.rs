@@ -17,17 +17,7 @@ impl MultiTopicService for Api {
         &self,
         request: Request<SubscribeTopicsRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        let SubscribeTopicsRequest { topics, subscription } = request.into_inner();
-        let Subscribe { topic, group, partition_id, options, subscription_id, credits, deliveries_max } =
-            events::subscribe_call(subscription.unwrap_or_default())?;
-        if !topic.is_empty() || partition_id > 0 {
-            return Err(Status::invalid_argument(
-                "subscription must have no topic and no partition_id; list the topics in topics",
-            ));
-        }
-        let items = self
-            .open(SubscribeTopics { topics, group, options, subscription_id, credits, deliveries_max })
-            .await?;
+        let items = self.open(subscribe_call(request.into_inner())?).await?;
         Ok(Response::new(events::deliveries(items)))
     }
 
@@ -43,4 +33,17 @@ impl MultiTopicService for Api {
             deliveries: claimed.deliveries.into_iter().map(convert::delivery).collect(),
         }))
     }
+}
+
+pub(super) fn subscribe_call(
+    SubscribeTopicsRequest { topics, subscription }: SubscribeTopicsRequest,
+) -> Result<SubscribeTopics, Status> {
+    let Subscribe { topic, group, partition_id, options, subscription_id, credits, deliveries_max } =
+        events::subscribe_call(subscription.unwrap_or_default())?;
+    if !topic.is_empty() || partition_id > 0 {
+        return Err(Status::invalid_argument(
+            "subscription must have no topic and no partition_id; list the topics in topics",
+        ));
+    }
+    Ok(SubscribeTopics { topics, group, options, subscription_id, credits, deliveries_max })
 }

@@ -153,7 +153,8 @@ impl Schema {
         if depth > DEPTH_MAX {
             return Err(Refusal::Malformed);
         }
-        let (mut counts, mut groups) = (vec![0; fields.len()], 0);
+        let mut counts = Vec::new();
+        let mut groups = 0;
         while !rest.is_empty() {
             let (number, delimited) = next_field(&mut rest, &mut groups).ok_or(Refusal::Malformed)?;
             // The decoder skips a group with all that it contains.
@@ -168,6 +169,7 @@ impl Schema {
                     (Some(bytes), Content::PackedFixed(width)) => bytes.len() / width,
                     _ => 1,
                 };
+                counts.resize(fields.len(), 0);
                 counts[place] += elements;
                 *total += elements;
                 if counts[place] > max {

@@ -111,6 +111,8 @@ impl Messages {
                 return Ok(None);
             }
             let missing = length.unwrap_or(PREFIX_BYTES) - self.partial.len();
+            // Growth copies, but a length alone must not take much memory.
+            self.partial.reserve(missing.min(4 * self.received.len()));
             self.partial.extend_from_slice(&self.received.split_to(missing.min(self.received.len())));
         }
     }

@@ -1,0 +1,176 @@
+//! `BatchService`: delivers runs of events, and acknowledges ranges of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronon_broker::api::internal::{Delivered, Item, Membership, Refused, Settle};
+use chronon_core::events::internal::EventOrigin;
+use chronon_core::events::{Disposition, Settled, Settlement};
+use chronon_wire::internal::ext::batch_service_server::BatchService;
+use chronon_wire::internal::ext::{
+    AckFailure, AckRange, AckRangesRequest, AckRangesResponse, BatchedEvent, DeliveryBatch, DeliveryRun,
+    SubscribeTopicsRequest,
+};
+use chronon_wire::limits::ACKS_MAX;
+use futures_util::{StreamExt as _, stream};
+use tonic::{Request, Response, Status};
+
+use super::{Answers, Api, events, multi_topic, results, status, wrong_item};
+use crate::shared::convert;
+use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, delivery_id_ends, read_delivery_id};
+
+/// The acknowledgements of one member, and the index of each in the request.
+#[derive(Default)]
+struct MemberAcks {
+    indexes: Vec<u32>,
+    settlements: Vec<Settlement>,
+}
+
+#[tonic::async_trait]
+impl BatchService for Api {
+    type SubscribeStream = Answers<DeliveryBatch>;
+
+    async fn subscribe(
+        &self,
+        request: Request<SubscribeTopicsRequest>,
+    ) -> Result<Response<Self::SubscribeStream>, Status> {
+        let request = request.into_inner();
+        let items = if request.topics.is_empty() {
+            self.open(events::subscribe_call(request.subscription.unwrap_or_default())?).await?
+        } else {
+            self.open(multi_topic::subscribe_call(request)?).await?
+        };
+        let messages = results(items).flat_map(|item| {
+            stream::iter(match item {
+                Ok(Item::Deliveries(deliveries)) => batches(deliveries).into_iter().map(Ok).collect(),
+                Ok(_) => vec![Err(wrong_item())],
+                Err(error) => vec![Err(status(&error))],
+            })
+        });
+        Ok(Response::new(messages.boxed()))
+    }
+
+    async fn ack_ranges(
+        &self,
+        request: Request<AckRangesRequest>,
+    ) -> Result<Response<AckRangesResponse>, Status> {
+        let begin = |(membership, acks): (Membership, MemberAcks)| {
+            (acks.indexes, self.begin(Settle { membership, settlements: acks.settlements }))
+        };
+        let calls: Vec<_> = by_member(&request.get_ref().ranges)?.into_iter().map(begin).collect();
+        let mut failures = Vec::new();
+        for (indexes, call) in calls {
+            match call.reply().await {
+                Ok(settlements) => {
+                    let earlier = failures.len();
+                    for (&index, result) in indexes.iter().zip(settlements.results) {
+                        if let Settled::Stale { why } = result {
+                            failures.push(AckFailure { index, error: why });
+                        }
+                    }
+                    let stale = failures.len() - earlier;
+                    for (how, count) in [("ack", indexes.len() - stale), ("stale", stale)] {
+                        self.0.metrics.settled(how, count as u64);
+                    }
+                }
+                Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_) | Refused::Unavailable(_))) => {
+                    return Err(status(&error));
+                }
+                Err(error) => failures
+                    .extend(indexes.iter().map(|&index| AckFailure { index, error: error.to_string() })),
+            }
+        }
+        failures.sort_by_key(|failure| failure.index);
+        Ok(Response::new(AckRangesResponse { failures }))
+    }
+}
+
+fn by_member(ranges: &[AckRange]) -> Result<BTreeMap<Membership, MemberAcks>, Status> {
+    let total: u64 = ranges.iter().map(|range| u64::from(range.count)).sum();
+    if total > ACKS_MAX as u64 {
+        return Err(Status::invalid_argument(format!(
+            "the ranges have {total} deliveries, and the limit is {ACKS_MAX}; send fewer at once"
+        )));
+    }
+    let mut members: BTreeMap<Membership, MemberAcks> = BTreeMap::new();
+    let mut index = 0;
+    for (position, AckRange { first_delivery_id: id, count }) in ranges.iter().enumerate() {
+        let invalid = |why: &str| Status::invalid_argument(format!("ranges[{position}].{why}"));
+        let first =
+            Some(id).filter(|id| id.len() <= DELIVERY_ID_BYTES_MAX).and_then(|id| read_delivery_id(id));
+        let (membership, grant, attempt) = first.ok_or_else(|| {
+            invalid("first_delivery_id is malformed; join a run's id_prefix, a ready_seq and its id_suffix")
+        })?;
+        let end = grant.seq.checked_add(u64::from(*count)).filter(|_| *count > 0);
+        let end = end.ok_or_else(|| invalid("count must be at least 1, and within the run"))?;
+        let acks = members.entry(membership).or_default();
+        acks.indexes.extend(index..index + count);
+        acks.settlements.extend((grant.seq..end).map(|seq| Settlement {
+            seq,
+            attempt,
+            granted: grant.op,
+            disposition: Disposition::Ack,
+        }));
+        index += count;
+    }
+    Ok(members)
+}
+
+/// Packs deliveries into messages. A large event gets one of its own, which a client's default limit allows.
+fn batches(mut deliveries: Vec<Delivered>) -> Vec<DeliveryBatch> {
+    let is_small = |delivered: &Delivered| delivered.event.payload.0.len() < ALONE_BYTES;
+    let batch =
+        |some: &mut [Delivered]| DeliveryBatch { runs: some.chunk_by_mut(is_continued).map(run).collect() };
+    deliveries.chunk_by_mut(|one, next| is_small(one) && is_small(next)).map(batch).collect()
+}
+
+fn is_continued(one: &Delivered, next: &Delivered) -> bool {
+    let terms = |Delivered { delivery, ack_timeout, .. }: &Delivered| {
+        (delivery.grant.op, delivery.attempt, delivery.until, *ack_timeout)
+    };
+    Arc::ptr_eq(&one.membership, &next.membership)
+        && one.delivery.grant.seq + 1 == next.delivery.grant.seq
+        && terms(one) == terms(next)
+}
+
+/// Takes the contents out of the deliveries.
+fn run(deliveries: &mut [Delivered]) -> DeliveryRun {
+    let first = &deliveries[0];
+    let [id_prefix, id_suffix] =
+        delivery_id_ends(&first.membership, first.delivery.grant.op, first.delivery.attempt);
+    let origin = first.origin();
+    let [key_prefix, key_suffix] = origin.text_ends();
+    DeliveryRun {
+        topic: first.partition.topic.name.clone(),
+        partition_id: first.partition.shown_id,
+        first_ready_seq: convert::signed(first.delivery.grant.seq),
+        attempt: i32::try_from(first.delivery.attempt).unwrap_or(i32::MAX),
+        ack_timeout_ms: i32::try_from(convert::span_ms(first.ack_timeout)).unwrap_or(i32::MAX),
+        fencing_token: first.fencing_token(),
+        lease_expires_ts: convert::millis(first.delivery.until),
+        id_prefix,
+        id_suffix,
+        key_prefix,
+        key_suffix,
+        events: deliveries.iter_mut().map(|delivered| event(delivered, origin)).collect(),
+    }
+}
+
+fn event(delivered: &mut Delivered, run_origin: EventOrigin) -> BatchedEvent {
+    let origin = delivered.origin();
+    let Delivered { delivery, accepted, event, .. } = delivered;
+    let is_usual = origin == EventOrigin { offset: delivery.offset, ..run_origin };
+    BatchedEvent {
+        message_id: std::mem::take(&mut event.name.message_id),
+        schedule_ts: delivery.due_ms,
+        payload: std::mem::take(&mut event.payload.0),
+        meta: event.meta.drain(..).collect(),
+        offset: convert::signed(delivery.offset),
+        expires_ts: convert::expires_ts(event.expires, delivery.due_ms.max(convert::millis(*accepted))),
+        ordering_key: std::mem::take(&mut event.ordering_key),
+        delivery_key: if is_usual { String::new() } else { origin.to_string() },
+    }
+}
+
+/// The broker sends one stream window at a time, and one event beyond it.
+const ALONE_BYTES: usize = 1 << 20;
