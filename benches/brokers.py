@@ -10,12 +10,9 @@ import csv
 import json
 import re
 import resource
-import shutil
 import socket
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
@@ -23,27 +20,19 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
 
-from children import spawn
 from ports import HOST, reserve_port
+from servers import TIMEOUT_S, Failure, positive, redis_command, require, retry, run, scratch, server
 
 PAYLOAD = "7" * 256
 # The events in flight in `chronon bench publish`: single publishes, and 16 batches of 100.
 WINDOWS = (256, 1600)
 REDIS_CONNECTIONS = 16
-# The limit for a server's start and for each response.
-TIMEOUT_S = 60
 # A load generator that uses more of a core than this may be the bottleneck.
 CLIENT_CPU_MAX = 0.5
-
-T = TypeVar("T")
-
-
-class Failure(Exception):
-    """A measurement could not be taken."""
 
 
 @dataclass(frozen=True)
@@ -182,26 +171,7 @@ def redis(options: Options) -> Iterator[Row]:
     for window in WINDOWS:
         with scratch(options.dir) as folder:
             port = reserve_port()
-            command = [
-                "redis-server",
-                "--bind",
-                HOST,
-                "--port",
-                str(port),
-                "--dir",
-                str(folder),
-                "--save",
-                "",
-            ]
-            command += [
-                "--appendonly",
-                "yes",
-                "--appendfsync",
-                "always",
-                "--auto-aof-rewrite-percentage",
-                "0",
-            ]
-            with server(command, folder / "log"):
+            with server(redis_command(port, folder), folder / "log"):
                 retry("Redis", partial(redis_length, port))
                 # redis-benchmark takes a count and no duration, so a short run estimates the rate.
                 warm_up = 20 * window
@@ -248,43 +218,6 @@ def chronon(program: Path, baseline: Path | None, options: Options) -> Iterator[
             yield Row(system, window, row["figure"]["per_second"], row["figure"]["p99_ms"], None)
 
 
-@contextmanager
-def scratch(parent: Path) -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(prefix="chronon-brokers-", dir=parent) as folder:
-        yield Path(folder).resolve()
-
-
-@contextmanager
-def server(command: list[str], log: Path) -> Iterator[None]:
-    """Runs a server, and prints the end of its log if the measurement fails."""
-    with log.open("w") as output, spawn(command, stdout=output, stderr=output) as process:
-        try:
-            yield
-        except (Failure, OSError):
-            print(*log.read_text().splitlines()[-5:], sep="\n", file=sys.stderr)
-            raise
-        finally:
-            process.kill()
-
-
-def retry(what: str, attempt: Callable[[], T]) -> T:
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
-        try:
-            return attempt()
-        except (Failure, OSError) as error:
-            if time.monotonic() > deadline:
-                raise Failure(f"{what} is not ready after {TIMEOUT_S} s: {error}") from error
-            time.sleep(0.2)
-
-
-def run(command: list[str]) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise Failure(f"{command[0]} failed: {done.stderr.strip() or done.stdout.strip()}")
-    return done.stdout
-
-
 def children_cpu_s() -> float:
     """Returns the processor time of the children that have ended, which excludes running servers."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -310,20 +243,6 @@ def print_table(rows: list[Row]) -> None:
         note = "  the client may be the limit" if (row.client_cpu or 0) > CLIENT_CPU_MAX else ""
         figures = f"{row.in_flight:9}  {row.per_second:8.0f}  {row.p99_ms:8.2f}  {share:>10}"
         print(f"{row.system:{width}}  {figures}{note}")
-
-
-def require(program: str, package: str) -> str:
-    # Debian installs nats-server in /usr/sbin, which is not in every user's path.
-    path = shutil.which(program) or shutil.which(program, path="/usr/sbin")
-    if path is None:
-        raise Failure(f"{program} is missing; install it with `apt-get install {package}`")
-    return path
-
-
-def positive(text: str) -> int:
-    if int(text) < 1:
-        raise argparse.ArgumentTypeError(f"{text} is less than 1")
-    return int(text)
 
 
 def main() -> None:

@@ -114,7 +114,7 @@ enum Verb {
     CrashTest(chronon_lab::crash_test::CrashTestVerb),
     #[command(subcommand)]
     #[cfg(feature = "lab")]
-    Bench(chronon_lab::bench::BenchVerb),
+    Bench(chronon_lab::bench::BenchCommand),
     /// Print a tab-completion script for a shell.
     #[command(after_help = "\
         chronon completions bash > ~/.local/share/bash-completion/completions/chronon")]
@@ -203,7 +203,7 @@ fn dispatch(verb: Verb, matches: &ArgMatches, output: Format, version: &str) -> 
         #[cfg(feature = "lab")]
         Verb::CrashTest(verb) => chronon_lab::crash_test::run(&verb)?.into(),
         #[cfg(feature = "lab")]
-        Verb::Bench(verb) => chronon_lab::bench::run(&verb)?.into(),
+        Verb::Bench(verb) => verb.run()?.into(),
         Verb::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "chronon", &mut script);

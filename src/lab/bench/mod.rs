@@ -7,6 +7,7 @@
 mod backlog;
 mod baseline;
 mod closed_loop;
+mod consumers;
 mod effects;
 mod failover;
 mod flush_rate;
@@ -14,7 +15,6 @@ mod host_load;
 mod http_batches;
 mod journal;
 mod load;
-mod member;
 mod paced;
 mod protection;
 mod publish;
@@ -57,6 +57,25 @@ pub enum BenchVerb {
     Effects(effects::EffectsArgs),
     Snapshot(snapshot::SnapshotArgs),
     Timers(timers::TimersArgs),
+}
+
+/// Run a benchmark on this machine.
+#[doc(hidden)] // Unstable.
+#[derive(Debug, Subcommand)]
+#[non_exhaustive]
+pub enum BenchCommand {
+    #[command(flatten)]
+    Verb(BenchVerb),
+    Schedule(backlog::schedule::ScheduleArgs),
+}
+
+impl BenchCommand {
+    pub fn run(&self) -> anyhow::Result<Report> {
+        match self {
+            Self::Verb(verb) => run(verb),
+            Self::Schedule(args) => args.consensus.report(|| backlog::schedule::run(args)),
+        }
+    }
 }
 
 /// Measure durable writes and linearizable reads per second on three local nodes.

@@ -24,10 +24,11 @@ use tonic::transport::Channel;
 use super::backlog::{self, EVENTS_MAX};
 use super::baseline::{self, Baseline};
 use super::closed_loop::Figure;
+use super::consumers::batched::{self, Work};
+use super::consumers::member::Member;
 use super::flush_rate::shared_wait_p99_ms;
 use super::host_load::{HostLoad, Watch};
 use super::http_batches::HttpBatches;
-use super::member::Member;
 use super::paced::Publisher;
 use super::{Folder, READY_WAIT, topics};
 use crate::consensus::ConsensusArgs;
@@ -139,6 +140,9 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     eprintln!("measuring events published in batches to one partition ...");
     let figure = runtime.block_on(to_one_partition(args, &cluster)).with_context(failed)?;
     rows.push(Row { what: "the same batches to one partition".to_owned(), figure });
+    eprintln!("measuring delivery in batches ...");
+    let figure = runtime.block_on(batched_deliveries(args, &cluster)).with_context(failed)?;
+    rows.push(Row { what: "delivered and acknowledged in batches".to_owned(), figure });
     let recorded_bytes = args.record.then(|| recorded_bytes(&cluster, &recording)).transpose()?;
     drop(cluster);
     let machine = watch.end(&folder.0)?;
@@ -301,6 +305,17 @@ async fn to_one_partition(args: &PublishArgs, cluster: &LocalCluster) -> anyhow:
     in_batches(&channels, ONE_PARTITION, (args.batch, args.batches), span, &Arc::default()).await
 }
 
+/// Fills a new topic, and consumes it with `BatchService`.
+async fn batched_deliveries(args: &PublishArgs, cluster: &LocalCluster) -> anyhow::Result<Figure> {
+    let channels = topics::connect(cluster).await?;
+    topics::create(&channels[0], BATCHED, 0).await?;
+    let span = Duration::from_secs(args.seconds);
+    let names = Arc::default();
+    in_batches(&channels, BATCHED, (args.batch, args.batches), span, &names).await?;
+    let events = names.load(Ordering::Relaxed);
+    batched::consume(&channels, Work { topic: BATCHED, events, payload_bytes: PAYLOAD_BYTES, span }).await
+}
+
 /// Like [`in_batches`], through the HTTP API.
 async fn over_http(addresses: &[SocketAddr], args: &PublishArgs) -> anyhow::Result<Figure> {
     let (began, span, size) = (Instant::now(), Duration::from_secs(args.seconds), args.batch);
@@ -443,6 +458,7 @@ fn shown(rows: &[Row], tenth_p99_ms: f64, limits: &Limits, machine: HostLoad) ->
 }
 
 pub(super) const TOPIC: &str = "bench";
+const BATCHED: &str = "bench-batched";
 const PACED: &str = "bench-paced";
 const ONE_PARTITION: &str = "bench-one-partition";
 const PAYLOAD_BYTES: usize = 256;

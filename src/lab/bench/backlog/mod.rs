@@ -1,7 +1,8 @@
-//! Benchmarks of a local three-node cluster that holds many events and has no consumer.
+//! Benchmarks of local nodes that hold many events.
 
 pub(super) mod memory;
 pub(super) mod replay;
+pub(super) mod schedule;
 
 use std::time::{Duration, Instant};
 

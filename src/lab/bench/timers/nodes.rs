@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 
 use super::super::READY_WAIT;
 use super::super::closed_loop::Figure;
-use super::super::member::Member;
+use super::super::consumers::member::Member;
 use super::super::paced::Publisher;
 use super::super::topics::fill;
 use super::TimersArgs;

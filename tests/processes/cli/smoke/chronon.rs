@@ -173,6 +173,7 @@ const WITHOUT_A_NODE: &[Step] = &[
     run("bench publish --seconds 1 --window 1 --batch 1 --batches 1 --replay 10", "/replay/per_second", "10 events").long(),
     run("bench protection --seconds 1 --rounds 1 --quota 1", "/flooded_ratio", "median").long(),
     // This bench waits for a quarter of a minute, and gives up on a busy machine.
+    run("bench schedule --events 8 --lead 3s", "/per_second", "").long(),
     run("bench timers --timers 8 --seconds 1 --rate 10 --burst 1 --publishes 1", "/nodes", "").long(),
     // This bench writes gigabytes, whatever its flags say.
     run("bench journal --seconds 1 --disk sync", "/rows/0", "sync").long(),

@@ -11,7 +11,7 @@ use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
 /// A member of the consumer group `bench`. It leaves the group on drop.
-pub(super) struct Member {
+pub(in crate::bench) struct Member {
     _subscriptions: mpsc::Sender<pb::SubscribeRequest>,
     delivered: Streaming<pb::Delivery>,
     acks: mpsc::Sender<pb::AckRequest>,
@@ -19,16 +19,9 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) async fn subscribe(channel: Channel, topic: &str) -> anyhow::Result<Self> {
+    pub(in crate::bench) async fn subscribe(channel: Channel, topic: &str) -> anyhow::Result<Self> {
         let (subscriptions, requests) = mpsc::channel(1);
-        let subscription = pb::SubscribeRequest {
-            consumer_group: "bench".to_owned(),
-            topic: topic.to_owned(),
-            partition_id: -1,
-            max_buffer_size: CREDITS,
-            ..pb::SubscribeRequest::default()
-        };
-        subscriptions.send(subscription).await?;
+        subscriptions.send(subscription(topic)).await?;
         let mut client = EventServiceClient::new(channel);
         let delivered = client.subscribe(ReceiverStream::new(requests)).await?.into_inner();
         let (acks, acked) = mpsc::channel(usize::try_from(CREDITS)?);
@@ -38,7 +31,7 @@ impl Member {
 
     /// Returns the next delivery, or `None` if the next message confirms an acknowledgement.
     /// Confirmations arrive in the order of the acknowledgements. This method is cancel safe.
-    pub(super) async fn receive(&mut self) -> anyhow::Result<Option<pb::Delivery>> {
+    pub(in crate::bench) async fn receive(&mut self) -> anyhow::Result<Option<pb::Delivery>> {
         tokio::select! {
             delivery = self.delivered.next() => {
                 Ok(Some(delivery.context("the benchmark's subscription ended before all events were delivered")??))
@@ -51,9 +44,19 @@ impl Member {
         }
     }
 
-    pub(super) async fn acknowledge(&self, delivery_id: String) -> anyhow::Result<()> {
+    pub(in crate::bench) async fn acknowledge(&self, delivery_id: String) -> anyhow::Result<()> {
         let ack = pb::AckRequest { delivery_id, success: true, ..pb::AckRequest::default() };
         Ok(self.acks.send(ack).await?)
+    }
+}
+
+pub(super) fn subscription(topic: &str) -> pb::SubscribeRequest {
+    pb::SubscribeRequest {
+        consumer_group: "bench".to_owned(),
+        topic: topic.to_owned(),
+        partition_id: -1,
+        max_buffer_size: CREDITS,
+        ..pb::SubscribeRequest::default()
     }
 }
 

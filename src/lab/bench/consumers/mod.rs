@@ -1,0 +1,4 @@
+//! The consumers of benchmarks.
+
+pub(super) mod batched;
+pub(super) mod member;
