@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use chronon_wire::internal::cronos_db as internal;
 use chronon_wire::limits::ACKS_MAX;
+use chronon_wire::proto::cronos_db::{AckRequest, AckResponse, Disposition};
 use chronon_wire::proto::ext::batch_service_client::BatchServiceClient;
 use chronon_wire::proto::ext::{AckRange, AckRangesRequest, BatchedEvent, DeliveryRun};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tonic::{Code, Response};
 
+use super::ack_stream::{Acks, outcome};
 use super::connection::Gateways;
 use super::error::EventsError;
+use super::exchange::{PendingResponse, Requester};
 
 /// Sends the acknowledgements of one subscription that are made at about the same time in one call.
 #[derive(Clone, Debug)]
@@ -30,11 +33,17 @@ struct Run {
     acks: RangeAcks,
 }
 
-/// An acknowledgement. Dropping its sender leaves it to the `Ack` stream.
-type Waiting = (RunPlace, oneshot::Sender<Result<(), EventsError>>);
+/// An acknowledgement. It is sent even if its caller stops waiting.
+type Waiting = (RunPlace, oneshot::Sender<Sent>);
+
+#[derive(Debug)]
+enum Sent {
+    InRange(Result<(), EventsError>),
+    OnStream(PendingResponse<AckResponse>),
+}
 
 impl RangeAcks {
-    pub(super) fn new(gateways: Gateways) -> Self {
+    pub(super) fn new(gateways: Gateways, stream: Requester<Acks>) -> Self {
         let (sender, mut queue) = mpsc::channel(ACKS_MAX);
         tokio::spawn(async move {
             let calls = Arc::new(Semaphore::new(CALLS_MAX));
@@ -45,10 +54,13 @@ impl RangeAcks {
                     && let Ok(permit) = Arc::clone(&calls).try_acquire_owned()
                 {
                     let gateways = gateways.clone();
+                    let stream = stream.clone();
                     tokio::spawn(async move {
-                        send(&gateways, burst).await;
+                        send(&gateways, &stream, burst).await;
                         drop(permit);
                     });
+                } else {
+                    send_singly(&stream, burst).await;
                 }
             }
         });
@@ -107,11 +119,14 @@ impl RangeAcks {
 }
 
 impl RunPlace {
-    /// Acknowledges the delivery in a range. Returns `None` if the caller must send it alone.
+    /// Acknowledges the delivery together with others. Returns `None` if the task for that has ended.
     pub(super) async fn ack(&self) -> Option<Result<(), EventsError>> {
         let (reply, result) = oneshot::channel();
         self.run.acks.0.send((self.clone(), reply)).await.ok()?;
-        result.await.ok()
+        Some(match result.await.ok()? {
+            Sent::InRange(result) => result,
+            Sent::OnStream(pending) => outcome(pending).await,
+        })
     }
 
     fn delivery_id(&self) -> String {
@@ -127,7 +142,19 @@ fn around(prefix: &str, number: i64, suffix: &str) -> String {
     [prefix, &number.to_string(), suffix].concat()
 }
 
-async fn send(gateways: &Gateways, mut burst: Vec<Waiting>) {
+async fn send_singly(stream: &Requester<Acks>, burst: Vec<Waiting>) {
+    for (place, reply) in burst {
+        let ack = AckRequest {
+            delivery_id: place.delivery_id(),
+            success: true,
+            disposition: Disposition::Ack.into(),
+            ..AckRequest::default()
+        };
+        let _nobody_waits = reply.send(Sent::OnStream(stream.ask(ack).await));
+    }
+}
+
+async fn send(gateways: &Gateways, stream: &Requester<Acks>, mut burst: Vec<Waiting>) {
     burst.sort_by_key(|(place, _)| place.order());
     let runs =
         burst.chunk_by(|(one, _), (next, _)| Arc::ptr_eq(&one.run, &next.run) && one.seq + 1 == next.seq);
@@ -143,7 +170,9 @@ async fn send(gateways: &Gateways, mut burst: Vec<Waiting>) {
             answer => answer.map(|response| response.map(Some)),
         }
     };
-    let Some(answer) = gateways.call(request, ask).await.transpose() else { return };
+    let Some(answer) = gateways.call(request, ask).await.transpose() else {
+        return send_singly(stream, burst).await;
+    };
     let mut failures = answer.map(|answer| answer.failures.into_iter().peekable());
     for (index, (_, reply)) in (0..).zip(burst) {
         let error = match &mut failures {
@@ -152,7 +181,7 @@ async fn send(gateways: &Gateways, mut burst: Vec<Waiting>) {
                 .map(|failure| EventsError::Refused { why: failure.error }),
             Err(error) => Some(error.clone()),
         };
-        let _nobody_waits = reply.send(error.map_or(Ok(()), Err));
+        let _nobody_waits = reply.send(Sent::InRange(error.map_or(Ok(()), Err)));
     }
 }
 

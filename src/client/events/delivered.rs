@@ -1,21 +1,18 @@
-//! A delivered event, and the stream that carries its settlements.
+//! A delivered event and its settlement.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronon_core::events::WHY_BYTES_MAX;
 use tokio::sync::watch;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
-use tonic::{Status, Streaming};
 
+use super::ack_stream::{Acks, outcome};
 use super::batches::RunPlace;
 use super::error::EventsError;
 use super::event::millis;
-use super::exchange::{Exchange, Requester};
+use super::exchange::Requester;
 use chronon_wire::internal::cronos_db as internal;
 use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
 /// A delivered event. Unless it is settled within the ack timeout, it is delivered again, to any
 /// member. [`Subscribe::renew_for`](super::Subscribe::renew_for) gives a handler more time.
@@ -181,29 +178,6 @@ impl Receipt {
             retry_delay_ms: after.map(millis).unwrap_or_default(),
             ..pb::AckRequest::default()
         };
-        let answer = self.acks.ask(ack).await.wait().await?;
-        if answer.success { Ok(()) } else { Err(EventsError::Refused { why: answer.error }) }
-    }
-}
-
-/// The `Ack` stream. Its responses arrive in request order.
-#[derive(Debug)]
-pub(super) struct Acks;
-
-impl Exchange for Acks {
-    type Question = pb::AckRequest;
-    type Answer = pb::AckResponse;
-
-    async fn open(
-        channel: Channel,
-        questions: ReceiverStream<pb::AckRequest>,
-    ) -> Result<Streaming<pb::AckResponse>, Status> {
-        EventServiceClient::new(channel).ack(questions).await.map(tonic::Response::into_inner)
-    }
-
-    fn number(_question: &mut pb::AckRequest, _number: u64) {}
-
-    fn number_of(_answer: &pb::AckResponse) -> Option<u64> {
-        None
+        outcome(self.acks.ask(ack).await).await
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! The [crate documentation](crate) has an example.
 
+mod ack_stream;
 mod batches;
 mod bearer;
 mod clock;

@@ -13,9 +13,10 @@ use tokio_stream::Stream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
+use super::ack_stream::Acks;
 use super::batches::RangeAcks;
 use super::connection::{Gateways, PAUSE};
-use super::delivered::{Acks, Delivered};
+use super::delivered::Delivered;
 use super::error::{EventsError, is_transient};
 use super::event::draw_name;
 use super::exchange::Requester;
@@ -209,7 +210,7 @@ async fn run(
     let mut outage = Outage::None;
     let mut relogin = gateways.relogin();
     let mut held = Held::default();
-    let ranges = RangeAcks::new(gateways.clone());
+    let ranges = RangeAcks::new(gateways.clone(), acks.clone());
     loop {
         let connected = tokio::select! {
             connected = gateways.connect() => connected,

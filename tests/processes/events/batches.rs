@@ -1,11 +1,16 @@
 //! Batched deliveries and ranged acknowledgements.
 
-use chronon::client::events::NewEvent;
+use std::pin::pin;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use chronon::client::events::{NewEvent, Subscribe};
 use chronon::gateway::proto::ext::batch_service_client::BatchServiceClient;
 use chronon::gateway::proto::{cronos_db as pb, ext};
 use tonic::Code;
 
 use crate::common::node::Node;
+use crate::common::wait::next;
 
 #[test]
 fn a_range_settles_its_open_deliveries_and_names_the_others() {
@@ -49,4 +54,17 @@ fn a_range_settles_its_open_deliveries_and_names_the_others() {
     for id in ["e0", "e63", "e64", "e70", "e99"] {
         assert_eq!(node.json(&format!("event show t {id}"))["state"], "PROCESSED");
     }
+}
+
+#[test]
+fn an_acknowledgement_is_sent_although_its_caller_stops_waiting() {
+    let node = Node::dev("unawaited-ack");
+    node.with_events(&[b"a", b"b", b"c"], async |events| {
+        let wanted = Subscribe::new("t", "g").credits(1).ack_timeout(Duration::from_secs(600));
+        let mut deliveries = events.subscribe(wanted).unwrap();
+        next(&mut deliveries).await.ack().await.unwrap();
+        let second = next(&mut deliveries).await;
+        assert!(pin!(second.ack()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert_eq!(next(&mut deliveries).await.attempt(), 1);
+    });
 }

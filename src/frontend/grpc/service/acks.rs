@@ -92,7 +92,7 @@ impl Api {
         Ok((answers.remove(0), ack_timeout))
     }
 
-    async fn unless_cut_off<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
+    pub(super) async fn unless_cut_off<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
         tokio::select! {
             biased;
             why = self.0.broker.until(|state| matches!(state, ServingState::CutOff(_))) => Err(Status::unavailable(why)),

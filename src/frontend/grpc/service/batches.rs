@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronon_broker::api::internal::{Delivered, Item, Membership, Refused, Settle};
+use chronon_broker::drain::ServingState;
 use chronon_core::events::internal::EventOrigin;
 use chronon_core::events::{Disposition, Settled, Settlement};
 use chronon_wire::internal::ext::batch_service_server::BatchService;
@@ -54,10 +55,22 @@ impl BatchService for Api {
         &self,
         request: Request<AckRangesRequest>,
     ) -> Result<Response<AckRangesResponse>, Status> {
+        let members = by_member(&request.get_ref().ranges)?;
+        let failures = self.unless_cut_off(self.acknowledge_all(members)).await??;
+        Ok(Response::new(AckRangesResponse { failures }))
+    }
+}
+
+impl Api {
+    /// An unavailable partition fails only its own deliveries.
+    async fn acknowledge_all(
+        &self,
+        members: BTreeMap<Membership, MemberAcks>,
+    ) -> Result<Vec<AckFailure>, Status> {
         let begin = |(membership, acks): (Membership, MemberAcks)| {
             (acks.indexes, self.begin(Settle { membership, settlements: acks.settlements }))
         };
-        let calls: Vec<_> = by_member(&request.get_ref().ranges)?.into_iter().map(begin).collect();
+        let calls: Vec<_> = members.into_iter().map(begin).collect();
         let mut failures = Vec::new();
         for (indexes, call) in calls {
             match call.reply().await {
@@ -73,15 +86,22 @@ impl BatchService for Api {
                         self.0.metrics.settled(how, count as u64);
                     }
                 }
-                Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_) | Refused::Unavailable(_))) => {
+                Err(error @ (Refused::Unauthenticated(_) | Refused::Denied(_))) => {
                     return Err(status(&error));
                 }
-                Err(error) => failures
-                    .extend(indexes.iter().map(|&index| AckFailure { index, error: error.to_string() })),
+                // Another node can take the whole call.
+                Err(error @ Refused::Unavailable(_)) if *self.0.broker.state() != ServingState::Open => {
+                    return Err(status(&error));
+                }
+                Err(error) => {
+                    let mut text = error.to_string();
+                    text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
+                    failures.extend(indexes.iter().map(|&index| AckFailure { index, error: text.clone() }));
+                }
             }
         }
         failures.sort_by_key(|failure| failure.index);
-        Ok(Response::new(AckRangesResponse { failures }))
+        Ok(failures)
     }
 }
 
@@ -172,5 +192,7 @@ fn event(delivered: &mut Delivered, run_origin: EventOrigin) -> BatchedEvent {
     }
 }
 
+/// A response thus stays below 4 MiB.
+const ERROR_BYTES_MAX: usize = 512;
 /// The broker sends one stream window at a time, and one event beyond it.
 const ALONE_BYTES: usize = 1 << 20;
