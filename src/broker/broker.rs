@@ -237,6 +237,9 @@ impl Broker {
         while let Some((waiter, outcome)) = shared.scheduler.ready.pop_front() {
             match waiter.owner {
                 Owner::Calls => {
+                    if let Some((membership, unseen)) = shared.prompt_claims.observe(waiter, &outcome) {
+                        self.subscriptions.release(shared, &membership, &unseen);
+                    }
                     self.calls.resume(shared, waiter, outcome);
                     self.subscriptions.note_staged_acks(shared);
                     self.publisher.admit_overflow(shared);

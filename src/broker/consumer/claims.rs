@@ -26,7 +26,7 @@ use crate::api::internal::{
     delivery_bytes,
 };
 use crate::report::Report;
-use crate::task::{Catch, Context, Next, Step};
+use crate::task::{Catch, Context, Next, Patience, Step};
 use crate::topics;
 use crate::units::{u32_of, u64_of, usize_of};
 
@@ -127,7 +127,16 @@ fn claim_until(
         // A conflict with the options of an empty group must be reported too.
         let is_forced = std::mem::take(&mut search.is_first) && request.options.constrains();
         let candidates = cx.scope(|cx| find_candidates(cx, &joins, is_forced))?;
-        let answer = claim_now(cx, call, (request, &candidates.joins), (is_forced, search.skipped), claimed)?;
+        let is_one_group = joins.iter().all(|join| join.partition.group == joins[0].partition.group);
+        let patience = if is_one_group { Patience::Full } else { Patience::Short };
+        let answer = claim_now(
+            cx,
+            call,
+            (request, &candidates.joins),
+            (is_forced, search.skipped),
+            patience,
+            claimed,
+        )?;
         search.skipped = if answer.skipped > 0 { search.skipped + answer.skipped } else { 0 };
         search.more = claimed.is_empty() && (answer.skipped > 0 || answer.is_partial || answer.is_full);
         if !claimed.is_empty() || !cx.once(|shared| shared.responses.is_open(call))? {
@@ -187,6 +196,7 @@ fn claim_now(
     call: CallId,
     (request, joins): (&Claim, &[Join]),
     (is_forced, skipped): (bool, usize),
+    patience: Patience,
     claimed: &mut Vec<Delivered>,
 ) -> Step<Answer> {
     let wanted = usize_of(request.count.max(1));
@@ -203,19 +213,24 @@ fn claim_now(
         let count = u32_of(wanted - answer.count + surplus).min(CLAIM_MAX);
         let claim = |cx: &mut Context<'_>| {
             // Other workers may have emptied a later partition meanwhile.
-            if index > 0
-                && !is_forced
-                && *topics::view(cx, &join.partition, buffered(join))? == EventsView::Buffered(false)
-            {
+            if index > 0 && !is_forced && is_empty(cx, join, patience)? {
                 return Ok(None);
             }
-            claim_from(cx, call, (request, join), count, answer).map(Some)
+            claim_from(cx, call, (request, join), count, patience, answer).map(Some)
         };
         match cx.scope(claim).catch()? {
             Ok(None) => {}
             Ok(Some((after, leased))) => {
                 answer = after;
                 all.extend((!leased.deliveries.is_empty()).then_some(leased));
+            }
+            // The next pass leaves out a stalled group.
+            Err(Refused::Unavailable(_))
+                if matches!(patience, Patience::Short)
+                    && cx.once(|shared| shared.now() >= now + shared.router.stalls.threshold())? =>
+            {
+                answer = Answer { is_partial: true, ..answer };
+                break;
             }
             Err(error) if answer.count == 0 => return Err(error.into()),
             // Return what has been claimed already.
@@ -228,6 +243,16 @@ fn claim_now(
     claimed.extend(hand_over(cx, all.into_iter().map(Arc::unwrap_or_clone).collect())?);
     answer.is_partial |= claimed.len() < answer.count;
     Ok(answer)
+}
+
+fn is_empty(cx: &mut Context<'_>, join: &Join, patience: Patience) -> Step<bool> {
+    let view = match patience {
+        Patience::Full => Arc::unwrap_or_clone(topics::view(cx, &join.partition, buffered(join))?),
+        Patience::Short => {
+            topics::prompt_views(cx, std::slice::from_ref(&join.partition), |_| buffered(join))?[0].clone()?
+        }
+    };
+    Ok(view == EventsView::Buffered(false))
 }
 
 /// Asks all partitions at once whether they have events.
@@ -319,6 +344,7 @@ fn claim_from(
     call: CallId,
     (request, join): (&Claim, &Join),
     count: u32,
+    patience: Patience,
     mut answer: Answer,
 ) -> Step<(Answer, Arc<Leased>)> {
     let Join { partition, options, .. } = join;
@@ -337,7 +363,11 @@ fn claim_from(
         lease: assumed,
     };
     let asked_at = cx.now()?;
-    let claimed = cx.scope(|cx| match topics::command(cx, partition, &claim)?.1 {
+    let send = |cx: &mut Context<'_>| match patience {
+        Patience::Full => topics::command(cx, partition, &claim),
+        Patience::Short => topics::prompt_claim(cx, partition, &join.membership, &claim),
+    };
+    let claimed = cx.scope(|cx| match send(cx)?.1 {
         EventsAnswer::Claimed { options, granted } => Ok(Arc::new((options, granted.deliveries))),
         other => Err(Refused::unexpected(&other).into()),
     })?;
@@ -348,6 +378,9 @@ fn claim_from(
             shared.ack_timeouts.clear();
         }
         shared.ack_timeouts.insert(key, options.ack_timeout);
+        if answered_at < asked_at + shared.router.stalls.threshold() {
+            shared.prompt_claims.slow_groups.remove(&partition.group);
+        }
     })?;
     if assumed < lease(options.ack_timeout) {
         join.attach(cx, (0, lease(options.ack_timeout)), false)?;

@@ -5,6 +5,7 @@ mod backup_names;
 mod catalog;
 mod map;
 mod payloads;
+mod prompt_claims;
 mod responses;
 
 use std::collections::VecDeque;
@@ -29,8 +30,8 @@ pub(crate) use access::{AccessCopy, AccessUse};
 use backup_names::BackupNames;
 pub(crate) use catalog::{Catalog, Placement};
 use map::MapCopy;
-pub(crate) use payloads::UPCOMING_MAX;
-pub(crate) use payloads::{CachedEntry, PayloadCache};
+pub(crate) use payloads::{CachedEntry, PayloadCache, UPCOMING_MAX};
+use prompt_claims::PromptClaims;
 pub(crate) use responses::Responses;
 
 /// The state that all parts of the broker use.
@@ -60,6 +61,7 @@ pub(crate) struct Shared {
     pub folded_until: Duration,
     /// The last known ack timeout of the groups that workers claim from, by partition and name.
     pub ack_timeouts: SortedMap<(i32, String), Nanos>,
+    pub prompt_claims: PromptClaims,
     /// The topics and names of the endpoints that calls are changing.
     pub changing_endpoints: SortedSet<(String, String)>,
     /// The partitions and names of the schedules that planners have passed over, because they have to move.
@@ -116,6 +118,7 @@ impl Shared {
             tagged_groups: SortedSet::new(),
             folded_until: Duration::ZERO,
             ack_timeouts: SortedMap::new(),
+            prompt_claims: PromptClaims::default(),
             changing_endpoints: SortedSet::new(),
             moving_schedules: VecDeque::new(),
             dev_clock: DevClock::default(),
@@ -209,6 +212,7 @@ impl Shared {
             ("bytes of publishes", self.publish_bytes),
             ("cached topics", self.catalog.topics().count()),
             ("changing endpoints", self.changing_endpoints.len()),
+            ("claim commands", self.prompt_claims.len()),
             ("moving schedules", self.moving_schedules.len()),
             ("staged acknowledgements", self.staged_acks.len()),
         ];

@@ -1,21 +1,23 @@
 //! The things that a task can read and wait for: time, the cluster, the log, zones and memory.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::CatalogError;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::codec::{self, CodecError};
-use chronon_core::events::EventsError;
 use chronon_core::events::internal::{Encoding, FamilyAnswer};
+use chronon_core::events::{EventsAnswer, EventsError};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::journal::{Catch, Context, Next, Step, Value};
-use crate::api::internal::{CallId, Item, Refused, error_text};
+use crate::api::internal::{CallId, Item, Membership, Refused, error_text};
 use crate::format::blamed_field;
 use crate::io::{NodeReply, NodeRequest, Zone};
 use crate::report::Report;
+use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
 use crate::shared::Shared;
 
@@ -92,6 +94,29 @@ impl Context<'_> {
         body: impl FnOnce(Encoding) -> Blob,
     ) -> Step<Result<(Op, A), Failure>> {
         self.command(group, body, A::from_body)
+    }
+
+    /// Like [`Self::execute`] for a member's claim, but fails as soon as the group counts as stalled.
+    #[track_caller]
+    pub(crate) fn claim_promptly(
+        &mut self,
+        group: GroupId,
+        membership: &Arc<Membership>,
+        body: impl FnOnce(Encoding) -> Blob,
+    ) -> Step<Result<(Op, EventsAnswer), Failure>> {
+        self.wait(
+            |shared, waiter| {
+                let claim = body(shared.form(group).into());
+                shared.prompt_claims.begin(waiter, group, Arc::clone(membership));
+                shared.router.command(&mut shared.scheduler, waiter, group, claim);
+                let is_slow = shared.prompt_claims.slow_groups.contains(&group);
+                (!is_slow).then(|| shared.now() + shared.router.stalls.threshold())
+            },
+            |_, outcome| match outcome {
+                Outcome::Woken => Err(Failure::Unavailable(stall_reason(group))),
+                answered => decoded(answered, EventsAnswer::from_body),
+            },
+        )
     }
 
     #[track_caller]

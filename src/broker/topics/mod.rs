@@ -31,7 +31,7 @@ pub(crate) use logs::{
 pub(crate) use occurrence_ids::known_occurrences;
 pub(crate) use partition::{
     applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,
-    partition_view, partition_views, prompt_views, read, try_commands, view, views,
+    partition_view, partition_views, prompt_claim, prompt_views, read, try_commands, view, views,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};

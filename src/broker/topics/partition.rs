@@ -15,7 +15,7 @@ use chronon_core::types::{Blob, GroupId, Op};
 
 use super::activation::{activate_schema, confirm_form};
 use super::catalog::existing;
-use crate::api::internal::{KnownTopic, Partition, Refused};
+use crate::api::internal::{KnownTopic, Membership, Partition, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Patience, Step, Value, refused};
 use crate::units::{millis, nanos};
@@ -27,6 +27,21 @@ pub(crate) fn command(
     command: &EventsCommand,
 ) -> Step<(Op, EventsAnswer)> {
     execute(cx, partition, |encoding| encoding.encode(command.clone()))
+}
+
+/// Like [`command`], for a claim that can go on with other consensus groups.
+pub(crate) fn prompt_claim(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    membership: &Arc<Membership>,
+    claim: &EventsCommand,
+) -> Step<(Op, EventsAnswer)> {
+    let group = partition.group;
+    confirm_form(cx, group)?;
+    match cx.claim_promptly(group, membership, |form| addressed_to(partition, form).encode(claim.clone()))? {
+        Err(Failure::Refused(error)) if lacks_partition(&error) => command(cx, partition, claim),
+        claimed => Ok(claimed.map_err(|failure| refused(&failure))?),
+    }
 }
 
 /// Like [`command`], for any body and type of answer.

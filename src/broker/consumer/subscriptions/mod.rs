@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Disposition, EventsView, GrantId, MemberId, Settled};
+use chronon_core::events::{Delivery, Disposition, EventsView, GrantId, MemberId, Settled};
 use chronon_core::types::{Op, Timestamp};
 
 use self::recount::Recount;
@@ -198,6 +198,11 @@ impl Subscriptions {
         }
         self.settling += count;
         self.settler.settle(shared, &membership, call, settlements);
+    }
+
+    /// Releases deliveries that no consumer has seen.
+    pub(crate) fn release(&mut self, shared: &mut Shared, of: &Arc<Membership>, unseen: &[Delivery]) {
+        unseen.iter().for_each(|delivery| self.settler.release(shared, of, delivery));
     }
 
     /// Frees the window slots of the deliveries that transactions have taken over.
