@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{Deliveries, GrantId};
-use chronon_core::types::Op;
+use chronon_core::types::{Op, Timestamp};
 
 use super::delivery_map::DeliveryMap;
 use super::pace::{DeliveryKey, Pace};
+use crate::units::duration;
 
 /// The open deliveries of one subscription.
 #[derive(Clone, Debug)]
@@ -33,6 +34,8 @@ pub(super) struct Window {
 struct Open {
     /// The start of its current lease.
     since: Duration,
+    /// The end of that lease in the cluster's time. It is unknown after a renewal.
+    until: Option<Timestamp>,
     /// Its position among the deliveries that were sent, from 1.
     number: u64,
 }
@@ -89,9 +92,9 @@ impl Window {
     }
 
     /// Gives a slot to a delivery whose lease began at `since`.
-    pub(super) fn enter(&mut self, key: DeliveryKey, since: Duration) {
+    pub(super) fn enter(&mut self, key: DeliveryKey, since: Duration, until: Option<Timestamp>) {
         (self.sent, self.remaining) = (self.sent + 1, self.remaining.saturating_sub(1));
-        self.open.insert(key, Open { since, number: self.sent });
+        self.open.insert(key, Open { since, until, number: self.sent });
         let end = since + self.lease;
         self.soonest = Some(self.soonest.map_or(end, |soonest| soonest.min(end)));
     }
@@ -120,7 +123,7 @@ impl Window {
     /// Frees the slot of a delivery that the consumer has worked on.
     pub(super) fn settle(&mut self, now: Duration, key: DeliveryKey) {
         match self.open.remove(&key) {
-            Some(Open { since, number }) => {
+            Some(Open { since, number, .. }) => {
                 self.pace.on_settled(now, self.lease, number, now.saturating_sub(since), self.credits);
             }
             None => self.pace.on_settled_late(now, self.lease, key),
@@ -156,6 +159,7 @@ impl Window {
     pub(super) fn extend(&mut self, now: Duration, key: DeliveryKey) {
         if let Some(open) = self.open.get_mut(&key) {
             open.since = now;
+            open.until = None;
         }
     }
 
@@ -168,8 +172,12 @@ impl Window {
             grant.op <= op && listed_to.is_none_or(|last| grant <= last) && !open.contains(&grant)
         };
         // The partition's lease starts earlier than this one, so one that is about to end here may
-        // have expired there.
-        let is_timely = |open: &Open| now < open.since + self.lease * 9 / 10;
+        // have expired there. So may one whose end precedes a later grant, if this broker learned of it late.
+        let newest_end = still.deliveries.iter().map(|delivery| delivery.until).max().unwrap_or_default();
+        let is_timely = |open: &Open| {
+            now < open.since + self.lease * 9 / 10
+                && open.until.is_none_or(|until| duration(newest_end.since(until)) < self.lease)
+        };
         let over = self.open_in(partition).filter(|((_, grant), open)| is_over(*grant) && is_timely(open));
         let over: Vec<DeliveryKey> = over.map(|(key, _)| key).collect();
         over.iter().for_each(|key| self.settle(now, *key));
@@ -182,8 +190,8 @@ mod tests {
     use std::collections::VecDeque;
     use std::time::Duration;
 
-    use chronon_core::events::{Deliveries, GrantId};
-    use chronon_core::types::Op;
+    use chronon_core::events::{Deliveries, Delivery, GrantId, Stored};
+    use chronon_core::types::{Op, Timestamp};
 
     use super::{DeliveryKey, Window};
 
@@ -208,7 +216,7 @@ mod tests {
             }
             while window.has_slot() {
                 seq += 1;
-                window.enter(key(seq), now);
+                window.enter(key(seq), now, None);
                 buffer.push_back((seq, now));
             }
             while running.len() < workers
@@ -234,8 +242,8 @@ mod tests {
     #[test]
     fn a_consumer_that_skips_a_delivery_is_not_slowed_down() {
         let mut window = Window::new(2, LEASE, u64::MAX);
-        window.enter(key(1), Duration::ZERO);
-        window.enter(key(2), LEASE / 2);
+        window.enter(key(1), Duration::ZERO, None);
+        window.enter(key(2), LEASE / 2, None);
         window.settle(LEASE * 3 / 4, key(2));
         assert!(window.expire(LEASE));
         assert_eq!((window.size(), window.paced_limit()), (2, None));
@@ -249,7 +257,7 @@ mod tests {
             window.expire(now);
             while window.has_slot() {
                 seq += 1;
-                window.enter(key(seq), now);
+                window.enter(key(seq), now, None);
             }
             if is_group_late {
                 window.note_stale_settlement(now);
@@ -281,19 +289,40 @@ mod tests {
     #[test]
     fn a_stream_holds_no_more_than_its_credits_and_stops_at_its_limit() {
         let (mut window, now) = (Window::new(2, LEASE, 3), Duration::ZERO);
-        (1..=2).for_each(|seq| window.enter(key(seq), now));
+        (1..=2).for_each(|seq| window.enter(key(seq), now, None));
         assert!(!window.has_slot());
         window.settle(now, key(1));
         assert!(window.has_slot());
-        window.enter(key(3), now);
+        window.enter(key(3), now, None);
         (2..=3).for_each(|seq| window.settle(now, key(seq)));
         assert_eq!(window.size(), 0);
     }
 
     #[test]
+    fn an_expiry_of_a_grant_that_arrived_late_is_no_settlement() {
+        let second = |count: u64| Timestamp::from_nanos(count * 1_000_000_000);
+        let granted_at = |start: u64| {
+            let stored = Stored { op: Op::new(1), index: 0, item: 0 };
+            let next = Delivery {
+                grant: key(2).1,
+                attempt: 1,
+                until: second(start + 30),
+                offset: 2,
+                due_ms: 0,
+                stored,
+            };
+            Deliveries { deliveries: vec![next], more: false }
+        };
+        let mut window = Window::new(1, LEASE, u64::MAX);
+        window.enter(key(1), LEASE / 4, Some(second(30)));
+        assert!(!window.recount(LEASE, 1000, Op::new(9), &granted_at(30)));
+        assert!(window.recount(LEASE, 1000, Op::new(9), &granted_at(29)));
+    }
+
+    #[test]
     fn deliveries_settled_elsewhere_free_slots_once_the_replica_has_seen_their_grants() {
         let (mut window, now) = (Window::new(1, LEASE, u64::MAX), Duration::ZERO);
-        window.enter(key(1), now);
+        window.enter(key(1), now, None);
         assert!(!window.recount(now, 1000, Op::new(4), &Deliveries::default()));
         assert!(!window.recount(now, 1001, Op::new(9), &Deliveries::default()));
         assert!(window.recount(now, 1000, Op::new(9), &Deliveries::default()));

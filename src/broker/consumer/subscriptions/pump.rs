@@ -168,7 +168,7 @@ impl Subscriptions {
             }
             let delivery = grant.delivery;
             feed.shown = delivery.grant;
-            window.enter((partition.id, delivery.grant), grant.received);
+            window.enter((partition.id, delivery.grant), grant.received, Some(delivery.until));
             shared.report_delivery((partition, &membership.group), &delivery, accepted, &event);
             let (partition, membership, ack_timeout) =
                 (partition.clone(), Arc::clone(membership), options.ack_timeout);
