@@ -1,9 +1,12 @@
 //! Removes the work that earlier users have left, so that a trial measures only its own.
 
+use std::sync::Arc;
+
 use chronon_broker::api::internal::{
-    CreateGroup, CreateLog, DeleteSchedule, DeleteTopic, GroupRequest, ListSchedules, ListTopics, Publish,
-    Refused, Request, Response, WEBHOOK_TOPIC_PREFIX, WhenFull,
+    CreateGroup, CreateLog, DeleteSchedule, DeleteTopic, GroupRequest, KnownTopic, ListSchedules, ListTopics,
+    Publish, Refused, RemoveEndpoint, Request, Response, WEBHOOK_TOPIC_PREFIX, WhenFull,
 };
+use chronon_core::catalog::Endpoint;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventName};
 
@@ -25,8 +28,8 @@ impl Janitor {
         Self { keeps_topics: false, chores: vec![ListTopics.into()], setup: Vec::new() }
     }
 
-    /// Deletes only the sources of endless work: schedules, and the topics whose receivers may never answer.
-    /// It then adds work that cannot go on.
+    /// Deletes only the sources of endless work: schedules, forwards to deleted topics, and the topics whose
+    /// receivers may never answer. It then adds work that cannot go on.
     pub(super) fn of_schedules() -> Self {
         Self { keeps_topics: true, setup: blocked_work().into_iter().rev().collect(), ..Self::of_topics() }
     }
@@ -48,6 +51,9 @@ impl Janitor {
     pub(super) fn ended(&mut self, request: Request, result: Result<Response, Refused>) {
         match result {
             Ok(Response::ListTopics(topics)) => {
+                if self.keeps_topics {
+                    self.chores.extend(topics.iter().flat_map(|known| hopeless_forwards(known, &topics)));
+                }
                 for topic in topics.iter().map(|known| known.name.clone()) {
                     let may_hang = topic.starts_with(WEBHOOK_TOPIC_PREFIX) || topic.starts_with(CALM_PREFIX);
                     self.chores.push(if self.keeps_topics && !may_hang {
@@ -66,6 +72,20 @@ impl Janitor {
             Err(_) => self.chores.push(request),
         }
     }
+}
+
+/// Returns the calls that remove a topic's forwards to topics that do not exist.
+fn hopeless_forwards(source: &KnownTopic, topics: &[Arc<KnownTopic>]) -> Vec<Request> {
+    let is_hopeless = |endpoint: &&Endpoint| {
+        endpoint
+            .target
+            .strip_prefix("topic:")
+            .is_some_and(|name| topics.iter().all(|known| known.name != name))
+    };
+    let removal = |endpoint: &Endpoint| {
+        RemoveEndpoint { topic: source.name.clone(), name: endpoint.name.clone() }.into()
+    };
+    source.topic.endpoints.iter().filter(is_hopeless).map(removal).collect()
 }
 
 /// Returns the calls for a log whose compaction waits for a consumer group without consumers.
