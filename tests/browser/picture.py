@@ -93,7 +93,7 @@ def tells_of_a_step(tab):
     x, y, width, height = box(tab, "lanes")
     selected = tab.get("document.getElementById('step').dataset.step")
     tip = "document.getElementById('tip')"
-    for place in range(int(x + 120), int(x + width * 0.8), 5):
+    for place in range(int(x + 120), int(x + width), 5):
         for lane in range(int(y + 60), int(y + height), 60):
             tab.mouse("Moved", place, lane)
             said = tab.get(f"{tip}.hidden ? '' : {tip}.textContent")

@@ -46,9 +46,11 @@ fn a_pending_event_survives_compaction_and_does_not_pin_the_archive() {
     let cluster = started(nodes(&folder, 1).for_events().with_archive(ARCHIVE));
     let server = format!("http://{}", cluster.grpc_address(0));
     for topic in ["t", "waits"] {
-        let made = ["topic", "create", topic, "--retain-bytes", "8192", "--server", &server];
+        let made = ["topic", "create", topic, "--server", &server];
         assert!(std::process::Command::new(CHRONON).args(made).output().unwrap().status.success());
     }
+    let alter = ["topic", "alter", "t", "--retained", "1", "--server", &server];
+    assert!(std::process::Command::new(CHRONON).args(alter).output().unwrap().status.success());
     block_on(async {
         let events = Events::connect([server.as_str()], Duration::from_secs(30)).await.unwrap();
         let (began, due) = (Instant::now(), Duration::from_secs(12));
