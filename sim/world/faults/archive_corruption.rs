@@ -84,7 +84,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 .then_some(copy.bytes)
         };
         let mut others = membership.members().filter(|member| *member != node).filter_map(intact_copy);
-        self.config.beyond_budget || intact_copy(node).is_some_and(|own| others.any(|copy| copy == own))
+        self.config.beyond_budget || intact_copy(node).is_some_and(|chunk| others.any(|copy| copy == chunk))
     }
 
     /// Returns true if another node has a corrupt chunk of the group. The flushes of `node` may hold its last copy.

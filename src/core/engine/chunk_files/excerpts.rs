@@ -27,7 +27,7 @@ pub(super) struct ExcerptRead {
     /// Empty once the slices are being read.
     runs: Vec<ItemRun>,
     room: ExcerptRoom,
-    /// What this request has used, so that it ends however small the cache is. `None` is unreadable.
+    /// The request keeps its maps and pages, so it ends however small the cache is. `None` is unreadable.
     pub maps: SortedMap<ChunkId, Option<Arc<ChunkMap>>>,
     pub pages: SortedMap<PageId, Option<Arc<[Row]>>>,
     pieces: SortedMap<ChunkId, Vec<Piece>>,

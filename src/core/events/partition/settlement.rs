@@ -47,7 +47,7 @@ impl Partition {
             {
                 singly_until = results.len() + seqs.len();
                 if let Some(run) = group.acknowledge_run(place, member, (&settlement, seqs), moment, agenda) {
-                    run.for_each(|each| self.settled(&each));
+                    run.for_each(|event| self.settled(&event));
                     results.resize(singly_until, Settled::Done);
                     continue;
                 }
