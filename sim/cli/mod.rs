@@ -314,11 +314,6 @@ fn save_scenario(subject: &Subject, save: Option<&Path>) -> Result<(), String> {
     std::fs::write(path, text).map_err(|error| format!("--save {}: {error}", path.display()))
 }
 
-/// Returns the number of threads, by default one per core.
-pub(crate) fn jobs(asked: Option<u16>) -> usize {
-    asked.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from)
-}
-
 /// Prints the verdict of one run and, if it failed, its replay command.
 fn print_record(record: &Record, json: bool) {
     if json {

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use chronon_core::engine::FormatError;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{Hash, Protocol};
+pub use chronon_testbed::exit::{ALL_HELD, GAVE_UP, INVARIANT_BROKE, NO_PROGRESS, NOT_DETERMINISTIC, NOTHING_COMPARED, STOPPED, WRONG_USAGE};
 
 use crate::config::{Feature, RunConfig};
 use crate::oracle::{self, Counts, Oracle, Violation};
@@ -129,22 +130,6 @@ pub struct Unmet {
     pub what: String,
 }
 
-/// The exit status when all invariants held.
-pub const ALL_HELD: u8 = 0;
-/// The exit status for wrong usage and unreadable files.
-pub const WRONG_USAGE: u8 = 2;
-/// The exit status when a safety invariant was violated or another check failed.
-pub const INVARIANT_BROKE: u8 = 10;
-/// The exit status when the cluster made no progress and no fault explains it.
-pub const NO_PROGRESS: u8 = 11;
-/// The exit status after a panic or a halt.
-pub const STOPPED: u8 = 12;
-/// The exit status when two runs of one configuration differed.
-pub const NOT_DETERMINISTIC: u8 = 13;
-/// The exit status when nothing was checked, or a scenario's expectations were not met.
-pub const NOTHING_COMPARED: u8 = 14;
-/// The exit status when a limit was reached before there was a verdict.
-pub const GAVE_UP: u8 = 15;
 
 impl Cause {
     /// Returns the exit status for this failure.

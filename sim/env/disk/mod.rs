@@ -35,21 +35,6 @@ pub(crate) use limit::WriteLimit;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MICROSECOND, WorldTime};
 
-/// The latencies and the atomicity of a disk.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct DiskModel {
-    /// The number of bytes that a crash keeps or loses as a unit: 512 or 4096.
-    pub atomic_unit: usize,
-    /// Typical write latency in nanoseconds. The tail reaches 64 times this.
-    pub write_ns: u64,
-    /// Typical read latency in nanoseconds.
-    pub read_ns: u64,
-    /// Typical barrier latency after its writes have completed, in nanoseconds.
-    pub barrier_ns: u64,
-    /// Typical allocation latency in nanoseconds, excluding the transfer of its zeros.
-    pub allocate_ns: u64,
-}
-
 /// The way in which a read returns wrong data.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Misread {
@@ -70,18 +55,6 @@ impl Misread {
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(misread, _)| *misread == self);
         known.expect("every variant of this enum must be listed in its table of names").1
-    }
-}
-
-impl Default for DiskModel {
-    fn default() -> Self {
-        Self {
-            atomic_unit: 4096,
-            write_ns: 80 * MICROSECOND,
-            read_ns: 80 * MICROSECOND,
-            barrier_ns: 120 * MICROSECOND,
-            allocate_ns: 120 * MICROSECOND,
-        }
     }
 }
 

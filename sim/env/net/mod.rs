@@ -19,18 +19,6 @@ use crate::time::WorldTime;
 pub(crate) use raft::Label;
 pub use raft::RaftKind;
 
-/// The behaviour of links without an active fault.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct NetModel {
-    /// Typical delay in nanoseconds. Each link has its own, from 0.5 to 1.5 times this. The tail
-    /// reaches 64 times the link's delay.
-    pub delay_ns: u64,
-    /// The share of messages that are lost, in parts per million.
-    pub loss_ppm: u32,
-    /// The share of messages that are duplicated, in parts per million.
-    pub duplicate_ppm: u32,
-}
-
 /// One end of a link.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum Endpoint {
@@ -311,16 +299,6 @@ impl DropRule {
         }
         Ok(())
     }
-}
-
-/// The network's decision about one message.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Fate {
-    /// The arrival times of its zero, one or two copies.
-    pub arrivals: [Option<WorldTime>; 2],
-    /// A key that identifies this transmission regardless of other traffic, for further random
-    /// draws.
-    pub sending: u64,
 }
 
 /// The network.

@@ -100,51 +100,5 @@ impl Picture {
     }
 }
 
-/// Returns the page for these facts, packed columns and step texts.
-fn rendered(facts: &serde_json::Value, numbers: &str, tape: &Tape) -> String {
-    // Escape `<`, so that no string can close the surrounding script element.
-    let facts = facts.to_string().replace('<', "\\u003c");
-    let texts =
-        tape.pages().map(|page| format!("<script type=\"text/plain\" class=\"texts\">{page}</script>\n"));
-    filled(&[("facts", &facts), ("numbers", numbers), ("texts", &texts.collect::<String>())])
-}
-
-/// Fills in the page template, which has each `{{name}}` placeholder once.
-fn filled(data: &[(&str, &str)]) -> String {
-    let scripts = SCRIPTS.concat();
-    let mut page = String::new();
-    let mut rest = PAGE;
-    while let Some((before, behind)) = rest.split_once("{{") {
-        let (name, behind) = behind.split_once("}}").expect("every placeholder is closed");
-        page.push_str(before);
-        page.push_str(match name {
-            "style" => STYLE,
-            "scripts" => &scripts,
-            _ => data
-                .iter()
-                .find(|(known, _)| *known == name)
-                .map_or_else(|| panic!("{name}?"), |(_, text)| text),
-        });
-        rest = behind;
-    }
-    page + rest
-}
-
-/// Maximum number of steps in a report. A browser handles this many easily.
-const STEPS_MAX: u64 = 200_000;
-
-const PAGE: &str = include_str!("page/page.html");
-const STYLE: &str = include_str!("page/page.css");
-const SCRIPTS: [&str; 8] = [
-    include_str!("page/run.js"),
-    include_str!("page/filter.js"),
-    include_str!("page/pen.js"),
-    include_str!("page/lanes.js"),
-    include_str!("page/arrows.js"),
-    include_str!("page/overview.js"),
-    include_str!("page/panel.js"),
-    include_str!("page/main.js"),
-];
-
 #[cfg(test)]
 mod tests;

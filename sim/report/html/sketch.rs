@@ -1,115 +1,219 @@
-//! Builds the HTML report of a run that does not come from the simulator's world.
-//!
-//! A [`Sketch`] draws nodes that are not Chronon's: it has lanes, steps, messages and roles, but no
-//! groups and no ops. A [`ClusterSketch`] draws real Chronon nodes, from a recording.
+//! Draws Chronon nodes that ran outside the simulator, with the recorder of simulated runs.
 
-mod cluster;
-
-use std::collections::VecDeque;
+use std::fmt::Display;
 use std::hash::Hash;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::engine::DiskOpId;
+use chronon_core::node::{Effect, GroupStatus, Input, Message, NodeStatus};
+use chronon_core::types::{GroupId, NodeId, Now};
 use serde_json::{Value, json};
 
-pub(crate) use super::bands::BandKind;
-use super::bands::Bands;
-use super::columns::NONE;
-pub(crate) use super::facts::STORY_MAX;
-use super::facts::columns_of;
-use super::tape::{About, Step, Tape};
-pub(crate) use cluster::{ClusterSketch, abridged_text};
+use crate::config::RunConfig;
+use crate::oracle::{Observed, Oracle as _};
+use crate::report::html::abridged::abridged;
+use crate::report::html::bands::BandKind;
+use crate::report::html::columns::NONE;
+use crate::report::html::facts::columns_of;
+use crate::report::html::recorder::Recorder;
+use crate::report::html::rendered;
+use crate::report::html::tape::{About, Step};
+use crate::time::WorldTime;
+use crate::words::Words;
 
-/// Maximum number of steps in a report.
-pub(crate) const STEPS_MAX: u64 = super::STEPS_MAX;
-
-/// A recording in progress. Times are nanoseconds, and the lanes of nodes come first.
-#[derive(Default)]
-pub(crate) struct Sketch {
-    /// True while steps and messages are left out. Bands are always recorded.
+/// A drawing in progress. Times are nanoseconds and must not decrease.
+pub(crate) struct ClusterSketch {
+    /// True while steps and messages are left out. Roles are always recorded.
     pub(crate) is_skipping: bool,
-    tape: Tape,
-    bands: Bands,
-    /// The syncs in flight on each lane, oldest first.
-    syncs: SortedMap<u32, VecDeque<DiskOpId>>,
-    sync_count: u64,
+    recorder: Recorder,
+    /// The latest status of each replica, by lane and group.
+    replicas: SortedMap<(u32, GroupId), GroupStatus>,
+    has_node_steps: bool,
+    /// The number of unanswered requests of each lane and group.
+    waiting: SortedMap<(u32, u32), usize>,
 }
 
-impl Sketch {
-    /// Adds a step. It receives the message that was sent with the identity `came`, if one was.
-    pub(crate) fn step(&mut self, at: u64, lane: u32, kind: &str, came: impl Hash, text: &str) {
-        if !self.is_skipping {
-            let (kind, came) = (self.tape.kind(kind), self.tape.sending_of(came));
-            self.tape.step(Step { at, lane, kind, about: About::default(), came }, text);
-        }
+/// Formats a value in trace notation, with long hashes and payloads cut.
+pub(crate) fn abridged_text(value: &impl Display) -> String {
+    abridged(value)
+}
+
+impl ClusterSketch {
+    /// Returns a group's id in the page. There, 0 means all groups, so group 0 needs another id.
+    pub(crate) fn id_of(group: GroupId) -> u32 {
+        if group.get() == 0 { GROUP_ZERO } else { group.get() }
     }
 
-    /// Adds a line to the text of the last step.
-    pub(crate) fn line(&mut self, line: &str) {
+    /// `nodes` must ascend and include every sender of a message. They get the first lanes.
+    pub(crate) fn new(nodes: Vec<NodeId>) -> Self {
+        // The recorder reads only the nodes and the clients of a configuration.
+        let config = RunConfig { nodes, ..RunConfig::default() };
+        let (recorder, replicas, waiting) =
+            (Recorder::new(&config, 0, Words::none()), SortedMap::new(), SortedMap::new());
+        Self { is_skipping: false, recorder, replicas, has_node_steps: false, waiting }
+    }
+
+    pub(crate) fn start(&mut self, at: u64, lane: u32, text: &str) {
+        self.lose_sight(at, lane);
+        self.recorder.record().bands.start(at, lane);
+        self.other_step(at, lane, "start", 0, || (text.to_owned(), Vec::new()));
+    }
+
+    /// Shows a node as down from now on.
+    pub(crate) fn stop(&mut self, at: u64, lane: u32, kind: &str, text: &str) {
+        self.recorder.record().bands.stop(at, lane);
+        self.other_step(at, lane, kind, 0, || (text.to_owned(), Vec::new()));
+    }
+
+    /// Ends the bands of a node whose state is unknown from now on.
+    pub(crate) fn lose_sight(&mut self, at: u64, lane: u32) {
+        let mut record = self.recorder.record();
+        for ((_, group), _) in self.replicas.remove_where(|(of, _), _| *of == lane) {
+            record.bands.end(at, (lane, Self::id_of(group)));
+        }
+        record.bands.end(at, (lane, 0));
+    }
+
+    /// Adds a step of a node, which has no `status` after a panic. Returns the replicas that have
+    /// entered a role or a view.
+    pub(crate) fn node_step(
+        &mut self,
+        at: u64,
+        node: NodeId,
+        input: &Input,
+        effects: &[Effect],
+        status: Option<&NodeStatus>,
+    ) -> Vec<GroupStatus> {
+        let lane = self.recorder.record().lane(node);
+        if !self.is_skipping && !std::mem::replace(&mut self.has_node_steps, true) {
+            let mut record = self.recorder.record();
+            self.replicas.iter().for_each(|((lane, _), status)| record.tape.change(*lane, drawn(status)));
+        }
         if !self.is_skipping {
-            self.tape.add_line(line);
+            if let Input::Disk(done) = input {
+                self.observe(at, &Observed::DiskCompleted { node, done });
+            }
+            self.observe(at, &Observed::Input { node, boot: 0, now: Now::default(), input });
+            if let Some((step, group)) = self.recorder.record().tape.steps.last_mut().zip(group_of(input)) {
+                step.about.group = Self::id_of(group);
+            }
+        }
+        let Some(status) = status else { return Vec::new() };
+        let (mut changed, mut entered) = (Vec::new(), Vec::new());
+        for new in &status.groups {
+            let old = self.replicas.insert((lane, new.group), *new);
+            changed.extend((old != Some(*new)).then(|| drawn(new)));
+            entered
+                .extend(old.is_none_or(|old| (old.role, old.view) != (new.role, new.view)).then_some(*new));
+        }
+        if self.is_skipping {
+            self.recorder.record().bands.stepped(at, lane, status.phase, &changed);
+            return entered;
+        }
+        self.observe(at, &Observed::Step { node, effects, status, changed: &changed });
+        let is_sent = |effect: &&Effect| matches!(effect, Effect::Send { .. });
+        let sent = effects.iter().rev().filter(is_sent);
+        for (effect, sending) in sent.zip(self.recorder.record().tape.sendings.iter_mut().rev()) {
+            if let Effect::Send { message: Message::Group { group, .. }, .. } = effect {
+                sending.about.group = Self::id_of(*group);
+            }
+        }
+        for effect in effects {
+            if let Effect::Disk(op) = effect {
+                self.observe(at, &Observed::DiskSubmitted { node, op });
+            }
+        }
+        entered
+    }
+
+    /// Adds any other step. `texts` returns its input and its effects.
+    pub(crate) fn other_step(
+        &mut self,
+        at: u64,
+        lane: u32,
+        kind: &str,
+        group: u32,
+        texts: impl FnOnce() -> (String, Vec<String>),
+    ) {
+        if !self.is_skipping {
+            let (tape, (input, effects)) = (&mut self.recorder.record().tape, texts());
+            let (kind, about) = (tape.kind(kind), About { group, ..About::default() });
+            tape.step(Step { at, lane, kind, about, came: NONE }, &input);
+            effects.iter().for_each(|effect| tape.add_line(effect));
         }
     }
 
     /// Adds a message that the last step sends.
-    pub(crate) fn send(&mut self, to: Option<u32>, kind: &str, identity: impl Hash) {
+    pub(crate) fn send(&mut self, to: Option<u32>, kind: &str, group: u32, identity: impl Hash) {
         if !self.is_skipping {
-            self.tape.send(to.unwrap_or(NONE), kind, About::default(), identity);
+            let about = About { group, ..About::default() };
+            self.recorder.record().tape.send(to.unwrap_or(NONE), kind, about, identity);
         }
     }
 
-    pub(crate) fn start(&mut self, at: u64, lane: u32) {
-        self.bands.end(at, (lane, 0));
-    }
-
-    pub(crate) fn stop(&mut self, at: u64, lane: u32, loses_power: bool) {
-        self.syncs.remove(&lane);
-        if loses_power { self.bands.crash(at, lane) } else { self.bands.stop(at, lane) }
-    }
-
-    pub(crate) fn role(&mut self, at: u64, lane: u32, role: BandKind, term: u64) {
-        self.bands.enter_state(at, (lane, GROUP), role, term);
-    }
-
-    pub(crate) fn wrote(&mut self, at: u64, lane: u32) {
-        self.bands.wrote(at, lane);
-    }
-
-    pub(crate) fn syncs(&mut self, lane: u32) {
-        self.sync_count += 1;
-        self.syncs.entry(lane).or_default().push_back(DiskOpId(self.sync_count));
-        self.bands.barrier(lane, DiskOpId(self.sync_count));
-    }
-
-    /// Completes the oldest sync of a lane.
-    pub(crate) fn synced(&mut self, at: u64, lane: u32) {
-        if let Some(id) = self.syncs.get_mut(&lane).and_then(VecDeque::pop_front) {
-            self.bands.completed(at, lane, id);
+    /// Makes the last step the arrival of the message that was sent with `identity`, if one was.
+    pub(crate) fn receive(&mut self, identity: impl Hash) {
+        let tape = &mut self.recorder.record().tape;
+        let came = tape.sending_of(identity);
+        if let Some(step) = tape.steps.last_mut() {
+            step.came = came;
         }
     }
 
-    pub(crate) fn waits(&mut self, at: u64, lane: u32, request: u64) {
-        self.bands.asks(at, (lane, GROUP), request);
+    /// Counts a request of a lane. The lane has a band while any request to the group is open.
+    pub(crate) fn waits(&mut self, at: u64, lane: u32, group: u32) {
+        let count = self.waiting.entry((lane, group)).or_default();
+        *count += 1;
+        if *count == 1 && !self.is_skipping {
+            self.recorder.record().bands.asks(at, (lane, group), operation(lane, group));
+        }
     }
 
-    pub(crate) fn stops_waiting(&mut self, at: u64, request: u64, how: BandKind) {
-        self.bands.settles(at, request, how);
+    pub(crate) fn stops_waiting(&mut self, at: u64, lane: u32, group: u32) {
+        let count = self.waiting.entry((lane, group)).or_default();
+        *count -= 1;
+        if *count == 0 {
+            self.recorder.record().bands.settles(at, operation(lane, group), BandKind::Waiting);
+        }
     }
 
     /// Renders the page. `facts` describes the run, and gets the members that describe the drawing.
-    pub(crate) fn page(mut self, end: u64, mut facts: Value) -> String {
-        self.bands.finish(end);
-        let (columns, numbers) = columns_of(&self.tape, &self.bands.over).packed();
-        facts["guest"] = json!(true);
+    pub(crate) fn page(self, end: u64, mut facts: Value) -> String {
+        let mut record = self.recorder.record();
+        record.bands.finish(end);
+        let (columns, numbers) = columns_of(&record.tape, &record.bands.over).packed();
         facts["end"] = json!(end);
-        facts["groups"] = json!([{ "id": GROUP }]);
         facts["events"] = json!([]);
-        facts["kinds"] = json!(self.tape.words);
+        facts["kinds"] = json!(record.tape.words);
         facts["bands"] = json!(BandKind::WORDS);
         facts["columns"] = json!(columns);
-        super::rendered(&facts, &numbers, &self.tape)
+        rendered(&facts, &numbers, &record.tape)
+    }
+
+    fn observe(&mut self, at: u64, seen: &Observed<'_>) {
+        self.recorder.observe(WorldTime::from_nanos(at), seen, &mut Vec::new());
     }
 }
 
-/// The one group to which all roles and requests belong.
-const GROUP: u32 = 1;
+fn drawn(status: &GroupStatus) -> GroupStatus {
+    GroupStatus { group: GroupId::new(ClusterSketch::id_of(status.group)), ..*status }
+}
+
+fn group_of(input: &Input) -> Option<GroupId> {
+    match input {
+        Input::Message { message: Message::Group { group, .. }, .. }
+        | Input::SideEffectDone { group, .. }
+        | Input::LookUp { group, .. } => Some(*group),
+        Input::Client { request, .. } => Some(request.group),
+        Input::Query { query, .. } => Some(query.group),
+        Input::Work { work, .. } => Some(work.group),
+        Input::Order { order, .. } => Some(order.group),
+        Input::Message { .. } | Input::Disk(_) | Input::Timeout | Input::Leave => None,
+    }
+}
+
+fn operation(lane: u32, group: u32) -> u64 {
+    u64::from(lane) << 32 | u64::from(group)
+}
+
+/// The id of group 0 in the page. The page's script has the same constant.
+const GROUP_ZERO: u32 = 0xffff_fffe;

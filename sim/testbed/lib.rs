@@ -1,0 +1,38 @@
+//! Deterministic simulation testing for your own code. One seed determines a whole run, with its
+//! faults. A failing run is shrunk to a small, editable file, explained and drawn.
+//!
+//! This crate does not depend on Chronon's database. `chronon-sim` simulates the database with it.
+//!
+//! | Purpose | Modules |
+//! |---|---|
+//! | Test a sans-IO protocol | [`process`] |
+//! | Check a history | [`checker`] |
+//! | Building blocks | [`random`], [`time`], [`panics`], [`units`], [`exit`] |
+//!
+//! Modules that this documentation hides are shared with `chronon-sim`, and are unstable.
+
+// Lets the tests compile an example as a module.
+#[cfg(test)]
+extern crate self as chronon_testbed;
+
+// This comes first, because its macros replace `println!` and `eprintln!` in all later modules.
+#[doc(hidden)]
+#[macro_use]
+pub mod terminal;
+
+#[doc(hidden)]
+pub mod agenda;
+#[doc(hidden)]
+pub mod check;
+pub mod checker;
+pub mod env;
+pub mod exit;
+#[doc(hidden)]
+pub mod page;
+pub mod panics;
+pub mod process;
+pub mod random;
+pub mod time;
+#[doc(hidden)]
+pub mod toml_reader;
+pub mod units;

@@ -1,0 +1,140 @@
+//! The entry point for tests: draws, reads, runs and shrinks the scenarios of one guest.
+
+use super::guest::Process;
+use super::scenario::{InvalidInput, Profile, Scenario, one_of};
+use super::shrink::{Shrinker, Shrunk};
+use super::trace::Detail;
+use super::verdict::Report;
+use super::world;
+use crate::checker::MODELS;
+use crate::exit::{INVARIANT_BROKE, NO_PROGRESS, STOPPED};
+use crate::panics;
+
+/// The simulator for one [`Process`].
+#[derive(Clone, Debug)]
+pub struct Testbed {
+    profile: Profile,
+    pub(super) run_once: fn(&Scenario, Detail) -> Report,
+    /// The options that are forced on or off.
+    forced: Vec<(String, bool)>,
+    ignored: Vec<String>,
+}
+
+impl Testbed {
+    /// Creates the simulator for `P`.
+    ///
+    /// # Errors
+    /// If a constant of `P` is outside its limits, or names an unknown model or fault.
+    pub fn new<P: Process>() -> Result<Self, InvalidInput> {
+        let profile = Profile {
+            nodes: P::NODES,
+            faults: P::FAULTS,
+            options: P::OPTIONS,
+            invariants: P::invariants().iter().map(|invariant| invariant.name).collect(),
+            length: P::LENGTH,
+            call: P::call,
+        };
+        profile.validate().map_err(InvalidInput)?;
+        P::MODEL.map_or(Ok(()), |model| one_of("model", model, &MODELS)).map_err(InvalidInput)?;
+        Ok(Self { profile, run_once: world::run::<P>, forced: Vec::new(), ignored: Vec::new() })
+    }
+
+    /// Turns an option on or off in every scenario that this testbed draws or reads.
+    ///
+    /// # Errors
+    /// If the process has no such option, or it is already forced the other way.
+    pub fn with_option(mut self, name: &str, is_on: bool) -> Result<Self, InvalidInput> {
+        one_of("option", name, self.profile.options).map_err(InvalidInput)?;
+        if self.forced.contains(&(name.to_owned(), !is_on)) {
+            return Err(InvalidInput(format!("the option `{name}` is turned both on and off; choose one")));
+        }
+        self.forced.push((name.to_owned(), is_on));
+        Ok(self)
+    }
+
+    /// Turns one of the process's invariants off in every scenario that this testbed draws or
+    /// reads, so that a known failure does not hide others.
+    ///
+    /// # Errors
+    /// If the process has no such invariant.
+    pub fn ignoring(mut self, invariant: &str) -> Result<Self, InvalidInput> {
+        one_of("invariant", invariant, &self.profile.invariants).map_err(InvalidInput)?;
+        self.ignored.push(invariant.to_owned());
+        Ok(self)
+    }
+
+    /// Draws the scenario of `seed`.
+    ///
+    /// # Errors
+    /// If [`Process::call`] panics.
+    pub fn draw(&self, seed: u64) -> Result<Scenario, InvalidInput> {
+        let mut drawn = None;
+        panics::catch(|| drawn = Some(Scenario::drawn(&self.profile, seed)))
+            .map_err(|caught| InvalidInput(format!("seed {seed}: Process::call {}", caught.message)))?;
+        Ok(self.adjusted(drawn.expect("the draw has returned")))
+    }
+
+    /// Reads the text of a scenario file.
+    ///
+    /// # Errors
+    /// If the text is not a valid scenario for this process.
+    pub fn parse(&self, text: &str) -> Result<Scenario, InvalidInput> {
+        Scenario::parse(&self.profile, text).map(|scenario| self.adjusted(scenario)).map_err(InvalidInput)
+    }
+
+    /// Runs a scenario. A failing run is repeated, because nondeterminism may be its cause.
+    pub fn run(&self, scenario: &Scenario) -> Report {
+        self.run_with(scenario, Detail::Steps, false)
+    }
+
+    /// Runs a scenario twice, and fails it if the runs differ.
+    pub fn run_twice(&self, scenario: &Scenario) -> Report {
+        self.run_with(scenario, Detail::Steps, true)
+    }
+
+    pub(super) fn run_with(&self, scenario: &Scenario, detail: Detail, twice: bool) -> Report {
+        let report = (self.run_once)(scenario, detail);
+        if twice || report.failure.is_some() {
+            return report.compared_with(&(self.run_once)(scenario, detail));
+        }
+        report
+    }
+
+    /// Reduces a failing scenario until no reduction works or `is_stopped` returns true.
+    ///
+    /// # Errors
+    /// If the scenario passes, or fails without a violation, stall or panic.
+    pub fn shrink(&self, scenario: &Scenario, is_stopped: &dyn Fn() -> bool) -> Result<Shrunk, InvalidInput> {
+        let Some(failure) = self.run(scenario).failure else {
+            return Err(InvalidInput("the run does not fail: there is nothing to shrink".to_owned()));
+        };
+        if ![INVARIANT_BROKE, NO_PROGRESS, STOPPED].contains(&failure.exit) {
+            return Err(InvalidInput(format!("{failure}; this kind of failure cannot be shrunk")));
+        }
+        // A forced option stays, although the failure may not need it.
+        let is_allowed = |candidate: &Scenario| {
+            let lost = |(name, _): &(String, bool)| {
+                scenario.options.contains(name) != candidate.options.contains(name)
+            };
+            !self.forced.iter().any(lost)
+        };
+        let run = &|candidate: &Scenario| {
+            is_allowed(candidate).then(|| (self.run_once)(candidate, Detail::Steps).failure).flatten()
+        };
+        let best = Shrunk { scenario: scenario.clone(), failure, tried: 0, finished: false };
+        Ok(Shrinker { run, is_stopped, sizes: self.profile.nodes, best }.shrink())
+    }
+
+    fn adjusted(&self, mut scenario: Scenario) -> Scenario {
+        for (name, is_on) in &self.forced {
+            scenario.options.retain(|option| option != name);
+            scenario.options.extend(is_on.then(|| name.clone()));
+        }
+        for name in &self.ignored {
+            if !scenario.ignored.contains(name) {
+                scenario.ignored.push(name.clone());
+            }
+        }
+        scenario
+    }
+}

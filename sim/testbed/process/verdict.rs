@@ -1,0 +1,123 @@
+//! The result of a run, and the wording of its failures.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::trace::{Step, hash_of, line_of};
+use crate::exit::{ALL_HELD, GAVE_UP, NOT_DETERMINISTIC, STOPPED};
+use crate::panics::Caught;
+use crate::time::WorldTime;
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// The failure, or `None` if the run passed.
+    pub failure: Option<Failure>,
+    /// Number of requests that took effect and were answered in time.
+    pub answered: u64,
+    /// The trace. It ends at the failure.
+    pub(super) steps: Vec<Step>,
+}
+
+/// The reason why a run failed.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Failure {
+    /// The name of an invariant, such as `Linearizable` or `Heals`, or a word such as `panic`.
+    pub kind: &'static str,
+    /// The exit status of the commands.
+    pub exit: u8,
+    /// The simulated time.
+    pub at: Duration,
+    /// The node that failed, if it is known.
+    pub node: Option<u64>,
+    /// The observation, as a sentence.
+    pub what: String,
+    /// The statement of the violated invariant.
+    pub(super) promise: Option<&'static str>,
+    /// The file and line of a panic.
+    pub(super) site: String,
+    /// The ids of the requests that show the failure, and a diagram of them.
+    pub(super) requests: Vec<u64>,
+    pub(super) diagram: String,
+}
+
+impl Report {
+    /// Returns the exit status for this run.
+    pub fn exit_code(&self) -> u8 {
+        self.failure.as_ref().map_or(ALL_HELD, |failure| failure.exit)
+    }
+
+    /// Returns the trace, one line for each step up to the failure.
+    pub fn trace(&self) -> impl Iterator<Item = String> {
+        self.steps.iter().map(Step::to_string)
+    }
+
+    pub(super) fn hash(&self) -> u64 {
+        hash_of(&self.steps)
+    }
+
+    /// Returns the time at which the run ended or failed.
+    pub(super) fn end_ns(&self) -> u64 {
+        let last_ns = self.steps.last().map_or(0, |step| step.at_ns);
+        self.failure.as_ref().map_or(last_ns, Failure::at_ns)
+    }
+
+    /// Fails this run if `again`, a second run of its scenario, differs from it.
+    pub(super) fn compared_with(mut self, again: &Self) -> Self {
+        let same = self.steps.iter().zip(&again.steps).take_while(|(one, other)| one == other).count();
+        let (one, other) = (self.steps.get(same), again.steps.get(same));
+        let (at_ns, what) = match one.or(other) {
+            Some(step) => {
+                let [one, other] =
+                    [one, other].map(|step| step.map_or("it ends".to_owned(), Step::to_string));
+                (
+                    step.at_ns,
+                    format!("two runs differ at step {}. One has: {one}. The other: {other}", same + 1),
+                )
+            }
+            None if self.failure == again.failure => return self,
+            None => {
+                let [one, other] = [&self.failure, &again.failure]
+                    .map(|failure| failure.as_ref().map_or("it passes".to_owned(), Failure::to_string));
+                (self.end_ns(), format!("two runs end differently. One has: {one}. The other: {other}"))
+            }
+        };
+        self.steps.truncate(same + 1);
+        self.failure = Some(Failure::new("not deterministic", NOT_DETERMINISTIC, at_ns, what));
+        self
+    }
+}
+
+impl Failure {
+    pub(super) fn new(kind: &'static str, exit: u8, at_ns: u64, what: String) -> Self {
+        let (at, site, diagram) = (Duration::from_nanos(at_ns), String::new(), String::new());
+        Self { kind, exit, at, node: None, what, promise: None, site, requests: Vec::new(), diagram }
+    }
+
+    pub(super) fn panic(caught: Caught, at_ns: u64, node: Option<u64>) -> Self {
+        Self { node, site: caught.site, ..Self::new("panic", STOPPED, at_ns, line_of(&caught.message)) }
+    }
+
+    pub(super) fn gave_up(at_ns: u64, what: String) -> Self {
+        Self::new("gave up", GAVE_UP, at_ns, what)
+    }
+
+    /// Returns true if both failures violate the same invariant, or panic at the same line.
+    pub fn is_like(&self, other: &Self) -> bool {
+        (self.kind, self.exit, &self.site) == (other.kind, other.exit, &other.site)
+    }
+
+    pub(super) fn at_ns(&self) -> u64 {
+        self.at.as_nanos() as u64
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", WorldTime::from_nanos(self.at_ns()), self.kind)?;
+        self.node.map_or(Ok(()), |node| write!(f, ", node {node}"))?;
+        write!(f, ": {}", self.what)
+    }
+}
