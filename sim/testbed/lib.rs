@@ -27,6 +27,7 @@ pub mod check;
 pub mod checker;
 pub mod env;
 pub mod exit;
+pub mod files;
 #[doc(hidden)]
 pub mod page;
 pub mod panics;
