@@ -36,6 +36,7 @@ pub use models::operations::{LogOp, QueueOp, RegisterOp, TextOp, UNSET};
 pub use models::queue::Queue;
 pub use models::register::Register;
 pub use models::text::Text;
+pub(crate) use named::check_model;
 pub(crate) use named::check_register;
 pub use named::{CheckError, MODELS, Verdict, Violation, check};
 pub use value::Value;

@@ -107,6 +107,18 @@ pub(crate) fn check_register(
     by_key(history, limits, &Register, Numbers { initial: initial.clone(), ..Numbers::default() }, register)
 }
 
+/// Checks `history` against any model. `translate` returns `None` for an operation to leave out.
+pub(crate) fn check_model<M: Model>(
+    model: &M,
+    translate: impl Fn(&Operation) -> Result<Option<M::Op>, String>,
+    history: &History,
+    limits: Limits,
+) -> Result<Verdict, CheckError> {
+    by_key(history, limits, model, Numbers::default(), |operation, _| {
+        translate(operation).or_else(|what| wrong(Part::F, what))
+    })
+}
+
 /// Checks each key separately. A violation takes precedence over giving up.
 fn by_key<M: Model>(
     history: &History,
@@ -192,7 +204,12 @@ impl Numbers {
     /// Formats the value with this number.
     fn name(&self, number: u32) -> String {
         let known = self.numbers.iter().find(|(_, known)| **known == number);
-        known.map_or(&self.initial, |(value, _)| value).to_string()
+        match known {
+            Some((value, _)) => value.to_string(),
+            None if number == UNSET => self.initial.to_string(),
+            // The caller of `check_model` numbers its own values.
+            None => number.to_string(),
+        }
     }
 }
 

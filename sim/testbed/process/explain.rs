@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::causes::chain;
 use super::scenario::Scenario;
 use super::testbed::Testbed;
 use super::trace::{Detail, Event, Output, Step};
@@ -24,6 +25,7 @@ pub(super) fn timeline(scenario: &Scenario, report: &Report) -> Vec<(u64, String
     for step in &report.steps {
         let is_told = match &step.event {
             Event::Fault(_) | Event::Healed => true,
+            Event::Reset { .. } | Event::SyncFailed(_) => is_small,
             Event::Start => step.at_ns > 0,
             Event::Asks { id, .. } | Event::GivesUp { id } => matters(id),
             Event::Message { is_repeat, .. } => *is_repeat && is_small,
@@ -65,7 +67,7 @@ impl Explanation {
         let (mut causes, mut parts, mut untried) = (Vec::new(), Vec::new(), 0);
         if let Some(failure) = &report.failure {
             if failure.node.is_some() {
-                causes = chain(&report.steps);
+                causes = chain(testbed, scenario, &report);
             }
             // Removals prove nothing about a run that does not repeat.
             if failure.exit != crate::exit::NOT_DETERMINISTIC {
@@ -107,27 +109,6 @@ fn last_state(steps: &[Step], node: u64) -> Option<String> {
     }
 }
 
-/// Follows the last step back through messages and syncs.
-fn chain(steps: &[Step]) -> Vec<String> {
-    let cause = |index: &usize| match &steps[*index].event {
-        Event::Message { sent, .. } => Some(sent.place.0),
-        Event::Synced(token) => steps[..*index].iter().rposition(|step| {
-            step.node == steps[*index].node && step.outputs.contains(&Output::Sync(*token))
-        }),
-        _ => None,
-    };
-    let chain: Vec<usize> =
-        std::iter::successors(steps.len().checked_sub(1), cause).take(CAUSES_MAX).collect();
-    let line = |step: &Step| format!("{} {}", WorldTime::from_nanos(step.at_ns), step.headline());
-    let effects = steps.last().into_iter().flat_map(|step| &step.outputs).take(CAUSES_MAX);
-    chain
-        .iter()
-        .rev()
-        .map(|index| line(&steps[*index]))
-        .chain(effects.map(|output| format!("  -> {output}")))
-        .collect()
-}
-
 /// Runs the scenario without each of its parts. Also returns the number of parts left untried.
 fn needs(testbed: &Testbed, scenario: &Scenario, failure: &Failure) -> (Vec<(String, bool)>, usize) {
     let (mut parts, mut untried) = (Vec::new(), 0);
@@ -138,7 +119,7 @@ fn needs(testbed: &Testbed, scenario: &Scenario, failure: &Failure) -> (Vec<(Str
         }
         let mut smaller = scenario.clone();
         remove(&mut smaller);
-        let other = (testbed.run_once)(&smaller, Detail::Steps).failure;
+        let other = testbed.run_once(&smaller, Detail::Steps).failure;
         parts.push((part, !other.is_some_and(|other| other.is_like(failure))));
     };
     for (index, option) in scenario.options.iter().enumerate() {
@@ -168,5 +149,4 @@ fn needs(testbed: &Testbed, scenario: &Scenario, failure: &Failure) -> (Vec<(Str
 
 const SMALL_PARTS_MAX: usize = 30;
 const TIMELINE_LINES_MAX: usize = 60;
-const CAUSES_MAX: usize = 8;
 const PARTS_MAX: usize = 60;

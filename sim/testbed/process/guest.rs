@@ -1,9 +1,12 @@
 //! The [`Process`] trait, which a protocol implements to run in the simulator.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::history_check::HistoryCheck;
 use super::io::{Boot, Call, Effects, Input, Now};
+use super::settings::{Links, Liveness, Settings};
 use crate::checker::Value;
 use crate::random::Draw;
 
@@ -28,8 +31,14 @@ pub trait Process: Sized {
     /// clients' timeout and the time to heal scale with it. Choose about 50 election timeouts.
     const LENGTH: Duration = Duration::from_secs(10);
 
+    /// Changes the settings that have no constant, such as the kind of links.
+    fn configure(_settings: &mut Settings) {}
+
     /// Starts a node, for the first time or after a crash.
     fn start(boot: &Boot<'_>) -> Self;
+
+    /// Runs directly after [`Self::start`], for the effects of a start.
+    fn started(&mut self, _now: Now, _effects: &mut Effects<Self::Message>) {}
 
     /// Handles one input.
     fn step(&mut self, now: Now, input: Input<Self::Message>, effects: &mut Effects<Self::Message>);
@@ -73,6 +82,31 @@ pub trait Process: Sized {
     /// Describes the node's state in one line, for traces and explanations.
     fn state(&self) -> String {
         String::new()
+    }
+}
+
+impl Settings {
+    /// Returns the settings that `P` declares.
+    pub fn of<P: Process>() -> Self {
+        let call: fn(u64, &mut Draw) -> Option<Call> = P::call;
+        let mut settings = Self {
+            nodes: P::NODES.to_vec(),
+            faults: P::FAULTS.to_vec(),
+            aimed_faults: false,
+            options: P::OPTIONS.to_vec(),
+            marks: Vec::new(),
+            length: P::LENGTH,
+            links: Links::Unordered,
+            requests: vec![40, 150, 400],
+            call: Arc::new(call),
+            final_call: None,
+            check: P::MODEL.map(HistoryCheck::named),
+            liveness: Liveness::Cluster,
+            is_repeatable: true,
+            context: None,
+        };
+        P::configure(&mut settings);
+        settings
     }
 }
 
@@ -127,6 +161,7 @@ impl<P> fmt::Debug for Invariant<P> {
     }
 }
 
-/// Every kind of fault except `corrupt`, which few protocols are designed to survive.
+/// Every kind of fault except `corrupt` and `io_error`, which few protocols are designed to survive.
+/// On ordered links, `repeat` stands for `reset`.
 pub const USUAL_FAULTS: &[&str] =
     &["crash", "kill", "pause", "stall", "partition", "cut", "delay", "loss", "repeat", "clock_jump"];

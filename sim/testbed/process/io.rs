@@ -1,9 +1,13 @@
 //! The inputs and effects of a process.
 
+use std::any::Any;
 use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::checker::Value;
+use crate::exit::STOPPED;
 use crate::random::Draw;
 
 /// The size of each node's disk. A new disk holds zeros.
@@ -31,12 +35,44 @@ pub struct Boot<'a> {
     pub entropy: Draw,
     /// The time of the start.
     pub now: Now,
+    /// The number of this node's starts, including this one.
+    pub starts: u64,
+    /// True if the node has lost power since its previous start.
+    pub lost_power: bool,
+    pub(super) context: AssertUnwindSafe<Option<&'a (dyn Any + Send + Sync)>>,
+    pub(super) devices: &'a Devices,
     pub(super) disk: &'a [u8],
     pub(super) options: &'a [String],
     pub(super) declared: &'a [&'a str],
 }
 
+/// The values of [`Boot::device`] for one node.
+pub(super) type Devices = Mutex<Vec<Box<dyn Any + Send>>>;
+
 impl Boot<'_> {
+    /// Returns the end of the furthest write to the disk, even if a crash lost that write. All later
+    /// bytes are zeros.
+    pub fn disk_len(&self) -> usize {
+        self.disk.len()
+    }
+
+    /// Returns the value of `Settings::context`, if it is a `T`.
+    pub fn context<T: Any>(&self) -> Option<&T> {
+        self.context.0?.downcast_ref()
+    }
+
+    /// Returns a handle to hardware that the guest simulates itself. `create` runs once for each
+    /// node, run and type, and later starts get a clone of its result.
+    pub fn device<T: Any + Clone + Send>(&self, create: impl FnOnce() -> T) -> T {
+        let devices = || self.devices.lock().expect("a panic ends the run");
+        if let Some(device) = devices().iter().find_map(|device| device.downcast_ref::<T>()) {
+            return device.clone();
+        }
+        let device = create();
+        devices().push(Box::new(device.clone()));
+        device
+    }
+
     /// Reads the disk. Bytes that were never written are zeros.
     ///
     /// # Panics
@@ -67,12 +103,19 @@ impl Boot<'_> {
 pub enum Input<M> {
     /// The deadline has passed.
     Timeout,
-    /// A message from the node with this id. Messages may be lost, reordered and repeated.
+    /// A message from the node with this id. Unless the links are ordered, messages may be lost,
+    /// reordered and repeated.
     Message(u64, M),
     /// The [`Effects::sync`] with this token has completed. Syncs complete in order.
     Synced(u64),
     /// A client's request, with an id that is unique in the run. A request arrives at most once.
     Request(u64, Call),
+    /// On ordered links, the connection to the node with this id has broken. The last messages in
+    /// each direction may be lost. Messages from now on use a new connection.
+    Reset(u64),
+    /// Under the fault `io_error`, the sync with this token has failed. Its writes stay readable
+    /// until a power loss, but a later sync need not make them durable.
+    SyncFailed(u64),
 }
 
 /// An operation that a client asks for, in the terms of the model.
@@ -123,6 +166,9 @@ pub(super) enum Effect<M> {
     Reply(u64, Result<Value, String>),
     Write(u64, Vec<u8>),
     Sync(u64),
+    Note(String),
+    Stop { loses_power: bool, down_for: Duration },
+    Fail { kind: &'static str, exit: u8, what: String, detail: String },
 }
 
 impl<M> Effects<M> {
@@ -171,6 +217,32 @@ impl<M> Effects<M> {
     /// Makes all earlier writes durable. [`Input::Synced`] then returns `token`.
     pub fn sync(&mut self, token: u64) {
         self.list.push(Effect::Sync(token));
+    }
+
+    /// Adds a line to the trace.
+    pub fn note(&mut self, text: &str) {
+        self.list.push(Effect::Note(text.to_owned()));
+    }
+
+    /// Cuts this node's power, and starts it again after `down_for`. Later effects are dropped.
+    pub fn crash(&mut self, down_for: Duration) {
+        self.list.push(Effect::Stop { loses_power: true, down_for });
+    }
+
+    /// Like [`Self::crash`], but only the process ends. Unsynced writes stay readable.
+    pub fn exit(&mut self, down_for: Duration) {
+        self.list.push(Effect::Stop { loses_power: false, down_for });
+    }
+
+    /// Fails the run with the exit status of a panic. `kind` names the failure, and `what` says what
+    /// the node saw.
+    pub fn fail(&mut self, kind: &'static str, what: &str) {
+        self.fail_with(kind, STOPPED, what.to_owned(), String::new());
+    }
+
+    /// Fails the run. The lines of `detail` follow the verdict, and may differ between runs.
+    pub(crate) fn fail_with(&mut self, kind: &'static str, exit: u8, what: String, detail: String) {
+        self.list.push(Effect::Fail { kind, exit, what, detail });
     }
 }
 

@@ -9,12 +9,17 @@
 //! seed or file -> scenario -> world -> trace, history -> verdict -> shrink, explain, page
 //! ```
 
+mod causes;
 mod cli;
 mod explain;
 mod guest;
+mod history_check;
 mod io;
+mod log;
+mod marks;
 mod page;
 mod scenario;
+mod settings;
 mod shrink;
 mod testbed;
 mod trace;
@@ -25,11 +30,15 @@ pub use crate::checker::Value;
 pub use crate::random::Draw;
 pub use cli::{main, main_with};
 pub use guest::{Invariant, Process, Role, USUAL_FAULTS};
+pub use history_check::{Finding, HistoryCheck};
 pub use io::{Boot, Call, DISK_BYTES, Effects, Input, Now};
+pub use log::Log;
+pub use marks::{buggify, sometimes};
 pub use scenario::{InvalidInput, Scenario};
+pub use settings::{Links, Liveness, Settings};
 pub use shrink::Shrunk;
 pub use testbed::Testbed;
-pub use verdict::{Failure, Report};
+pub use verdict::{Failure, MarkCount, Report};
 
 #[cfg(test)]
 mod tests;

@@ -32,7 +32,7 @@ pub(super) fn page(name: &str, replay: &str, scenario: &Scenario, report: &Repor
     let story_left_out = story.len().saturating_sub(STORY_MAX);
     let story =
         story[story_left_out..].iter().map(|(at, what)| json!({ "at": at, "group": null, "what": what }));
-    let faults = scenario.faults.iter().filter(|fault| fault.at_ns <= end);
+    let faults = report.struck.iter().filter(|fault| fault.at_ns <= end);
     let failure = report.failure.as_ref().map(|failure| {
         json!({
             "word": failure.kind,
@@ -100,7 +100,8 @@ impl Painter {
             }
             Event::Timeout => self.sketch.step(at, lane, "timeout", (), &text),
             Event::Message { sent, .. } => self.sketch.step(at, lane, sent.kind(), sent.place, &text),
-            Event::Synced(_) => {
+            Event::Reset { .. } => self.sketch.step(at, lane, "reset", (), &text),
+            Event::Synced(_) | Event::SyncFailed(_) => {
                 self.sketch.synced(at, lane);
                 self.sketch.step(at, lane, "disk-barrier", (), &text);
             }
@@ -123,7 +124,10 @@ impl Painter {
                 Output::Send { sent, .. } => {
                     self.sketch.send(Some(sent.to as u32 - 1), sent.kind(), sent.place)
                 }
-                Output::Reply { is_late: true, .. } => {}
+                Output::Reply { is_late: true, .. }
+                | Output::Note(_)
+                | Output::Mark(_)
+                | Output::Buggify(_) => {}
                 Output::Reply { id, answer, .. } => {
                     let client = self.release(at, *id, BandKind::Waiting);
                     self.sketch.send(Some(client), "reply", (index, place));

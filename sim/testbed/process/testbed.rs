@@ -2,11 +2,11 @@
 
 use super::guest::Process;
 use super::scenario::{InvalidInput, Profile, Scenario, one_of};
+use super::settings::Settings;
 use super::shrink::{Shrinker, Shrunk};
 use super::trace::Detail;
 use super::verdict::Report;
 use super::world;
-use crate::checker::MODELS;
 use crate::exit::{INVARIANT_BROKE, NO_PROGRESS, STOPPED};
 use crate::panics;
 
@@ -14,7 +14,7 @@ use crate::panics;
 #[derive(Clone, Debug)]
 pub struct Testbed {
     profile: Profile,
-    pub(super) run_once: fn(&Scenario, Detail) -> Report,
+    run_world: fn(&Settings, &Scenario, Detail) -> Report,
     /// The options that are forced on or off.
     forced: Vec<(String, bool)>,
     ignored: Vec<String>,
@@ -26,17 +26,23 @@ impl Testbed {
     /// # Errors
     /// If a constant of `P` is outside its limits, or names an unknown model or fault.
     pub fn new<P: Process>() -> Result<Self, InvalidInput> {
-        let profile = Profile {
-            nodes: P::NODES,
-            faults: P::FAULTS,
-            options: P::OPTIONS,
-            invariants: P::invariants().iter().map(|invariant| invariant.name).collect(),
-            length: P::LENGTH,
-            call: P::call,
-        };
+        Self::with_settings::<P>(Settings::of::<P>())
+    }
+
+    /// Creates the simulator for `P`, with settings that are chosen at run time.
+    ///
+    /// # Errors
+    /// If a setting is outside its limits, or names an unknown model or fault.
+    pub fn with_settings<P: Process>(settings: Settings) -> Result<Self, InvalidInput> {
+        let invariants = P::invariants().iter().map(|invariant| invariant.name).collect();
+        let profile = Profile { settings, invariants };
         profile.validate().map_err(InvalidInput)?;
-        P::MODEL.map_or(Ok(()), |model| one_of("model", model, &MODELS)).map_err(InvalidInput)?;
-        Ok(Self { profile, run_once: world::run::<P>, forced: Vec::new(), ignored: Vec::new() })
+        Ok(Self { profile, run_world: world::run::<P>, forced: Vec::new(), ignored: Vec::new() })
+    }
+
+    /// Returns the guest's settings.
+    pub fn settings(&self) -> &Settings {
+        &self.profile.settings
     }
 
     /// Turns an option on or off in every scenario that this testbed draws or reads.
@@ -44,7 +50,7 @@ impl Testbed {
     /// # Errors
     /// If the process has no such option, or it is already forced the other way.
     pub fn with_option(mut self, name: &str, is_on: bool) -> Result<Self, InvalidInput> {
-        one_of("option", name, self.profile.options).map_err(InvalidInput)?;
+        one_of("option", name, &self.settings().options).map_err(InvalidInput)?;
         if self.forced.contains(&(name.to_owned(), !is_on)) {
             return Err(InvalidInput(format!("the option `{name}` is turned both on and off; choose one")));
         }
@@ -69,7 +75,7 @@ impl Testbed {
     /// If [`Process::call`] panics.
     pub fn draw(&self, seed: u64) -> Result<Scenario, InvalidInput> {
         let mut drawn = None;
-        panics::catch(|| drawn = Some(Scenario::drawn(&self.profile, seed)))
+        panics::catch(|| drawn = Some(Scenario::drawn(self.settings(), seed)))
             .map_err(|caught| InvalidInput(format!("seed {seed}: Process::call {}", caught.message)))?;
         Ok(self.adjusted(drawn.expect("the draw has returned")))
     }
@@ -93,11 +99,15 @@ impl Testbed {
     }
 
     pub(super) fn run_with(&self, scenario: &Scenario, detail: Detail, twice: bool) -> Report {
-        let report = (self.run_once)(scenario, detail);
-        if twice || report.failure.is_some() {
-            return report.compared_with(&(self.run_once)(scenario, detail));
+        let report = self.run_once(scenario, detail);
+        if twice || (report.failure.is_some() && self.settings().is_repeatable) {
+            return report.compared_with(&self.run_once(scenario, detail));
         }
         report
+    }
+
+    pub(super) fn run_once(&self, scenario: &Scenario, detail: Detail) -> Report {
+        (self.run_world)(self.settings(), scenario, detail)
     }
 
     /// Reduces a failing scenario until no reduction works or `is_stopped` returns true.
@@ -105,6 +115,11 @@ impl Testbed {
     /// # Errors
     /// If the scenario passes, or fails without a violation, stall or panic.
     pub fn shrink(&self, scenario: &Scenario, is_stopped: &dyn Fn() -> bool) -> Result<Shrunk, InvalidInput> {
+        if !self.settings().is_repeatable {
+            return Err(InvalidInput(
+                "the runs of this guest do not repeat, so they cannot be shrunk".to_owned(),
+            ));
+        }
         let Some(failure) = self.run(scenario).failure else {
             return Err(InvalidInput("the run does not fail: there is nothing to shrink".to_owned()));
         };
@@ -119,10 +134,10 @@ impl Testbed {
             !self.forced.iter().any(lost)
         };
         let run = &|candidate: &Scenario| {
-            is_allowed(candidate).then(|| (self.run_once)(candidate, Detail::Steps).failure).flatten()
+            is_allowed(candidate).then(|| self.run_once(candidate, Detail::Steps).failure).flatten()
         };
         let best = Shrunk { scenario: scenario.clone(), failure, tried: 0, finished: false };
-        Ok(Shrinker { run, is_stopped, sizes: self.profile.nodes, best }.shrink())
+        Ok(Shrinker { run, is_stopped, sizes: &self.settings().nodes, best }.shrink())
     }
 
     fn adjusted(&self, mut scenario: Scenario) -> Scenario {

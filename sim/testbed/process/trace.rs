@@ -1,6 +1,7 @@
 //! The record of a run: one step for each event, with its effects.
 //!
-//! All text from the guest is escaped and bounded before it gets here.
+//! All text from the guest is escaped and bounded before it gets here. The position of a variant in
+//! its enum is hashed, so new variants go last.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -57,6 +58,10 @@ pub(super) enum Event {
     },
     Fault(String),
     Healed,
+    Reset {
+        peer: u64,
+    },
+    SyncFailed(u64),
 }
 
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
@@ -77,6 +82,9 @@ pub(super) enum Output {
         checksum: u32,
     },
     Sync(u64),
+    Note(String),
+    Mark(String),
+    Buggify(&'static str),
 }
 
 /// One transmission of a message.
@@ -119,6 +127,8 @@ impl Step {
             Event::GivesUp { id } => format!("request {id} times out"),
             Event::Fault(text) => format!("fault: {text}"),
             Event::Healed => "all faults end".to_owned(),
+            Event::Reset { peer } => format!("node {node} loses its connection to node {peer}"),
+            Event::SyncFailed(token) => format!("node {node} gets an I/O error from sync {token}"),
         }
     }
 }
@@ -144,6 +154,9 @@ impl fmt::Display for Output {
                 write!(f, "writes {bytes} bytes at {offset}, checksum {checksum:08x}")
             }
             Self::Sync(token) => write!(f, "starts sync {token}"),
+            Self::Note(text) => write!(f, "notes: {text}"),
+            Self::Mark(name) => write!(f, "reaches the mark `{name}`"),
+            Self::Buggify(site) => write!(f, "takes the buggify path `{site}`"),
         }
     }
 }
@@ -164,4 +177,12 @@ pub(super) fn line_of(text: &str) -> String {
     if end < text.len() { format!("{line}…") } else { line.into_owned() }
 }
 
+/// Makes each line of the guest's text harmless, and bounds their number.
+pub(super) fn lines_of(text: &str) -> String {
+    let mut lines = text.lines();
+    let kept: String = lines.by_ref().take(TEXT_LINES_MAX).map(|line| line_of(line) + "\n").collect();
+    if lines.next().is_some() { kept + "  …\n" } else { kept }
+}
+
+const TEXT_LINES_MAX: usize = 1000;
 const TEXT_BYTES_MAX: usize = 1000;

@@ -1,9 +1,11 @@
 //! The result of a run, and the wording of its failures.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::trace::{Step, hash_of, line_of};
+use super::scenario::Fault;
+use super::trace::{Output, Step, hash_of, line_of};
 use crate::exit::{ALL_HELD, GAVE_UP, NOT_DETERMINISTIC, STOPPED};
 use crate::panics::Caught;
 use crate::time::WorldTime;
@@ -16,8 +18,22 @@ pub struct Report {
     pub failure: Option<Failure>,
     /// Number of requests that took effect and were answered in time.
     pub answered: u64,
+    /// The marks that the run reached, by name.
+    pub marks: BTreeMap<String, MarkCount>,
+    /// The faults that took place. An aimed fault has an entry for each node that it struck.
+    pub(super) struck: Vec<Fault>,
     /// The trace. It ends at the failure.
     pub(super) steps: Vec<Step>,
+}
+
+/// The steps of a run that reached one mark.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct MarkCount {
+    /// Their number.
+    pub count: u64,
+    /// The index of the first one in the trace.
+    pub first_step: u64,
 }
 
 /// The reason why a run failed.
@@ -44,6 +60,18 @@ pub struct Failure {
 }
 
 impl Report {
+    pub(super) fn new(failure: Option<Failure>, answered: u64, struck: Vec<Fault>, steps: Vec<Step>) -> Self {
+        let mut marks = BTreeMap::new();
+        for (index, step) in (0..).zip(&steps) {
+            for output in &step.outputs {
+                if let Output::Mark(name) = output {
+                    marks.entry(name.clone()).or_insert(MarkCount { count: 0, first_step: index }).count += 1;
+                }
+            }
+        }
+        Self { failure, answered, marks, struck, steps }
+    }
+
     /// Returns the exit status for this run.
     pub fn exit_code(&self) -> u8 {
         self.failure.as_ref().map_or(ALL_HELD, |failure| failure.exit)
@@ -64,6 +92,11 @@ impl Report {
         self.failure.as_ref().map_or(last_ns, Failure::at_ns)
     }
 
+    /// Returns the failure without its diagram, which may quote the output of a real program.
+    fn comparable_failure(&self) -> Option<Failure> {
+        self.failure.clone().map(|failure| Failure { diagram: String::new(), ..failure })
+    }
+
     /// Fails this run if `again`, a second run of its scenario, differs from it.
     pub(super) fn compared_with(mut self, again: &Self) -> Self {
         let same = self.steps.iter().zip(&again.steps).take_while(|(one, other)| one == other).count();
@@ -77,7 +110,7 @@ impl Report {
                     format!("two runs differ at step {}. One has: {one}. The other: {other}", same + 1),
                 )
             }
-            None if self.failure == again.failure => return self,
+            None if self.comparable_failure() == again.comparable_failure() => return self,
             None => {
                 let [one, other] = [&self.failure, &again.failure]
                     .map(|failure| failure.as_ref().map_or("it passes".to_owned(), Failure::to_string));

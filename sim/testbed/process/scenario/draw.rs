@@ -3,23 +3,25 @@
 //! Each kind of fault is on in about half of the seeds (swarm testing; Groce et al., 2012), so that
 //! no kind hides the bugs of another.
 
+use super::aim::{Aim, Moment, RoleKind};
 use super::fault::{Action, Fault};
-use super::{Profile, Request, Scenario};
+use super::{Request, Scenario};
 use crate::env::net::NetModel;
+use crate::process::settings::{Links, Settings};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MICROSECOND, MILLISECOND};
 
 impl Scenario {
-    pub(in crate::process) fn drawn(profile: &Profile, seed: u64) -> Self {
+    pub(in crate::process) fn drawn(settings: &Settings, seed: u64) -> Self {
         let randomness = Randomness::new(seed, 0);
         let named =
             |purpose, name: &str| randomness.draw(purpose, 1, &[crc32c::crc32c(name.as_bytes()).into()]);
         let mut draw = randomness.draw(Purpose::Config, 0, &[]);
-        let length_ns = profile.length.as_millis() as u64 * MILLISECOND;
-        let options = profile.options.iter().filter(|option| named(Purpose::Config, option).coin());
+        let length_ns = settings.length.as_millis() as u64 * MILLISECOND;
+        let options = settings.options.iter().filter(|option| named(Purpose::Config, option).coin());
         let mut scenario = Self {
             seed,
-            nodes: *draw.pick(profile.nodes),
+            nodes: *draw.pick(&settings.nodes),
             length_ns,
             heal_ns: length_ns,
             timeout_ns: length_ns / 10,
@@ -34,20 +36,29 @@ impl Scenario {
             ignored: Vec::new(),
             faults: Vec::new(),
             requests: Vec::new(),
+            forks: Vec::new(),
+            withheld_step: None,
         };
         // A guest that tolerates no loss or no repeats gets none in the background either.
-        if !profile.faults.contains(&"loss") {
+        if !settings.faults.contains(&"loss") {
             scenario.net.loss_ppm = 0;
         }
-        if !profile.faults.contains(&"repeat") {
+        let actions = actions_of(settings);
+        if !actions.iter().any(|action| matches!(action, Action::Repeat { .. })) {
             scenario.net.duplicate_ppm = 0;
         }
-        for action in profile.faults.iter().filter_map(|word| Action::named(word)) {
-            scenario.draw_faults(action, &mut named(Purpose::Plan, action.word()));
+        for action in &actions {
+            scenario.draw_faults(*action, &mut named(Purpose::Plan, action.word()));
         }
         scenario.tie_repeats(&mut randomness.draw(Purpose::Echo, 0, &[]));
+        if settings.aimed_faults {
+            for action in actions {
+                let mut draw = named(Purpose::Plan, &format!("aimed {}", action.word()));
+                scenario.draw_aimed_faults(action, &settings.marks, &mut draw);
+            }
+        }
         scenario.faults.sort_by_key(|fault| fault.at_ns);
-        scenario.draw_requests(profile, randomness);
+        scenario.draw_requests(settings, randomness);
         scenario
     }
 
@@ -66,6 +77,33 @@ impl Scenario {
         for _ in 0..draw.between(1, count_max) {
             let fault = self.draw_fault(action, draw);
             self.faults.push(fault);
+        }
+    }
+
+    fn draw_aimed_faults(&mut self, action: Action, marks: &[&str], draw: &mut Draw) {
+        let can_aim = matches!(action, Action::Crash | Action::Kill | Action::Pause | Action::Stall)
+            || (action == Action::Partition && self.nodes > 1);
+        if !can_aim || draw.coin() {
+            return;
+        }
+        for _ in 0..draw.between(1, 6) {
+            let moment = match draw.below(4) {
+                0 => None,
+                1 if action == Action::Crash => Some(Moment::BeforeSync),
+                2 if !marks.is_empty() => Some(Moment::Mark((*draw.pick(marks)).to_owned())),
+                _ => Some(draw.pick(&Moment::BUILT_IN).clone()),
+            };
+            let role =
+                *draw.pick(&[RoleKind::Leader, RoleKind::Leader, RoleKind::Follower, RoleKind::Candidate]);
+            let role = (moment.is_none() || draw.below(3) == 0).then_some(role);
+            // Replication hides a write that only one node loses.
+            let count = if action == Action::Crash { draw.between(1, self.nodes) as u32 } else { 1 };
+            let aim = Some(Aim { role, moment, count });
+            self.faults.push(Fault {
+                nodes: (1..=self.nodes).collect(),
+                aim,
+                ..self.draw_fault(action, draw)
+            });
         }
     }
 
@@ -94,7 +132,7 @@ impl Scenario {
             Action::ClockJump { .. } => Action::ClockJump { by_ns: span_ns as i64 * draw.pick(&[-1, 1]) },
             other => other,
         };
-        Fault { at_ns, lasts_ns: if action.lasts() { span_ns } else { 0 }, nodes, action }
+        Fault { at_ns, lasts_ns: if action.lasts() { span_ns } else { 0 }, nodes, action, aim: None }
     }
 
     /// Ties about half of the repeats to another fault: one of that fault's nodes gets messages from
@@ -119,9 +157,10 @@ impl Scenario {
     }
 
     /// Draws requests in bursts, so that some overlap although they are rare.
-    fn draw_requests(&mut self, profile: &Profile, randomness: Randomness) {
+    fn draw_requests(&mut self, settings: &Settings, randomness: Randomness) {
         let mut draw = randomness.draw(Purpose::Client, 0, &[]);
-        let (count, burst_max) = (*draw.pick(&[40, 150, 400]), *draw.pick(&[1, 4, 8]));
+        let count = *draw.pick(&settings.requests);
+        let burst_max = *draw.pick(&[1, 4, 8]);
         let (ticks, burst_ticks) = (self.length_ns / TICK_NS, 4 * self.net.delay_ns / TICK_NS);
         let mut times = Vec::new();
         while times.len() < count {
@@ -132,10 +171,21 @@ impl Scenario {
         times.sort();
         for (id, at_ns) in (1..).zip(times) {
             let node = draw.between(1, self.nodes);
-            let call = (profile.call)(id, &mut randomness.draw(Purpose::Workload, id, &[]));
+            let call = (settings.call)(id, &mut randomness.draw(Purpose::Workload, id, &[]));
             self.requests.extend(call.map(|call| Request { id, at_ns, node, call }));
         }
     }
+}
+
+/// Returns the kinds of faults to draw. An ordered link cannot repeat, and is reset instead.
+fn actions_of(settings: &Settings) -> Vec<Action> {
+    let action_of = |word: &&str| match (Action::named(word)?, settings.links) {
+        (Action::Repeat { .. }, Links::Ordered) => {
+            (!settings.faults.contains(&"reset")).then_some(Action::Reset)
+        }
+        (action, _) => Some(action),
+    };
+    settings.faults.iter().filter_map(action_of).collect()
 }
 
 /// The resolution of the times of requests.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::aim::Aim;
 use crate::units::{plural, show_span};
 
 /// A planned fault.
@@ -13,6 +14,8 @@ pub(in crate::process) struct Fault {
     /// The affected nodes. For a fault of a link, the sender and the receiver.
     pub nodes: Vec<u64>,
     pub action: Action,
+    /// With an aim, the fault waits from `at_ns` on, and `nodes` are the nodes that it may strike.
+    pub aim: Option<Aim>,
 }
 
 /// The effect of a fault.
@@ -43,10 +46,14 @@ pub(in crate::process) enum Action {
     ClockJump {
         by_ns: i64,
     },
+    /// The connection of an ordered link breaks, in both directions.
+    Reset,
+    /// Every sync fails.
+    IoError,
 }
 
 /// The names of all kinds of faults.
-pub(in crate::process) const FAULT_WORDS: [&str; 11] = [
+pub(in crate::process) const FAULT_WORDS: [&str; 13] = [
     "crash",
     "kill",
     "corrupt",
@@ -58,6 +65,8 @@ pub(in crate::process) const FAULT_WORDS: [&str; 11] = [
     "loss",
     "repeat",
     "clock_jump",
+    "reset",
+    "io_error",
 ];
 
 impl Action {
@@ -75,6 +84,8 @@ impl Action {
             Self::Loss { percent: 0 },
             Self::Repeat { sent_ns: 0, count: 0 },
             Self::ClockJump { by_ns: 0 },
+            Self::Reset,
+            Self::IoError,
         ];
         all.into_iter().find(|action| action.word() == word)
     }
@@ -92,15 +103,17 @@ impl Action {
             Self::Loss { .. } => "loss",
             Self::Repeat { .. } => "repeat",
             Self::ClockJump { .. } => "clock_jump",
+            Self::Reset => "reset",
+            Self::IoError => "io_error",
         }
     }
 
     pub fn is_on_link(self) -> bool {
-        matches!(self, Self::Cut | Self::Delay | Self::Loss { .. } | Self::Repeat { .. })
+        matches!(self, Self::Cut | Self::Delay | Self::Loss { .. } | Self::Repeat { .. } | Self::Reset)
     }
 
     pub fn lasts(self) -> bool {
-        !matches!(self, Self::Repeat { .. } | Self::ClockJump { .. })
+        !matches!(self, Self::Repeat { .. } | Self::ClockJump { .. } | Self::Reset)
     }
 }
 
@@ -112,6 +125,13 @@ impl fmt::Display for Fault {
             [one] => (format!("node {one}"), "is"),
             _ => (format!("nodes {}", ids.join(", ")), "are"),
         };
+        let (who, is) = match &self.aim {
+            Some(aim) => (aim.targets(&who), "is"),
+            None => (who, is),
+        };
+        if let Some(moment) = self.aim.as_ref().and_then(|aim| aim.moment.as_ref()) {
+            write!(f, "{}, ", moment.phrase())?;
+        }
         match self.action {
             Action::Crash => write!(f, "{who} {is} without power"),
             Action::Kill => write!(f, "{who} {is} killed and down"),
@@ -119,6 +139,8 @@ impl fmt::Display for Fault {
             Action::Pause => write!(f, "{who} {is} paused"),
             Action::Stall => write!(f, "the disk of {who} stalls"),
             Action::Partition => write!(f, "{who} {is} cut off"),
+            Action::Reset => write!(f, "{who} loses its connection"),
+            Action::IoError => write!(f, "the disk of {who} fails its syncs"),
             Action::Cut => write!(f, "{who} is cut"),
             Action::Delay => write!(f, "{who} holds its messages back"),
             Action::Loss { percent } => write!(f, "{who} loses {percent}% of its messages"),

@@ -6,11 +6,15 @@ use std::ops::RangeInclusive;
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::aim::{Aim, Moment, RoleKind};
 use super::fault::{Action, FAULT_WORDS, Fault};
-use super::{NODES_MAX, Profile, REQUEST_ID_MAX, Request, SPAN_MAX_NS, Scenario, one_of};
+use super::{
+    Fork, NODES_MAX, Profile, REQUEST_ID_MAX, RESET_NEEDS_ORDER, Request, SPAN_MAX_NS, Scenario, one_of,
+};
 use crate::checker::Value;
 use crate::env::net::NetModel;
 use crate::process::io::Call;
+use crate::process::settings::{Links, Settings};
 use crate::time::{MICROSECOND, MILLISECOND};
 use crate::toml_reader::from_toml;
 use crate::units::{parse_seed, parse_span, show_span};
@@ -40,6 +44,16 @@ struct File {
     faults: Vec<Spanned<BTreeMap<String, FaultKeys>>>,
     #[serde(default)]
     requests: Vec<Spanned<RequestKeys>>,
+    #[serde(default)]
+    forks: Vec<Spanned<ForkKeys>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ForkKeys {
+    step: u64,
+    /// A string, like the seed.
+    branch: String,
 }
 
 #[derive(Clone, Deserialize)]
@@ -55,6 +69,9 @@ struct FaultKeys {
     sent: Option<String>,
     count: Option<u32>,
     by: Option<String>,
+    role: Option<String>,
+    when: Option<String>,
+    mark: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -89,6 +106,7 @@ impl Scenario {
             ("ignore", format!("[{}]", names(&self.ignored))),
             ("faults", format!("[\n{}]", lines(self.faults.iter().map(fault_line).collect()))),
             ("requests", format!("[\n{}]", lines(self.requests.iter().map(request_line).collect()))),
+            ("forks", format!("[\n{}]", lines(self.forks.iter().map(fork_line).collect()))),
         ];
         let is_default = |value: &str| matches!(value, "0" | "[]" | "[\n]");
         let stated = settings.iter().filter(|(_, value)| !is_default(value));
@@ -106,7 +124,9 @@ impl Scenario {
         };
         within("the number of faults", file.faults.len(), 0..=FAULTS_MAX)?;
         for keys in &file.faults {
-            let fault = scenario.fault(keys.get_ref()).map_err(|error| at_line(keys.span().start, error))?;
+            let fault = scenario
+                .fault(&profile.settings, keys.get_ref())
+                .map_err(|error| at_line(keys.span().start, error))?;
             scenario.faults.push(fault);
         }
         let mut ids = BTreeSet::new();
@@ -118,10 +138,23 @@ impl Scenario {
             }
             scenario.requests.push(request);
         }
+        within("the number of forks", file.forks.len(), 0..=FORKS_MAX)?;
+        for keys in &file.forks {
+            let fork =
+                scenario.next_fork(keys.get_ref()).map_err(|error| at_line(keys.span().start, error))?;
+            scenario.forks.push(fork);
+        }
         Ok(scenario)
     }
 
-    fn fault(&self, table: &BTreeMap<String, FaultKeys>) -> Result<Fault, String> {
+    fn next_fork(&self, keys: &ForkKeys) -> Result<Fork, String> {
+        if self.forks.last().is_some_and(|previous| previous.step > keys.step) {
+            return Err(format!("the fork at step {} follows a later one; list forks in order", keys.step));
+        }
+        Ok(Fork { step: keys.step, branch: parse_seed(&keys.branch)? })
+    }
+
+    fn fault(&self, settings: &Settings, table: &BTreeMap<String, FaultKeys>) -> Result<Fault, String> {
         let (Some((word, keys)), 1) = (table.first_key_value(), table.len()) else {
             return Err(
                 "a fault has one kind, as in { crash = { at = \"1s\", nodes = [1], for = \"2s\" } }".into()
@@ -130,6 +163,10 @@ impl Scenario {
         one_of("fault", word, &FAULT_WORDS)?;
         let mut keys = keys.clone();
         let action = match Action::named(word).expect("every listed word names an action") {
+            Action::Reset if settings.links == Links::Unordered => return Err(RESET_NEEDS_ORDER.to_owned()),
+            Action::Repeat { .. } if settings.links == Links::Ordered => {
+                return Err("ordered links repeat no message; use `reset` instead of `repeat`".to_owned());
+            }
             Action::Loss { .. } => Action::Loss {
                 percent: within("percent", take(word, "percent", &mut keys.percent)?, 1..=100)?,
             },
@@ -144,8 +181,11 @@ impl Scenario {
             }
             plain => plain,
         };
+        let aim = if action.is_on_link() { None } else { keys.take_aim(&settings.marks)? };
         let nodes = if action.is_on_link() {
             vec![take(word, "from", &mut keys.from)?, take(word, "to", &mut keys.to)?]
+        } else if aim.is_some() && keys.nodes.is_none() {
+            (1..=self.nodes).collect()
         } else {
             take(word, "nodes", &mut keys.nodes)?
         };
@@ -158,7 +198,7 @@ impl Scenario {
         if let Some(key) = keys.unused() {
             return Err(format!("`{word}` takes no `{key}`; remove it"));
         }
-        Ok(Fault { at_ns: self.start(&keys.at)?, lasts_ns, nodes, action })
+        Ok(Fault { at_ns: self.start(&keys.at)?, lasts_ns, nodes, action, aim })
     }
 
     fn request(&self, keys: &RequestKeys) -> Result<Request, String> {
@@ -187,9 +227,12 @@ impl Scenario {
 impl File {
     /// Returns the scenario without its faults and requests.
     fn settings(&self, profile: &Profile) -> Result<Scenario, String> {
-        self.options.iter().try_for_each(|name| one_of("option", name, profile.options))?;
+        self.options.iter().try_for_each(|name| one_of("option", name, &profile.settings.options))?;
         self.ignore.iter().try_for_each(|name| one_of("invariant", name, &profile.invariants))?;
-        let usual_ns = profile.length.as_nanos() as u64;
+        if profile.settings.links == Links::Ordered && self.duplicate_ppm > 0 {
+            return Err("ordered links duplicate no message; remove `duplicate_ppm`".to_owned());
+        }
+        let usual_ns = profile.settings.length.as_nanos() as u64;
         let span = |key, text: &Option<String>, default_ns, least_ns| {
             text.as_deref().map_or(Ok(default_ns), |text| span_in(key, text, least_ns..=SPAN_MAX_NS))
         };
@@ -210,11 +253,30 @@ impl File {
             ignored: self.ignore.clone(),
             faults: Vec::new(),
             requests: Vec::new(),
+            forks: Vec::new(),
+            withheld_step: None,
         })
     }
 }
 
 impl FaultKeys {
+    fn take_aim(&mut self, marks: &[&str]) -> Result<Option<Aim>, String> {
+        let role = self.role.take().map(|word| choose("role", &word, &RoleKind::ALL, |role| role.word()));
+        let role = role.transpose()?;
+        let moment = match (self.when.take(), self.mark.take()) {
+            (Some(_), Some(_)) => return Err("a fault has both `when` and `mark`; remove one".to_owned()),
+            (Some(word), None) => Some(choose("moment", &word, &Moment::BUILT_IN, Moment::word)?),
+            (None, Some(name)) => {
+                one_of("mark", &name, marks)?;
+                Some(Moment::Mark(name))
+            }
+            (None, None) if role.is_none() => return Ok(None),
+            (None, None) => None,
+        };
+        let count = within("count", self.count.take().unwrap_or(1), 1..=NODES_MAX as u32)?;
+        Ok(Some(Aim { role, moment, count }))
+    }
+
     /// Returns a key that the fault's kind has not taken.
     fn unused(&self) -> Option<&'static str> {
         let given = [
@@ -226,9 +288,18 @@ impl FaultKeys {
             ("sent", self.sent.is_some()),
             ("count", self.count.is_some()),
             ("by", self.by.is_some()),
+            ("role", self.role.is_some()),
+            ("when", self.when.is_some()),
+            ("mark", self.mark.is_some()),
         ];
         given.into_iter().find_map(|(key, is_given)| is_given.then_some(key))
     }
+}
+
+/// Returns the one of the `choices` that has the name `word`.
+fn choose<T: Clone>(noun: &str, word: &str, choices: &[T], name: fn(&T) -> &str) -> Result<T, String> {
+    one_of(noun, word, &choices.iter().map(name).collect::<Vec<_>>())?;
+    Ok(choices.iter().find(|choice| name(choice) == word).expect("the word is known").clone())
 }
 
 fn take<T>(word: &str, key: &str, value: &mut Option<T>) -> Result<T, String> {
@@ -287,20 +358,35 @@ fn json_of(value: &Value) -> serde_json::Value {
 }
 
 fn fault_line(fault: &Fault) -> String {
-    let Fault { at_ns, lasts_ns, nodes, action } = fault;
-    let place = match nodes[..] {
+    let Fault { at_ns, lasts_ns, nodes, action, aim } = fault;
+    let mut keys = vec![format!("at = {}", span(*at_ns))];
+    keys.push(match nodes[..] {
         [from, to] if action.is_on_link() => format!("from = {from}, to = {to}"),
         _ => format!("nodes = {nodes:?}"),
-    };
-    let rest = match *action {
-        Action::Loss { percent } => format!("percent = {percent}, for = {}", span(*lasts_ns)),
-        Action::Repeat { sent_ns, count } => format!("sent = {}, count = {count}", span(sent_ns)),
+    });
+    if let Some(Aim { role, moment, count }) = aim {
+        keys.extend(role.map(|role| format!("role = {}", string(role.word()))));
+        keys.extend(moment.as_ref().map(|moment| match moment {
+            Moment::Mark(name) => format!("mark = {}", string(name)),
+            _ => format!("when = {}", string(moment.word())),
+        }));
+        keys.extend((*count > 1).then(|| format!("count = {count}")));
+    }
+    match *action {
+        Action::Loss { percent } => keys.push(format!("percent = {percent}")),
+        Action::Repeat { sent_ns, count } => keys.push(format!("sent = {}, count = {count}", span(sent_ns))),
         Action::ClockJump { by_ns } => {
-            format!("by = \"{}{}\"", if by_ns < 0 { "-" } else { "" }, show_span(by_ns.unsigned_abs()))
+            let sign = if by_ns < 0 { "-" } else { "" };
+            keys.push(format!("by = \"{sign}{}\"", show_span(by_ns.unsigned_abs())));
         }
-        _ => format!("for = {}", span(*lasts_ns)),
-    };
-    format!("{{ {} = {{ at = {}, {place}, {rest} }} }}", action.word(), span(*at_ns))
+        _ => {}
+    }
+    keys.extend(action.lasts().then(|| format!("for = {}", span(*lasts_ns))));
+    format!("{{ {} = {{ {} }} }}", action.word(), keys.join(", "))
+}
+
+fn fork_line(fork: &Fork) -> String {
+    format!("{{ step = {}, branch = \"{}\" }}", fork.step, fork.branch)
 }
 
 fn request_line(request: &Request) -> String {
@@ -327,4 +413,5 @@ fn string(text: &str) -> String {
 /// The size limit of a scenario file.
 pub(in crate::process) const FILE_BYTES_MAX: u64 = 16 << 20;
 const FAULTS_MAX: usize = 10_000;
+const FORKS_MAX: usize = 1000;
 const REPEATS_MAX: u32 = 1000;

@@ -3,17 +3,19 @@
 //! Requests are sent at fixed times, whatever became of the earlier ones. Removing a request or a
 //! fault therefore moves nothing else.
 
+mod aim;
 mod draw;
 mod fault;
 mod file;
 
-use std::time::Duration;
-
 use super::io::Call;
+use super::settings::{Links, Settings};
+use super::trace::line_of;
+use crate::checker::MODELS;
 use crate::env::net::NetModel;
-use crate::random::Draw;
 use crate::time::SECOND;
 use crate::units::plural;
+pub(super) use aim::{Aim, Moment, RoleKind};
 pub(super) use fault::{Action, FAULT_WORDS, Fault};
 pub(super) use file::FILE_BYTES_MAX;
 
@@ -36,6 +38,17 @@ pub struct Scenario {
     pub(super) ignored: Vec<String>,
     pub(super) faults: Vec<Fault>,
     pub(super) requests: Vec<Request>,
+    /// The points at which the run changes its random draws, in the order of their steps.
+    pub(super) forks: Vec<Fork>,
+    /// The step whose input the node does not get, in an experiment of `explain`. No file has it.
+    pub(super) withheld_step: Option<usize>,
+}
+
+/// Once the trace has `step` steps, all further draws come from this `branch` of the seed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Fork {
+    pub(super) step: u64,
+    pub(super) branch: u64,
 }
 
 /// A client's request.
@@ -50,12 +63,8 @@ pub(super) struct Request {
 /// The declarations of a guest, from which scenarios are drawn and against which they are checked.
 #[derive(Clone, Debug)]
 pub(super) struct Profile {
-    pub(super) nodes: &'static [u64],
-    pub(super) faults: &'static [&'static str],
-    pub(super) options: &'static [&'static str],
+    pub(super) settings: Settings,
     pub(super) invariants: Vec<&'static str>,
-    pub(super) length: Duration,
-    pub(super) call: fn(u64, &mut Draw) -> Option<Call>,
 }
 
 /// An invalid scenario, name or declaration. Its text gives the cause.
@@ -85,13 +94,29 @@ impl Scenario {
 impl Profile {
     /// Checks the guest's declarations against their limits.
     pub(super) fn validate(&self) -> Result<(), String> {
-        if self.nodes.is_empty() || self.nodes.iter().any(|nodes| !(1..=NODES_MAX).contains(nodes)) {
-            return Err(format!("Process::NODES is {:?}; list sizes from 1 to {NODES_MAX}", self.nodes));
+        let Settings { nodes, length, requests, marks, faults, links, check, .. } = &self.settings;
+        if nodes.is_empty() || nodes.iter().any(|size| !(1..=NODES_MAX).contains(size)) {
+            return Err(format!("Process::NODES is {nodes:?}; list sizes from 1 to {NODES_MAX}"));
         }
-        if !(u128::from(SECOND)..=u128::from(SPAN_MAX_NS)).contains(&self.length.as_nanos()) {
-            return Err(format!("Process::LENGTH is {:?}; 1 second to 1 hour are allowed", self.length));
+        if !(u128::from(SECOND)..=u128::from(SPAN_MAX_NS)).contains(&length.as_nanos()) {
+            return Err(format!("Process::LENGTH is {length:?}; 1 second to 1 hour are allowed"));
         }
-        self.faults.iter().try_for_each(|word| one_of("fault", word, &FAULT_WORDS))
+        if requests.is_empty() || requests.iter().any(|count| *count > DRAWN_REQUESTS_MAX) {
+            return Err(format!(
+                "Settings::requests is {requests:?}; list counts up to {DRAWN_REQUESTS_MAX}"
+            ));
+        }
+        if let Some(mark) = marks.iter().find(|mark| line_of(mark) != **mark) {
+            return Err(format!(
+                "the mark `{}` is too long or has control characters; rename it",
+                line_of(mark)
+            ));
+        }
+        if *links == Links::Unordered && faults.contains(&"reset") {
+            return Err(RESET_NEEDS_ORDER.to_owned());
+        }
+        faults.iter().try_for_each(|word| one_of("fault", word, &FAULT_WORDS))?;
+        check.as_ref().and_then(|check| check.model).map_or(Ok(()), |model| one_of("model", model, &MODELS))
     }
 }
 
@@ -104,6 +129,9 @@ pub(super) fn one_of(noun: &str, name: &str, known: &[&str]) -> Result<(), Strin
     }
 }
 
+const RESET_NEEDS_ORDER: &str = "the fault `reset` needs ordered links; remove it, or set Settings::links";
+/// Leaves room below [`REQUEST_ID_MAX`] for the rest of the last burst.
+const DRAWN_REQUESTS_MAX: usize = 9000;
 const NODES_MAX: u64 = 9;
 const SPAN_MAX_NS: u64 = 3600 * SECOND;
 /// The highest id of a planned request. The requests of the healing phase come after it.

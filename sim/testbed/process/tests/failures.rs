@@ -105,7 +105,7 @@ fn each_defect_has_its_exit_status_and_sentence() {
         ),
         ("refuse", 11, "has succeeded; the last refusal was `no leader`"),
         ("unsettled", 11, "Heals: 10s after the faults ended, the lamp is off"),
-        ("panic", 12, "panic, node 1: panicked at sim/process/tests/failures.rs"),
+        ("panic", 12, "panic, node 1: panicked at sim/testbed/process/tests/failures.rs"),
         ("spin", 12, "spins, node 1: its deadline is still due after 10000 timeouts"),
         ("stray", 12, "misuse, node 1: it answers request 9999, which no client sent"),
         ("far", 12, "cannot send to node 2: the cluster has nodes 1 to 1"),
@@ -210,7 +210,7 @@ impl Process for Restless {
 #[test]
 fn an_endless_run_reaches_its_limit() {
     let testbed = testbed::<Restless>();
-    let report = (testbed.run_once)(&testbed.parse("nodes = 1").expect("a scenario"), Detail::Steps);
+    let report = testbed.run_once(&testbed.parse("nodes = 1").expect("a scenario"), Detail::Steps);
     let failure = report.failure.expect("the run has no verdict");
     assert!(failure.exit == 15 && failure.what.contains("500000 steps"), "{failure}");
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::register::Register;
 use super::testbed;
 use crate::process::scenario::FAULT_WORDS;
-use crate::process::{Boot, Call, Draw, Effects, Input, Now, Process, Testbed, Value};
+use crate::process::{Boot, Call, Draw, Effects, Input, Links, Now, Process, Settings, Testbed, Value};
 
 /// A guest with every fault and with awkward calls, on clusters of 1, 2 or `SIZE` nodes.
 struct Awkward<const SIZE: u64>;
@@ -14,6 +14,12 @@ impl<const SIZE: u64> Process for Awkward<SIZE> {
     type Message = ();
     const NODES: &[u64] = &[1, 2, SIZE];
     const FAULTS: &[&str] = &FAULT_WORDS;
+
+    fn configure(settings: &mut Settings) {
+        settings.links = Links::Ordered;
+        settings.aimed_faults = true;
+        settings.marks = vec!["a \"mark\""];
+    }
 
     fn start(_: &Boot<'_>) -> Self {
         Self
@@ -31,8 +37,13 @@ impl<const SIZE: u64> Process for Awkward<SIZE> {
 fn a_saved_scenario_is_read_back_exactly() {
     let mut words = BTreeSet::new();
     let mut sizes = BTreeSet::new();
-    let testbed = testbed::<Awkward<9>>();
+    let mut unordered = Settings::of::<Awkward<9>>();
+    unordered.links = Links::Unordered;
+    unordered.faults.retain(|word| *word != "reset");
+    let testbeds =
+        [testbed::<Awkward<9>>(), Testbed::with_settings::<Awkward<9>>(unordered).expect("valid settings")];
     for seed in (1..=40).chain([u64::MAX]) {
+        let testbed = &testbeds[seed as usize % 2];
         let scenario = testbed.draw(seed).expect("a scenario");
         words.extend(scenario.faults.iter().map(|fault| fault.action.word()));
         sizes.insert(scenario.nodes);
@@ -58,6 +69,16 @@ fn an_invalid_file_is_refused_with_its_cause() {
         (fault(r#"crash = { at = "11s", nodes = [1], for = "1s" }"#), "it must be before `length`, 10s"),
         (fault(r#"cut = { at = "1s", from = 1, to = 1, for = "1s" }"#), "none twice"),
         (fault(r#"repeat = { at = "1s", from = 1, to = 2, sent = "2s", count = 1 }"#), "`sent` is 2s"),
+        (fault(r#"reset = { at = "1s", from = 1, to = 2 }"#), "`reset` needs ordered links"),
+        (
+            fault(r#"kill = { at = "1s", role = "boss", for = "1s" }"#),
+            "unknown role `boss`; expected one of leader",
+        ),
+        (fault(r#"kill = { at = "1s", when = "soon", for = "1s" }"#), "unknown moment `soon`"),
+        (fault(r#"kill = { at = "1s", mark = "m", for = "1s" }"#), "unknown mark `m`"),
+        (fault(r#"kill = { at = "1s", mark = "m", when = "after_sync" }"#), "both `when` and `mark`"),
+        (fault(r#"cut = { at = "1s", from = 1, to = 2, role = "leader", for = "1s" }"#), "takes no `role`"),
+        (r#"forks = [{ step = 2, branch = "1" }, { step = 1, branch = "1" }]"#.to_owned(), "in order"),
         (format!("requests = [{request}, {request}]"), "two requests have the id 1"),
         (format!("requests = [{}]", request.replace(" }", ", value = \"1.5\" }")), "1.5 is not a signed"),
     ];

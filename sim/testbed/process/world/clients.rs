@@ -1,14 +1,17 @@
-//! The clients' history, and its check for linearizability.
+//! The clients' history, and the checks of its safety and progress.
 //!
 //! Requests and replies take no time, which makes each operation's interval as short as possible
 //! and the check as strict as possible. Each request is a process of its own in the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::checker::{self, EventKind, History, Limits, Value, Verdict, Violation};
+use crate::checker::{EventKind, History, Value};
 use crate::exit::{INVARIANT_BROKE, WRONG_USAGE};
+use crate::panics;
+use crate::process::history_check::{Finding, HistoryCheck};
 use crate::process::io::Call;
-use crate::process::trace::{Step, line_of};
+use crate::process::settings::Liveness;
+use crate::process::trace::{Step, line_of, lines_of};
 use crate::process::verdict::Failure;
 
 #[derive(Default)]
@@ -19,6 +22,8 @@ pub(super) struct Clients {
     /// in `served` once a node has executed such a call.
     probed: BTreeMap<String, String>,
     served: BTreeSet<String>,
+    /// The best outcome of the requests to each node in the healing phase.
+    outcomes: BTreeMap<u64, Outcome>,
     /// The step of each successful reply, in order.
     successes: Vec<usize>,
 }
@@ -26,22 +31,32 @@ pub(super) struct Clients {
 enum Progress {
     /// The client waits. A request of the healing phase has the name of its call.
     Waiting {
+        node: u64,
         probe: Option<String>,
     },
     Answered {
         step: usize,
+        is_success: bool,
     },
     TimedOut,
 }
 
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+enum Outcome {
+    Unanswered,
+    Refused,
+    Served,
+}
+
 impl Clients {
-    pub(super) fn ask(&mut self, id: u64, call: &Call, is_probe: bool) {
+    pub(super) fn ask(&mut self, id: u64, node: u64, call: &Call, is_probe: bool) {
         let key = call.key.as_deref().map_or(Value::Null, Value::from);
         self.history.invoke(id, &call.name, key, call.value.clone()).expect("request ids are unique");
         if is_probe {
+            self.outcomes.entry(node).or_insert(Outcome::Unanswered);
             self.probed.entry(call.name.clone()).or_insert_with(|| NO_ANSWER.to_owned());
         }
-        self.requests.insert(id, Progress::Waiting { probe: is_probe.then(|| call.name.clone()) });
+        self.requests.insert(id, Progress::Waiting { node, probe: is_probe.then(|| call.name.clone()) });
     }
 
     pub(super) fn was_asked(&self, id: u64) -> bool {
@@ -50,14 +65,21 @@ impl Clients {
 
     /// Records a reply that `step` gave. Returns false if the client no longer waits.
     pub(super) fn answer(&mut self, id: u64, result: Result<Value, String>, step: usize) -> bool {
-        let Some(Progress::Waiting { probe }) = self.requests.get_mut(&id) else { return false };
-        match (probe.take(), &result) {
-            (Some(name), Err(reason)) if reason != "mismatch" => {
-                self.probed.insert(name, format!("the last refusal was `{reason}`"));
-            }
-            (probe, _) => self.served.extend(probe),
+        let Some(Progress::Waiting { node, probe }) = self.requests.get_mut(&id) else { return false };
+        if let Some(name) = probe.take() {
+            let outcome = match &result {
+                Err(reason) if reason != "mismatch" => {
+                    self.probed.insert(name, format!("the last refusal was `{reason}`"));
+                    Outcome::Refused
+                }
+                _ => {
+                    self.served.insert(name);
+                    Outcome::Served
+                }
+            };
+            self.outcomes.insert(*node, outcome.max(self.outcomes[&*node]));
         }
-        self.requests.insert(id, Progress::Answered { step });
+        self.requests.insert(id, Progress::Answered { step, is_success: result.is_ok() });
         self.successes.extend(result.is_ok().then_some(step));
         let recorded = match result {
             Ok(value) => self.history.complete(id, EventKind::Ok, value),
@@ -70,6 +92,15 @@ impl Clients {
     /// Returns the number of successful replies in the first `steps` steps.
     pub(super) fn answered(&self, steps: usize) -> u64 {
         self.successes.partition_point(|step| *step < steps) as u64
+    }
+
+    /// Returns true if the latest successful reply came from this step.
+    pub(super) fn was_served_by(&self, step: usize) -> bool {
+        self.successes.last() == Some(&step)
+    }
+
+    pub(super) fn has_succeeded(&self, id: u64) -> bool {
+        matches!(self.requests.get(&id), Some(Progress::Answered { is_success: true, .. }))
     }
 
     /// Ends the wait for a reply. Returns false if one has come.
@@ -87,50 +118,49 @@ impl Clients {
         self.probed.contains_key(name) && !self.served.contains(name)
     }
 
-    /// Describes a kind of call that no node has executed since the faults ended.
-    pub(super) fn unserved(&self) -> Option<String> {
-        let (name, last) = self.probed.iter().find(|(name, _)| self.is_owed(name))?;
-        Some(format!("no `{name}` has succeeded; {last}"))
+    /// Describes a kind of call, or a node, that has made no progress since the faults ended.
+    pub(super) fn unserved(&self, liveness: Liveness) -> Option<String> {
+        if let Some((name, last)) = self.probed.iter().find(|(name, _)| self.is_owed(name)) {
+            return Some(format!("no `{name}` has succeeded; {last}"));
+        }
+        let (required, verb) = match liveness {
+            Liveness::Cluster => return None,
+            Liveness::EveryNodeAnswers => (Outcome::Refused, "been answered"),
+            Liveness::EveryNodeServes => (Outcome::Served, "succeeded"),
+        };
+        let stuck = self.outcomes.iter().filter(|(_, outcome)| **outcome < required);
+        let nodes: Vec<String> = stuck.map(|(node, _)| node.to_string()).collect();
+        (!nodes.is_empty()).then(|| format!("no request to node {} has {verb}", nodes.join(" or ")))
     }
 
-    /// Checks the history. A violation cuts `steps` after the reply that nothing explains.
-    pub(super) fn judge(&self, model: &str, steps: &mut Vec<Step>) -> Option<Failure> {
+    /// Checks the history. A violation cuts `steps` after the reply that shows it.
+    pub(super) fn judge(&self, check: &HistoryCheck, steps: &mut Vec<Step>) -> Option<Failure> {
         let end_ns = steps.last().map_or(0, |step| step.at_ns);
-        match checker::check(model, &self.history, Limits::default()) {
-            Ok(Verdict::Linearizable { .. }) => None,
-            Ok(Verdict::Violation(violation)) => Some(self.violated(&violation, steps)),
-            Ok(Verdict::GaveUp { .. }) => Some(Failure::gave_up(
-                end_ns,
-                "the linearizability search reached its limit; use more keys or unique values".to_owned(),
-            )),
-            Err(error) => {
-                let what = line_of(&format!("the history does not fit the model `{model}`: {error}"));
-                Some(Failure::new("configuration", WRONG_USAGE, end_ns, what))
+        let mut finding = None;
+        if let Err(caught) = panics::catch(|| finding = (check.judge)(&self.history).err()) {
+            return Some(Failure::panic(caught, end_ns, None));
+        }
+        Some(match finding? {
+            Finding::GaveUp(what) => Failure::gave_up(end_ns, line_of(&what)),
+            Finding::Unfit(what) => Failure::new("configuration", WRONG_USAGE, end_ns, line_of(&what)),
+            Finding::Violation { what, requests, diagram } => {
+                let reply = match requests.last().and_then(|id| self.requests.get(id)) {
+                    Some(Progress::Answered { step, .. }) => {
+                        steps.truncate(step + 1);
+                        steps.last()
+                    }
+                    _ => None,
+                };
+                let at_ns = reply.map_or(end_ns, |step| step.at_ns);
+                Failure {
+                    node: reply.map(|step| step.node),
+                    promise: Some(check.promise),
+                    requests,
+                    diagram: lines_of(&diagram),
+                    ..Failure::new(check.name, INVARIANT_BROKE, at_ns, line_of(&what))
+                }
             }
-        }
-    }
-
-    fn violated(&self, violation: &Violation, steps: &mut Vec<Step>) -> Failure {
-        let (operations, evidence) = (self.history.operations(), &violation.evidence);
-        let failed = &operations[evidence.failed];
-        if let Some(Progress::Answered { step }) = self.requests.get(&failed.process) {
-            steps.truncate(step + 1);
-        }
-        let last = steps.last().expect("a violation needs a reply");
-        let key = violation.key.as_text().map_or_else(String::new, |key| format!(" on {key}"));
-        let mut what = format!("request {} ({}){key} fits no order", failed.process, checker::tell(failed));
-        let states: Vec<String> = evidence.states.iter().map(ToString::to_string).collect();
-        if !states.is_empty() {
-            what += &format!("; the state could only be {}", states.join(" or "));
-        }
-        let diagram = checker::picture(&self.history, violation, false).replace("  process ", "  request ");
-        Failure {
-            node: Some(last.node),
-            promise: Some("every operation takes effect at one instant between its request and its reply"),
-            requests: evidence.operations.iter().map(|index| operations[*index].process).collect(),
-            diagram,
-            ..Failure::new("Linearizable", INVARIANT_BROKE, last.at_ns, line_of(&what))
-        }
+        })
     }
 }
 

@@ -39,7 +39,11 @@ impl Disk {
     }
 
     pub(super) fn contents(&self) -> &[u8] {
-        &self.cache
+        &self.cache[..self.written as usize]
+    }
+
+    pub(super) fn branch(&mut self, randomness: Randomness) {
+        self.device.randomness = randomness;
     }
 
     /// Writes to the cache. The write completes at once, so writes to one block stay in order.
@@ -75,6 +79,12 @@ impl Disk {
         for write in self.unsynced.drain(..covered) {
             self.durable[write.offset as usize..][..write.data.len()].copy_from_slice(&write.data);
         }
+    }
+
+    /// Fails a sync. The device forgets some of its writes, although the cache keeps them.
+    pub(super) fn fail(&mut self, SyncId(serial): SyncId) {
+        let is_kept = |write: u64| self.device.draw(Purpose::Rot, &[serial, write]).coin();
+        self.unsynced.retain(|write| write.serial > serial || is_kept(write.serial));
     }
 
     /// Ends the process. The cache stays, and the caller drops the syncs in flight.

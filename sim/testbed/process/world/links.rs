@@ -11,6 +11,7 @@ use crate::time::WorldTime;
 pub(super) struct Links<M> {
     net: Network,
     nodes: u64,
+    delay_ns: u64,
     /// The messages sent so far, in order, on each link that a fault will repeat.
     past: BTreeMap<(u64, u64), Vec<(Sent, M)>>,
     /// The percentages of the active loss faults of each link.
@@ -23,6 +24,7 @@ impl<M: Clone> Links<M> {
         Self {
             net: Network::new(&Vec::from_iter(1..=scenario.nodes), scenario.net, randomness),
             nodes: scenario.nodes,
+            delay_ns: scenario.net.delay_ns,
             past: repeats.map(|fault| (link_of(fault), Vec::new())).collect(),
             losses: BTreeMap::new(),
         }
@@ -33,6 +35,32 @@ impl<M: Clone> Links<M> {
         if let Some(past) = self.past.get_mut(&(sent.from, sent.to)) {
             past.push((sent.clone(), message.clone()));
         }
+        self.transmit(sent)
+    }
+
+    /// Returns the earliest arrival of a message on an ordered link, where each loss costs the time
+    /// of a retransmission. The caller holds the message back while the link is blocked.
+    pub(super) fn send_until_received(&mut self, sent: &Sent) -> WorldTime {
+        let retransmission_ns = 4 * self.delay_ns;
+        for losses in 0..LOSSES_MAX {
+            if let [Some(arrival), _] = self.transmit(sent) {
+                return arrival.after(losses * retransmission_ns);
+            }
+        }
+        WorldTime::from_nanos(sent.at_ns).after(LOSSES_MAX * retransmission_ns)
+    }
+
+    /// Returns true if a fault lets nothing through the link.
+    pub(super) fn is_blocked(&self, from: u64, to: u64) -> bool {
+        self.net.is_cut(end(from), end(to))
+            || self.losses.get(&(from, to)).is_some_and(|percent| *percent >= 100)
+    }
+
+    pub(super) fn branch(&mut self, randomness: Randomness) {
+        self.net.branch(randomness);
+    }
+
+    fn transmit(&mut self, sent: &Sent) -> [Option<WorldTime>; 2] {
         // The text alone identifies the message.
         let checksum = crc32c::crc32c(sent.text.as_bytes()).into();
         let identity = Identity { family: None, words: [MESSAGE_WORD, 0, 0, checksum] };
@@ -80,7 +108,8 @@ impl<M: Clone> Links<M> {
         self.net.set_loss(end(from), end(to), (*percent).min(100) * 10_000);
     }
 
-    fn affected(&self, fault: &Fault) -> Vec<(u64, u64)> {
+    /// Returns the directed links that a fault of the network affects.
+    pub(super) fn affected(&self, fault: &Fault) -> Vec<(u64, u64)> {
         if fault.action.is_on_link() {
             return vec![link_of(fault)];
         }
@@ -101,3 +130,6 @@ fn end(node: u64) -> usize {
 
 /// Keys the draws about messages. The value is arbitrary, but saved scenarios depend on it.
 const MESSAGE_WORD: u64 = 18;
+
+/// The most times that an ordered link loses one message.
+const LOSSES_MAX: u64 = 16;

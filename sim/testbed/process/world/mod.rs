@@ -3,7 +3,9 @@
 //! Events happen in order of time, and at equal times in the order in which they were scheduled.
 //! After the fault phase, probe requests test that the cluster makes progress again.
 
+mod aimed;
 mod clients;
+mod connections;
 mod disk;
 mod faults;
 mod links;
@@ -11,23 +13,30 @@ mod nodes;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::guest::{Invariant, Process};
-use super::io::Call;
-use super::scenario::{REQUEST_ID_MAX, Scenario};
+use super::guest::{Invariant, Process, Role};
+use super::io::{Call, Devices};
+use super::marks::Recorder;
+use super::scenario::{Fault, Fork, REQUEST_ID_MAX, Scenario};
+use super::settings::Settings;
 use super::trace::{Detail, Event, Sent, Step, line_of};
 use super::verdict::{Failure, Report};
 use crate::env::clock::Clock;
-use crate::exit::{NO_PROGRESS, NOTHING_COMPARED};
+use crate::exit::{INVARIANT_BROKE, NO_PROGRESS, NOTHING_COMPARED};
 use crate::panics;
 use crate::random::{Purpose, Randomness};
 use crate::time::{SECOND, WorldTime};
 use crate::units::show_span;
+use aimed::Armed;
 use clients::Clients;
+use connections::Stream;
 use disk::Disk;
 use links::Links;
 
 struct World<'a, P: Process> {
+    settings: &'a Settings,
     scenario: &'a Scenario,
+    /// The forks that are still to come.
+    forks: &'a [Fork],
     detail: Detail,
     randomness: Randomness,
     now: WorldTime,
@@ -35,6 +44,12 @@ struct World<'a, P: Process> {
     scheduled: u64,
     machines: Vec<Machine<P>>,
     links: Links<P::Message>,
+    /// The queues of ordered links, by sender and receiver.
+    streams: BTreeMap<(u64, u64), Stream<P::Message>>,
+    armed: Vec<Armed<'a>>,
+    /// The faults that have taken place.
+    struck: Vec<Fault>,
+    recorder: Recorder,
     clients: Clients,
     invariants: Vec<Invariant<P>>,
     steps: Vec<Step>,
@@ -50,7 +65,12 @@ type Slot = (WorldTime, u64);
 /// A node's process and hardware.
 struct Machine<P> {
     process: Option<P>,
+    /// The role after the last step, while the node runs.
+    role: Option<Role>,
     boots: u64,
+    /// True if the power has failed since the last start.
+    lost_power: bool,
+    devices: Devices,
     clock: Clock,
     disk: Disk,
     timer: Option<Slot>,
@@ -59,6 +79,7 @@ struct Machine<P> {
     down_until: WorldTime,
     paused_until: WorldTime,
     stalled_until: WorldTime,
+    failing_until: WorldTime,
     /// The ids and tokens of the syncs in flight, oldest first.
     syncs: VecDeque<(disk::SyncId, u64)>,
 }
@@ -72,15 +93,27 @@ enum Due<M> {
     GiveUp(u64),
     /// The start of the fault with this index.
     Fault(usize),
+    /// The end of the fault with this index among those that have struck.
     FaultEnd(usize),
     Heal,
     /// The request of the healing phase with this number, from 0.
     Probe(u64),
+    /// The head of an ordered link's queue may be due.
+    Stream {
+        from: u64,
+        to: u64,
+    },
+    FinalCalls(Call),
+    /// The time for the final calls is over.
+    End,
 }
 
 /// An input on its way to a node. A request or sync belongs to one boot of that node.
 enum Arrival<M> {
     Timeout,
+    Reset {
+        peer: u64,
+    },
     Message {
         sent: Sent,
         message: M,
@@ -98,30 +131,37 @@ enum Arrival<M> {
 }
 
 /// Runs `scenario` to its verdict.
-pub(super) fn run<P: Process>(scenario: &Scenario, detail: Detail) -> Report {
-    let mut world = World::<P>::new(scenario, detail);
+pub(super) fn run<P: Process>(settings: &Settings, scenario: &Scenario, detail: Detail) -> Report {
+    let mut world = World::<P>::new(settings, scenario, detail);
     let mut failure = None;
     if let Err(caught) = panics::catch(|| failure = world.run().err().map(|boxed| *boxed)) {
         failure = Some(Failure::panic(caught, world.now.as_nanos(), world.stepping));
     }
+    world.end_step();
+    // A destructor is the guest's code too.
+    for (node, machine) in (1..).zip(&mut world.machines) {
+        if let Err(caught) = panics::catch(|| drop(machine.process.take())) {
+            failure.get_or_insert(Failure::panic(caught, world.now.as_nanos(), Some(node)));
+        }
+    }
     // A wrong reply outranks a stall or a limit that came after it.
     if failure.as_ref().is_none_or(|failure| failure.node.is_none() && failure.site.is_empty()) {
-        let judged = P::MODEL.and_then(|model| world.clients.judge(model, &mut world.steps));
+        let judged = settings.check.as_ref().and_then(|check| world.clients.judge(check, &mut world.steps));
         failure = match judged {
-            Some(judged) if judged.node.is_some() => Some(judged),
+            Some(judged) if judged.exit == INVARIANT_BROKE => Some(judged),
             judged => failure.or(judged),
         };
     }
     let answered = world.clients.answered(world.steps.len());
-    if failure.is_none() && world.invariants.is_empty() && (P::MODEL.is_none() || answered == 0) {
+    if failure.is_none() && world.invariants.is_empty() && (settings.check.is_none() || answered == 0) {
         let what = "no invariant is on, and no reply was checked against a model".to_owned();
         failure = Some(Failure::new("compared nothing", NOTHING_COMPARED, world.now.as_nanos(), what));
     }
-    Report { failure, answered, steps: world.steps }
+    Report::new(failure, answered, world.struck, world.steps)
 }
 
 impl<'a, P: Process> World<'a, P> {
-    fn new(scenario: &'a Scenario, detail: Detail) -> Self {
+    fn new(settings: &'a Settings, scenario: &'a Scenario, detail: Detail) -> Self {
         let randomness = Randomness::new(scenario.seed, 0);
         let machine = |node| {
             let mut draw = randomness.draw(Purpose::Clock, node, &[]);
@@ -129,7 +169,10 @@ impl<'a, P: Process> World<'a, P> {
             let drift_ppm = draw.below(2 * u64::from(most) + 1) as i32 - most as i32;
             Machine {
                 process: None,
+                role: None,
                 boots: 0,
+                lost_power: false,
+                devices: Devices::default(),
                 clock: Clock::new(drift_ppm, origin, 0),
                 disk: Disk::new(node, scenario.sync_ns, randomness),
                 timer: None,
@@ -137,11 +180,14 @@ impl<'a, P: Process> World<'a, P> {
                 down_until: WorldTime::ZERO,
                 paused_until: WorldTime::ZERO,
                 stalled_until: WorldTime::ZERO,
+                failing_until: WorldTime::ZERO,
                 syncs: VecDeque::new(),
             }
         };
         Self {
+            settings,
             scenario,
+            forks: &scenario.forks,
             detail,
             randomness,
             now: WorldTime::ZERO,
@@ -149,6 +195,10 @@ impl<'a, P: Process> World<'a, P> {
             scheduled: 0,
             machines: (1..=scenario.nodes).map(machine).collect(),
             links: Links::new(scenario, randomness),
+            streams: BTreeMap::new(),
+            armed: Vec::new(),
+            struck: Vec::new(),
+            recorder: Recorder::new(&settings.options, &scenario.options),
             clients: Clients::default(),
             invariants: Vec::new(),
             steps: Vec::new(),
@@ -163,6 +213,7 @@ impl<'a, P: Process> World<'a, P> {
         self.invariants.retain(|invariant| !scenario.ignored.iter().any(|name| name == invariant.name));
         self.schedule_plan();
         loop {
+            self.take_forks();
             let ((at, _), due) = self.agenda.pop_first().expect("the healing phase or a probe is always due");
             self.now = at;
             match due {
@@ -175,14 +226,33 @@ impl<'a, P: Process> World<'a, P> {
                 Due::GiveUp(id) if self.clients.give_up(id) => self.record(0, Event::GivesUp { id }),
                 Due::GiveUp(_) => {}
                 Due::Fault(index) => self.inject(index),
-                Due::FaultEnd(index) => self.links.end(&scenario.faults[index]),
+                Due::FaultEnd(index) => self.mend(index),
+                Due::Stream { from, to } => self.advance_stream(from, to)?,
                 Due::Heal => self.heal(),
-                Due::Probe(number) if self.has_healed(number)? => return Ok(()),
+                Due::Probe(number) if self.has_healed(number)? => {
+                    let Some(call) = self.settings.final_call.clone() else { return Ok(()) };
+                    self.schedule(at.after(scenario.heal_ns), Due::FinalCalls(call));
+                }
                 Due::Probe(number) => self.probe(number),
+                Due::FinalCalls(call) => self.send_final_calls(&call),
+                Due::End => return self.check_final_calls(),
             }
             if self.steps.len() > STEPS_MAX || self.effects > EFFECTS_MAX {
                 let what = format!("the run exceeds {STEPS_MAX} steps or {EFFECTS_MAX} effects");
                 return Err(Failure::gave_up(at.as_nanos(), what).into());
+            }
+        }
+    }
+
+    fn take_forks(&mut self) {
+        while let [fork, later @ ..] = self.forks
+            && fork.step <= self.steps.len() as u64
+        {
+            self.forks = later;
+            self.randomness = Randomness::new(self.scenario.seed, fork.branch);
+            self.links.branch(self.randomness);
+            for machine in &mut self.machines {
+                machine.disk.branch(self.randomness);
             }
         }
     }
@@ -204,7 +274,7 @@ impl<'a, P: Process> World<'a, P> {
     /// Sends a request. A request to a node that is down is lost.
     fn ask(&mut self, id: u64, node: u64, call: Call) {
         self.record(node, Event::Asks { id, call: line_of(&call.to_string()) });
-        self.clients.ask(id, &call, id > REQUEST_ID_MAX);
+        self.clients.ask(id, node, &call, id > REQUEST_ID_MAX);
         let boot = self.machine(node).boots;
         self.schedule(self.now, Due::Input(node, Arrival::Request { boot, id, call }));
         self.schedule(self.now.after(self.scenario.timeout_ns), Due::GiveUp(id));
@@ -212,7 +282,8 @@ impl<'a, P: Process> World<'a, P> {
 
     fn probe(&mut self, number: u64) {
         let id = REQUEST_ID_MAX + 1 + number;
-        let draw = |attempt| P::call(id, &mut self.randomness.draw(Purpose::Workload, id, &[attempt]));
+        let draw =
+            |attempt| (self.settings.call)(id, &mut self.randomness.draw(Purpose::Workload, id, &[attempt]));
         // Prefer a kind of call that is still owed, so that a rare one gets enough chances.
         let attempts = if number < PROBES_MIN { 0 } else { PROBE_DRAWS_MAX };
         let owed = (0..attempts).filter_map(draw).find(|call| self.clients.is_owed(&call.name));
@@ -228,17 +299,39 @@ impl<'a, P: Process> World<'a, P> {
         if probes < PROBES_MIN {
             return Ok(false);
         }
-        let Some(missing) = self.clients.unserved().or_else(|| P::settled(&running(&self.machines)).err())
+        let Some(missing) = self
+            .clients
+            .unserved(self.settings.liveness)
+            .or_else(|| P::settled(&running(&self.machines)).err())
         else {
             return Ok(true);
         };
         if probes < PROBES_MAX {
             return Ok(false);
         }
-        let what =
-            line_of(&format!("{} after the faults ended, {missing}", show_span(self.scenario.heal_ns)));
+        Err(self.stalled(&format!("{} after the faults ended, {missing}", show_span(self.scenario.heal_ns))))
+    }
+
+    fn send_final_calls(&mut self, call: &Call) {
+        for node in 1..=self.scenario.nodes {
+            self.ask(FINAL_ID + node, node, call.clone());
+        }
+        self.schedule(self.now.after(self.scenario.timeout_ns), Due::End);
+    }
+
+    fn check_final_calls(&self) -> Result<(), Box<Failure>> {
+        match (1..=self.scenario.nodes).find(|node| !self.clients.has_succeeded(FINAL_ID + node)) {
+            Some(node) => Err(self.stalled(&format!("the final call to node {node} has not succeeded"))),
+            None => Ok(()),
+        }
+    }
+
+    fn stalled(&self, what: &str) -> Box<Failure> {
         let promise = Some("the cluster makes progress once the faults have ended");
-        Err(Failure { promise, ..Failure::new("Heals", NO_PROGRESS, self.now.as_nanos(), what) }.into())
+        Box::new(Failure {
+            promise,
+            ..Failure::new("Heals", NO_PROGRESS, self.now.as_nanos(), line_of(what))
+        })
     }
 
     fn schedule(&mut self, at: WorldTime, due: Due<P::Message>) -> Slot {
@@ -268,4 +361,6 @@ const EFFECTS_MAX: usize = 2_000_000;
 const PROBES_MIN: u64 = 20;
 /// The number of probes that fill the healing phase.
 const PROBES_MAX: u64 = 200;
+/// A final call's id is this number plus its node.
+const FINAL_ID: u64 = REQUEST_ID_MAX + 1000;
 const PROBE_DRAWS_MAX: u64 = 100;

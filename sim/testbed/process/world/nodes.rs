@@ -1,14 +1,18 @@
 //! Starts and steps a node, executes its effects, and checks the guest's invariants.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use super::{Arrival, Due, World, running};
 use crate::exit::{INVARIANT_BROKE, STOPPED};
 use crate::process::guest::Process;
 use crate::process::io::{Boot, Effect, Effects, Input, Now};
-use crate::process::trace::{Detail, Event, Output, Sent, line_of};
+use crate::process::scenario::Action;
+use crate::process::settings::Links;
+use crate::process::trace::{Detail, Event, Output, Sent, line_of, lines_of};
 use crate::process::verdict::Failure;
 use crate::random::Purpose;
+use crate::time::WorldTime;
 
 impl<P: Process> World<'_, P> {
     /// Starts a node, unless it runs or another fault keeps it down.
@@ -20,32 +24,34 @@ impl<P: Process> World<'_, P> {
         }
         machine.boots += 1;
         self.record(node, Event::Start);
-        self.stepping = Some(node);
+        self.resume_streams();
+        self.begin_step(node);
         let machine = &mut self.machines[node as usize - 1];
         machine.process = Some(P::start(&Boot {
             id: node,
             nodes: (1..=self.scenario.nodes).collect(),
             entropy: self.randomness.draw(Purpose::Entropy, node, &[machine.boots]),
             now,
+            starts: machine.boots,
+            lost_power: std::mem::take(&mut machine.lost_power),
+            context: AssertUnwindSafe(self.settings.context.as_deref()),
+            devices: &machine.devices,
             disk: machine.disk.contents(),
             options: &self.scenario.options,
-            declared: P::OPTIONS,
+            declared: &self.settings.options,
         }));
-        self.finish_step(node)
+        self.step(node, P::started)
     }
 
     /// Gives a node an input, drops it if the node is down, or defers it during a pause or stall.
     pub(super) fn deliver(&mut self, node: u64, arrival: Arrival<P::Message>) -> Result<(), Box<Failure>> {
         let at = self.now;
-        let machine = self.machine(node);
-        let ready = match arrival {
-            _ if machine.process.is_none() => return Ok(()),
-            Arrival::Synced { boot } | Arrival::Request { boot, .. } if boot != machine.boots => {
-                return Ok(());
-            }
-            Arrival::Synced { .. } => machine.paused_until.max(machine.stalled_until),
-            _ => machine.paused_until,
-        };
+        if matches!(arrival, Arrival::Synced { .. })
+            && self.ready_at(node, &arrival).is_some_and(|ready| ready <= at)
+        {
+            self.strike_before_sync(node);
+        }
+        let Some(ready) = self.ready_at(node, &arrival) else { return Ok(()) };
         if ready > at {
             let is_timeout = matches!(arrival, Arrival::Timeout);
             let slot = self.schedule(ready, Due::Input(node, arrival));
@@ -54,6 +60,7 @@ impl<P: Process> World<'_, P> {
             }
             return Ok(());
         }
+        let machine = self.machine(node);
         let (event, input) = match arrival {
             Arrival::Timeout => {
                 machine.timer = None;
@@ -71,33 +78,85 @@ impl<P: Process> World<'_, P> {
             }
             Arrival::Synced { .. } => {
                 let (id, token) = machine.syncs.pop_front().expect("each completion of this boot has a sync");
-                machine.disk.complete(id);
-                (Event::Synced(token), Input::Synced(token))
+                if machine.failing_until > at {
+                    machine.disk.fail(id);
+                    (Event::SyncFailed(token), Input::SyncFailed(token))
+                } else {
+                    machine.disk.complete(id);
+                    (Event::Synced(token), Input::Synced(token))
+                }
             }
+            Arrival::Reset { peer } => (Event::Reset { peer }, Input::Reset(peer)),
             Arrival::Request { id, call, .. } => {
                 (Event::Request { id, call: line_of(&call.to_string()) }, Input::Request(id, call))
             }
         };
         self.record(node, event);
-        self.step(node, input)
+        if self.scenario.withheld_step == Some(self.steps.len() - 1) {
+            return Ok(());
+        }
+        self.begin_step(node);
+        self.step(node, |process, now, effects| process.step(now, input, effects))
     }
 
-    fn step(&mut self, node: u64, input: Input<P::Message>) -> Result<(), Box<Failure>> {
-        let (now, mut effects) =
-            (self.clocks(node), Effects { list: Vec::new(), nodes: self.scenario.nodes });
+    /// Returns the time from which a node can take an input, or `None` if the input is lost.
+    fn ready_at(&self, node: u64, arrival: &Arrival<P::Message>) -> Option<WorldTime> {
+        let machine = &self.machines[node as usize - 1];
+        match arrival {
+            _ if machine.process.is_none() => None,
+            Arrival::Synced { boot } | Arrival::Request { boot, .. } if *boot != machine.boots => None,
+            Arrival::Synced { .. } => Some(machine.paused_until.max(machine.stalled_until)),
+            _ => Some(machine.paused_until),
+        }
+    }
+
+    fn begin_step(&mut self, node: u64) {
         self.stepping = Some(node);
-        self.machine(node).process.as_mut().expect("only a running node steps").step(
-            now,
-            input,
-            &mut effects,
-        );
-        self.effects += effects.list.len();
+        let has_faults = self.now.as_nanos() < self.scenario.length_ns;
+        self.recorder.begin_step(node, has_faults.then(|| self.randomness.key(Purpose::Worker, node)));
+    }
+
+    /// Runs the node's code for the step that was recorded last, and all that follows from it.
+    fn step(
+        &mut self,
+        node: u64,
+        code: impl FnOnce(&mut P, Now, &mut Effects<P::Message>),
+    ) -> Result<(), Box<Failure>> {
+        let now = self.clocks(node);
+        let mut effects = Effects { list: Vec::new(), nodes: self.scenario.nodes };
+        code(self.machine(node).process.as_mut().expect("only a running node steps"), now, &mut effects);
         let step = self.steps.len() - 1;
         for (index, effect) in effects.list.into_iter().enumerate() {
+            if let Effect::Stop { loses_power, down_for } = effect {
+                self.end_step();
+                self.stop_itself(node, loses_power, down_for);
+                return Ok(());
+            }
             let output = self.execute(node, effect, (step, index))?;
             self.steps[step].outputs.push(output);
         }
-        self.finish_step(node)
+        self.inspect(node)?;
+        self.end_step();
+        let role = self.steps[step].role;
+        let previous_role = std::mem::replace(&mut self.machine(node).role, role);
+        self.strike_after_step(node, role != previous_role, self.clients.was_served_by(step));
+        Ok(())
+    }
+
+    /// Adds the marks to the step in progress, if there is one.
+    pub(super) fn end_step(&mut self) {
+        if self.stepping.take().is_some() {
+            let outputs = &mut self.steps.last_mut().expect("the step was recorded").outputs;
+            self.recorder.end_step(outputs);
+            self.effects += outputs.len();
+        }
+    }
+
+    fn stop_itself(&mut self, node: u64, loses_power: bool, down_for: Duration) {
+        let (action, verb) =
+            if loses_power { (Action::Crash, "cuts its own power") } else { (Action::Kill, "exits") };
+        self.record(0, Event::Fault(format!("node {node} {verb}")));
+        self.stop(node, action, self.now.after(u64::try_from(down_for.as_nanos()).unwrap_or(u64::MAX)));
     }
 
     fn execute(
@@ -111,6 +170,10 @@ impl<P: Process> World<'_, P> {
             Effect::Send(to, message) => {
                 let text = line_of(&P::describe(&message)).into();
                 let sent = Sent { from: node, to, at_ns: at.as_nanos(), place, text };
+                if self.settings.links == Links::Ordered {
+                    let is_lost = !self.send_in_order(&sent, message);
+                    return Ok(Output::Send { sent, is_lost });
+                }
                 let arrivals = self.links.send(&sent, &message);
                 for due in arrivals.into_iter().flatten() {
                     let (sent, message) = (sent.clone(), message.clone());
@@ -143,11 +206,17 @@ impl<P: Process> World<'_, P> {
                 self.schedule(due, Due::Input(node, Arrival::Synced { boot }));
                 Output::Sync(token)
             }
+            Effect::Note(text) => Output::Note(line_of(&text)),
+            Effect::Fail { kind, exit, what, detail } => {
+                let failure = Failure::new(kind, exit, at.as_nanos(), line_of(&what));
+                return Err(Failure { node: Some(node), diagram: lines_of(&detail), ..failure }.into());
+            }
+            Effect::Stop { .. } => unreachable!("a stop ends the step"),
         })
     }
 
     /// Records the node's state, checks the invariants, and sets the node's timer.
-    fn finish_step(&mut self, node: u64) -> Result<(), Box<Failure>> {
+    fn inspect(&mut self, node: u64) -> Result<(), Box<Failure>> {
         let machine = &self.machines[node as usize - 1];
         let process = machine.process.as_ref().expect("only a running node steps");
         let step = self.steps.last_mut().expect("the step was recorded");
@@ -171,7 +240,6 @@ impl<P: Process> World<'_, P> {
             self.cancel_timer(node);
             self.machine(node).timer = due.map(|due| self.schedule(due, Due::Input(node, Arrival::Timeout)));
         }
-        self.stepping = None;
         Ok(())
     }
 
