@@ -31,7 +31,8 @@ pub struct Evidence {
     /// The event position at which the state is treated as unknown, if any. Operations that
     /// returned earlier are not needed, and those in progress count as unanswered.
     pub since: Option<u64>,
-    /// True if no further operation can be removed; false if the work limit ended the minimization.
+    /// True if the minimization ran out of sound removals, and false if its work limit ended it. A
+    /// smaller witness may exist in either case.
     pub is_smallest: bool,
 }
 

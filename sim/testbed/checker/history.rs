@@ -82,6 +82,19 @@ pub struct Operation {
     pub end: End,
 }
 
+impl Operation {
+    /// Returns the position of the response among the events, unless the outcome is unknown.
+    pub(crate) fn answered(&self) -> Option<u64> {
+        match self.end {
+            End::Ok { at, .. } | End::Fail { at, .. } => Some(at),
+            End::Unknown => None,
+        }
+    }
+}
+
+/// The `f` of a read that follows the time which an eventually consistent system gets to converge.
+pub(super) const FINAL_READ: &str = "final-read";
+
 /// An event that cannot follow the events before it.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum HistoryError {
@@ -241,6 +254,21 @@ impl History {
     pub(crate) fn process_label(&self, process: u64) -> String {
         let name = self.process_name(process);
         name.map_or_else(|| process.to_string(), |name| chronon_text::escape_line(name).into_owned())
+    }
+
+    /// Returns the line of an operation's response, or else of its invocation.
+    pub(crate) fn line_of(&self, index: usize) -> Option<usize> {
+        let operation = &self.operations[index];
+        self.spot(operation.answered().unwrap_or(operation.invoked)).map(|spot| spot.line)
+    }
+
+    /// Names the process of an operation, and its line if it has one.
+    pub(crate) fn origin(&self, index: usize) -> String {
+        let process = self.process_label(self.operations[index].process);
+        match self.line_of(index) {
+            Some(line) => format!("process {process}, line {line}"),
+            None => format!("process {process}"),
+        }
     }
 
     /// Returns `message` with the name of `process` in place of its number.

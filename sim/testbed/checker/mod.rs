@@ -1,15 +1,17 @@
-//! A linearizability checker for histories recorded from any system.
+//! Checkers for histories recorded from any system.
 //!
 //! [`History`] pairs invocations with responses, or parses them from JSON, EDN or a Jepsen log.
 //! [`check`] checks a history against a built-in model chosen by name. [`judge`] checks the typed
-//! operations of one object against any [`Model`], including a custom one.
+//! operations of one object against any [`Model`], including a custom one. Both decide
+//! linearizability. [`anomalies`] checks transactions, sets, counters and generated ids.
 //!
 //! A successful operation took effect between its invocation and its response. A failed one had no
 //! effect, but a `cas` that failed with a mismatch still constrains the value. An unanswered one
 //! may take effect at any later time, or never. A search that reaches its limits reports that it
 //! gave up, and never counts as a pass.
 
-mod diagram;
+pub mod anomalies;
+pub(crate) mod diagram;
 mod display;
 mod evidence;
 pub(crate) mod formats;

@@ -129,17 +129,9 @@ fn by_key<M: Model>(
 ) -> Result<Verdict, CheckError> {
     let mut keys: BTreeMap<&Value, Object<M::Op>> = BTreeMap::new();
     for (index, operation) in history.operations().iter().enumerate() {
-        let Operation { process, f, .. } = operation;
-        let op = read(operation, &mut values).map_err(|Wrong { part, what }| CheckError::Operation {
-            spot: spot(history, operation, index, part),
-            f: f.clone(),
-            process: *process,
-            what,
-        })?;
-        let returned = match operation.end {
-            End::Ok { at, .. } | End::Fail { at, .. } => Some(at),
-            End::Unknown => None,
-        };
+        let op =
+            read(operation, &mut values).map_err(|Wrong { part, what }| unfit(history, index, part, what))?;
+        let returned = operation.answered();
         if let Some(op) = op {
             let object = keys
                 .entry(&operation.key)
@@ -224,7 +216,7 @@ struct Wrong {
 
 /// A part of an operation.
 #[derive(Clone, Copy)]
-enum Part {
+pub(super) enum Part {
     F,
     Asked,
     Answer,
@@ -232,6 +224,13 @@ enum Part {
 
 fn wrong<T>(part: Part, what: impl Into<String>) -> Result<T, Wrong> {
     Err(Wrong { part, what: what.into() })
+}
+
+/// Returns the error for a part of the operation at `index` that its model cannot take.
+pub(super) fn unfit(history: &History, index: usize, part: Part, what: String) -> CheckError {
+    let operation = &history.operations()[index];
+    let spot = spot(history, operation, index, part);
+    CheckError::Operation { spot, f: operation.f.clone(), process: operation.process, what }
 }
 
 /// Formats the source position of `part` as a message prefix.

@@ -39,6 +39,11 @@ impl Value {
         }
     }
 
+    /// Returns the items of a list. Null counts as an empty list.
+    pub(super) fn as_list_or_empty(&self) -> Option<&[Value]> {
+        if *self == Self::Null { Some(&[]) } else { self.as_list() }
+    }
+
     /// Returns the value if it is a string.
     pub fn as_text(&self) -> Option<&str> {
         match self {

@@ -1,9 +1,10 @@
 //! Converts records into events, and checks that their timestamps agree with their order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::record::{EVENTS_MAX, Flaw, Locator, Member, Record, excerpt};
-use crate::checker::history::{Event, EventKind, ReadError, Spot};
+use crate::checker::anomalies::Workload;
+use crate::checker::history::{Event, EventKind, FINAL_READ, ReadError, Spot};
 use crate::checker::value::Value;
 
 /// An event with its position in the file.
@@ -25,6 +26,9 @@ pub(super) struct Events<'a> {
     numbers: BTreeMap<String, u64>,
     /// The extra members of each process's invocation in progress.
     extras: BTreeMap<u64, Vec<String>>,
+    /// The processes whose latest invocation has Maelstrom's mark `final?`.
+    final_readers: BTreeSet<u64>,
+    workload: Option<Workload>,
     ignore_time: bool,
     time: Option<Stamp>,
     index: Option<Stamp>,
@@ -43,13 +47,15 @@ struct Stamp {
 }
 
 impl<'a> Events<'a> {
-    pub(super) fn new(text: &'a str, ignore_time: bool) -> Self {
+    pub(super) fn new(text: &'a str, workload: Option<Workload>, ignore_time: bool) -> Self {
         let (numbers, extras) = Default::default();
         Self {
             events: Vec::new(),
             locator: Locator::new(text),
             numbers,
             extras,
+            final_readers: BTreeSet::new(),
+            workload,
             ignore_time,
             time: None,
             index: None,
@@ -81,8 +87,17 @@ impl<'a> Events<'a> {
         };
         let process = self.process(&require("process")?)?;
         let kind = kind(&require("type")?)?;
-        let f = require("f")?;
-        let f = name(&f).ok_or_else(|| expected("f", &f, "a string"))?.to_owned();
+        let mut f = match require("f") {
+            Ok(f) => name(&f).ok_or_else(|| expected("f", &f, "a string"))?.to_owned(),
+            Err(_) if matches!(self.workload, Some(Workload::ListAppend(_))) => "txn".to_owned(),
+            Err(missing) => return Err(missing),
+        };
+        if f == "read" && matches!(self.workload, Some(Workload::Set | Workload::Counter)) {
+            let is_marked = take("final?").is_some_and(|mark| mark.value == Ok(Value::Bool(true)));
+            if self.track_final_read(process, kind, is_marked) {
+                FINAL_READ.clone_into(&mut f);
+            }
+        }
         let key = take("key").map_or(Ok(Value::Null), |key| key.value)?;
         let (value, error) = (take("value"), take("error").and_then(error));
         let time = take("time").filter(|_| !self.ignore_time);
@@ -103,6 +118,15 @@ impl<'a> Events<'a> {
         self.check_extras(&event, has_value, record)?;
         self.events.push(Placed { event, spot, column, instant });
         Ok(())
+    }
+
+    /// Returns true if this event of a read belongs to a final read. The invocation's mark decides.
+    fn track_final_read(&mut self, process: u64, kind: EventKind, is_marked: bool) -> bool {
+        if kind == EventKind::Invoke && is_marked {
+            self.final_readers.insert(process);
+            return true;
+        }
+        self.final_readers.remove(&process)
     }
 
     /// Returns the last `time` so far, but keeps the events of `process` in their order.
@@ -178,7 +202,7 @@ impl Placed {
 
 /// Returns true for the operations of the built-in models whose result is a value.
 pub(super) fn observes(f: &str) -> bool {
-    matches!(f, "read" | "get" | "dequeue")
+    matches!(f, "read" | FINAL_READ | "get" | "dequeue" | "generate")
 }
 
 /// Returns true for the operations of the built-in models that ignore their argument.

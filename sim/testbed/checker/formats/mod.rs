@@ -15,6 +15,7 @@ mod pairs;
 mod record;
 mod text_log;
 
+use super::anomalies::Workload;
 use super::history::{History, ReadError};
 use super::value::Value;
 use crate::units::plural;
@@ -128,7 +129,7 @@ impl Format {
 pub(crate) fn read(file: &[u8], options: ReadOptions<'_>) -> Result<Reading, ReadError> {
     let text = &*encoding::decode(file)?;
     let format = Format::of(text);
-    let mut events = Events::new(text, options.ignore_time);
+    let mut events = Events::new(text, Workload::named(options.model), options.ignore_time);
     let mut add = |record: Record<'_>| events.add(record);
     let skipped = match format {
         Format::Json => json::read(text, &mut add).map(|()| 0),

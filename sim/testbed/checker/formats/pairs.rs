@@ -56,6 +56,12 @@ fn proof(events: &[Placed], model: &str) -> Result<Option<usize>, ReadError> {
         return Ok(None);
     }
     let invocations = || events.iter().filter(|placed| placed.event.kind == EventKind::Invoke);
+    if model == "list-append" {
+        // A transaction of two micro-operations is also a list of two, but it starts with a list.
+        let has_key =
+            |placed: &&Placed| matches!(pair(placed), Some([Value::Int(_) | Value::Text(_), Value::List(_)]));
+        return Ok(invocations().find(has_key).map(|placed| placed.spot.line));
+    }
     // The read of a log may name its offset, as in `[3 nil]`.
     let names_key = |placed: &&Placed| {
         model != "log" && takes_no_argument(&placed.event.f) && matches!(pair(placed), Some([_, Value::Null]))
@@ -72,7 +78,7 @@ fn proof(events: &[Placed], model: &str) -> Result<Option<usize>, ReadError> {
     }
     let is_proof = |placed: &&Placed| match (model, pair(placed)) {
         // These models have no other use for a list of two.
-        ("kv-append" | "bank" | "mutex", _) => true,
+        ("kv-append" | "bank" | "mutex" | "counter", _) => true,
         // The register would hold only lists, so no plain `cas` could expect a number or a string.
         ("cas-register", Some([Value::Int(_) | Value::Text(_), _])) => placed.event.f == "cas",
         _ => false,

@@ -97,11 +97,27 @@ impl Model for Bank {
         }
     }
 
-    /// Finds an overdrawn account of a founded bank, which a search might give up before reaching.
+    /// Finds what no transfers can explain in a founded bank: an overdrawn account, or two reads of
+    /// all accounts with different totals. A search might give up before it reaches them.
     fn quick(&self, operations: &[Timed<BankOp>]) -> Quick {
-        let impossible =
-            operations.iter().position(|timed| timed.op == BankOp::Impossible && timed.returned.is_some());
-        impossible.filter(|_| !self.opens).map_or(Quick::Unknown, |index| Quick::Conflict(vec![index]))
+        if self.opens {
+            return Quick::Unknown;
+        }
+        let answered = || operations.iter().enumerate().filter(|(_, timed)| timed.returned.is_some());
+        if let Some((index, _)) = answered().find(|(_, timed)| timed.op == BankOp::Impossible) {
+            return Quick::Conflict(vec![index]);
+        }
+        let mut totals = Vec::new();
+        for (index, timed) in answered() {
+            if let Some(Books::Known(balances)) = step_unseen(self.accounts, &timed.op)
+                && let Some(total) = balances.into_iter().sum::<Option<u128>>()
+            {
+                totals.push((index, total));
+            }
+        }
+        totals.sort_by_key(|(index, _)| operations[*index].returned);
+        let change = totals.array_windows().find(|[(_, before), (_, after)]| before != after);
+        change.map_or(Quick::Unknown, |reads| Quick::Conflict(reads.map(|(index, _)| index).to_vec()))
     }
 
     fn guesses(&self, state: &Books) -> bool {
