@@ -6,6 +6,7 @@
 //! | Purpose | Modules |
 //! |---|---|
 //! | Test a sans-IO protocol | [`process`] |
+//! | Test async code | `runtime`, with the feature `tokio` |
 //! | Check a history | [`checker`] |
 //! | Building blocks | [`random`], [`time`], [`panics`], [`units`], [`exit`] |
 //!
@@ -33,6 +34,8 @@ pub mod page;
 pub mod panics;
 pub mod process;
 pub mod random;
+#[cfg(any(test, feature = "tokio"))]
+pub mod runtime;
 pub mod time;
 #[doc(hidden)]
 pub mod toml_reader;

@@ -103,6 +103,7 @@ impl Settings {
             check: P::MODEL.map(HistoryCheck::named),
             liveness: Liveness::Cluster,
             is_repeatable: true,
+            prepare_thread: None,
             context: None,
         };
         P::configure(&mut settings);
@@ -134,9 +135,9 @@ impl fmt::Display for Role {
 
 /// A property that is checked after every start and step of a node.
 pub struct Invariant<P> {
-    pub(super) name: &'static str,
-    pub(super) promise: &'static str,
-    pub(super) check: Box<Check<P>>,
+    pub(crate) name: &'static str,
+    pub(crate) promise: &'static str,
+    pub(crate) check: Box<Check<P>>,
 }
 
 type Check<P> = dyn FnMut(&P, &[&P]) -> Result<(), String>;

@@ -43,7 +43,7 @@ pub struct Boot<'a> {
     pub(super) devices: &'a Devices,
     pub(super) disk: &'a [u8],
     pub(super) options: &'a [String],
-    pub(super) declared: &'a [&'a str],
+    pub(crate) declared: &'a [&'a str],
 }
 
 /// The values of [`Boot::device`] for one node.

@@ -41,6 +41,9 @@ pub struct Settings {
     pub liveness: Liveness,
     /// False for a guest that depends on real time. Its failures are not repeated or shrunk.
     pub is_repeatable: bool,
+    /// Gives each run a new thread, and is called on that thread with the seed. The thread-local
+    /// state of a guest's libraries then cannot pass from one run to the next.
+    pub(crate) prepare_thread: Option<fn(u64)>,
     /// A value that every node can read with `Boot::context`.
     pub context: Option<Arc<dyn Any + Send + Sync>>,
 }

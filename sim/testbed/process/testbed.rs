@@ -107,7 +107,15 @@ impl Testbed {
     }
 
     pub(super) fn run_once(&self, scenario: &Scenario, detail: Detail) -> Report {
-        (self.run_world)(self.settings(), scenario, detail)
+        let run = || (self.run_world)(self.settings(), scenario, detail);
+        let Some(prepare_thread) = self.settings().prepare_thread else { return run() };
+        std::thread::scope(|scope| {
+            let thread = scope.spawn(|| {
+                prepare_thread(scenario.seed);
+                run()
+            });
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
     }
 
     /// Reduces a failing scenario until no reduction works or `is_stopped` returns true.
