@@ -16,7 +16,8 @@
 //!
 //! `examples/seats.rs` in the repository does all four.
 //!
-//! To test a protocol of your own instead of an application, see [`process`].
+//! To test a protocol of your own instead of an application, see [`process`]. It comes from the crate
+//! `chronon-testbed`, which builds without the database.
 //!
 //! # Modules
 //!
@@ -40,7 +41,6 @@ extern crate chronon_units;
 
 pub mod app;
 mod broker;
-pub mod checker;
 pub mod cli;
 pub mod config;
 pub mod env;
@@ -50,8 +50,6 @@ mod forgetful;
 mod former_paths;
 pub mod oracle;
 pub mod panics;
-pub mod process;
-pub mod random;
 pub mod record;
 mod recording;
 mod released;
@@ -60,7 +58,6 @@ pub mod run;
 pub mod scenario;
 pub mod search;
 pub mod standard;
-pub mod time;
 pub mod units;
 mod words;
 pub mod workload;
@@ -68,4 +65,6 @@ pub mod world;
 
 #[cfg(feature = "unit-tests")]
 use chronon_core::UnitTest;
+#[doc(inline)]
+pub use chronon_testbed::{checker, process, random, time};
 pub use former_paths::*;

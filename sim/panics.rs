@@ -5,4 +5,3 @@ pub use chronon_testbed::panics::{Caught, catch};
 
 /// The panic guard around the application code of a simulated node.
 pub const GUARD: Guard = Guard::new(|run| catch(run).map_err(|caught| caught.message));
-

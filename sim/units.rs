@@ -31,7 +31,7 @@ const VIEW: &str = "view ";
 
 #[cfg(test)]
 mod tests {
- use super::{View, in_words, with_epochs};
+    use super::{View, in_words, with_epochs};
 
     #[test]
     fn a_view_is_printed_with_its_epoch() {
@@ -42,5 +42,4 @@ mod tests {
             "view 3 of epoch 3 follows view 2, in view of op 3298534883331"
         );
     }
-
 }

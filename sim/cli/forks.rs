@@ -1,12 +1,11 @@
 //! `chronon-sim replay SEED|FILE --fork-at STEP --forks K`: runs many forks of one run.
 
-use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::ChrApplication;
+use chronon_testbed::search::forks::print_forks;
 
 use super::subject::{SubjectArgs, fork_past_end};
-use crate::run::{CauseKey, Simulation, gravest};
+use crate::run::Simulation;
 use crate::search::swarm::Record;
-use crate::units::plural;
 use crate::workload::Workload;
 
 /// Runs branches 1 to `count` from the fork point, and returns the exit status of the most severe failure.
@@ -28,28 +27,5 @@ where
     let reports = reports.map_err(|report| fork_past_end(step, &report))?;
     let records: Vec<Record> =
         reports.into_iter().map(|report| subject.record(&subject.judge(report))).collect();
-    if json {
-        records.iter().for_each(|record| println!("{}", record.to_line()));
-    } else {
-        print_causes(&subject.name, step, &records);
-    }
-    Ok(gravest(records.iter().map(|record| record.exit)))
-}
-
-/// Prints the number of failed forks and the first fork of each cause.
-fn print_causes(name: &str, step: u64, records: &[Record]) {
-    let mut causes: SortedMap<CauseKey, Vec<&Record>> = SortedMap::new();
-    for record in records {
-        if let Some(key) = record.key() {
-            causes.entry(key).or_default().push(record);
-        }
-    }
-    let failed: usize = causes.values().map(Vec::len).sum();
-    println!("{name}, from step {step} on: {}, {failed} fail", plural(records.len(), "fork"));
-    for (CauseKey { exit, kind, site }, records) in &causes {
-        super::print::verdicts(&format!("FAILED {} x {kind} at {site} (exit {exit})", records.len()));
-        if let Some(Record { cause: Some(cause), replay, .. }) = records.first() {
-            println!("  {cause}\n  replay: {replay}");
-        }
-    }
+    Ok(print_forks(&subject.name, step, &records, json))
 }

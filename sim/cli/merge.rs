@@ -4,8 +4,10 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use chronon_testbed::search::swarm::{Junit, RESULTS};
 use clap::Args;
 
+use crate::search::swarm::record::program;
 use crate::search::swarm::{Known, News, merge};
 
 /// Combine the results of swarm shards.
@@ -31,6 +33,9 @@ pub(super) struct MergeArgs {
     /// Append a Markdown report to FILE, such as a CI job summary.
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
+    /// Write a JUnit XML report, with a test case for each seed.
+    #[arg(long, value_name = "FILE", conflicts_with = "known")]
+    junit: Option<PathBuf>,
     /// Print all statistics and the coverage marks that no run reached. JSON output always has
     /// them.
     #[arg(short, long)]
@@ -40,6 +45,10 @@ pub(super) struct MergeArgs {
 /// Merges the results, prints them and returns the exit status.
 pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
     let known = args.known.as_deref().map(Known::load).transpose()?;
+    if let Some(path) = &args.junit {
+        let inputs = args.dirs.iter().map(|dir| dir.join(RESULTS)).chain(args.markdown.clone());
+        Junit::prepare(path, program(), &Vec::from_iter(inputs))?;
+    }
     let merged = merge(&args.dirs).map_err(|error| error.to_string())?;
     if json {
         println!("{}", merged.to_json());
@@ -60,6 +69,9 @@ pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
     }
     if let Some(path) = &args.markdown {
         append(path, &news.markdown()).map_err(|error| format!("--markdown {}: {error}", path.display()))?;
+    }
+    if let Some(path) = &args.junit {
+        merged.junit.write(path, program(), merged.missing().as_deref())?;
     }
     Ok(news.exit_code())
 }

@@ -3,25 +3,31 @@
 //! Commands, flags and exit statuses are a stable interface. [`crate::run`] defines the exit
 //! statuses.
 
-// Declared first, because the other modules use its macros.
-#[macro_use]
-pub(crate) mod print;
+// These two replace the standard macros in every command. They escape control characters, and do not
+// panic on a closed pipe.
+macro_rules! println {
+    ($($text:tt)*) => {
+        chronon_testbed::terminal::print::line(&mut std::io::stdout(), format_args!($($text)*))
+    };
+}
+
+macro_rules! eprintln {
+    ($($text:tt)*) => {
+        chronon_testbed::terminal::print::line(&mut std::io::stderr(), format_args!($($text)*))
+    };
+}
 
 mod bench;
-mod check;
 mod example;
 mod exhaust;
 mod explain;
 mod forks;
-pub(crate) mod format;
 mod help;
 mod html;
-pub(crate) mod interrupt;
 mod list;
 mod man;
 mod merge;
 mod mutants;
-mod progress;
 mod recording;
 mod scenarios;
 mod shrink;
@@ -34,6 +40,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use chronon_core::kernel::ChrApplication;
+use chronon_testbed::check;
+use chronon_testbed::terminal::{format, interrupt, jobs, print, progress};
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::faults::plan::kind::STAGED_WORDS;
@@ -272,7 +280,7 @@ where
         SharedCommand::Explain(args) => explain::run(simulation, &args, json),
         SharedCommand::Exhaust(args) => exhaust::run(simulation, &args, json),
         SharedCommand::Merge(args) => merge::run(&args, json),
-        SharedCommand::Check(args) => check::run(&args, json),
+        SharedCommand::Check(args) => check::run(&args, record::program(), json),
         SharedCommand::List { schema: true, .. } => Ok(list::print_schema(simulation.kinds(), json)),
         SharedCommand::List { keys: true, .. } => Ok(list::print_keys(json)),
         SharedCommand::List { .. } => Ok(list::print(simulation.kinds(), json)),

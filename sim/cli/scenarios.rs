@@ -8,6 +8,7 @@ use std::thread;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
+use chronon_testbed::search::swarm::Junit;
 use clap::Args;
 
 use super::print_record;
@@ -34,6 +35,9 @@ pub(super) struct RunArgs {
     /// Number of threads. The verdicts keep the order of the files.
     #[arg(long, value_name = "J", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: u16,
+    /// Write a JUnit XML report, with a test case for each run.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
 }
 
 /// Runs the scenarios and returns the exit status.
@@ -50,6 +54,9 @@ where
     // Load all files before the first run, so that a mistake in the last one is reported at once.
     let load = |file| Scenario::load(file, simulation.kinds());
     let scenarios = files.iter().map(|file| load(file)).collect::<Result<Vec<_>, _>>()?;
+    if let Some(path) = &args.junit {
+        Junit::prepare(path, program(), &files)?;
+    }
     let mut runs = Vec::new();
     for (index, scenario) in scenarios.iter().enumerate() {
         runs.extend(runs_of(scenario, args.consensus).into_iter().map(|consensus| (index, consensus)));
@@ -65,11 +72,16 @@ where
     };
     // The exit status of each scenario that has run, by its index.
     let mut codes: SortedMap<usize, u8> = SortedMap::new();
+    let mut junit = Junit::default();
     in_order(runs.len(), usize::from(args.jobs), &run, &mut |place, record| {
         print_record(&record, json);
+        junit.add(&record);
         let code = codes.entry(runs[place].0).or_insert(ALL_HELD);
         *code = gravest([*code, record.exit]);
     });
+    if let Some(path) = &args.junit {
+        junit.write(path, program(), None)?;
+    }
     let codes: Vec<u8> = codes.into_values().collect();
     if let Some(protocol) = args.consensus.filter(|_| codes.len() < files.len()) {
         let skipped = format!(

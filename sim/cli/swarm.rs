@@ -1,23 +1,20 @@
 //! `chronon-sim swarm`: runs many seeds in parallel and summarizes their results.
 
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
-use clap::Args;
+use chronon_testbed::search::swarm::{self, Campaign, Failed, SwarmOptions, Verdicts};
+use clap::{ArgGroup, Args};
 
-use super::interrupt::{self, INTERRUPTED};
 use super::print_record;
-use super::progress::Progress;
 use crate::config::{BEYOND_BUDGET, Feature};
-use crate::run::{Report, Simulation};
+use crate::run::{Cause, Report, Simulation};
 use crate::scenario::{Scenario, text_of_run};
-use crate::search::results_file::{Results, ResultsError};
-use crate::search::swarm::{self, Header, Past, Record, Summary, SwarmPlan, swarm, swarm_of_scenario};
-use crate::time::SECOND;
-use crate::units::{Shard, parse_seed, parse_span, plural, show_span};
+use crate::search::results_file::LineError;
+use crate::search::swarm::record::program;
+use crate::search::swarm::{Header, Record, SeedRunner, Summary};
+use crate::units::plural;
 use crate::workload::Workload;
 
 /// Run many seeds, each a random cluster with random faults.
@@ -28,27 +25,20 @@ use crate::workload::Workload;
 /// With --out, each result is appended to DIR/results.jsonl at once, and --resume continues after
 /// the last one, however the swarm ended.
 ///
+/// A seed that runs for 30 minutes counts as hung, unless --seed-timeout sets another limit.
+///
 /// Ctrl-C finishes the runs in progress and prints the summary. The exit status is that of the most
 /// severe failure, or 130 if nothing failed. A second Ctrl-C kills the process.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("limit").args(["seeds", "time"]))]
 pub(super) struct SwarmArgs {
-    /// A scenario file to run under each seed.
-    #[arg(value_name = "FILE", conflicts_with_all = ["beyond_budget", "fork_share"])]
-    file: Option<PathBuf>,
-    /// Number of seeds [default: 100, unless --for is given].
-    #[arg(long, value_name = "N", conflicts_with = "time", value_parser = clap::value_parser!(u64).range(1..))]
-    pub(super) seeds: Option<u64>,
-    /// Run for this long, such as 10m. With --resume, the time counts from now.
-    #[arg(long = "for", id = "time", value_name = "SPAN", value_parser = parse_span)]
-    pub(super) time: Option<u64>,
-    /// The first seed [default: 1].
-    #[arg(long, value_name = "S", value_parser = parse_seed)]
-    pub(super) start: Option<u64>,
+    #[command(flatten)]
+    pub(super) options: SwarmOptions,
     /// Run only seeds that damage more disks than the cluster is designed to survive.
     ///
     /// Such a run may stall if it reports the cause, but it must not lose or invent data. These
     /// seeds begin at 0xbad0000000000000, and --start counts from there.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "file")]
     beyond_budget: bool,
     /// Run all groups under this protocol [default: each seed draws one, or one per group].
     #[arg(long, value_name = "vsr|raft")]
@@ -56,26 +46,8 @@ pub(super) struct SwarmArgs {
     /// Add this feature to the seeds that do not draw it. They draw the other features as usual.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "beyond_budget"])]
     profile: Option<Feature>,
-    /// Number of threads [default: one per core].
-    #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
-    jobs: Option<u16>,
-    /// Run shard I of N: the seeds whose remainder modulo N is I - 1.
-    #[arg(long, value_name = "I/N", value_parser = Shard::parse)]
-    shard: Option<Shard>,
-    /// Write each result to DIR/results.jsonl.
-    #[arg(long, value_name = "DIR")]
-    out: Option<PathBuf>,
-    /// Skip the seeds that already have a result in DIR.
-    ///
-    /// If given, --start, --seeds, --shard, --consensus, --profile and --check-determinism must match
-    /// the earlier swarm. Its FILE must be given again. If DIR has no results, a new swarm starts.
-    #[arg(long, requires = "out")]
-    resume: bool,
-    /// Run every seed twice and report the first difference.
-    #[arg(long)]
-    check_determinism: bool,
     /// Spend this percentage of all steps on forks from moments that reached a rare coverage mark.
-    #[arg(long, value_name = "PERCENT", default_value = "0", conflicts_with = "check_determinism")]
+    #[arg(long, value_name = "PERCENT", default_value = "0", conflicts_with_all = ["check_determinism", "file"])]
     #[arg(value_parser = clap::value_parser!(u8).range(0..=90))]
     fork_share: u8,
     /// Print all statistics and the coverage marks that no run reached. JSON output always has
@@ -91,112 +63,117 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
-    let scenario = args.file.as_deref().map(|file| Scenario::load(file, simulation.kinds())).transpose()?;
-    let (mut results, past) = open(args).map_err(|error| error.to_string())?;
-    let header = header_of(args, scenario.as_ref(), past.as_ref())?;
-    let simulation = &simulation.with_consensus(header.consensus).with_profile(header.profile)?;
-    if let Some(results) = &mut results {
-        let ready = match &past {
-            Some(past) => results.go_on(past),
-            None => results.begin(&header),
+    let scenario =
+        args.options.file.as_deref().map(|file| Scenario::load(file, simulation.kinds())).transpose()?;
+    let runner = SeedRunner::new(scenario, args.options.check_determinism, args.fork_share);
+    args.options
+        .run(Clusters { simulation: simulation.with_consensus(args.consensus), runner, args, json }, json)
+}
+
+/// A swarm of Chronon clusters.
+struct Clusters<'a, A, W> {
+    simulation: Simulation<A, W>,
+    runner: SeedRunner,
+    args: &'a SwarmArgs,
+    json: bool,
+}
+
+impl<A: ChrApplication, W: Workload<A>> Clusters<'_, A, W> {
+    fn record(&self, report: &Report) -> Record {
+        let record = match self.runner.scenario.as_ref().zip(self.args.options.file.as_ref()) {
+            Some((scenario, file)) => {
+                let name = format!("{}, seed {}", scenario.name, report.seed);
+                Record::of_scenario(report, &name, &file.display().to_string()).reseeded()
+            }
+            None => Record::of_seed(report),
         };
-        ready.map_err(|error| error.to_string())?;
+        record.under(self.simulation.consensus()).with_profile(self.simulation.profile())
     }
-    let mut summary = Summary::default();
-    let plan = plan_of(args, &header, past.as_ref(), &mut summary)?;
-    let stop = interrupt::flag()?;
-    let began = Instant::now();
-    let scenario = scenario.as_ref().zip(args.file.as_deref());
-    let broken = run_plan(simulation, scenario, &plan, &stop, results.as_mut(), &mut summary, json);
-    let wall = began.elapsed().as_secs_f64();
-    if json {
-        let mut told = summary.to_json();
-        told["wall_secs"] = wall.into();
-        println!("{told}");
-    } else {
-        let text = if args.verbose { summary.to_string() } else { summary.brief().to_string() };
-        super::print::verdicts(&format!("{text}, in {wall:.1} s"));
+}
+
+impl<A: ChrApplication, W: Workload<A>> Campaign for Clusters<'_, A, W>
+where
+    Simulation<A, W>: Sync,
+{
+    type Header = Header;
+    type Record = Record;
+    type Summary = Summary;
+
+    fn read_header(line: &[u8]) -> Result<Header, LineError> {
+        Header::read(line)
     }
-    if scenario.is_some() && summary.faults_skipped() > 0 {
-        let skipped = plural(summary.faults_skipped(), "fault");
-        eprintln!(
-            "{}: skipped {skipped} in all; `replay FILE --seed S` gives the reasons",
-            swarm::record::program()
-        );
+
+    fn read_record(line: &[u8]) -> Result<Record, LineError> {
+        Record::read(line)
     }
-    if let Some(error) = broken {
-        return Err(format!("{error}: the swarm was stopped"));
+
+    fn outline(header: &Header) -> swarm::Header {
+        header.outline()
     }
-    if stop.load(Ordering::Relaxed) {
-        eprintln!(
-            "chronon-sim: stopped before the end{}",
-            args.out.as_ref().map_or("", |_| "; continue with --resume")
-        );
-        if summary.failed() == 0 {
-            return Ok(INTERRUPTED);
+
+    fn program(&self) -> &str {
+        program()
+    }
+
+    fn seed_timeout(&self) -> Duration {
+        SEED_TIMEOUT
+    }
+
+    fn begin(&mut self, shared: swarm::Header, earlier: Option<&Header>) -> Result<Header, String> {
+        let start = if self.args.beyond_budget { beyond_budget(&self.args.options)? } else { shared.start };
+        let mut header =
+            Header::new(start, shared.seeds, shared.shard, shared.check_determinism).map_err(|error| {
+                format!("cannot read this executable, whose hash identifies its results: {error}")
+            })?;
+        header.consensus = self.args.consensus.or(earlier.and_then(|header| header.consensus));
+        header.profile = self.args.profile.or(earlier.and_then(|header| header.profile));
+        header.scenario = self.runner.scenario.as_ref().map(hash_of);
+        self.simulation = self.simulation.with_consensus(header.consensus).with_profile(header.profile)?;
+        self.runner.check_determinism = header.check_determinism;
+        Ok(header)
+    }
+
+    fn run(&self, seed: u64) -> Result<Record, String> {
+        Ok(self.record(&self.runner.run(&self.simulation, seed)))
+    }
+
+    fn hung(&self, seed: u64, timeout: Duration) -> Record {
+        let (key, what) = Failed::hang(timeout);
+        let mut record =
+            self.record(&Report { wall: timeout, ..Report::of_nothing(seed, 0, 0, Cause::GaveUp { what }) });
+        record.exit = key.exit;
+        record.kind = Some(key.kind);
+        record.site = Some(key.site);
+        record
+    }
+
+    fn add(summary: &mut Summary, record: &Record) -> bool {
+        summary.add(record)
+    }
+
+    fn verdicts(summary: &Summary) -> &Verdicts {
+        &summary.verdicts
+    }
+
+    fn print_record(&self, record: &Record) {
+        print_record(record, self.json);
+    }
+
+    fn print_summary(&self, summary: &Summary, _exit: u8, wall: Duration) {
+        let wall = wall.as_secs_f64();
+        if self.json {
+            let mut line = summary.to_json();
+            line["wall_secs"] = wall.into();
+            println!("{line}");
+        } else {
+            let text = if self.args.verbose { summary.to_string() } else { summary.brief().to_string() };
+            super::print::verdicts(&format!("{text}, in {wall:.1} s"));
+        }
+        if self.runner.scenario.is_some() && summary.faults_skipped() > 0 {
+            let skipped = plural(summary.faults_skipped(), "fault");
+            eprintln!("{}: skipped {skipped} in all; `replay FILE --seed S` gives the reasons", program());
         }
     }
-    Ok(summary.exit_code())
-}
-
-/// Opens the results file, if `--out` is given, and reads its contents.
-fn open(args: &SwarmArgs) -> Result<(Option<Results>, Option<Past>), ResultsError> {
-    let Some(dir) = &args.out else { return Ok((None, None)) };
-    let (results, past) = swarm::open(dir)?;
-    match past {
-        Some(Past { path, .. }) if !args.resume => Err(ResultsError::Exists { path }),
-        past => Ok((Some(results), past)),
-    }
-}
-
-/// Builds the swarm's header. Options that are not given keep their values from `past`.
-fn header_of(args: &SwarmArgs, scenario: Option<&Scenario>, past: Option<&Past>) -> Result<Header, String> {
-    let header = |start, seeds, shard, check_determinism| -> Result<Header, String> {
-        let mut header = Header::new(start, seeds, shard, check_determinism).map_err(|error| {
-            format!("cannot read this executable, whose hash identifies its results: {error}")
-        })?;
-        header.consensus = args.consensus.or(past.and_then(|past| past.header.consensus));
-        header.profile = args.profile.or(past.and_then(|past| past.header.profile));
-        header.scenario = scenario.map(hash_of);
-        Ok(header)
-    };
-    let start = if args.beyond_budget { Some(beyond_budget(args)?) } else { args.start };
-    let Some(Past { header: was, path, .. }) = past else {
-        let seeds = args.seeds.or(if args.time.is_none() { Some(SEEDS_DEFAULT) } else { None });
-        return header(start.unwrap_or(1), seeds, args.shard, args.check_determinism);
-    };
-    let is = header(
-        start.unwrap_or(was.start),
-        args.seeds.or(was.seeds),
-        args.shard.or(was.shard),
-        args.check_determinism || was.check_determinism,
-    )?;
-    let file = path.display();
-    if is.scenario != was.scenario {
-        let remedy = match was.scenario {
-            Some(_) => "a scenario file; resuming needs that file, unchanged",
-            None => "random clusters; omit the scenario file to resume it",
-        };
-        return Err(format!("{file}: these results are from a swarm of {remedy}"));
-    }
-    if is.arguments() != was.arguments() {
-        let (is, was) = (is.arguments(), was.arguments());
-        return Err(format!(
-            "{file}: these results are from a swarm with {was}, not {is}; omit the differing options to \
-             resume it, or use another --out directory"
-        ));
-    }
-    if is != *was {
-        return Err(format!(
-            "{file}: these results are from another build (version {}, executable {}), which may run seeds \
-             differently; use another --out directory",
-            was.version, was.program
-        ));
-    }
-    if is.seeds.is_none() && args.time.is_none() {
-        return Err(format!("{file}: this swarm has no seed count; pass --for to set how long it continues"));
-    }
-    Ok(is)
 }
 
 /// Identifies the runs of a scenario, regardless of its file's name, comments and seed.
@@ -208,9 +185,10 @@ fn hash_of(scenario: &Scenario) -> String {
 }
 
 /// Returns the first seed for `--beyond-budget`.
-fn beyond_budget(args: &SwarmArgs) -> Result<u64, String> {
+fn beyond_budget(args: &SwarmOptions) -> Result<u64, String> {
     let start = BEYOND_BUDGET.start.checked_add(args.start.unwrap_or(1));
-    let last = start.and_then(|start| start.checked_add(args.seeds.unwrap_or(SEEDS_DEFAULT) - 1));
+    let last =
+        start.and_then(|start| start.checked_add(args.seeds.unwrap_or(SwarmOptions::SEEDS_DEFAULT) - 1));
     start.filter(|_| last.is_some_and(|last| BEYOND_BUDGET.contains(&last))).ok_or_else(|| {
         format!(
             "--beyond-budget: --start and --seeds must stay below {:#x}",
@@ -219,82 +197,5 @@ fn beyond_budget(args: &SwarmArgs) -> Result<u64, String> {
     })
 }
 
-fn plan_of(
-    args: &SwarmArgs,
-    header: &Header,
-    past: Option<&Past>,
-    summary: &mut Summary,
-) -> Result<SwarmPlan, String> {
-    let records = past.map_or(&[][..], |past| &past.records);
-    for record in records {
-        summary.add(record);
-    }
-    if let Some(Past { path, torn, .. }) = past {
-        let torn = if *torn { "; the last line was incomplete, so that seed runs again" } else { "" };
-        eprintln!("{}: {} already done{torn}", path.display(), plural(records.len(), "seed"));
-    }
-    Ok(SwarmPlan {
-        seeds: header.seeds()?,
-        done: records.iter().map(|record| record.seed).collect(),
-        time: args.time.map(Duration::from_nanos),
-        jobs: super::jobs(args.jobs),
-        check_determinism: header.check_determinism,
-        fork_share: args.fork_share,
-    })
-}
-
-/// Runs the remaining seeds. Returns the error, if a result could not be written.
-fn run_plan<A, W>(
-    simulation: &Simulation<A, W>,
-    scenario: Option<(&Scenario, &Path)>,
-    plan: &SwarmPlan,
-    stop: &AtomicBool,
-    mut results: Option<&mut Results>,
-    summary: &mut Summary,
-    json: bool,
-) -> Option<ResultsError>
-where
-    A: ChrApplication,
-    W: Workload<A>,
-    Simulation<A, W>: Sync,
-{
-    let mut progress = Progress::new("seeds", plan.total());
-    let began = Instant::now();
-    let mut broken = None;
-    let tell = |report: &Report| {
-        let record = match scenario {
-            Some((scenario, file)) => {
-                let name = format!("{}, seed {}", scenario.name, report.seed);
-                Record::of_scenario(report, &name, &file.display().to_string()).reseeded()
-            }
-            None => Record::of_seed(report),
-        };
-        let record = record.under(simulation.consensus()).with_profile(simulation.profile());
-        if let Some(results) = &mut results
-            && broken.is_none()
-            && let Err(error) = results.add(&record)
-        {
-            broken = Some(error);
-            stop.store(true, Ordering::Relaxed);
-        }
-        // Print only the first failure of each cause. The summary counts the rest.
-        if summary.add(&record) || json {
-            progress.suspend(|| print_record(&record, json));
-        }
-        progress.advance(progress_text(summary, plan.time.map(|time| time.saturating_sub(began.elapsed()))));
-    };
-    match scenario {
-        Some((scenario, _)) => swarm_of_scenario(simulation, scenario, plan, stop, tell),
-        None => swarm(simulation, plan, stop, tell),
-    }
-    progress.finish();
-    broken
-}
-
-fn progress_text(summary: &Summary, left: Option<Duration>) -> String {
-    let left = left.map_or_else(String::new, |left| format!(", {} left", show_span(left.as_secs() * SECOND)));
-    format!("{} failed, {:.0} s simulated{left}", summary.failed(), summary.simulated_secs())
-}
-
-/// The default for `--seeds`.
-const SEEDS_DEFAULT: u64 = 100;
+/// The default of `--seed-timeout`. The longest seeds take minutes in a debug build on a busy machine.
+const SEED_TIMEOUT: Duration = Duration::from_secs(30 * 60);

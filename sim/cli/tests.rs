@@ -46,7 +46,7 @@ fn wrong_arguments_are_named_with_what_is_allowed() {
 fn a_swarm_needs_no_arguments() {
     let cli = Cli::try_parse_from(["chronon-sim", "swarm"]).expect("a swarm");
     let Command::SharedCommand(SharedCommand::Swarm(args)) = cli.command else { panic!("a swarm") };
-    assert_eq!((args.start, args.seeds, args.time), (None, None, None));
+    assert_eq!((args.options.start, args.options.seeds, args.options.time), (None, None, None));
 }
 
 #[test]

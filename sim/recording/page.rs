@@ -8,13 +8,14 @@ use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Effect, GroupStatus, Input, Role};
 use chronon_core::types::{ClientId, GroupId, NodeId, Protocol, RequestNumber};
+use chronon_testbed::page::render::{STEPS_MAX, STORY_MAX};
 use serde_json::{Value, json};
 
 use super::files::Recording;
 use super::player::End;
 use super::replay::{Report, replay};
 use super::step::{Event, Step};
-use crate::report::html::sketch::{ClusterSketch, STEPS_MAX, STORY_MAX};
+use crate::report::html::sketch::ClusterSketch;
 use crate::units::{in_words, plural};
 
 /// Replays `recording` again and renders the page. `report` is the result of the first replay, and

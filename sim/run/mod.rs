@@ -16,7 +16,11 @@ use std::time::{Duration, Instant};
 use chronon_core::engine::FormatError;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{Hash, Protocol};
-pub use chronon_testbed::exit::{ALL_HELD, GAVE_UP, INVARIANT_BROKE, NO_PROGRESS, NOT_DETERMINISTIC, NOTHING_COMPARED, STOPPED, WRONG_USAGE};
+use chronon_testbed::exit::gravity;
+pub use chronon_testbed::exit::{
+    ALL_HELD, CauseKey, GAVE_UP, INVARIANT_BROKE, NO_PROGRESS, NOT_DETERMINISTIC, NOTHING_COMPARED, STOPPED,
+    WRONG_USAGE, gravest,
+};
 
 use crate::config::{Feature, RunConfig};
 use crate::oracle::{self, Counts, Oracle, Violation};
@@ -130,7 +134,6 @@ pub struct Unmet {
     pub what: String,
 }
 
-
 impl Cause {
     /// Returns the exit status for this failure.
     pub fn exit_code(&self) -> u8 {
@@ -199,17 +202,6 @@ impl Cause {
     }
 }
 
-/// The identity of a bug. Failures with equal keys are counted together.
-#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct CauseKey {
-    /// The exit status.
-    pub exit: u8,
-    /// [`Cause::word`].
-    pub kind: String,
-    /// [`Cause::site`].
-    pub site: String,
-}
-
 fn joined(unmet: &[Unmet], part: impl Fn(&Unmet) -> &str) -> String {
     unmet.iter().map(part).collect::<Vec<_>>().join("; ")
 }
@@ -276,18 +268,6 @@ impl fmt::Display for Cause {
         }
     }
 }
-
-/// Returns the most severe exit status, in the order 10, 12, 11, 13, 14, then any other failure.
-pub fn gravest(codes: impl IntoIterator<Item = u8>) -> u8 {
-    codes.into_iter().filter(|code| *code != ALL_HELD).min_by_key(|code| gravity(*code)).unwrap_or(ALL_HELD)
-}
-
-/// Returns the severity rank of an exit status. Zero is the most severe.
-pub(crate) fn gravity(code: u8) -> usize {
-    GRAVITY.iter().position(|other| *other == code).unwrap_or(GRAVITY.len())
-}
-
-const GRAVITY: [u8; 5] = [INVARIANT_BROKE, STOPPED, NO_PROGRESS, NOT_DETERMINISTIC, NOTHING_COMPARED];
 
 impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Creates a simulation that checks `application` with all oracles.
@@ -536,7 +516,7 @@ fn first_difference<A: ChrApplication, W: Workload<A>>(
 }
 
 impl Report {
-    fn of_nothing(seed: u64, nodes: u32, groups: usize, cause: Cause) -> Self {
+    pub(crate) fn of_nothing(seed: u64, nodes: u32, groups: usize, cause: Cause) -> Self {
         Self {
             seed,
             cause: Some(cause),

@@ -18,10 +18,10 @@ use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
 use chronon_core::collections::sorted::Order as _;
+use chronon_testbed::toml_reader::from_toml;
 use toml::Spanned;
 
 use super::error::Located;
-use super::reader::from_toml;
 
 /// The content of a folder's index. A folder without one has the empty default.
 #[derive(Debug, Default, serde::Deserialize)]

@@ -41,7 +41,6 @@ mod fault_shape;
 pub(crate) mod files;
 mod keys;
 mod placement;
-pub(crate) mod reader;
 mod save;
 pub(crate) mod schema;
 mod shape;
@@ -53,6 +52,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, PLACED_NODES_MAX, Protocol};
+use chronon_testbed::toml_reader::from_toml;
 
 use crate::config::{Asks, CLIENTS_MAX, Fork, GROUPS_MAX, NODES_MAX, RunConfig, WorldConfig};
 use crate::faults::plan::kind::sort_plan;
@@ -65,7 +65,6 @@ use expect::Expect;
 use fault_scope::FaultScope;
 pub use files::files_of;
 pub use keys::{Key, Table, keys};
-use reader::from_toml;
 pub(crate) use save::text_of_run;
 use shape::{ClientsShape, File, ForkShape, GroupShape};
 use value::{Count, NodesShape, Spanned};

@@ -148,12 +148,12 @@ mod tests {
 
     use super::schema;
     use crate::scenario::aliases::current_name;
-    use crate::scenario::reader::from_toml;
     use crate::scenario::shape::File;
     use crate::scenario::value::{
         Dropped, EndpointShape, LinkShape, NodeShape, NodesShape, Number, Protocol, Share, Span, SpanText,
         Spanned, Word,
     };
+    use chronon_testbed::toml_reader::from_toml;
 
     /// Gives each type with a parser of its own the schema of the type that it is written as.
     macro_rules! written_as {

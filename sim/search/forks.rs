@@ -11,13 +11,10 @@
 //! configuration with a [`crate::config::Fork`], so it can be replayed, shrunk and explained like
 //! any run.
 
-use std::panic::resume_unwind;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 use std::time::Instant;
 
-use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
+use chronon_testbed::search::forks::run_branches;
 
 use crate::config::{Ahead, RunConfig};
 use crate::run::{Cause, Future, Report, Simulation};
@@ -78,35 +75,8 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     where
         Self: Sync,
     {
-        let next = AtomicU64::new(1);
-        // An application's state need not be `Send`, so each thread runs to the fork point itself.
-        let work = || {
-            let moment = self.execute_to(config.clone(), step)?;
-            let mut reports = Vec::new();
-            loop {
-                let branch = next.fetch_add(1, Ordering::Relaxed);
-                if branch > count {
-                    return Ok(reports);
-                }
-                let report = self.future(&moment, branch, ahead);
-                if is_enough(&report) {
-                    next.store(count + 1, Ordering::Relaxed);
-                }
-                reports.push(report);
-            }
-        };
-        let mut reports: Vec<Report> = thread::scope(|scope| {
-            let threads = jobs.clamp(1, usize::try_from(count).unwrap_or(usize::MAX).max(1));
-            let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-            let joined =
-                workers.into_iter().map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)));
-            joined.collect::<Result<Vec<_>, Box<Report>>>()
-        })?
-        .into_iter()
-        .flatten()
-        .collect();
-        reports.order_by_key(|report| report.future.map(|future| future.branch));
-        Ok(reports)
+        let reach = || self.execute_to(config.clone(), step);
+        run_branches(count, jobs, &reach, &|moment, branch| self.future(moment, branch, ahead), is_enough)
     }
 }
 

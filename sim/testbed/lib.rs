@@ -26,6 +26,7 @@ pub mod agenda;
 #[doc(hidden)]
 pub mod check;
 pub mod checker;
+mod commands;
 pub mod env;
 pub mod exit;
 pub mod files;
@@ -36,7 +37,11 @@ pub mod process;
 pub mod random;
 #[cfg(any(test, feature = "tokio"))]
 pub mod runtime;
+#[doc(hidden)]
+pub mod search;
 pub mod time;
 #[doc(hidden)]
 pub mod toml_reader;
 pub mod units;
+
+pub use commands::{Swarm, SwarmReport};

@@ -11,7 +11,6 @@
 //! both copies continue identically. A run has two phases: first the planned faults happen, then
 //! all faults end and the cluster must converge.
 
-mod agenda;
 mod brokers;
 mod chronicle;
 mod chunk_files;
@@ -41,8 +40,8 @@ use chronon_core::node::internal::PeerProtocol;
 use chronon_core::node::{Effects, GroupStatus, Message, Reply, Request, Route};
 use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, Protocols, View};
 
-use agenda::Agenda;
 use brokers::{BrokerEvent, Brokers};
+use chronon_testbed::agenda::Agenda;
 use execution::Execution;
 #[cfg(test)]
 pub(crate) use execution::RESTORED_EVERY;

@@ -78,7 +78,7 @@ impl SimDisk {
     pub fn leftovers(&self) -> Leftovers {
         let mut left = Leftovers { durable: self.durable.clone(), choices: Vec::new() };
         for write in &self.unbarriered {
-            left.may_write(write.file, write.offset, &write.data.0);
+            left.may_write(write.file, write.offset, &write.data);
         }
         for op in self.pending.iter().map(|pending| &pending.op) {
             match op {

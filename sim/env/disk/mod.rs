@@ -25,6 +25,8 @@ use bytes::Bytes;
 use chronon_core::collections::sorted::{Order as _, SortedSet};
 use chronon_core::engine::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::types::Blob;
+pub use chronon_testbed::env::disk::DiskModel;
+use chronon_testbed::env::disk::{CachedWrite, Device};
 
 pub use image::DiskImage;
 use image::file_words;
@@ -33,7 +35,7 @@ pub use leftovers::Leftovers;
 pub(crate) use limit::WriteLimit;
 
 use crate::random::{Draw, Purpose, Randomness};
-use crate::time::{MICROSECOND, WorldTime};
+use crate::time::WorldTime;
 
 /// The way in which a read returns wrong data.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -61,9 +63,7 @@ impl Misread {
 /// A disk with a volatile cache.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
-    entity: u64,
-    model: DiskModel,
-    randomness: Randomness,
+    device: Device,
     durable: DiskImage,
     /// Number of operations submitted so far. Keys every random draw about an operation.
     serial: u64,
@@ -84,21 +84,13 @@ struct InFlight {
     op: DiskOp,
 }
 
-#[derive(Clone, Debug)]
-struct Write {
-    serial: u64,
-    file: FileId,
-    offset: u64,
-    data: Blob,
-}
+type Write = CachedWrite<FileId, Bytes>;
 
 impl SimDisk {
     /// Creates an empty disk. `entity` keys its random draws.
     pub fn new(entity: u64, model: DiskModel, randomness: Randomness) -> Self {
         Self {
-            entity,
-            model,
-            randomness,
+            device: Device { entity, model, randomness },
             durable: DiskImage::default(),
             serial: 0,
             pending: Vec::new(),
@@ -110,7 +102,7 @@ impl SimDisk {
 
     /// Takes all further draws from `randomness`.
     pub fn branch(&mut self, randomness: Randomness) {
-        self.randomness = randomness;
+        self.device.randomness = randomness;
     }
 
     /// Limits further allocations to `room` bytes, or lifts the limit if `room` is `None`.
@@ -150,16 +142,18 @@ impl SimDisk {
 
     /// Hashes the cached and in-flight operations. Includes their data only if `contents` is true.
     pub fn hash_volatile(&self, contents: bool, hasher: &mut impl Hasher) {
-        let data = |data: &Blob| contents.then(|| without_zeros(data.as_slice()).to_vec());
+        let data = |data: &[u8]| contents.then(|| without_zeros(data).to_vec());
         for write in &self.unbarriered {
             (0, file_words(write.file), write.offset, data(&write.data)).hash(hasher);
         }
         for InFlight { op, .. } in &self.pending {
             match op {
                 DiskOp::Write { file, offset, data: written, .. } => {
-                    (1, file_words(*file), offset, data(&Blob(written.joined()))).hash(hasher);
+                    (1, file_words(*file), offset, data(&written.joined())).hash(hasher);
                 }
-                DiskOp::Put { file, data: put, .. } => (2, file_words(*file), data(put)).hash(hasher),
+                DiskOp::Put { file, data: put, .. } => {
+                    (2, file_words(*file), data(put.as_slice())).hash(hasher)
+                }
                 DiskOp::Allocate { file, bytes, .. } => (3, file_words(*file), bytes).hash(hasher),
                 DiskOp::Read { file, offset, bytes, .. } => {
                     (4, file_words(*file), offset, bytes).hash(hasher);
@@ -172,25 +166,28 @@ impl SimDisk {
     /// Submits an operation. Returns the time at which it is due, unless the disk stalls.
     pub fn submit(&mut self, now: WorldTime, op: DiskOp) -> WorldTime {
         self.serial += 1;
-        let mut draw = self.randomness.draw(Purpose::DiskLatency, self.entity, &[self.serial]);
+        let mut draw = self.device.draw(Purpose::DiskLatency, &[self.serial]);
         let due = match &op {
             DiskOp::Write { data, .. } => {
-                now.after(draw.tailed(self.model.write_ns) + transfer_ns(data.bytes()))
+                now.after(draw.tailed(self.device.model.write_ns) + transfer_ns(data.bytes()))
             }
             DiskOp::Read { bytes, .. } => {
-                now.after(draw.tailed(self.model.read_ns) + transfer_ns(*bytes as usize))
+                now.after(draw.tailed(self.device.model.read_ns) + transfer_ns(*bytes as usize))
             }
             DiskOp::Allocate { bytes, .. } => {
-                now.after(draw.tailed(self.model.allocate_ns) + transfer_ns(*bytes as usize))
+                now.after(draw.tailed(self.device.model.allocate_ns) + transfer_ns(*bytes as usize))
             }
             DiskOp::Put { data, .. } => {
-                let ready = now.after(draw.tailed(self.model.write_ns) + transfer_ns(data.as_slice().len()));
-                ready.after(draw.tailed(self.model.allocate_ns) + draw.tailed(self.model.barrier_ns))
+                let ready =
+                    now.after(draw.tailed(self.device.model.write_ns) + transfer_ns(data.as_slice().len()));
+                ready.after(
+                    draw.tailed(self.device.model.allocate_ns) + draw.tailed(self.device.model.barrier_ns),
+                )
             }
             DiskOp::Barrier { .. } => {
                 let writes = self.pending.iter().filter(|pending| matches!(pending.op, DiskOp::Write { .. }));
                 let last = writes.map(|pending| pending.due).max().unwrap_or(now).max(now);
-                last.after(draw.tailed(self.model.barrier_ns))
+                last.after(draw.tailed(self.device.model.barrier_ns))
             }
         };
         // The device remaps an unreadable block as soon as a write to it is submitted, even if that
@@ -215,11 +212,11 @@ impl SimDisk {
     pub fn fail(&mut self, id: DiskOpId) -> Option<DiskDone> {
         let index = self.pending.iter().position(|pending| pending.op.id() == id)?;
         let InFlight { serial, op, .. } = self.pending.swap_remove(index);
-        let mut draw = self.randomness.draw(Purpose::DiskCrash, self.entity, &[serial, FAILURE]);
+        let mut draw = self.device.draw(Purpose::DiskCrash, &[serial, FAILURE]);
         match op {
             DiskOp::Write { file, offset, data, .. } => {
                 if draw.coin() && self.durable.takes(file, offset, data.bytes()) {
-                    self.unbarriered.push(Write { serial, file, offset, data: Blob(data.joined()) });
+                    self.unbarriered.push(Write { serial, file, offset, data: data.joined() });
                 }
             }
             DiskOp::Barrier { .. } => self.unbarriered.retain(|write| write.serial > serial || draw.coin()),
@@ -252,7 +249,7 @@ impl SimDisk {
             }
             DiskOp::Write { file, offset, data, .. } => {
                 if self.durable.takes(file, offset, data.bytes()) {
-                    self.unbarriered.push(Write { serial, file, offset, data: Blob(data.joined()) });
+                    self.unbarriered.push(Write { serial, file, offset, data: data.joined() });
                     DiskOutcome::Done
                 } else {
                     DiskOutcome::Failed
@@ -285,7 +282,7 @@ impl SimDisk {
         let (DiskOp::Read { file, offset, .. }, DiskOutcome::Read(bytes)) = (op, &mut done.outcome) else {
             return Some(done);
         };
-        let mut draw = self.randomness.draw(Purpose::Rot, self.entity, &[serial]);
+        let mut draw = self.device.draw(Purpose::Rot, &[serial]);
         let mut wrong = bytes.as_slice().to_vec();
         match gives {
             Misread::Bit => {
@@ -357,7 +354,7 @@ impl SimDisk {
         for InFlight { serial, op, .. } in std::mem::take(&mut self.pending) {
             match op {
                 DiskOp::Write { file, offset, data, .. } => {
-                    writes.push(Write { serial, file, offset, data: Blob(data.joined()) });
+                    writes.push(Write { serial, file, offset, data: data.joined() });
                 }
                 DiskOp::Allocate { file, bytes, .. } => self.leave_allocation(serial, file, bytes),
                 DiskOp::Put { file, data, .. } => {
@@ -377,14 +374,14 @@ impl SimDisk {
         let mut writes = self.interrupt();
         writes.order_by_key(|write| write.serial);
         writes.retain(|write| {
-            self.durable.takes(write.file, write.offset, write.data.as_slice().len())
-                && self.crash_draw(&[write.serial, ORDER]).below(8) > 0
+            self.durable.takes(write.file, write.offset, write.data.len())
+                && self.device.outlives_process(write.serial)
         });
         self.unbarriered.extend(writes);
         self.serial += 1;
         let mut readable = self.durable.clone();
         for write in &self.unbarriered {
-            readable.put(write.file, write.offset, write.data.as_slice());
+            readable.put(write.file, write.offset, &write.data);
         }
         readable
     }
@@ -393,11 +390,9 @@ impl SimDisk {
     pub fn crash(&mut self) {
         let mut writes = std::mem::take(&mut self.unbarriered);
         writes.extend(self.interrupt());
-        let survival = self.survival();
-        writes.order_by_key(|write| self.crash_draw(&[write.serial, ORDER]).word());
-        for write in &writes {
-            self.leave_units(write, survival);
-        }
+        self.device.lose_power(self.serial, writes, |file, offset, data| {
+            self.durable.write_within_block(*file, offset, data);
+        });
         // Advance the serial, so that the next process repeats none of this one's draws.
         self.serial += 1;
     }
@@ -410,7 +405,7 @@ impl SimDisk {
         }
         let mut buffer = self.durable.read_into_buffer(file, offset, bytes)?;
         for write in self.unbarriered.iter().filter(|write| write.file == file) {
-            let (data, end) = (write.data.as_slice(), offset + bytes as u64);
+            let (data, end) = (&write.data, offset + bytes as u64);
             let from = write.offset.max(offset);
             let to = (write.offset + data.len() as u64).min(end);
             if from < to {
@@ -427,7 +422,7 @@ impl SimDisk {
         self.unbarriered.retain(|write| {
             let covered = write.serial < serial;
             if covered {
-                durable.put(write.file, write.offset, write.data.as_slice());
+                durable.put(write.file, write.offset, &write.data);
             }
             !covered
         });
@@ -458,29 +453,8 @@ impl SimDisk {
         }
     }
 
-    /// Draws the share of atomic units that survive this crash, in parts per million: none, all, or
-    /// any mix.
-    fn survival(&self) -> u32 {
-        let mut draw = self.crash_draw(&[self.serial, MIX]);
-        match draw.below(4) {
-            0 => 0,
-            1 => 1_000_000,
-            _ => draw.below(1_000_000) as u32,
-        }
-    }
-
-    fn leave_units(&mut self, write: &Write, survival: u32) {
-        let unit = self.model.atomic_unit;
-        for (index, data) in write.data.as_slice().chunks(unit).enumerate() {
-            let kept = self.crash_draw(&[write.serial, UNIT, index as u64]).chance(survival);
-            if kept {
-                self.durable.write_within_block(write.file, write.offset + (index * unit) as u64, data);
-            }
-        }
-    }
-
     fn crash_draw(&self, about: &[u64]) -> Draw {
-        self.randomness.draw(Purpose::DiskCrash, self.entity, about)
+        self.device.draw(Purpose::DiskCrash, about)
     }
 }
 
@@ -495,10 +469,8 @@ fn transfer_ns(bytes: usize) -> u64 {
     bytes as u64
 }
 
-const ORDER: u64 = 1;
+// These differ from the numbers that key the device's own draws.
 const ALLOCATION: u64 = 2;
-const MIX: u64 = 3;
-const UNIT: u64 = 4;
 const FAILURE: u64 = 5;
 
 #[cfg(test)]

@@ -1,20 +1,18 @@
-//! The simulated network, in which each directed link between two endpoints is independent.
+//! The cluster's network: the testbed's links, with the identities of Chronon's messages.
 //!
-//! A message's delay, loss and duplication are drawn from a key of its link, kind, group, view, op
-//! and attempt, so they do not depend on other messages. Delays have long tails, so messages are
-//! reordered. Faults temporarily cut a link, make it lossy or hold its messages back. Drop rules
-//! discard messages of one kind.
+//! A message is identified by its kind, group, view and op. Drop rules discard messages of one kind.
 
 mod raft;
 
 use std::fmt;
-use std::sync::Arc;
 
 use chronon_core::consensus::VsrMessage;
 use chronon_core::node::{Message, Reply, Request};
 use chronon_core::types::NodeId;
+pub use chronon_testbed::env::net::{Fate, NetModel};
+use chronon_testbed::env::net::{Identity, Network};
 
-use crate::random::{Key, Purpose, Randomness};
+use crate::random::Randomness;
 use crate::time::WorldTime;
 pub(crate) use raft::Label;
 pub use raft::RaftKind;
@@ -304,85 +302,32 @@ impl DropRule {
 /// The network.
 #[derive(Clone, Debug)]
 pub struct SimNet {
-    model: NetModel,
-    randomness: Randomness,
+    links: Network,
     /// The highest node id. Clients are indexed after the nodes.
     nodes: usize,
-    endpoints: usize,
-    links: Vec<Link>,
-    profiles: Arc<[LinkProfile]>,
-    /// One table per sender, so that one sender's traffic does not affect another's.
-    attempts: Vec<Arc<[Attempts; ATTEMPT_SLOTS]>>,
-    rules: Vec<(u64, Option<RaftKind>, DropRule)>,
-    lost: u64,
-    duplicated: u64,
+    rules: Vec<NamedRule>,
 }
 
-/// The active faults of one link.
-#[derive(Clone, Copy, Debug, Default)]
-struct Link {
-    cuts: u32,
-    loss_ppm: u32,
-    clogged_until: WorldTime,
-}
-
-/// The fixed properties of one link.
-#[derive(Clone, Copy, Debug)]
-struct LinkProfile {
-    /// The key of all draws about the link's messages.
-    key: Key,
-    typical_ns: u64,
-}
-
-/// The number of recent transmissions of one message. The count restarts if another message takes
-/// the slot. A retry then repeats the outcome of the first transmission, which a protocol must
-/// tolerate too.
-#[derive(Clone, Copy, Debug, Default)]
-struct Attempts {
-    message: u64,
-    count: u32,
-}
-
-/// Number of messages per sender whose transmissions are counted.
-const ATTEMPT_SLOTS: usize = 512;
+/// A drop rule, with its id and the only kind of Raft message that it matches.
+type NamedRule = (u64, Option<RaftKind>, DropRule);
 
 impl SimNet {
     /// Creates a network for the node ids `1..=nodes` and the clients `1..=clients`. Not all of
     /// them need to exist.
     pub fn new(nodes: usize, clients: usize, model: NetModel, randomness: Randomness) -> Self {
-        let endpoints = nodes + clients;
-        let silent = Arc::new([Attempts::default(); ATTEMPT_SLOTS]);
-        let ids = (1..=nodes as u64).map(|node| Endpoint::Node(NodeId::new(node)));
-        let ends: Vec<Endpoint> = ids.chain((1..=clients as u32).map(Endpoint::Client)).collect();
-        let profile = |from: Endpoint, to: Endpoint| {
-            let key = randomness.key(Purpose::Message, from.word()).and(to.word());
-            let own = key.draw(&[]).below(model.delay_ns + 1);
-            LinkProfile { key, typical_ns: model.delay_ns / 2 + own }
-        };
-        let profiles = ends.iter().flat_map(|from| ends.iter().map(|to| profile(*from, *to))).collect();
-        Self {
-            model,
-            randomness,
-            nodes,
-            endpoints,
-            links: vec![Link::default(); endpoints * endpoints],
-            profiles,
-            // All senders share one table until their first write.
-            attempts: (0..endpoints).map(|_| Arc::clone(&silent)).collect(),
-            rules: Vec::new(),
-            lost: 0,
-            duplicated: 0,
-        }
+        let clients = (1..=clients as u32).map(|client| Endpoint::Client(client).word());
+        let ends: Vec<u64> = (1..=nodes as u64).chain(clients).collect();
+        Self { links: Network::new(&ends, model, randomness), nodes, rules: Vec::new() }
     }
 
     /// Takes all further draws from `randomness`. Each link keeps its typical delay.
     pub fn branch(&mut self, randomness: Randomness) {
-        self.randomness = randomness;
+        self.links.branch(randomness);
     }
 
     /// Returns the numbers of messages lost and duplicated so far.
     pub fn losses_and_duplicates(&self) -> (u64, u64) {
-        (self.lost, self.duplicated)
+        self.links.losses_and_duplicates()
     }
 
     /// Decides what happens to a message sent now.
@@ -391,61 +336,39 @@ impl SimNet {
     }
 
     pub(crate) fn fate_of(&mut self, now: WorldTime, from: Endpoint, to: Endpoint, label: Label) -> Fate {
-        let index = self.link_index(from, to);
-        let (link, profile) = (self.links[index], self.profiles[index]);
-        let key = label.raft.map_or(profile.key, |kind| profile.key.and(kind as u64));
-        let (message, attempt) = self.attempt(self.index(from), key, label.subject);
-        let mut draw = self.randomness.draw(Purpose::Message, message, &[u64::from(attempt)]);
-        let sending = message.wrapping_add(u64::from(attempt));
-        let lost = draw.chance(self.model.loss_ppm.saturating_add(link.loss_ppm));
-        if link.cuts > 0 || lost || self.dropped_by_rule(from, to, label, attempt) {
-            self.lost += 1;
-            return Fate { arrivals: [None, None], sending };
-        }
-        let typical = profile.typical_ns;
-        let mut arrival = |typical| {
-            let delayed = now.after(draw.tailed(typical));
-            // Held messages arrive in any order soon after the link clears.
-            delayed.max(link.clogged_until.after(if link.clogged_until > now {
-                draw.below(typical + 1)
-            } else {
-                0
-            }))
+        let Subject { kind, group, view, op, bytes: _ } = label.subject;
+        let identity = Identity {
+            family: label.raft.map(|kind| kind as u64),
+            words: [kind as u64, group.into(), view, op],
         };
-        let first = arrival(typical);
-        let second = arrival(typical * 4);
-        let doubled = draw.chance(self.model.duplicate_ppm);
-        self.duplicated += u64::from(doubled);
-        Fate { arrivals: [Some(first), doubled.then_some(second)], sending }
+        self.links.fate(now, self.index(from), self.index(to), identity, |attempt| {
+            Self::dropped_by_rule(&mut self.rules, from, to, label, attempt)
+        })
     }
 
     /// Returns true if the link is cut.
     pub fn is_cut(&self, from: Endpoint, to: Endpoint) -> bool {
-        self.links[self.link_index(from, to)].cuts > 0
+        self.links.is_cut(self.index(from), self.index(to))
     }
 
     /// Cuts one direction. Each cut needs its own [`Self::mend`].
     pub fn cut(&mut self, from: Endpoint, to: Endpoint) {
-        let index = self.link_index(from, to);
-        self.links[index].cuts += 1;
+        self.links.cut(self.index(from), self.index(to));
     }
 
     /// Undoes one cut of one direction.
     pub fn mend(&mut self, from: Endpoint, to: Endpoint) {
-        let index = self.link_index(from, to);
-        self.links[index].cuts = self.links[index].cuts.saturating_sub(1);
+        self.links.mend(self.index(from), self.index(to));
     }
 
     /// Sets the share of messages that one direction loses in addition to the model's loss.
     pub fn set_loss(&mut self, from: Endpoint, to: Endpoint, loss_ppm: u32) {
-        let index = self.link_index(from, to);
-        self.links[index].loss_ppm = loss_ppm;
+        self.links.set_loss(self.index(from), self.index(to), loss_ppm);
     }
 
     /// Holds back the messages in one direction until `until`.
     pub fn clog(&mut self, from: Endpoint, to: Endpoint, until: WorldTime) {
-        let index = self.link_index(from, to);
-        self.links[index].clogged_until = self.links[index].clogged_until.max(until);
+        self.links.clog(self.index(from), self.index(to), until);
     }
 
     /// Adds a drop rule under an id that the caller chooses.
@@ -465,10 +388,8 @@ impl SimNet {
 
     /// Ends every fault, including the model's loss and duplication.
     pub fn heal(&mut self) {
-        self.links.fill(Link::default());
+        self.links.heal();
         self.rules.clear();
-        self.model.loss_ppm = 0;
-        self.model.duplicate_ppm = 0;
     }
 
     fn index(&self, endpoint: Endpoint) -> usize {
@@ -478,25 +399,15 @@ impl SimNet {
         }
     }
 
-    fn link_index(&self, from: Endpoint, to: Endpoint) -> usize {
-        self.index(from) * self.endpoints + self.index(to)
-    }
-
-    /// Returns the message's key and the number of its earlier transmissions.
-    fn attempt(&mut self, sender: usize, profile: Key, subject: Subject) -> (u64, u32) {
-        let Subject { kind, group, view, op, bytes: _ } = subject;
-        let message = profile.draw(&[kind as u64, u64::from(group), view, op]).word();
-        let slot = &mut Arc::make_mut(&mut self.attempts[sender])[message as usize % ATTEMPT_SLOTS];
-        if slot.message != message {
-            *slot = Attempts { message, count: 0 };
-        }
-        slot.count = slot.count.saturating_add(1);
-        (message, slot.count - 1)
-    }
-
-    fn dropped_by_rule(&mut self, from: Endpoint, to: Endpoint, label: Label, attempt: u32) -> bool {
+    fn dropped_by_rule(
+        rules: &mut [NamedRule],
+        from: Endpoint,
+        to: Endpoint,
+        label: Label,
+        attempt: u32,
+    ) -> bool {
         let Label { subject, raft } = label;
-        for (_, raft_kind, rule) in &mut self.rules {
+        for (_, raft_kind, rule) in rules {
             let hit = rule.kind.is_none_or(|kind| kind == subject.kind)
                 && (raft_kind.is_none() || *raft_kind == raft)
                 && rule.from.is_none_or(|endpoint| endpoint == from)

@@ -1,15 +1,12 @@
 //! Finds the parts of a run that its failure needs, by removing each part in turn.
 
-use std::panic::resume_unwind;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
-
-use chronon_core::collections::sorted::Order as _;
 use chronon_core::kernel::ChrApplication;
+use chronon_testbed::search::needs::{self, remove_each};
 
 use crate::config::RunConfig;
 use crate::report::fault_text::describe;
 use crate::run::{Cause, Report, Simulation, Unmet};
+use crate::search::shrink::{Cluster, Goal, Runner, Scope};
 use crate::workload::Workload;
 
 /// A part of a run, and the result of removing it.
@@ -60,27 +57,21 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
-    let tries = without_each(config);
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let mut judged = Vec::new();
-        loop {
-            let index = next.fetch_add(1, Ordering::Relaxed);
-            let Some((what, smaller)) = tries.get(index) else { return judged };
-            let report = judge(simulation.execute(smaller.clone(), None));
+    let new_runner = || -> Runner<'_> {
+        Box::new(|smaller, _| {
+            let report = simulation.execute(smaller.clone(), None);
             tell("a run with one part removed");
-            judged.push((index, Part { what: what.clone(), need: need(cause, report.cause.as_ref()) }));
-        }
+            report
+        })
     };
-    let mut judged: Vec<(usize, Part)> = thread::scope(|scope| {
-        let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
-        workers
-            .into_iter()
-            .flat_map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
-            .collect()
-    });
-    judged.order_by_key(|(index, _)| *index);
-    judged.into_iter().map(|(_, part)| part).collect()
+    let cluster = Cluster { new_runner: &new_runner, goal: Goal { judge, scope: Scope::Everything } };
+    let removal = |(what, smaller): (String, RunConfig)| {
+        needs::Part::new(what, move |config: &mut RunConfig| config.clone_from(&smaller))
+    };
+    let parts: Vec<_> = without_each(config).into_iter().map(removal).collect();
+    let failures = remove_each(&cluster, config, &parts, jobs);
+    let needs = failures.iter().map(|failure| need(cause, failure.as_ref().map(|(other, _)| other)));
+    parts.into_iter().zip(needs).map(|(part, need)| Part { what: part.what, need }).collect()
 }
 
 /// Classifies a part, given the original `cause` and the result `other` of the run without it.

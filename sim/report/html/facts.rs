@@ -2,12 +2,12 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::GroupId;
+use chronon_testbed::page::bands::{Band, BandKind};
+use chronon_testbed::page::columns::Column;
+use chronon_testbed::page::render::STORY_MAX;
 use serde_json::{Value, json};
 
-use super::bands::{Band, BandKind};
-use super::columns::{Column, Columns};
 use super::recorder::Record;
-use super::tape::Tape;
 use crate::broker::history::Journeys;
 use crate::config::RunConfig;
 use crate::faults::plan::kind::Fault;
@@ -191,4 +191,3 @@ impl Facts<'_> {
         })
     }
 }
-

@@ -5,23 +5,21 @@
 //!    '-> narrator, chronicle ------+-> facts (JSON), packed columns and texts -> page.html
 //! ```
 //!
-//! The page stores numbers in columns and finds the visible range by binary search. It decompresses
-//! step texts on demand. Runs without a report pay nothing for this. A run with a report executes
-//! twice: the report keeps only the last steps, and the first pass counts them. That pass also
-//! yields the steps of the events that the brokers' users saw.
+//! Runs without a report pay nothing for it. A run with a report executes twice: the report keeps only
+//! the last steps, and the first pass counts them. That pass also yields the steps of the events that
+//! the brokers' users saw.
 
 mod abridged;
-mod bands;
-mod columns;
 mod facts;
 mod recorder;
 pub(crate) mod sketch;
-mod tape;
+mod states;
 
 use std::sync::mpsc;
 use std::time::Instant;
 
 use chronon_core::kernel::ChrApplication;
+use chronon_testbed::page::render::{STEPS_MAX, columns_of, rendered};
 
 use crate::broker::history::Journeys;
 use crate::config::RunConfig;
@@ -31,9 +29,8 @@ use crate::report::explain::{Narrator, NoReturn, Told, story_of};
 use crate::run::{Report, Simulation};
 use crate::words::Words;
 use crate::workload::Workload;
-use facts::{Facts, columns_of};
+use facts::Facts;
 use recorder::Recorder;
-use tape::Tape;
 
 /// The recording of a run, from which [`Picture::page`] renders the HTML report.
 #[derive(Debug)]

@@ -10,11 +10,12 @@ use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::engine::{DiskOp, DiskOpId};
 use chronon_core::node::{Answer, Effect, GroupStatus, Input, Message, NodeStatus, Route};
 use chronon_core::types::{EntryHeader, GroupId, Hash, NodeId, Op};
+use chronon_testbed::page::bands::{BandKind, Bands};
+use chronon_testbed::page::columns::NONE;
+use chronon_testbed::page::tape::{About, Step, Tape};
 
 use super::abridged::abridged;
-use super::bands::{BandKind, Bands};
-use super::columns::NONE;
-use super::tape::{About, Step, Tape};
+use super::states::{record_step, record_submission, replica};
 use crate::config::RunConfig;
 use crate::env::net::{Label, MessageKind, Subject};
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
@@ -107,12 +108,14 @@ impl Record {
             Observed::Crash { node, .. } => self.bands.crash(at, self.lane(*node)),
             Observed::Step { node, status, changed, .. } => {
                 let lane = self.lane(*node);
-                self.bands.stepped(at, lane, status.phase, changed);
+                record_step(&mut self.bands, at, lane, status.phase, changed);
                 self.known.extend(changed.iter().map(|status| ((lane, status.group), *status)));
                 self.steps_to_skip -= 1;
                 if self.steps_to_skip == 0 {
                     let known = std::mem::take(&mut self.known);
-                    known.into_iter().for_each(|((lane, _), status)| self.tape.change(lane, status));
+                    known
+                        .into_iter()
+                        .for_each(|((lane, _), status)| self.tape.change(lane, replica(&status)));
                 }
             }
             _ => {}
@@ -145,10 +148,10 @@ impl Record {
             }
             Observed::DiskSubmitted { node, op } => {
                 let lane = self.lane(*node);
-                self.bands.submitted(at, lane, op);
+                record_submission(&mut self.bands, at, lane, op);
                 self.disk_ops.insert((lane, op.id()), (answer_to(op), abridged(op)));
             }
-            Observed::DiskCompleted { node, done } => self.bands.completed(at, self.lane(*node), done.id),
+            Observed::DiskCompleted { node, done } => self.bands.completed(at, self.lane(*node), done.id.0),
             Observed::Invoke { operation, process, group, command } => {
                 let Some(lane) = self.lane_of_client(*process) else { return };
                 let about = About { group: group.get(), ..About::default() };
@@ -232,8 +235,8 @@ impl Record {
         changed: &[GroupStatus],
     ) {
         self.stepping = None;
-        self.bands.stepped(at, lane, status.phase, changed);
-        changed.iter().for_each(|status| self.tape.change(lane, *status));
+        record_step(&mut self.bands, at, lane, status.phase, changed);
+        changed.iter().for_each(|status| self.tape.change(lane, replica(status)));
         for effect in effects {
             let text = with_words(abridged(effect), self.words.effect(effect));
             self.tape.add_line(&text);

@@ -6,17 +6,17 @@ use std::hash::Hash;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::node::{Effect, GroupStatus, Input, Message, NodeStatus};
 use chronon_core::types::{GroupId, NodeId, Now};
+use chronon_testbed::page::bands::BandKind;
+use chronon_testbed::page::columns::NONE;
+use chronon_testbed::page::render::{columns_of, rendered};
+use chronon_testbed::page::tape::{About, Step};
 use serde_json::{Value, json};
 
 use crate::config::RunConfig;
 use crate::oracle::{Observed, Oracle as _};
 use crate::report::html::abridged::abridged;
-use crate::report::html::bands::BandKind;
-use crate::report::html::columns::NONE;
-use crate::report::html::facts::columns_of;
 use crate::report::html::recorder::Recorder;
-use crate::report::html::rendered;
-use crate::report::html::tape::{About, Step};
+use crate::report::html::states::{record_step, replica};
 use crate::time::WorldTime;
 use crate::words::Words;
 
@@ -86,7 +86,9 @@ impl ClusterSketch {
         let lane = self.recorder.record().lane(node);
         if !self.is_skipping && !std::mem::replace(&mut self.has_node_steps, true) {
             let mut record = self.recorder.record();
-            self.replicas.iter().for_each(|((lane, _), status)| record.tape.change(*lane, drawn(status)));
+            self.replicas
+                .iter()
+                .for_each(|((lane, _), status)| record.tape.change(*lane, replica(&drawn(status))));
         }
         if !self.is_skipping {
             if let Input::Disk(done) = input {
@@ -106,7 +108,7 @@ impl ClusterSketch {
                 .extend(old.is_none_or(|old| (old.role, old.view) != (new.role, new.view)).then_some(*new));
         }
         if self.is_skipping {
-            self.recorder.record().bands.stepped(at, lane, status.phase, &changed);
+            record_step(&mut self.recorder.record().bands, at, lane, status.phase, &changed);
             return entered;
         }
         self.observe(at, &Observed::Step { node, effects, status, changed: &changed });

@@ -24,13 +24,13 @@ use std::path::{Component, Path, PathBuf};
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::types::Protocol;
+use chronon_testbed::toml_reader::from_toml;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::faults::{faults, result_name, scenario_name};
 use crate::scenario::error::Located;
 use crate::scenario::files::toml_files;
-use crate::scenario::reader::from_toml;
 use crate::search::consensus_text;
 
 /// A deliberate bug, or an equivalent mutant: a harmless change that no oracle may flag.

@@ -17,13 +17,13 @@
 use std::path::Path;
 
 use chronon_core::types::Mark;
+use chronon_testbed::toml_reader::from_toml;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::record::marks::AnyMark;
 use crate::run::CauseKey;
 use crate::scenario::error::Located;
-use crate::scenario::reader::from_toml;
 
 /// The known failures and unreachable marks.
 #[derive(Clone, Default, Eq, PartialEq)]

@@ -14,19 +14,17 @@ mod forking;
 mod known;
 mod merge;
 mod news;
-mod ranges;
 pub(crate) mod record;
 mod results;
-mod seeds;
 mod summary;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError, mpsc};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use chronon_core::kernel::ChrApplication;
+use chronon_testbed::search::swarm::{Event, Schedule, run_seeds};
+pub use chronon_testbed::search::swarm::{Ranges, Seeds};
 
 use crate::config::RunConfig;
 use crate::run::{Report, Simulation};
@@ -37,10 +35,8 @@ use forking::Forking;
 pub use known::{Known, KnownFailure};
 pub use merge::{Merged, merge};
 pub use news::News;
-pub use ranges::Ranges;
 pub use record::Record;
 pub use results::{Header, Past, open, read};
-pub use seeds::Seeds;
 pub use summary::Summary;
 
 /// The seeds and options of a swarm.
@@ -63,8 +59,11 @@ pub struct SwarmPlan {
 impl SwarmPlan {
     /// Returns the number of seeds left to run, if it is bounded.
     pub fn total(&self) -> Option<u64> {
-        let done = self.done.iter().filter(|seed| self.seeds.contains(**seed)).count();
-        Some(self.seeds.count()? - done as u64)
+        self.schedule().total()
+    }
+
+    fn schedule(&self) -> Schedule<'_> {
+        Schedule { seeds: self.seeds, done: &self.done, time: self.time, jobs: self.jobs, seed_timeout: None }
     }
 }
 
@@ -74,78 +73,47 @@ pub fn swarm<A, W>(
     simulation: &Simulation<A, W>,
     plan: &SwarmPlan,
     stop: &AtomicBool,
-    tell: impl FnMut(&Report),
-) where
-    A: ChrApplication,
-    W: Workload<A>,
-    Simulation<A, W>: Sync,
-{
-    let forking = (plan.fork_share > 0).then(|| Forking::new(plan.fork_share));
-    let run = |seed| match &forking {
-        Some(forking) => forking.run(simulation, seed),
-        None => run(simulation, plan, simulation.draw_run(seed)),
-    };
-    run_seeds(plan, stop, &run, tell);
-}
-
-/// Like [`swarm`], but runs `scenario` under each seed and checks its expectations. It does not fork.
-pub(crate) fn swarm_of_scenario<A, W>(
-    simulation: &Simulation<A, W>,
-    scenario: &Scenario,
-    plan: &SwarmPlan,
-    stop: &AtomicBool,
-    tell: impl FnMut(&Report),
-) where
-    A: ChrApplication,
-    W: Workload<A>,
-    Simulation<A, W>: Sync,
-{
-    let run = |seed| {
-        let mut setup = scenario.run_config_under(simulation.consensus());
-        setup.seed = seed;
-        scenario.judge(run(simulation, plan, setup))
-    };
-    run_seeds(plan, stop, &run, tell);
-}
-
-fn run_seeds(
-    plan: &SwarmPlan,
-    stop: &AtomicBool,
-    run: &(dyn Fn(u64) -> Report + Sync),
     mut tell: impl FnMut(&Report),
-) {
-    let began = Instant::now();
-    let over = || stop.load(Ordering::Relaxed) || plan.time.is_some_and(|time| began.elapsed() >= time);
-    let seeds = Mutex::new(plan.seeds.iter().filter(|seed| !plan.done.contains(seed)));
-    let next = || seeds.lock().unwrap_or_else(PoisonError::into_inner).next();
-    thread::scope(|scope| {
-        // The channel is bounded, so that an endless swarm cannot pile up reports.
-        let (sender, reports) = mpsc::sync_channel(plan.jobs.max(1));
-        for _ in 0..plan.jobs.max(1) {
-            let sender = sender.clone();
-            scope.spawn(move || {
-                while !over()
-                    && let Some(seed) = next()
-                    && sender.send(run(seed)).is_ok()
-                {}
-            });
-        }
-        drop(sender);
-        for report in reports {
-            tell(&report);
-        }
+) where
+    A: ChrApplication,
+    W: Workload<A>,
+    Simulation<A, W>: Sync,
+{
+    let runner = SeedRunner::new(None, plan.check_determinism, plan.fork_share);
+    run_seeds(&plan.schedule(), stop, &|seed| runner.run(simulation, seed), &mut |event| match event {
+        Event::Finished(report) => tell(&report),
+        Event::Hung(_) => unreachable!("the schedule has no timeout"),
     });
 }
 
-fn run<A, W>(simulation: &Simulation<A, W>, plan: &SwarmPlan, config: RunConfig) -> Report
-where
-    A: ChrApplication,
-    W: Workload<A>,
-{
-    if plan.check_determinism {
-        simulation.execute_twice(config)
-    } else {
-        simulation.execute_and_confirm(config)
+/// The way in which a swarm runs each seed.
+pub(crate) struct SeedRunner {
+    /// The scenario to run under each seed, with its expectations. It does not fork.
+    pub(crate) scenario: Option<Scenario>,
+    pub(crate) check_determinism: bool,
+    forking: Option<Forking>,
+}
+
+impl SeedRunner {
+    pub(crate) fn new(scenario: Option<Scenario>, check_determinism: bool, fork_share: u8) -> Self {
+        Self { scenario, check_determinism, forking: (fork_share > 0).then(|| Forking::new(fork_share)) }
+    }
+
+    pub(crate) fn run<A: ChrApplication, W: Workload<A>>(
+        &self,
+        simulation: &Simulation<A, W>,
+        seed: u64,
+    ) -> Report {
+        let execute = |config| match self.check_determinism {
+            true => simulation.execute_twice(config),
+            false => simulation.execute_and_confirm(config),
+        };
+        match (&self.scenario, &self.forking) {
+            (Some(scenario), _) => scenario
+                .judge(execute(RunConfig { seed, ..scenario.run_config_under(simulation.consensus()) })),
+            (None, Some(forking)) => forking.run(simulation, seed),
+            (None, None) => execute(simulation.draw_run(seed)),
+        }
     }
 }
 

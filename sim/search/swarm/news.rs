@@ -3,10 +3,11 @@
 
 use std::fmt::{self, Write};
 
+use chronon_testbed::search::swarm::Failures;
+
 use super::known::{Known, KnownFailure};
 use super::merge::Merged;
 use super::record::is_custom;
-use super::summary::Failures;
 use crate::record::marks::AnyMark;
 use crate::run::{ALL_HELD, CauseKey, NOTHING_COMPARED, gravest};
 use crate::units::plural;
@@ -30,7 +31,7 @@ impl<'a> News<'a> {
     /// Compares `merged` with `known`.
     pub fn new(merged: &'a Merged, known: &'a Known) -> Self {
         let (mut fresh, mut old) = (Vec::new(), Vec::new());
-        for (key, failures) in merged.summary.causes() {
+        for (key, failures) in merged.summary.verdicts.causes() {
             match known.failure(key) {
                 Some(of) => old.push((key, failures, of)),
                 None => fresh.push((key, failures)),
@@ -52,7 +53,7 @@ impl<'a> News<'a> {
     pub(crate) fn without_known(merged: &'a Merged) -> Self {
         Self {
             merged,
-            fresh: merged.summary.causes(),
+            fresh: merged.summary.verdicts.causes(),
             old: Vec::new(),
             gone: Vec::new(),
             missing: Vec::new(),

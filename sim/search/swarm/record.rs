@@ -1,8 +1,10 @@
 //! The stored result of one run, which is one line of JSON.
 
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use chronon_core::types::Protocol;
+use chronon_testbed::search::swarm::{Failed, RunRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Feature, profile_option};
@@ -146,7 +148,7 @@ impl Record {
 
     /// Returns the record as a JSON line, without the newline.
     pub fn to_line(&self) -> String {
-        serde_json::to_string(self).expect("plain data is always JSON")
+        self.json_line()
     }
 
     /// Parses a line that [`Self::to_line`] wrote.
@@ -165,6 +167,41 @@ impl Record {
             return Err((1, what));
         }
         Ok(record)
+    }
+}
+
+impl RunRecord for Record {
+    fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    fn title(&self) -> String {
+        self.name.clone().unwrap_or_else(|| format!("seed {}", self.seed))
+            + &consensus_text::option(self.consensus)
+    }
+
+    fn trace(&self) -> Option<&str> {
+        Some(&self.trace)
+    }
+
+    fn wall(&self) -> Duration {
+        Duration::from_micros(self.wall_us)
+    }
+
+    fn failed(&self) -> Option<Failed> {
+        Some(Failed {
+            key: self.key()?,
+            cause: self.cause.clone().unwrap_or_default(),
+            replay: self.replay.clone(),
+            verdict: None,
+        })
+    }
+
+    fn replay_twice(&self, options: &str) -> String {
+        match self.replay.rsplit_once(" --trace").filter(|_| self.name.is_some()) {
+            Some((command, options)) => format!("{command} --check-determinism{options}"),
+            None => format!("{} replay {} --check-determinism{options}", program(), self.seed),
+        }
     }
 }
 

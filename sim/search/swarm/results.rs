@@ -4,10 +4,10 @@ use std::path::Path;
 use std::{fs, io};
 
 use chronon_core::types::Protocol;
+use chronon_testbed::search::swarm::{self, RESULTS, Seeds, shard_text};
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;
-use super::seeds::Seeds;
 use crate::config::{Feature, profile_option};
 use crate::search::consensus_text;
 use crate::search::results_file::{self, LineError, Results, ResultsError, read_json, read_lines};
@@ -76,7 +76,7 @@ impl Header {
         })
     }
 
-    fn read(line: &[u8]) -> Result<Self, LineError> {
+    pub(crate) fn read(line: &[u8]) -> Result<Self, LineError> {
         let header: Self = read_json(line)?;
         header.seeds().map_err(|what| (1, what))?;
         Ok(header)
@@ -92,17 +92,21 @@ impl Header {
 
     /// Returns the command-line options that give this header.
     pub fn arguments(&self) -> String {
-        let mut text = format!("--start {}", self.start);
-        if let Some(seeds) = self.seeds {
-            text += &format!(" --seeds {seeds}");
+        self.outline().arguments()
+    }
+
+    /// Returns the parameters in the form that all kinds of swarms share.
+    pub(crate) fn outline(&self) -> swarm::Header {
+        swarm::Header {
+            start: self.start,
+            seeds: self.seeds,
+            shard: self.shard,
+            check_determinism: self.check_determinism,
+            options: consensus_text::option(self.consensus) + &profile_option(self.profile),
+            scenario: self.scenario.clone(),
+            version: self.version.clone(),
+            program: self.program.clone(),
         }
-        if let Some(shard) = self.shard {
-            text += &format!(" --shard {shard}");
-        }
-        if self.check_determinism {
-            text += " --check-determinism";
-        }
-        text + &consensus_text::option(self.consensus) + &profile_option(self.profile)
     }
 }
 
@@ -124,22 +128,3 @@ pub fn read(dir: &Path) -> Result<Option<Past>, ResultsError> {
 pub fn open(dir: &Path) -> Result<(Results, Option<Past>), ResultsError> {
     Results::open(&dir.join(RESULTS), Header::read, Record::read)
 }
-
-/// Serializes a shard in the `I/N` form of `--shard`.
-mod shard_text {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use crate::units::Shard;
-
-    pub(super) fn serialize<S: Serializer>(shard: &Option<Shard>, to: S) -> Result<S::Ok, S::Error> {
-        shard.map(|shard| shard.to_string()).serialize(to)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Shard>, D::Error> {
-        let text = Option::<String>::deserialize(from)?;
-        text.map(|text| Shard::parse(&text)).transpose().map_err(serde::de::Error::custom)
-    }
-}
-
-/// The name of the results file in its directory.
-pub(super) const RESULTS: &str = "results.jsonl";

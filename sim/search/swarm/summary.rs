@@ -3,6 +3,7 @@
 use std::fmt::{self, Write};
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
+use chronon_testbed::search::swarm::Verdicts;
 
 use super::record::Record;
 use super::record::is_custom;
@@ -11,14 +12,12 @@ use crate::oracle::{Counts, GIVEN_UP};
 use crate::record::marks::{AnyMark, MarkTally};
 use crate::record::tally::Tally;
 use crate::record::usage::UsageTally;
-use crate::run::{CauseKey, NOTHING_COMPARED, gravest, gravity};
 use crate::units::plural;
 
 /// The summary of a swarm, or of several shards of one. `Display` prints all statistics.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Summary {
-    runs: u64,
-    failures: SortedMap<CauseKey, Failures>,
+    pub(crate) verdicts: Verdicts,
     simulated_ns: Vec<u64>,
     simulated_sum_ns: u128,
     committed: Vec<u64>,
@@ -32,23 +31,16 @@ pub struct Summary {
     comparing: SortedMap<String, u64>,
     marks: MarkTally,
     usage: UsageTally,
-    /// A description of the planned shards or seeds that have no results.
-    pub(super) missing: Option<String>,
-}
-
-/// The failures of one cause.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(super) struct Failures {
-    count: u64,
-    /// The lowest failing seeds, each with its message and replay command. They do not depend on
-    /// the order of the runs.
-    first: SortedMap<u64, (String, String)>,
 }
 
 impl Summary {
     /// Adds a run. Returns true if it failed with a new cause.
     pub fn add(&mut self, record: &Record) -> bool {
-        self.runs += 1;
+        self.add_statistics(record);
+        self.verdicts.add(record)
+    }
+
+    pub(super) fn add_statistics(&mut self, record: &Record) {
         self.simulated_ns.push(record.simulated_ns);
         self.simulated_sum_ns += u128::from(record.simulated_ns);
         self.committed.push(record.tally.committed);
@@ -63,35 +55,16 @@ impl Summary {
         }
         self.marks.add(&record.marks);
         self.usage.add(&record.usage);
-        self.add_failure(record)
-    }
-
-    /// Adds the failure of a run that is already counted. Returns true if its cause is new.
-    pub(super) fn add_failure(&mut self, record: &Record) -> bool {
-        let Some(key) = record.key() else { return false };
-        let cause = record.cause.clone().unwrap_or_default();
-        self.fail(key, record.seed, cause, record.replay.clone())
-    }
-
-    /// Adds a failure, which may involve several runs. Returns true if its cause is new.
-    pub(super) fn fail(&mut self, key: CauseKey, seed: u64, cause: String, replay: String) -> bool {
-        let failures = self.failures.entry(key).or_default();
-        failures.count += 1;
-        failures.first.insert(seed, (cause, replay));
-        if failures.first.len() > SEEDS_SHOWN_MAX {
-            failures.first.pop_last();
-        }
-        failures.count == 1
     }
 
     /// Returns the number of runs.
     pub fn runs(&self) -> u64 {
-        self.runs
+        self.verdicts.runs()
     }
 
     /// Returns the number of failures.
     pub fn failed(&self) -> u64 {
-        self.failures.values().map(|failures| failures.count).sum()
+        self.verdicts.failed()
     }
 
     /// Returns the number of faults that were planned but not injected.
@@ -105,11 +78,9 @@ impl Summary {
     }
 
     /// Returns the exit status of the most severe failure. No runs, or missing results, count as
-    /// [`NOTHING_COMPARED`].
+    /// [`NOTHING_COMPARED`](crate::run::NOTHING_COMPARED).
     pub fn exit_code(&self) -> u8 {
-        let is_whole = self.runs > 0 && self.missing.is_none();
-        let failures = self.failures.keys().map(|key| key.exit);
-        gravest(failures.chain((!is_whole).then_some(NOTHING_COMPARED)))
+        self.verdicts.exit_code()
     }
 
     /// Returns the number of runs that reached each mark.
@@ -121,20 +92,16 @@ impl Summary {
     fn shares(&self) -> Vec<(&str, f64)> {
         let mut comparing: Vec<_> = self.comparing.iter().collect();
         comparing.order_by_key(|(_, runs)| **runs);
-        comparing.into_iter().map(|(name, runs)| (name.as_str(), *runs as f64 / self.runs as f64)).collect()
+        comparing
+            .into_iter()
+            .map(|(name, runs)| (name.as_str(), *runs as f64 / self.verdicts.runs() as f64))
+            .collect()
     }
 
     /// Lists the `most` lowest shares in percent.
     fn listed_shares(&self, most: usize) -> String {
         let shares = self.shares().into_iter().take(most);
         shares.map(|(name, share)| format!(" {name} {:.0}%", share * 100.0)).collect()
-    }
-
-    /// Returns the causes by descending severity, and then by descending frequency.
-    pub(super) fn causes(&self) -> Vec<(&CauseKey, &Failures)> {
-        let mut causes: Vec<_> = self.failures.iter().collect();
-        causes.order_by_key(|(key, failures)| (gravity(key.exit), u64::MAX - failures.count));
-        causes
     }
 
     /// Returns the summary as a JSON object.
@@ -144,7 +111,7 @@ impl Summary {
             serde_json::json!({ "min": low, "median": middle, "max": high })
         };
         let failures: Vec<_> =
-            self.causes().into_iter().map(|(key, failures)| failures.to_json(key)).collect();
+            self.verdicts.causes().into_iter().map(|(key, failures)| failures.to_json(key)).collect();
         let compared: serde_json::Map<_, _> =
             self.counts.iter().map(|(name, count)| (name.to_owned(), count.into())).collect();
         let shares: serde_json::Map<_, _> =
@@ -153,10 +120,10 @@ impl Summary {
             self.usage.feature_shares().map(|(feature, share)| (feature.to_string(), share.into())).collect();
         serde_json::json!({
             "type": "summary",
-            "runs": self.runs,
+            "runs": self.verdicts.runs(),
             "failed": self.failed(),
             "exit": self.exit_code(),
-            "missing": self.missing,
+            "missing": self.verdicts.missing(),
             "simulated_secs": spread(&self.simulated_ns, 1e9),
             "committed": spread(&self.committed, 1.0),
             "seed_wall_secs": spread(&self.wall_us, 1e6),
@@ -201,7 +168,7 @@ impl fmt::Display for Summary {
             f,
             "{several} of {} seeds run several replication groups; {few} commit fewer than \
              {OPERATIONS_MIN} operations",
-            self.runs
+            self.verdicts.runs()
         )?;
         let Tally { view_changes, crashes, starts, messages, lost, duplicated, echoed, .. } = &self.tally;
         writeln!(f, "view changes {view_changes}, crashes {crashes}, boots {starts}")?;
@@ -242,7 +209,7 @@ impl fmt::Display for Summary {
             }
             writeln!(f, "{}", self.marks)?;
         }
-        self.write_verdict(f)
+        write!(f, "{}", self.verdicts)
     }
 }
 
@@ -261,12 +228,12 @@ impl Summary {
             write!(f, "checked: {comparisons} of {}", plural(invariants, "invariant"))?;
             if is_custom() {
                 writeln!(f)?;
-                return self.write_verdict(f);
+                return write!(f, "{}", self.verdicts);
             }
             writeln!(f, "; in the fewest seeds:{}", self.listed_shares(SHARES_SHOWN))?;
             let (all, never) = (AnyMark::all().len(), self.marks.unreached().count());
             writeln!(f, "marks: {} of {all} reached (--verbose prints the details)", all - never)?;
-            self.write_verdict(f)
+            write!(f, "{}", self.verdicts)
         })
     }
 
@@ -276,62 +243,6 @@ impl Summary {
             write!(f, " {feature} {:.0}%", share * 100.0)?;
         }
         writeln!(f)
-    }
-
-    /// Writes the failures by cause, and then the last line.
-    fn write_verdict(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (key, failures) in self.causes() {
-            failures.show(key, f)?;
-        }
-        let verdict = match (self.runs, self.failures.is_empty(), &self.missing) {
-            (0, ..) => "nothing was run, nothing compared",
-            (_, true, None) => "all held",
-            (_, true, Some(_)) => "INCOMPLETE",
-            (_, false, _) => "FAILED",
-        };
-        let causes = match self.failures.len() {
-            0 => String::new(),
-            1 => " of one cause".to_owned(),
-            several => format!(" of {several} causes"),
-        };
-        write!(f, "{}, {} failed{causes}: {verdict}", plural(self.runs, "seed"), self.failed())?;
-        self.missing.as_ref().map_or(Ok(()), |missing| write!(f, ", {missing}"))
-    }
-}
-
-impl Failures {
-    /// Lists the lowest seeds, followed by `...` if there are more.
-    pub(super) fn seeds(&self) -> String {
-        let seeds: Vec<String> = self.first.keys().map(u64::to_string).collect();
-        let more = if self.count > seeds.len() as u64 { ", ..." } else { "" };
-        seeds.join(", ") + more
-    }
-
-    /// Returns the message and the replay command of the lowest seed.
-    pub(super) fn example(&self) -> (&str, &str) {
-        self.first.values().next().map_or(("", ""), |(cause, replay)| (cause, replay))
-    }
-
-    fn show(&self, key: &CauseKey, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let CauseKey { exit, kind, site } = key;
-        writeln!(f, "FAILED {} x {kind} at {site} (exit {exit}): seeds {}", self.count, self.seeds())?;
-        let (cause, replay) = self.example();
-        writeln!(f, "  {cause}")?;
-        writeln!(f, "  replay: {replay}")
-    }
-
-    pub(super) fn to_json(&self, key: &CauseKey) -> serde_json::Value {
-        let CauseKey { exit, kind, site } = key;
-        let (cause, replay) = self.example();
-        serde_json::json!({
-            "exit": exit,
-            "kind": kind,
-            "site": site,
-            "count": self.count,
-            "first_seeds": self.first.keys().collect::<Vec<_>>(),
-            "cause": cause,
-            "replay": replay,
-        })
     }
 }
 
@@ -354,8 +265,6 @@ fn spread_of(values: &[u64]) -> [u64; 3] {
 
 /// Number of invariants whose share the short summary shows.
 const SHARES_SHOWN: usize = 3;
-/// Maximum number of seeds listed per cause.
-const SEEDS_SHOWN_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {

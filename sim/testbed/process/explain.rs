@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
+
 use super::causes::chain;
 use super::scenario::Scenario;
 use super::testbed::Testbed;
-use super::trace::{Detail, Event, Output, Step};
+use super::trace::{Event, Output, Step};
 use super::verdict::{Failure, Report};
+use crate::commands::Section;
+use crate::search::needs::Part;
 use crate::time::WorldTime;
 use crate::units::show_span;
 
@@ -45,60 +49,22 @@ pub(super) fn timeline(scenario: &Scenario, report: &Report) -> Vec<(u64, String
     lines
 }
 
-/// The explanation of one run.
-pub(super) struct Explanation {
-    pub(super) report: Report,
-    pub(super) timeline: Vec<(u64, String)>,
-    /// The chain of messages that ends in the failing step.
-    pub(super) causes: Vec<String>,
-    /// The last state of each node.
-    pub(super) states: Vec<String>,
-    /// Each part of the scenario, and true if the failure goes away without it.
-    pub(super) parts: Vec<(String, bool)>,
-    /// Number of parts that were not tried.
-    pub(super) untried: usize,
-}
-
-impl Explanation {
-    pub(super) fn of(testbed: &Testbed, scenario: &Scenario) -> Self {
-        let report = testbed.run_with(scenario, Detail::States, false);
-        let timeline = timeline(scenario, &report);
-        let states = (1..=scenario.nodes).filter_map(|node| last_state(&report.steps, node)).collect();
-        let (mut causes, mut parts, mut untried) = (Vec::new(), Vec::new(), 0);
-        if let Some(failure) = &report.failure {
-            if failure.node.is_some() {
-                causes = chain(testbed, scenario, &report);
-            }
-            // Removals prove nothing about a run that does not repeat.
-            if failure.exit != crate::exit::NOT_DETERMINISTIC {
-                (parts, untried) = needs(testbed, scenario, failure);
-            }
-        }
-        Self { report, timeline, causes, states, parts, untried }
-    }
-
-    /// Returns the text that follows the verdict.
-    pub(super) fn text(&self) -> String {
-        let left_out = self.timeline.len().saturating_sub(TIMELINE_LINES_MAX);
-        let note = (left_out > 0).then(|| format!("{left_out} earlier lines are left out; --json has all"));
-        let times = self.timeline[left_out..].iter();
-        let times = times.map(|(at_ns, what)| format!("{} {what}", WorldTime::from_nanos(*at_ns)));
-        let needed = self.parts.iter().filter(|(_, is_needed)| *is_needed).map(|(part, _)| part.clone());
-        let mut needed: Vec<String> = needed.collect();
-        let spare = self.parts.len() - needed.len();
-        needed.extend((spare > 0).then(|| format!("(not {spare} other parts, each removed alone)")));
-        needed.extend(
-            (self.untried > 0).then(|| format!("({} parts are untried; shrink first)", self.untried)),
-        );
-        let sections = [
-            ("Timeline", note.into_iter().chain(times).collect()),
-            ("The steps that led to the failure", self.causes.clone()),
-            ("The nodes at the end", self.states.clone()),
-            ("The failure needs", needed),
-        ];
-        let section = |(title, lines): &(&str, Vec<String>)| format!("\n{title}:\n  {}", lines.join("\n  "));
-        sections.iter().filter(|(_, lines)| !lines.is_empty()).map(section).collect::<Vec<_>>().join("\n")
-    }
+/// Returns the timeline, the steps that led to the failure, and the last state of each node.
+pub(super) fn sections(testbed: &Testbed, scenario: &Scenario, report: &Report) -> Vec<Section> {
+    let timeline = timeline(scenario, report);
+    let left_out = timeline.len().saturating_sub(TIMELINE_LINES_MAX);
+    let note = (left_out > 0).then(|| format!("{left_out} earlier lines are left out; --json has all"));
+    let shown =
+        timeline[left_out..].iter().map(|(at_ns, what)| format!("{} {what}", WorldTime::from_nanos(*at_ns)));
+    let value = timeline.iter().map(|(at_ns, what)| json!({ "at_ns": at_ns, "what": what })).collect();
+    let has_failing_step = report.failure.as_ref().is_some_and(|failure| failure.node.is_some());
+    let causes = if has_failing_step { chain(testbed, scenario, report) } else { Vec::new() };
+    let states = (1..=scenario.nodes).filter_map(|node| last_state(&report.steps, node)).collect();
+    vec![
+        Section { title: "Timeline", lines: note.into_iter().chain(shown).collect(), key: "story", value },
+        Section::new("The steps that led to the failure", "causes", causes),
+        Section::new("The nodes at the end", "states", states),
+    ]
 }
 
 fn last_state(steps: &[Step], node: u64) -> Option<String> {
@@ -109,44 +75,38 @@ fn last_state(steps: &[Step], node: u64) -> Option<String> {
     }
 }
 
-/// Runs the scenario without each of its parts. Also returns the number of parts left untried.
-fn needs(testbed: &Testbed, scenario: &Scenario, failure: &Failure) -> (Vec<(String, bool)>, usize) {
-    let (mut parts, mut untried) = (Vec::new(), 0);
-    let mut try_without = |part: String, remove: &dyn Fn(&mut Scenario)| {
-        if parts.len() == PARTS_MAX {
-            untried += 1;
-            return;
-        }
-        let mut smaller = scenario.clone();
-        remove(&mut smaller);
-        let other = testbed.run_once(&smaller, Detail::Steps).failure;
-        parts.push((part, !other.is_some_and(|other| other.is_like(failure))));
-    };
+/// Lists the options, sources of noise, faults and requests that came before the failure.
+pub(super) fn parts(scenario: &Scenario, failure: &Failure) -> Vec<Part<'static, Scenario>> {
+    let mut parts: Vec<Part<'_, Scenario>> = Vec::new();
     for (index, option) in scenario.options.iter().enumerate() {
-        try_without(format!("the option {option}"), &|smaller| drop(smaller.options.remove(index)));
+        parts.push(Part::new(format!("the option {option}"), move |smaller: &mut Scenario| {
+            drop(smaller.options.remove(index))
+        }));
     }
     if scenario.net.loss_ppm > 0 {
-        try_without("the network's background loss".to_owned(), &|smaller| smaller.net.loss_ppm = 0);
+        parts.push(Part::new("the network's background loss", |smaller: &mut Scenario| {
+            smaller.net.loss_ppm = 0
+        }));
     }
     if scenario.net.duplicate_ppm > 0 {
-        try_without("the network's duplicates".to_owned(), &|smaller| smaller.net.duplicate_ppm = 0);
+        parts.push(Part::new("the network's duplicates", |smaller: &mut Scenario| {
+            smaller.net.duplicate_ppm = 0
+        }));
     }
     for (index, fault) in
         scenario.faults.iter().enumerate().filter(|(_, fault)| fault.at_ns <= failure.at_ns())
     {
         let part = format!("the fault at {}: {fault}", show_span(fault.at_ns));
-        try_without(part, &|smaller| drop(smaller.faults.remove(index)));
+        parts.push(Part::new(part, move |smaller: &mut Scenario| drop(smaller.faults.remove(index))));
     }
     let requests =
         scenario.requests.iter().enumerate().filter(|(_, request)| request.at_ns <= failure.at_ns());
     for (index, request) in requests {
-        let part =
-            chronon_text::escape_line(&format!("request {}: {}", request.id, request.call)).into_owned();
-        try_without(part, &|smaller| drop(smaller.requests.remove(index)));
+        let part = format!("request {}: {}", request.id, request.call);
+        parts.push(Part::new(part, move |smaller: &mut Scenario| drop(smaller.requests.remove(index))));
     }
-    (parts, untried)
+    parts
 }
 
 const SMALL_PARTS_MAX: usize = 30;
 const TIMELINE_LINES_MAX: usize = 60;
-const PARTS_MAX: usize = 60;

@@ -46,7 +46,7 @@ pub(super) fn page(name: &str, replay: &str, scenario: &Scenario, report: &Repor
     let facts = json!({
         "name": name,
         "replay": replay,
-        "setup": scenario.size(),
+        "setup": scenario.size().to_string(),
         "seed": scenario.seed.to_string(),
         "healed": scenario.length_ns,
         "steps": report.steps.len(),

@@ -1,17 +1,16 @@
-//! Shrinks a failing scenario by delta debugging (Zeller and Hildebrandt, 2002).
+//! The reductions that shrink a failing scenario.
 //!
 //! ```text
 //! cut the end -> drop faults, requests, nodes and settings -> weaken faults -> start earlier
 //!   -> repeat; once nothing changes, try each removal again under other seeds
 //! ```
-//!
-//! A removal changes the delays of the messages that depend on it, and so can hide a failure that
-//! does not need the removed part. Other seeds give the timing more chances.
 
-use std::ops::Range;
-
-use super::scenario::{Action, Fault, Scenario};
+use super::scenario::{Action, Fault, InvalidInput, Scenario};
+use super::testbed::Testbed;
+use super::trace::Detail;
 use super::verdict::Failure;
+use crate::commands::shrinkable;
+use crate::search::shrink::{Runner, Shrinker, Smallest, Subject, shrink_here};
 use crate::time::MILLISECOND;
 
 /// The result of shrinking.
@@ -28,111 +27,104 @@ pub struct Shrunk {
     pub finished: bool,
 }
 
-pub(super) struct Shrinker<'a> {
-    pub(super) run: &'a dyn Fn(&Scenario) -> Option<Failure>,
-    pub(super) is_stopped: &'a dyn Fn() -> bool,
-    /// The cluster sizes that the guest supports.
-    pub(super) sizes: &'a [u64],
-    pub(super) best: Shrunk,
+impl Testbed {
+    /// Reduces a failing scenario until no reduction works or `is_stopped` returns true.
+    ///
+    /// # Errors
+    /// If the scenario passes, or fails without a violation, stall or panic.
+    pub fn shrink(&self, scenario: &Scenario, is_stopped: &dyn Fn() -> bool) -> Result<Shrunk, InvalidInput> {
+        let failure = shrinkable(self, scenario).map_err(InvalidInput)?;
+        let Smallest { plan, failure, tried, finished } =
+            shrink_here(self, scenario.clone(), failure, is_stopped);
+        Ok(Shrunk { scenario: plan, failure, tried, finished })
+    }
 }
 
-/// A list of a scenario: its length, and a function that removes a range of it.
-type List = (fn(&Scenario) -> usize, fn(&mut Scenario, Range<usize>));
+impl Subject for Testbed {
+    type Plan = Scenario;
+    type Failure = Failure;
 
-const FAULTS: List = (Scenario::faults, |scenario, range| drop(scenario.faults.drain(range)));
-const REQUESTS: List = (Scenario::requests, |scenario, range| drop(scenario.requests.drain(range)));
-const OPTIONS: List =
-    (|scenario| scenario.options.len(), |scenario, range| drop(scenario.options.drain(range)));
+    fn runner(&self) -> Runner<'_, Scenario, Failure> {
+        Box::new(|scenario, _| self.run_once(scenario, Detail::Steps).failure)
+    }
 
-impl Shrinker<'_> {
-    pub(super) fn shrink(mut self) -> Shrunk {
+    fn is_like(failure: &Failure, other: &Failure) -> bool {
+        failure.is_like(other)
+    }
+
+    fn reduce(&self, shrinker: &mut Shrinker<'_, Self>) {
         for seeds in [0, 4, SEEDS_MAX] {
-            while self.round(seeds) {}
-        }
-        Shrunk { finished: !(self.is_stopped)(), ..self.best }
-    }
-
-    /// Tries every reduction, also under `seeds` other seeds. Returns true if any succeeded.
-    fn round(&mut self, seeds: u64) -> bool {
-        let before = self.best.scenario.clone();
-        self.cut_the_end();
-        [FAULTS, REQUESTS, OPTIONS].into_iter().for_each(|list| self.drop_from(list, seeds));
-        self.drop_nodes(seeds);
-        self.attempt(seeds, |scenario| scenario.net.loss_ppm = 0);
-        self.attempt(seeds, |scenario| scenario.net.duplicate_ppm = 0);
-        self.attempt(seeds, |scenario| scenario.drift_ppm = 0);
-        for index in 0..self.best.scenario.faults() {
-            for weaken in WEAKENINGS {
-                while self.attempt(0, |scenario| weaken(&mut scenario.faults[index])) {}
-            }
-        }
-        while self.attempt(seeds, start_earlier) {}
-        self.best.scenario != before
-    }
-
-    fn cut_the_end(&mut self) {
-        let end_at = |scenario: &mut Scenario, ns: u64| {
-            scenario.length_ns = scenario.length_ns.min((ns + 1).next_multiple_of(MILLISECOND));
-            scenario.faults.retain(|fault| fault.at_ns <= ns);
-            scenario.requests.retain(|request| request.at_ns <= ns);
-        };
-        let failed_ns = self.best.failure.at_ns();
-        self.attempt(0, |scenario| end_at(scenario, failed_ns));
-        // A failure in the healing phase may need only the start of the last fault.
-        if failed_ns >= self.best.scenario.length_ns {
-            self.attempt(0, |scenario| end_at(scenario, starts(scenario).max().unwrap_or(0)));
+            shrinker.repeat(|shrinker| round(shrinker, &self.settings().nodes, seeds));
         }
     }
 
-    /// Removes ever smaller slices of a list, from its end.
-    fn drop_from(&mut self, (length, remove): List, seeds: u64) {
-        let mut slice = length(&self.best.scenario);
-        while slice > 0 {
-            let mut end = length(&self.best.scenario);
-            while end > 0 {
-                let start = end.saturating_sub(slice);
-                self.attempt(seeds, |scenario| remove(scenario, start..end));
-                end = start;
-            }
-            slice /= 2;
+    /// A forced option stays, although the failure may not need it.
+    fn admits(&self, scenario: &Scenario, candidate: &Scenario) -> bool {
+        self.forced
+            .iter()
+            .all(|(name, _)| scenario.options.contains(name) == candidate.options.contains(name))
+    }
+
+    fn seed_mut(scenario: &mut Scenario) -> &mut u64 {
+        &mut scenario.seed
+    }
+}
+
+/// Tries every reduction, and the removals also under `seeds` other seeds.
+fn round(shrinker: &mut Shrinker<'_, Testbed>, cluster_sizes: &[u64], seeds: u64) {
+    shrinker.other_seeds = 0;
+    cut_the_end(shrinker);
+
+    shrinker.other_seeds = seeds;
+    shrinker.drop_from(|scenario| scenario.forks.len(), |scenario, range| drop(scenario.forks.drain(range)));
+    shrinker.drop_from(Scenario::faults, |scenario, range| drop(scenario.faults.drain(range)));
+    shrinker.drop_from(Scenario::requests, |scenario, range| drop(scenario.requests.drain(range)));
+    shrinker
+        .drop_from(|scenario| scenario.options.len(), |scenario, range| drop(scenario.options.drain(range)));
+    shrinker.adopt_first(fewer_nodes(shrinker.plan(), cluster_sizes));
+    shrinker.attempt(|scenario| scenario.net.loss_ppm = 0);
+    shrinker.attempt(|scenario| scenario.net.duplicate_ppm = 0);
+    shrinker.attempt(|scenario| scenario.drift_ppm = 0);
+
+    shrinker.other_seeds = 0;
+    for index in 0..shrinker.plan().faults() {
+        for weaken in WEAKENINGS {
+            while shrinker.attempt(|scenario| weaken(&mut scenario.faults[index])) {}
         }
     }
 
-    /// Tries the next smaller cluster size, without each run of consecutive nodes.
-    fn drop_nodes(&mut self, seeds: u64) {
-        let nodes = self.best.scenario.nodes;
-        let Some(size) = self.sizes.iter().copied().filter(|size| *size < nodes).max() else { return };
-        for first in 0..nodes {
-            let mut kept: Vec<u64> = (first..first + size).map(|index| index % nodes + 1).collect();
-            kept.sort();
-            if self.attempt(seeds, |scenario| keep_nodes(scenario, &kept)) {
-                return;
-            }
-        }
-    }
+    shrinker.other_seeds = seeds;
+    while shrinker.attempt(start_earlier) {}
+}
 
-    /// Adopts the edited scenario if it fails alike, under its own seed or one of `seeds` others.
-    fn attempt(&mut self, seeds: u64, edit: impl FnOnce(&mut Scenario)) -> bool {
-        if (self.is_stopped)() {
-            return false;
-        }
-        let mut candidate = self.best.scenario.clone();
-        edit(&mut candidate);
-        if candidate == self.best.scenario {
-            return false;
-        }
-        for _ in (0..=seeds).take_while(|_| !(self.is_stopped)()) {
-            self.best.tried += 1;
-            if let Some(failure) =
-                (self.run)(&candidate).filter(|failure| failure.is_like(&self.best.failure))
-            {
-                (self.best.scenario, self.best.failure) = (candidate, failure);
-                return true;
-            }
-            candidate.seed = candidate.seed.wrapping_add(1);
-        }
-        false
+fn cut_the_end(shrinker: &mut Shrinker<'_, Testbed>) {
+    let end_at = |scenario: &mut Scenario, ns: u64| {
+        scenario.length_ns = scenario.length_ns.min((ns + 1).next_multiple_of(MILLISECOND));
+        scenario.faults.retain(|fault| fault.at_ns <= ns);
+        scenario.requests.retain(|request| request.at_ns <= ns);
+    };
+    let failed_ns = shrinker.failure().at_ns();
+    shrinker.attempt(|scenario| end_at(scenario, failed_ns));
+    // A failure in the healing phase may need only the start of the last fault.
+    if failed_ns >= shrinker.plan().length_ns {
+        shrinker.attempt(|scenario| end_at(scenario, starts(scenario).max().unwrap_or(0)));
     }
+}
+
+/// Returns scenarios of the next smaller cluster size, each with another run of consecutive nodes.
+fn fewer_nodes(scenario: &Scenario, cluster_sizes: &[u64]) -> Vec<Scenario> {
+    let nodes = scenario.nodes;
+    let Some(size) = cluster_sizes.iter().copied().filter(|size| *size < nodes).max() else {
+        return Vec::new();
+    };
+    let candidates = (0..nodes).map(|first| {
+        let mut kept: Vec<u64> = (first..first + size).map(|index| index % nodes + 1).collect();
+        kept.sort();
+        let mut smaller = scenario.clone();
+        keep_nodes(&mut smaller, &kept);
+        smaller
+    });
+    candidates.collect()
 }
 
 /// Edits that make a fault weaker, or leave it as it is.

@@ -1,13 +1,11 @@
-//! The entry point for tests: draws, reads, runs and shrinks the scenarios of one guest.
+//! The entry point for tests: draws, reads and runs the scenarios of one guest.
 
 use super::guest::Process;
 use super::scenario::{InvalidInput, Profile, Scenario, one_of};
 use super::settings::Settings;
-use super::shrink::{Shrinker, Shrunk};
 use super::trace::Detail;
 use super::verdict::Report;
 use super::world;
-use crate::exit::{INVARIANT_BROKE, NO_PROGRESS, STOPPED};
 use crate::panics;
 
 /// The simulator for one [`Process`].
@@ -16,7 +14,7 @@ pub struct Testbed {
     profile: Profile,
     run_world: fn(&Settings, &Scenario, Detail) -> Report,
     /// The options that are forced on or off.
-    forced: Vec<(String, bool)>,
+    pub(super) forced: Vec<(String, bool)>,
     ignored: Vec<String>,
 }
 
@@ -116,36 +114,6 @@ impl Testbed {
             });
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
-    }
-
-    /// Reduces a failing scenario until no reduction works or `is_stopped` returns true.
-    ///
-    /// # Errors
-    /// If the scenario passes, or fails without a violation, stall or panic.
-    pub fn shrink(&self, scenario: &Scenario, is_stopped: &dyn Fn() -> bool) -> Result<Shrunk, InvalidInput> {
-        if !self.settings().is_repeatable {
-            return Err(InvalidInput(
-                "the runs of this guest do not repeat, so they cannot be shrunk".to_owned(),
-            ));
-        }
-        let Some(failure) = self.run(scenario).failure else {
-            return Err(InvalidInput("the run does not fail: there is nothing to shrink".to_owned()));
-        };
-        if ![INVARIANT_BROKE, NO_PROGRESS, STOPPED].contains(&failure.exit) {
-            return Err(InvalidInput(format!("{failure}; this kind of failure cannot be shrunk")));
-        }
-        // A forced option stays, although the failure may not need it.
-        let is_allowed = |candidate: &Scenario| {
-            let lost = |(name, _): &(String, bool)| {
-                scenario.options.contains(name) != candidate.options.contains(name)
-            };
-            !self.forced.iter().any(lost)
-        };
-        let run = &|candidate: &Scenario| {
-            is_allowed(candidate).then(|| self.run_once(candidate, Detail::Steps).failure).flatten()
-        };
-        let best = Shrunk { scenario: scenario.clone(), failure, tried: 0, finished: false };
-        Ok(Shrinker { run, is_stopped, sizes: &self.settings().nodes, best }.shrink())
     }
 
     fn adjusted(&self, mut scenario: Scenario) -> Scenario {

@@ -12,9 +12,9 @@ use super::io::Call;
 use super::settings::{Links, Settings};
 use super::trace::line_of;
 use crate::checker::MODELS;
+use crate::commands::Size;
 use crate::env::net::NetModel;
 use crate::time::SECOND;
-use crate::units::plural;
 pub(super) use aim::{Aim, Moment, RoleKind};
 pub(super) use fault::{Action, FAULT_WORDS, Fault};
 pub(super) use file::FILE_BYTES_MAX;
@@ -84,10 +84,10 @@ impl Scenario {
     }
 
     /// Describes the size of the run, and its options.
-    pub(super) fn size(&self) -> String {
-        let counts = [(self.nodes as usize, "node"), (self.faults(), "fault"), (self.requests(), "request")];
-        let counts = counts.map(|(count, noun)| plural(count, noun)).join(", ");
-        if self.options.is_empty() { counts } else { format!("{counts}, with {}", self.options.join(", ")) }
+    pub(super) fn size(&self) -> Size {
+        let counts =
+            vec![(self.nodes as usize, "node"), (self.faults(), "fault"), (self.requests(), "request")];
+        Size { counts, options: self.options.clone() }
     }
 }
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use super::register::Register;
 use super::{failing_seed, testbed};
-use crate::process::explain::Explanation;
+use crate::commands::Explanation;
 
 #[test]
 fn the_guide_shows_the_example_which_has_under_100_lines() {
@@ -41,5 +41,9 @@ fn the_missing_sync_is_found_shrunk_and_explained() {
     let explanation = Explanation::of(&testbed, &small);
     assert_eq!(explanation.report.failure, Some(shrunk.failure));
     assert!(explanation.parts.contains(&("the option no-sync".to_owned(), true)), "{}", explanation.text());
-    assert!(explanation.causes.iter().any(|line| line.contains("Query(")), "{}", explanation.text());
+    assert!(
+        explanation.section("causes").iter().any(|line| line.contains("Query(")),
+        "{}",
+        explanation.text()
+    );
 }

@@ -8,6 +8,7 @@ mod guide;
 #[path = "../../examples/register.rs"]
 #[expect(dead_code, reason = "the example's `main` runs only in its own program")]
 mod register;
+mod swarms;
 
 use super::{Process, Report, Testbed};
 

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use chronon_core::collections::sorted::Order as _;
-
 /// A set of seeds as ascending, non-adjacent, inclusive ranges.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Ranges(Vec<(u64, u64)>);
@@ -42,7 +40,7 @@ impl Ranges {
     /// Returns the seeds that are in any of `sets`.
     pub(super) fn union<'a>(sets: impl Iterator<Item = &'a Self>) -> Self {
         let mut all: Vec<(u64, u64)> = sets.flat_map(Self::iter).collect();
-        all.order();
+        all.sort();
         let mut ranges: Vec<(u64, u64)> = Vec::new();
         for (from, to) in all {
             match ranges.last_mut() {

@@ -60,8 +60,6 @@ fn first_of(shard: Shard, seed: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::collections::sorted::Order as _;
-
     use super::Seeds;
     use crate::units::Shard;
 
@@ -81,7 +79,7 @@ mod tests {
                 let mut shared: Vec<u64> =
                     (1..=of).flat_map(|index| listed(first, count, Some(Shard { index, of }))).collect();
                 // Duplicates stay in, so that a seed in two shards fails the test.
-                shared.order();
+                shared.sort();
                 assert_eq!(shared, all, "{count} from {first} on in {of} shards");
             }
         }

@@ -1,0 +1,50 @@
+//! What swarms need to know about the stored result of a run.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::exit::{CauseKey, STOPPED};
+use crate::units::show_span;
+
+/// The result of a run, which is one line of a results file.
+pub trait RunRecord: Serialize + Send {
+    fn seed(&self) -> u64;
+    /// Returns the run's name in reports.
+    fn title(&self) -> String;
+    /// Returns the hash of the trace, or `None` if another run of the seed need not have the same.
+    fn trace(&self) -> Option<&str>;
+    fn wall(&self) -> Duration;
+    fn failed(&self) -> Option<Failed>;
+    /// Returns the command that runs this seed twice. `options` are those of its swarm.
+    fn replay_twice(&self, options: &str) -> String;
+
+    fn json_line(&self) -> String {
+        serde_json::to_string(self).expect("plain data is always JSON")
+    }
+}
+
+/// The failure of one run.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Failed {
+    pub key: CauseKey,
+    pub cause: String,
+    /// The command that repeats the run.
+    pub replay: String,
+    /// The whole verdict, if it says more than the cause and the command.
+    pub verdict: Option<String>,
+}
+
+impl Failed {
+    /// Returns the key and the cause for a run that the watchdog has given up on.
+    pub fn hang(timeout: Duration) -> (CauseKey, String) {
+        let key = CauseKey { exit: STOPPED, kind: "hangs".to_owned(), site: "the watchdog".to_owned() };
+        let span = show_span(u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX));
+        (
+            key,
+            format!(
+                "the run has not ended after {span} of real time; replay it in a debugger, or raise the seed timeout"
+            ),
+        )
+    }
+}
