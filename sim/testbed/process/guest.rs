@@ -18,8 +18,8 @@ pub trait Process: Sized {
     /// A message between nodes. Use `Vec<u8>` to test an encoding too.
     type Message: Clone + fmt::Debug;
 
-    /// The model that the replies must be linearizable against: one of
-    /// [`MODELS`](crate::checker::MODELS), or `None` to skip that check.
+    /// The built-in model that the replies are checked against, or `None` to skip that check. For a
+    /// model of your own, set [`Settings::check`].
     const MODEL: Option<&'static str> = Some("cas-register");
     /// The cluster sizes that seeds draw from, each from 1 to 9.
     const NODES: &'static [u64] = &[3, 3, 5];

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::checker::{self, CheckError, History, Limits, Model, Operation, Verdict, Violation};
+use crate::checker::anomalies::{Conclusion, Findings, Workload, find_anomalies};
+use crate::checker::{self, CheckError, End, History, Limits, Model, Operation, Verdict, Violation};
 
 /// A check of all requests and replies at the end of a run. In the [`History`], each request is a
 /// process of its own, whose number is the request's id.
@@ -11,7 +12,7 @@ use crate::checker::{self, CheckError, History, Limits, Model, Operation, Verdic
 pub struct HistoryCheck {
     pub(super) name: &'static str,
     pub(super) promise: &'static str,
-    /// The name of the built-in model, if the check was chosen by one.
+    /// The name of a built-in model for linearizability, which the testbed validates.
     pub(super) model: Option<&'static str>,
     pub(super) judge: Arc<Judge>,
 }
@@ -35,6 +36,8 @@ pub enum Finding {
     GaveUp(String),
     /// The check does not understand a call or a reply, which the text names.
     Unfit(String),
+    /// The history has no operation that the check could judge.
+    ComparedNothing,
 }
 
 impl HistoryCheck {
@@ -50,9 +53,26 @@ impl HistoryCheck {
 
     /// Checks against a built-in model. A testbed refuses an unknown name.
     pub fn named(model: &'static str) -> Self {
+        if let Some(workload) = Workload::named(model) {
+            return Self::anomalies(workload);
+        }
         let check =
             Self::of_verdicts(model, move |history| checker::check(model, history, Limits::default()));
         Self { model: Some(model), ..check }
+    }
+
+    /// Checks for the anomalies that `workload` forbids, such as those of an isolation level.
+    pub fn anomalies(workload: Workload) -> Self {
+        Self::new("NoAnomaly", "the history has no anomaly that its model forbids", move |history| {
+            let findings = find_anomalies(workload, history)
+                .map_err(|error| Finding::Unfit(format!("the history does not fit its model: {error}")))?;
+            match findings.conclusion() {
+                Conclusion::NoAnomaly => Ok(()),
+                Conclusion::Anomalous => Err(anomalous(history, &findings)),
+                Conclusion::ComparedNothing => Err(Finding::ComparedNothing),
+                Conclusion::GaveUp => Err(Finding::GaveUp(findings.headline())),
+            }
+        })
     }
 
     /// Checks that the operations on each key are linearizable against your own `model`.
@@ -89,6 +109,26 @@ impl HistoryCheck {
 impl fmt::Debug for HistoryCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("HistoryCheck").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+fn anomalous(history: &History, findings: &Findings) -> Finding {
+    let anomaly = &findings.anomalies[0];
+    let mut witnesses: Vec<&Operation> =
+        anomaly.operations.iter().map(|index| &history.operations()[*index]).collect();
+    witnesses.sort_by_key(|operation| match operation.end {
+        End::Ok { at, .. } | End::Fail { at, .. } => Some(at),
+        End::Unknown => None,
+    });
+    let explanation = findings.explain(history).replace(" (process ", " (request ");
+    Finding::Violation {
+        what: format!("{}: {}", anomaly.name(), anomaly.summary),
+        requests: witnesses.iter().map(|operation| operation.process).collect(),
+        diagram: explanation
+            .lines()
+            .filter(|line| !line.is_empty())
+            .map(|line| format!("  {line}\n"))
+            .collect(),
     }
 }
 

@@ -12,6 +12,7 @@ use super::io::Call;
 use super::settings::{Links, Settings};
 use super::trace::line_of;
 use crate::checker::MODELS;
+use crate::checker::anomalies::Workload;
 use crate::commands::Size;
 use crate::env::net::NetModel;
 use crate::time::SECOND;
@@ -116,7 +117,9 @@ impl Profile {
             return Err(RESET_NEEDS_ORDER.to_owned());
         }
         faults.iter().try_for_each(|word| one_of("fault", word, &FAULT_WORDS))?;
-        check.as_ref().and_then(|check| check.model).map_or(Ok(()), |model| one_of("model", model, &MODELS))
+        let models: Vec<&str> =
+            MODELS.into_iter().chain(Workload::ALL.iter().map(|workload| workload.name())).collect();
+        check.as_ref().and_then(|check| check.model).map_or(Ok(()), |model| one_of("model", model, &models))
     }
 }
 

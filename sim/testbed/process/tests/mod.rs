@@ -1,10 +1,13 @@
 //! Tests of the testbed, with small guests that each have one defect.
 
+mod aims;
+mod checks;
 mod commands;
 mod environment;
 mod failures;
 mod files;
 mod guide;
+mod links;
 #[path = "../../examples/register.rs"]
 #[expect(dead_code, reason = "the example's `main` runs only in its own program")]
 mod register;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::checker::{EventKind, History, Value};
-use crate::exit::{INVARIANT_BROKE, WRONG_USAGE};
+use crate::exit::{INVARIANT_BROKE, NOTHING_COMPARED, WRONG_USAGE};
 use crate::panics;
 use crate::process::history_check::{Finding, HistoryCheck};
 use crate::process::io::Call;
@@ -142,6 +142,10 @@ impl Clients {
         }
         Some(match finding? {
             Finding::GaveUp(what) => Failure::gave_up(end_ns, line_of(&what)),
+            Finding::ComparedNothing => {
+                let what = "the history has no operation that the model can check".to_owned();
+                Failure::new("compared nothing", NOTHING_COMPARED, end_ns, what)
+            }
             Finding::Unfit(what) => Failure::new("configuration", WRONG_USAGE, end_ns, line_of(&what)),
             Finding::Violation { what, requests, diagram } => {
                 let reply = match requests.last().and_then(|id| self.requests.get(id)) {
