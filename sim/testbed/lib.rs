@@ -7,6 +7,7 @@
 //! |---|---|
 //! | Test a sans-IO protocol | [`process`] |
 //! | Test async code | `runtime`, with the feature `tokio` |
+//! | Test a storage engine | [`store`], [`files`] |
 //! | Check a history | [`checker`] |
 //! | Building blocks | [`random`], [`time`], [`panics`], [`units`], [`exit`] |
 //!
@@ -39,6 +40,7 @@ pub mod random;
 pub mod runtime;
 #[doc(hidden)]
 pub mod search;
+pub mod store;
 pub mod time;
 #[doc(hidden)]
 pub mod toml_reader;

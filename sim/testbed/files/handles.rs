@@ -111,7 +111,12 @@ impl Fs {
         Self { machine: self.machine.clone(), process: machine.process }
     }
 
-    pub(super) fn machine(&self) -> MutexGuard<'_, Machine> {
+    /// Returns false once the process that holds this handle has ended.
+    pub(crate) fn is_alive(&self) -> bool {
+        self.machine().process == self.process
+    }
+
+    pub(crate) fn machine(&self) -> MutexGuard<'_, Machine> {
         self.machine.lock().expect("no code of a guest runs under the lock")
     }
 

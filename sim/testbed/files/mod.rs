@@ -1,9 +1,13 @@
 //! Simulated files for blocking code.
-#![expect(dead_code, reason = "nothing aims faults at calls yet")]
+//!
+//! Until they are synced, a crash loses sectors, lengths and directory entries independently.
+//! [`store`](crate::store) tests a storage engine on these files.
 
-mod call;
+pub(crate) mod call;
+pub(crate) mod event;
+pub(crate) mod fault;
 mod handles;
-mod machine;
+pub(crate) mod machine;
 pub(crate) mod model;
 
 pub use handles::{File, Fs};

@@ -35,9 +35,11 @@ pub use io::{Boot, Call, DISK_BYTES, Effects, Input, Now};
 pub use log::Log;
 pub use marks::{buggify, sometimes};
 pub use scenario::{InvalidInput, Scenario};
+pub(crate) use scenario::{one_of, within};
 pub use settings::{Links, Liveness, Settings};
 pub use shrink::Shrunk;
 pub use testbed::Testbed;
+pub(crate) use trace::line_of;
 pub use verdict::{Failure, MarkCount, Report};
 
 #[cfg(test)]

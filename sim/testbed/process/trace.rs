@@ -171,7 +171,7 @@ pub(super) fn hash_of(steps: &[Step]) -> u64 {
 }
 
 /// Makes the guest's text one harmless line of bounded length.
-pub(super) fn line_of(text: &str) -> String {
+pub(crate) fn line_of(text: &str) -> String {
     let end = text.floor_char_boundary(TEXT_BYTES_MAX);
     let line = chronon_text::escape_line(&text[..end]);
     if end < text.len() { format!("{line}…") } else { line.into_owned() }

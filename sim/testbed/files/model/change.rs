@@ -55,7 +55,7 @@ pub(crate) enum Place<'a> {
 }
 
 /// The effect of a crash on one change.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub(crate) enum Fate {
     Kept,
     Lost,

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use crate::random::Draw;
 pub(crate) use change::{Change, Fate, Inode, Place};
 use change::{Entry, keep_predecessors};
+pub(crate) use contents::SECTOR_BYTES;
 use contents::{Contents, pieces};
 use image::{Image, parent_of};
 
@@ -157,6 +158,21 @@ impl FileSystem {
         self.file_at(&path)?;
         self.change(Change::Remove { path });
         Ok(())
+    }
+
+    pub(crate) fn unsynced(&self) -> &[Change] {
+        &self.unsynced
+    }
+
+    /// Returns a file's present path, unless the file is removed.
+    pub(crate) fn path_of(&self, inode: Inode) -> Option<&str> {
+        let named = self.cache.names.iter().find(|(_, entry)| **entry == Entry::File(inode));
+        named.map(|(path, _)| path.as_str())
+    }
+
+    /// Leaves a file's unsynced data readable, but never writes it. Linux does so when a sync fails.
+    pub(crate) fn mark_clean(&mut self, file: Inode) {
+        self.unsynced.retain(|change| !matches!(change, Change::Data { inode, .. } if *inode == file));
     }
 
     /// Ends the process. Unsynced changes stay readable, and a later crash can still lose them.

@@ -306,7 +306,7 @@ fn take<T>(word: &str, key: &str, value: &mut Option<T>) -> Result<T, String> {
     value.take().ok_or_else(|| format!("`{word}` needs the key `{key}`"))
 }
 
-fn within<T: PartialOrd + std::fmt::Display>(
+pub(crate) fn within<T: PartialOrd + std::fmt::Display>(
     key: &str,
     value: T,
     range: RangeInclusive<T>,

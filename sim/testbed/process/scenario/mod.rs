@@ -19,6 +19,7 @@ use crate::time::SECOND;
 pub(super) use aim::{Aim, Moment, RoleKind};
 pub(super) use fault::{Action, FAULT_WORDS, Fault};
 pub(super) use file::FILE_BYTES_MAX;
+pub(crate) use file::within;
 
 /// A run's description. It comes from a seed or a file, and [`Scenario::to_toml`] saves it.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -71,7 +72,7 @@ pub(super) struct Profile {
 /// An invalid scenario, name or declaration. Its text gives the cause.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{0}")]
-pub struct InvalidInput(pub(super) String);
+pub struct InvalidInput(pub(crate) String);
 
 impl Scenario {
     /// Returns the number of planned faults.
@@ -124,7 +125,7 @@ impl Profile {
 }
 
 /// Checks that `name` is among the `known` names of a `noun`.
-pub(super) fn one_of(noun: &str, name: &str, known: &[&str]) -> Result<(), String> {
+pub(crate) fn one_of(noun: &str, name: &str, known: &[&str]) -> Result<(), String> {
     match known {
         _ if known.contains(&name) => Ok(()),
         [] => Err(format!("unknown {noun} `{name}`; this process declares none")),
