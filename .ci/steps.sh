@@ -184,7 +184,20 @@ step_client_lints() {
   require_node
   bounded "$SUITE_SECONDS_MAX" clients/check --prepare
   tests/compat/tools/clients/interfaces
+  lint_exec_library
 }
+
+# The JavaScript of `chronon-sim exec init` borrows the tools of the TypeScript client.
+lint_exec_library() (
+  local work=target/exec-library
+  rm -rf "$work"
+  cp -R sim/testbed/exec/libraries "$work"
+  ln -s ../clients/typescript/node_modules "$work/node_modules"
+  cd "$work" || exit
+  node_modules/.bin/tsc --allowJs --checkJs --noEmit --strict --skipLibCheck --target es2023 \
+    --module nodenext --types node node.mjs
+  node_modules/.bin/eslint --max-warnings 0 .
+)
 
 step_clients() {
   bounded "$SUITE_SECONDS_MAX" clients/check --test "$NODE"

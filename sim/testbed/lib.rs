@@ -29,6 +29,9 @@ pub mod check;
 pub mod checker;
 mod commands;
 pub mod env;
+#[cfg(feature = "exec")]
+#[doc(hidden)]
+pub mod exec;
 pub mod exit;
 pub mod files;
 #[doc(hidden)]

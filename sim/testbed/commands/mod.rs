@@ -43,6 +43,19 @@ impl Default for Command {
 }
 
 impl Command {
+    /// Returns true if the command runs a scenario file, and draws no scenario from a seed.
+    #[cfg(feature = "exec")]
+    pub(crate) fn reads_file(&self) -> bool {
+        let run = match self {
+            Self::Swarm(args) => return args.options.file.is_some(),
+            Self::Merge(_) => return false,
+            Self::Replay(args) => &args.what,
+            Self::Shrink(args) => &args.what,
+            Self::Explain(args) => args,
+        };
+        crate::units::parse_seed(&run.subject.to_string_lossy()).is_err()
+    }
+
     /// Runs the command and returns its exit status.
     pub(crate) fn run<G: Guest>(&self, session: Session<G>) -> Result<u8, String> {
         match self {

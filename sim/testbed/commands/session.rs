@@ -32,7 +32,7 @@ pub(crate) struct Overrides {
 pub(crate) struct RunArgs {
     /// A seed, in decimal or 0x hex, or a scenario file.
     #[arg(value_name = "SEED|FILE")]
-    subject: PathBuf,
+    pub(super) subject: PathBuf,
     /// Run the scenario file with this seed instead of its own.
     #[arg(long, value_name = "S", value_parser = parse_seed)]
     seed: Option<u64>,

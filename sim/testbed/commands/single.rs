@@ -22,7 +22,7 @@ use crate::units::{parse_span, plural};
 #[derive(Debug, Args)]
 pub(crate) struct ReplayArgs {
     #[command(flatten)]
-    what: RunArgs,
+    pub(super) what: RunArgs,
     /// Print the trace, one line per step.
     #[arg(long)]
     trace: bool,
@@ -48,7 +48,7 @@ pub(crate) struct ReplayArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ShrinkArgs {
     #[command(flatten)]
-    what: RunArgs,
+    pub(super) what: RunArgs,
     /// The scenario file to write.
     #[arg(long, value_name = "OUT.toml")]
     out: PathBuf,
@@ -155,10 +155,14 @@ pub(super) fn shrink<G: Guest>(session: Session<G>, args: &ShrinkArgs) -> Result
         for ((before, noun), (after, _)) in before.counts.iter().zip(&after.counts) {
             line[format!("{noun}s")] = json!({ "before": before, "after": after });
         }
+        if let Some(mode) = session.mode {
+            line["mode"] = json!(mode);
+            line["replayable"] = json!(session.guest.is_repeatable());
+        }
         println!("{line}");
         return Ok(failure.exit);
     }
-    println!("{name}: {before}");
+    println!("{name}: {before}{}", session.mode_text());
     println!("{file}: {after}, in {secs:.1} s and {}\n  {}", plural(tried, "run"), failure.headline);
     if !finished {
         println!("  stopped before all reductions were tried; shrink {file} again to continue");

@@ -17,7 +17,7 @@ use crate::search::swarm::{self, Campaign, Header, Junit, Merge, RESULTS, SwarmO
 #[derive(Debug, Default, Args)]
 pub(crate) struct SwarmArgs {
     #[command(flatten)]
-    options: SwarmOptions,
+    pub(super) options: SwarmOptions,
     #[command(flatten)]
     overrides: Overrides,
 }

@@ -33,7 +33,11 @@ pub(super) fn timeline(scenario: &Scenario, report: &Report) -> Vec<(u64, String
             Event::Start => step.at_ns > 0,
             Event::Asks { id, .. } | Event::GivesUp { id } => matters(id),
             Event::Message { is_repeat, .. } => *is_repeat && is_small,
-            Event::Stop { .. } | Event::Timeout | Event::Synced(_) | Event::Request { .. } => false,
+            Event::Stop { .. }
+            | Event::Timeout
+            | Event::Prints
+            | Event::Synced(_)
+            | Event::Request { .. } => false,
         };
         lines.extend(is_told.then(|| (step.at_ns, step.headline())));
         if let Some(role) = step.role

@@ -105,6 +105,7 @@ impl Settings {
             is_repeatable: true,
             prepare_thread: None,
             context: None,
+            new_host: None,
         };
         P::configure(&mut settings);
         settings

@@ -14,6 +14,7 @@ mod cli;
 mod explain;
 mod guest;
 mod history_check;
+pub(crate) mod host;
 mod io;
 mod log;
 mod marks;

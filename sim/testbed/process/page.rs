@@ -98,6 +98,7 @@ impl Painter {
                 self.sketch.stop(at, lane, *loses_power);
                 self.sketch.step(at, lane, "crash", (), &text);
             }
+            Event::Prints => self.sketch.step(at, lane, "output", (), &text),
             Event::Timeout => self.sketch.step(at, lane, "timeout", (), &text),
             Event::Message { sent, .. } => self.sketch.step(at, lane, sent.kind(), sent.place, &text),
             Event::Reset { .. } => self.sketch.step(at, lane, "reset", (), &text),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::history_check::HistoryCheck;
+use super::host::NewHost;
 use super::io::Call;
 use crate::random::Draw;
 
@@ -46,6 +47,8 @@ pub struct Settings {
     pub(crate) prepare_thread: Option<fn(u64)>,
     /// A value that every node can read with `Boot::context`.
     pub context: Option<Arc<dyn Any + Send + Sync>>,
+    /// Creates the host of each run, for nodes that are processes of the system.
+    pub(crate) new_host: Option<Arc<NewHost>>,
 }
 
 type DrawCall = dyn Fn(u64, &mut Draw) -> Option<Call> + Send + Sync;

@@ -62,6 +62,8 @@ pub(super) enum Event {
         peer: u64,
     },
     SyncFailed(u64),
+    /// A node that runs in real time has output.
+    Prints,
 }
 
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
@@ -113,6 +115,7 @@ impl Step {
         match &self.event {
             Event::Start => format!("node {node} starts"),
             Event::Stop { .. } => format!("node {node} stops"),
+            Event::Prints => format!("node {node} prints"),
             Event::Timeout => format!("node {node} times out"),
             Event::Message { sent, is_repeat: false } => {
                 format!("node {node} receives from node {}: {}", sent.from, sent.text)

@@ -14,6 +14,7 @@ mod nodes;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::guest::{Invariant, Process, Role};
+use super::host::Host;
 use super::io::{Call, Devices};
 use super::marks::Recorder;
 use super::scenario::{Fault, Fork, REQUEST_ID_MAX, Scenario};
@@ -43,6 +44,7 @@ struct World<'a, P: Process> {
     agenda: BTreeMap<Slot, Due<P::Message>>,
     scheduled: u64,
     machines: Vec<Machine<P>>,
+    host: Option<Box<dyn Host>>,
     links: Links<P::Message>,
     /// The queues of ordered links, by sender and receiver.
     streams: BTreeMap<(u64, u64), Stream<P::Message>>,
@@ -194,6 +196,7 @@ impl<'a, P: Process> World<'a, P> {
             agenda: BTreeMap::new(),
             scheduled: 0,
             machines: (1..=scenario.nodes).map(machine).collect(),
+            host: settings.new_host.as_ref().map(|new_host| new_host()),
             links: Links::new(scenario, randomness),
             streams: BTreeMap::new(),
             armed: Vec::new(),
@@ -214,6 +217,7 @@ impl<'a, P: Process> World<'a, P> {
         self.schedule_plan();
         loop {
             self.take_forks();
+            self.await_host()?;
             let ((at, _), due) = self.agenda.pop_first().expect("the healing phase or a probe is always due");
             self.now = at;
             match due {

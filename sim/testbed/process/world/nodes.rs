@@ -3,7 +3,7 @@
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use super::{Arrival, Due, World, running};
+use super::{Arrival, Due, STEPS_MAX, World, running};
 use crate::exit::{INVARIANT_BROKE, STOPPED};
 use crate::process::guest::Process;
 use crate::process::io::{Boot, Effect, Effects, Input, Now};
@@ -34,7 +34,9 @@ impl<P: Process> World<'_, P> {
             now,
             starts: machine.boots,
             lost_power: std::mem::take(&mut machine.lost_power),
-            context: AssertUnwindSafe(self.settings.context.as_deref()),
+            context: AssertUnwindSafe(
+                self.host.as_deref().map(|host| host as _).or(self.settings.context.as_deref()),
+            ),
             devices: &machine.devices,
             disk: machine.disk.contents(),
             options: &self.scenario.options,
@@ -97,6 +99,32 @@ impl<P: Process> World<'_, P> {
         }
         self.begin_step(node);
         self.step(node, |process, now, effects| process.step(now, input, effects))
+    }
+
+    /// Steps the nodes that act by themselves before the next event is due.
+    pub(super) fn await_host(&mut self) -> Result<(), Box<Failure>> {
+        while let Some(host) = &self.host
+            && let Some(&(due, _)) = self.agenda.keys().next()
+            && due > self.now
+            && self.steps.len() <= STEPS_MAX
+        {
+            let pause_ends = self.machines.iter().map(|machine| machine.paused_until);
+            let until = pause_ends.filter(|end| *end > self.now).fold(due, WorldTime::min);
+            let span = Duration::from_nanos(until.as_nanos() - self.now.as_nanos());
+            let is_paused = |node: u64| self.machines[node as usize - 1].paused_until > self.now;
+            let (elapsed, nodes) = host.wait(span, &is_paused);
+            assert!(elapsed <= span, "a host does not wait past the next event");
+            self.now = self.now.after(elapsed.as_nanos() as u64);
+            for node in nodes {
+                // An aimed fault may have stopped this node after the step of another.
+                if self.machine(node).process.is_some() {
+                    self.record(node, Event::Prints);
+                    self.begin_step(node);
+                    self.step(node, |process, now, effects| process.step(now, Input::Timeout, effects))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the time from which a node can take an input, or `None` if the input is lost.

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::header::{Header, RESULTS};
 use super::junit::Junit;
-use super::record::RunRecord;
+use super::record::{Failed, RunRecord};
 use super::verdicts::Verdicts;
 use super::workers::{Event, Schedule, run_seeds};
 use crate::exit::WRONG_USAGE;
@@ -221,6 +221,9 @@ impl<C: Campaign> Collector<'_, C> {
         {
             self.results = None;
             self.abort(error.to_string());
+        }
+        if record.failed().is_some_and(|failed| failed.key.kind == Failed::HANGS) {
+            self.stop.store(true, Ordering::Relaxed);
         }
         // Print only the first failure of each cause. The summary counts the rest.
         if self.count(record) || self.json {

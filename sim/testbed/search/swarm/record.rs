@@ -36,9 +36,12 @@ pub struct Failed {
 }
 
 impl Failed {
+    /// The kind of a failure that ends a swarm, because each further one would cost a timeout.
+    pub(crate) const HANGS: &str = "hangs";
+
     /// Returns the key and the cause for a run that the watchdog has given up on.
     pub fn hang(timeout: Duration) -> (CauseKey, String) {
-        let key = CauseKey { exit: STOPPED, kind: "hangs".to_owned(), site: "the watchdog".to_owned() };
+        let key = CauseKey { exit: STOPPED, kind: Self::HANGS.to_owned(), site: "the watchdog".to_owned() };
         let span = show_span(u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX));
         (
             key,
