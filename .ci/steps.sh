@@ -24,6 +24,7 @@ WORKSPACE=(--locked --workspace --features 'chronon/real-faults,chronon/unit-tes
 if [ "$CARGO_INCREMENTAL" = 0 ]; then
   WORKSPACE+=("--config=profile.dev.package.chronon-core.codegen-units=$(((CORES + 1) / 2))")
   WORKSPACE+=("--config=profile.dev.package.chronon-sim.codegen-units=$CORES")
+  WORKSPACE+=("--config=profile.dev.package.chronon-testbed.codegen-units=$CORES")
 fi
 LINTING=("${WORKSPACE[@]}")
 if clippy-driver --version &>/dev/null; then
@@ -42,8 +43,8 @@ step_format() {
 step_quick() {
   require_component clippy clippy
   unset CARGO_INCREMENTAL CARGO_PROFILE_DEV_DEBUG
-  cargo clippy -q -p chronon-core -p chronon-sim --all-targets -- -D warnings
-  without_long_tests cargo test -q --no-fail-fast -p chronon-core -p chronon-sim --lib
+  cargo clippy -q -p chronon-core -p chronon-sim -p chronon-testbed --all-targets -- -D warnings
+  without_long_tests cargo test -q --no-fail-fast -p chronon-core -p chronon-sim -p chronon-testbed --lib
 }
 
 step_build() {
@@ -166,7 +167,7 @@ step_python_lints() {
   ruff check .
   find . \( -name target -o -name '.?*' -o -name tests -o -name clients -o -name node_modules \) -prune \
     -o -name '*.py' ! -name 'test_*' -exec mypy --strict --cache-dir target/mypy tests/compat/tools \
-    tests/docs/generate.py tests/support {} +
+    tests/docs/generate.py tests/support .github/actions/swarm {} +
 }
 
 # Works on a copy, so that node_modules stays out of the source tree.

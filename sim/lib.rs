@@ -32,9 +32,6 @@
 //! | Present a failure | [`report`]: text explanation, HTML report |
 //! | Command line | [`cli`], [`units`] |
 
-// Lets the tests compile an example as a module.
-#[cfg(test)]
-extern crate self as chronon_sim;
 #[cfg(feature = "unit-tests")]
 #[macro_use]
 extern crate chronon_units;

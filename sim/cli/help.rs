@@ -80,6 +80,11 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("example", "Save the scenario, whose first lines say what to try", "example > bad-timeout.toml"),
     ("check", "Check a history of reads, writes and compare-and-sets", "check h.jsonl --model cas-register"),
     ("check", "Check Maelstrom's lin-kv workload", "check store/latest/history.edn --model cas-register"),
+    (
+        "check",
+        "Check transactions and draw their anomalies",
+        "check h.edn --model list-append --consistency serializable --html cycles.html",
+    ),
     ("mutants", "Test every mutant, from the root of the repository", "mutants"),
     ("mutants", "Try at most 50 seeds per mutant and keep the verdicts", "mutants --seeds 50 --out verdicts"),
     ("bench", "Take a quick measurement", "bench --seconds 10"),

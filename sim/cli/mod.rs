@@ -138,7 +138,7 @@ enum SharedCommand {
     Explain(explain::ExplainArgs),
     Exhaust(exhaust::ExhaustArgs),
     Merge(merge::MergeArgs),
-    /// Check a recorded history for linearizability.
+    /// Check a recorded history for linearizability or anomalies.
     ///
     /// The history may come from any system. Its format is described below.
     Check(check::CheckArgs),

@@ -9,13 +9,14 @@ use std::process::Command;
 use crate::sources::{all_files, crate_folders, is_rust, read, relative, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
-const CRATES: [(&str, &[&str]); 17] = [
+const CRATES: [(&str, &[&str]); 18] = [
     ("core", &[]),
     ("text", &[]),
     ("commit", &[]),
     ("units", &[]),
     ("app", &["core"]),
-    ("sim", &["core", "app", "text", "commit", "status", "broker"]),
+    ("testbed", &["text"]),
+    ("sim", &["core", "app", "text", "commit", "status", "broker", "testbed"]),
     ("status", &["core"]),
     ("broker", &["core", "text", "status"]),
     ("wire", &["core", "text", "status"]),
@@ -96,9 +97,13 @@ fn every_crate_depends_only_on_those_in_its_row() {
 #[test]
 fn the_table_lists_exactly_the_crates_that_exist() {
     let folders = crate_folders();
-    let names = folders
-        .iter()
-        .map(|folder| if folder == "src" { "chronon" } else { folder.trim_start_matches("src/") });
+    let names = folders.iter().map(|folder| {
+        if folder == "src" {
+            "chronon"
+        } else {
+            folder.split_once('/').map_or(folder.as_str(), |(_, name)| name)
+        }
+    });
     assert_eq!(names.collect::<BTreeSet<_>>(), CRATES.iter().map(|(name, _)| *name).collect());
 }
 
@@ -132,10 +137,17 @@ fn the_simulator_needs_neither_the_server_nor_a_runtime() {
     let linked = tree("chronon-sim", "normal,build,dev");
     assert_eq!(
         Vec::from_iter(own_crates(&linked)),
-        ["app", "broker", "commit", "core", "sim", "status", "text"]
+        ["app", "broker", "commit", "core", "sim", "status", "testbed", "text"]
     );
     let found: Vec<&str> = RUNTIMES.into_iter().filter(|name| linked.contains(*name)).collect();
     assert_eq!(found, Vec::<&str>::new());
+}
+
+#[test]
+fn a_guest_needs_neither_the_database_nor_a_c_compiler() {
+    let built = cargo_tree("chronon-testbed", &["--edges", "normal,build", "--features", "exec,tokio"]);
+    assert_eq!(Vec::from_iter(own_crates(&built)), ["testbed", "text"]);
+    assert!(!built.contains("cc") && !built.contains("cmake"), "{built:?}");
 }
 
 #[test]
@@ -217,7 +229,7 @@ fn tree(package: &str, edges: &str) -> BTreeSet<String> {
 fn cargo_tree(package: &str, options: &[&str]) -> BTreeSet<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     // The only further dependencies of these are those of `unit-tests`, which no shipped build has.
-    let has_unit_tests = ["chronon-core", "chronon-sim"].contains(&package);
+    let has_unit_tests = ["chronon-core", "chronon-sim", "chronon-testbed"].contains(&package);
     let output = Command::new(cargo)
         .current_dir(root())
         .args(["tree", "--locked", "--prefix", "none", "-p", package])

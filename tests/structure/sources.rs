@@ -13,7 +13,10 @@ pub fn root() -> &'static Path {
 /// Returns the folder of each Chronon crate, relative to the root. `src` is the root package's.
 pub fn crate_folders() -> Vec<String> {
     let members = entries(&root().join("src")).into_iter().filter(|path| is_crate(path));
-    members.map(|path| relative(&path, root())).chain(["sim", "src"].map(str::to_owned)).collect()
+    members
+        .map(|path| relative(&path, root()))
+        .chain(["sim", "sim/testbed", "src"].map(str::to_owned))
+        .collect()
 }
 
 /// Parses the files of the crate in `folder`, except those that only tests compile.

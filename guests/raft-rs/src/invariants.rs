@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_sim::process::Invariant;
+use chronon_testbed::process::Invariant;
 use raft::StateRole;
 
 use crate::node::Node;

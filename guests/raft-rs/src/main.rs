@@ -7,7 +7,7 @@ mod wal;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chronon_sim::process::{self, Boot, Effects, Input, Invariant, Now, Process, Role};
+use chronon_testbed::process::{self, Boot, Effects, Input, Invariant, Now, Process, Role};
 use raft::StateRole;
 use raft::eraftpb::Message;
 

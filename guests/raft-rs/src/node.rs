@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use chronon_sim::process::{Boot, Call, Draw, Effects, Input, Now, Value};
+use chronon_testbed::process::{Boot, Call, Draw, Effects, Input, Now, Value};
 use raft::eraftpb::{Entry, Message};
 use raft::storage::MemStorage;
 use raft::{Config, RawNode, ReadOnlyOption};

@@ -1,6 +1,6 @@
 //! The failures in `failures/` still happen, and the rest of raft-rs holds.
 
-use chronon_sim::process::{Report, Testbed};
+use chronon_testbed::process::{Report, Testbed};
 
 use crate::node::Node;
 

@@ -7,7 +7,7 @@
 //! Each checksum continues the previous one, so a record that survived behind a torn one does not
 //! reappear after different records.
 
-use chronon_sim::process::{Boot, DISK_BYTES, Effects};
+use chronon_testbed::process::{Boot, DISK_BYTES, Effects};
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, HardState, Message};
 use raft::storage::MemStorageCore;

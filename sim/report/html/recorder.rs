@@ -209,11 +209,11 @@ impl Record {
                 let about = About { group: request.group.get(), ..About::default() };
                 (MessageKind::Request.word(), about, came)
             }
-            Input::Query { query, .. } => (first_word(&text), About::of(query.group.get()), NONE),
-            Input::Order { order, .. } => (first_word(&text), About::of(order.group.get()), NONE),
-            Input::Work { work, .. } => (first_word(&text), About::of(work.group.get()), NONE),
+            Input::Query { query, .. } => (first_word(&text), about_group(query.group.get()), NONE),
+            Input::Order { order, .. } => (first_word(&text), about_group(order.group.get()), NONE),
+            Input::Work { work, .. } => (first_word(&text), about_group(work.group.get()), NONE),
             Input::SideEffectDone { group, .. } | Input::LookUp { group, .. } => {
-                (first_word(&text), About::of(group.get()), NONE)
+                (first_word(&text), about_group(group.get()), NONE)
             }
             Input::Disk(done) => {
                 let (word, op) = self.disk_ops.remove(&(lane, done.id)).unwrap_or(("disk", String::new()));
@@ -251,7 +251,7 @@ impl Record {
                 }
                 Effect::Reply { route, reply } => {
                     let Some(to) = self.lane_of_client(route.0) else { continue };
-                    let about = About { ops: ops_of(&reply.answer), ..About::of(reply.group.get()) };
+                    let about = About { ops: ops_of(&reply.answer), ..about_group(reply.group.get()) };
                     let identity = ("answer", route.0, reply.number.get());
                     self.tape.send(to, MessageKind::Reply.word(), about, identity);
                 }
@@ -263,7 +263,7 @@ impl Record {
     /// Returns the group and the range of ops that a message concerns.
     fn about(&mut self, message: &Message) -> About {
         let Message::Group { group, body } = message else {
-            return About::of(Subject::of_message(message).group);
+            return about_group(Subject::of_message(message).group);
         };
         let named = |header: &EntryHeader| (header.op().get(), Some(header.hash()));
         let unnamed = |op: &Op| (op.get(), None);
@@ -324,7 +324,7 @@ impl Record {
     fn client_reply(&mut self, at: u64, (process, group, number): (u64, u32, u64), answer: &Answer) {
         let Some(lane) = self.lane_of_client(process) else { return };
         let came = self.tape.sending_of(("answer", process, number));
-        let about = About { ops: ops_of(answer), ..About::of(group) };
+        let about = About { ops: ops_of(answer), ..about_group(group) };
         let text = with_words(abridged(answer), self.words.answer(GroupId::new(group), answer));
         self.add(at, lane, "hears", about, came, &text);
     }
@@ -340,10 +340,8 @@ impl Record {
     }
 }
 
-impl About {
-    fn of(group: u32) -> Self {
-        Self { group, ..Self::default() }
-    }
+fn about_group(group: u32) -> About {
+    About { group, ..About::default() }
 }
 
 fn ops_of(answer: &Answer) -> [u64; 2] {

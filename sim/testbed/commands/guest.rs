@@ -1,4 +1,4 @@
-//! What the commands need to know about a kind of guest.
+//! The interface between the commands and a kind of guest.
 
 use std::collections::BTreeMap;
 
@@ -109,7 +109,7 @@ pub(crate) struct Verdict {
     pub(crate) figures: String,
     /// Further members of the run's JSON object.
     pub(crate) extra: Map<String, Value>,
-    /// How often the run reached each mark.
+    /// The number of times that the run reached each mark.
     pub(crate) marks: BTreeMap<String, u64>,
 }
 

@@ -1,4 +1,4 @@
-//! What swarms need to know about the stored result of a run.
+//! The stored result of a run, as swarms see it.
 
 use std::time::Duration;
 
