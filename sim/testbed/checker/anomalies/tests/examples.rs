@@ -1,5 +1,6 @@
 //! A small example of each rule.
 
+use super::histories::draw_of;
 use super::{LEVELS, check_at};
 use crate::checker::History;
 use crate::checker::anomalies::Consistency::{
@@ -168,4 +169,36 @@ fn a_malformed_operation_is_refused_with_its_line() {
         let error = check(model, &text).unwrap_err();
         assert!(error.starts_with(&format!("line {line},")) && error.contains(cause), "{error}");
     }
+}
+
+#[test]
+fn any_operations_get_a_verdict_or_an_error_with_a_line() {
+    let values = ["nil", "1", "2", "-9223372036854775808", r#"":\u001b""#, "[]", "[1 1]", "[2 nil]", "{1 2}"];
+    let mut verdicts = 0;
+    for seed in 0..500 {
+        let draw = &mut draw_of(seed);
+        let (model, calls) = *draw.pick(&[
+            ("list-append", ["txn [[:append 1 ?] [:r 1 ?]]", "txn [[:append ? ?]]", "txn ?"]),
+            ("set", ["add ?", "read [?]", "final-read ?"]),
+            ("counter", ["add ?", "read ?", "final-read ?"]),
+            ("unique-ids", ["generate ?"; 3]),
+        ]);
+        let mut text = String::new();
+        for _ in 0..draw.between(1, 4) {
+            let mut response = format!("{} {}", draw.pick(&["ok", "ok", "info", "fail"]), draw.pick(&calls));
+            while response.contains('?') {
+                response = response.replacen('?', draw.pick::<&str>(&values), 1);
+            }
+            text += &sequence(&response);
+        }
+        let history = History::read(&text).expect("a history");
+        match find_anomalies(Workload::named(model).expect("a model"), &history) {
+            Ok(findings) => {
+                assert!(!findings.explain(&history).contains('\u{1b}'), "{text}");
+                verdicts += 1;
+            }
+            Err(error) => assert!(error.to_string().starts_with("line "), "{error}"),
+        }
+    }
+    assert!((100..400).contains(&verdicts), "{verdicts}");
 }

@@ -1,6 +1,6 @@
 //! Checks long histories, including those whose dependencies form one huge component.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::check_at;
 use super::histories::{Database, Step, Transaction, draw_of, history_of};
@@ -58,14 +58,14 @@ fn a_database_with_snapshot_isolation_passes_however_few_appends_are_read() {
 }
 
 #[test]
-#[ignore = "measures time, so it needs an idle machine"]
+#[ignore = "a benchmark, for Linux"]
 fn ten_times_the_transactions_take_at_most_15_times_as_long() {
     let mut worst: f64 = 0.0;
     for (name, generate, level, expected) in CASES {
         let time = |history: &History| {
-            let start = Instant::now();
+            let start = processor_time();
             assert_eq!(check_at(level, history).conclusion(), expected, "{name}");
-            start.elapsed()
+            processor_time() - start
         };
         let [short, long] = [10_000, 100_000].map(|count| {
             let history = history_of(&generate(count));
@@ -76,6 +76,15 @@ fn ten_times_the_transactions_take_at_most_15_times_as_long() {
         worst = worst.max(ratio);
     }
     assert!(worst <= 15.0, "{worst:.1} times");
+}
+
+/// Returns the time for which this thread has run.
+fn processor_time() -> Duration {
+    // The kernel updates the count when it schedules.
+    std::thread::yield_now();
+    let counts = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
+    let nanoseconds = counts.split(' ').next().and_then(|count| count.parse().ok());
+    Duration::from_nanos(nanoseconds.expect("the first count is the time"))
 }
 
 const SERIAL: Database =
