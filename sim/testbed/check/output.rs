@@ -1,7 +1,5 @@
 //! Formats the result of a check as text and as JSON.
 
-use std::collections::BTreeMap;
-
 use chronon_text::escape_line;
 
 use crate::checker::anomalies::{Anomaly, Conclusion, Edge, Findings, Workload};
@@ -171,8 +169,6 @@ pub(super) fn findings_to_json(history: &History, findings: &Findings) -> serde_
             "cycles": cycles,
         })
     };
-    let counts: BTreeMap<_, _> =
-        findings.counts.iter().map(|(kind, count)| (kind.to_string(), count)).collect();
     let mut json = serde_json::json!({
         "type": "check",
         "model": findings.workload.name(),
@@ -184,7 +180,7 @@ pub(super) fn findings_to_json(history: &History, findings: &Findings) -> serde_
         },
         "operations": findings.operations,
         "caveats": findings.caveats,
-        "counts": counts,
+        "counts": findings.counts,
         "anomalies": findings.anomalies.iter().map(anomaly).collect::<Vec<_>>(),
     });
     if let Workload::ListAppend(level) = findings.workload {

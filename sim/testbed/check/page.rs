@@ -58,14 +58,14 @@ impl<'a> Page<'a> {
             self.add_overview(&describe);
             return self.finish(&findings.headline(), "");
         }
-        for of_one_kind in findings.anomalies.chunk_by(|left, right| left.kind == right.kind) {
-            let kind = of_one_kind[0].kind;
+        for group in findings.groups() {
+            let name = group[0].name();
             self.body += &format!(
-                "<h2>{kind} <small>{} of {} shown</small></h2>\n",
-                of_one_kind.len(),
-                findings.counts[&kind]
+                "<h2>{name} <small>{} of {} shown</small></h2>\n",
+                group.len(),
+                findings.counts[&name]
             );
-            for (number, anomaly) in of_one_kind.iter().enumerate() {
+            for (number, anomaly) in group.iter().enumerate() {
                 self.body += if number == 0 { "<details open>" } else { "<details>" };
                 self.add_anomaly(anomaly, &describe);
                 self.body += "</details>\n";

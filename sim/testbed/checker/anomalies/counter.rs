@@ -71,7 +71,10 @@ pub(super) fn check(object: &Object<'_>, findings: &mut Findings) -> Result<(), 
     if !has_current_read {
         findings.caveats.insert("a counter has no successful read that could show a lost add");
     }
-    findings.operations += object.success_count();
+    // A test whose final reads all failed has not compared what it set out to compare.
+    if has_current_read || !is_eventual {
+        findings.operations += object.success_count();
+    }
     Ok(())
 }
 

@@ -17,10 +17,10 @@ use crate::units::plural;
 pub struct Findings {
     /// The workload that was checked.
     pub workload: Workload,
-    /// Up to ten anomalies of each kind, by kind and then by size.
+    /// Up to ten anomalies of each name, by kind, name and size.
     pub anomalies: Vec<Anomaly>,
-    /// The number of anomalies of each kind that were found.
-    pub counts: BTreeMap<AnomalyKind, usize>,
+    /// The number of anomalies of each [`Anomaly::name`] that were found.
+    pub counts: BTreeMap<String, usize>,
     /// The number of successful operations that were checked.
     pub operations: usize,
     /// The properties of the history that weaken the check, each as a sentence.
@@ -75,7 +75,7 @@ impl Findings {
             Conclusion::NoAnomaly => format!("no anomaly found in {scope}"),
             Conclusion::Anomalous => {
                 let counts: Vec<_> =
-                    self.counts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+                    self.counts.iter().map(|(name, count)| format!("{count} {name}")).collect();
                 format!("anomalies found in {scope}: {}", counts.join(", "))
             }
             Conclusion::ComparedNothing => {
@@ -87,13 +87,13 @@ impl Findings {
         }
     }
 
-    /// Returns the verdict, and explains one anomaly of each kind. `history` is the checked history.
+    /// Returns the verdict, and explains one anomaly of each name. `history` is the checked history.
     pub fn explain(&self, history: &History) -> String {
         let mut lines = vec![self.headline()];
         lines.extend(self.caveats.iter().map(ToString::to_string));
-        for of_one_kind in self.anomalies.chunk_by(|left, right| left.kind == right.kind) {
+        for group in self.groups() {
             lines.push(String::new());
-            self.explain_anomaly(history, &of_one_kind[0], &mut lines);
+            self.explain_anomaly(history, &group[0], &mut lines);
         }
         lines.iter().map(|line| escape_line(line).into_owned() + "\n").collect()
     }
@@ -133,29 +133,29 @@ impl Findings {
 
     /// Counts an anomaly without a cycle. Calls `summary` only if the anomaly is kept.
     pub(super) fn add(&mut self, kind: AnomalyKind, operations: &[usize], summary: &dyn Fn() -> String) {
-        if self.count(kind) <= KEPT_PER_KIND {
+        if self.count(kind.to_string()) <= KEPT_PER_NAME {
             let operations = ascending(operations.to_vec());
             self.anomalies.push(Anomaly { kind, summary: summary(), operations, cycles: Vec::new() });
         }
     }
 
-    /// Counts an anomaly with cycles. Calls `cycles` only if the anomaly is kept.
-    pub(super) fn add_cycles(
-        &mut self,
-        kind: AnomalyKind,
-        summary: &str,
-        cycles: &dyn Fn() -> Vec<Vec<Edge>>,
-    ) {
-        if self.count(kind) <= KEPT_PER_KIND {
-            let cycles = cycles();
-            let operations = ascending(cycles.iter().flatten().map(|edge| edge.from).collect());
-            self.anomalies.push(Anomaly { kind, summary: summary.to_owned(), operations, cycles });
+    /// Counts an anomaly with cycles.
+    pub(super) fn add_cycles(&mut self, kind: AnomalyKind, summary: &str, cycles: Vec<Vec<Edge>>) {
+        let operations = ascending(cycles.iter().flatten().map(|edge| edge.from).collect());
+        let anomaly = Anomaly { kind, summary: summary.to_owned(), operations, cycles };
+        if self.count(anomaly.name()) <= KEPT_PER_NAME {
+            self.anomalies.push(anomaly);
         }
     }
 
-    /// Counts one more anomaly of `kind`, and returns the new count.
-    fn count(&mut self, kind: AnomalyKind) -> usize {
-        let count = self.counts.entry(kind).or_default();
+    /// Returns the anomalies in groups of one name.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &[Anomaly]> {
+        self.anomalies.chunk_by(|left, right| left.name() == right.name())
+    }
+
+    /// Counts one more anomaly with this name, and returns the new count.
+    fn count(&mut self, name: String) -> usize {
+        let count = self.counts.entry(name).or_default();
         *count += 1;
         *count
     }
@@ -200,7 +200,7 @@ fn ascending(mut indexes: Vec<usize>) -> Vec<usize> {
 
 pub(crate) const CYCLES_SHOWN: usize = 4;
 pub(crate) const EDGES_SHOWN: usize = 20;
-const KEPT_PER_KIND: usize = 10;
+const KEPT_PER_NAME: usize = 10;
 const ITEMS_SHOWN: usize = 6;
 const VALUE_CHARS_MAX: usize = 48;
 const DESCRIPTION_CHARS_MAX: usize = 200;

@@ -61,7 +61,7 @@ pub(crate) fn find_anomalies_within(
             Workload::UniqueIds => unique_ids::check(&object, &mut findings)?,
         }
     }
-    findings.anomalies.sort_by_key(|anomaly| (anomaly.kind, anomaly.operations.len()));
+    findings.anomalies.sort_by_key(|anomaly| (anomaly.kind, anomaly.name(), anomaly.operations.len()));
     Ok(findings)
 }
 

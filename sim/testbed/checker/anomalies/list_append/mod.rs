@@ -37,7 +37,7 @@ pub(super) fn check(
     let dependencies = Dependencies::infer(&transactions, &observations, level);
     for cycle in cycles::find(&dependencies, level) {
         let (kind, summary) = explanation::classify(&cycle);
-        findings.add_cycles(kind, summary, &|| vec![explanation::edges(&transactions, &cycle)]);
+        findings.add_cycles(kind, summary, vec![explanation::edges(&transactions, &cycle)]);
     }
     // At the other levels, any topological order of the graph also orders the unread appends.
     if level == Consistency::SnapshotIsolation && findings.anomalies.is_empty() {
@@ -45,10 +45,10 @@ pub(super) fn check(
             Outcome::Possible => {}
             Outcome::GaveUp => findings.gave_up = true,
             Outcome::Impossible(cases) => {
-                let summary = "concurrent transactions appended to one key: every order of the unread appends gives a cycle";
-                findings.add_cycles(AnomalyKind::WriteConflict, summary, &|| {
-                    cases.iter().map(|cycle| explanation::edges(&transactions, cycle)).collect()
-                });
+                let summary = "concurrent transactions appended to one key: \
+                               every order of the unread appends gives a cycle";
+                let cycles = cases.iter().map(|cycle| explanation::edges(&transactions, cycle)).collect();
+                findings.add_cycles(AnomalyKind::WriteConflict, summary, cycles);
             }
         }
     }

@@ -87,6 +87,7 @@ fn an_unanswered_transaction_counts_once_it_is_seen_and_a_failed_one_never() {
 fn a_process_that_misses_its_own_append_is_named_so() {
     let text = sequence("ok txn [[:append 0 1]]") + &sequence("ok txn [[:r 0 nil]]");
     assert_eq!(names("list-append", &text), "G-single-process");
+    assert!(check("list-append", &text).expect("findings").headline().ends_with(": 1 G-single-process"));
 }
 
 #[test]
@@ -141,6 +142,8 @@ fn a_mark_of_maelstrom_makes_a_read_final() {
         {:process 1 :type :invoke :f :read} {:process 1 :type :ok :f :read :value 0}
         {:process 1 :type :invoke :f :read :final? true} {:process 1 :type :ok :f :read :final? true :value 5}";
     assert_eq!(names("counter", text), "");
+    let unanswered = check("counter", &text.replace(":ok :f :read :final?", ":info :f :read :final?"));
+    assert_eq!(unanswered.expect("findings").conclusion(), Conclusion::ComparedNothing);
     assert_eq!(names("counter", &text.replace("true :value 5", "true :value 0")), "out-of-bounds");
     assert_eq!(names("counter", &text.replace(":final? true", "")), "out-of-bounds");
 }

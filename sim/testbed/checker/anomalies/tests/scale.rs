@@ -1,10 +1,10 @@
 //! Checks long histories, including those whose dependencies form one huge component.
 
+#[cfg(target_os = "linux")]
 use std::time::Duration;
 
 use super::check_at;
 use super::histories::{Database, Step, Transaction, draw_of, history_of};
-use crate::checker::History;
 use crate::checker::anomalies::Conclusion::{self, Anomalous, NoAnomaly};
 use crate::checker::anomalies::Consistency::{self, Serializable, SnapshotIsolation, StrictSerializable};
 
@@ -57,12 +57,12 @@ fn a_database_with_snapshot_isolation_passes_however_few_appends_are_read() {
     }
 }
 
+#[cfg(target_os = "linux")]
 #[test]
-#[ignore = "a benchmark, for Linux"]
 fn ten_times_the_transactions_take_at_most_15_times_as_long() {
     let mut worst: f64 = 0.0;
     for (name, generate, level, expected) in CASES {
-        let time = |history: &History| {
+        let time = |history: &_| {
             let start = processor_time();
             assert_eq!(check_at(level, history).conclusion(), expected, "{name}");
             processor_time() - start
@@ -72,13 +72,14 @@ fn ten_times_the_transactions_take_at_most_15_times_as_long() {
             (0..3).map(|_| time(&history)).fold(Duration::MAX, Duration::min)
         });
         let ratio = long.div_duration_f64(short);
-        println!("{name} at {level}: {short:.0?} and {long:.0?}, {ratio:.1} times");
+        println!("{name} at {level}: {short:.1?} and {long:.1?}, {ratio:.1} times");
         worst = worst.max(ratio);
     }
     assert!(worst <= 15.0, "{worst:.1} times");
 }
 
 /// Returns the time for which this thread has run.
+#[cfg(target_os = "linux")]
 fn processor_time() -> Duration {
     // The kernel updates the count when it schedules.
     std::thread::yield_now();
