@@ -49,7 +49,7 @@ pub struct ExecArgs {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     #[command(flatten)]
-    Shared(commands::Command),
+    Shared(Box<commands::Command>),
     /// Write a library for the stepped mode, and an example node with a bug.
     Init(libraries::InitArgs),
     #[command(hide = true)]
