@@ -6,6 +6,7 @@
 //! `docs/libraries/raft.md`.
 
 mod config;
+mod driver;
 mod error;
 mod node;
 mod released;

@@ -6,25 +6,21 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use chronon_core::node::internal::PeerMessage;
-use chronon_core::types::{Epoch, NodeId};
+use chronon_core::types::NodeId;
 use chronon_frontend::raft::{Place, RaftTransport, TransportConfig};
 use chronon_server::config::TlsFiles;
 
+use crate::driver::{Driver, INBOX_MESSAGES_MAX};
 use crate::error::RaftError;
 use crate::replica::{PartitionReplica, Ready};
 use crate::storage::{MemoryLogStorage, RaftLogStorage};
 
-/// Maximum number of received messages that wait for [`RaftNode::poll`].
-const INBOX_MESSAGES_MAX: usize = 256;
-
 /// A replica whose messages travel over gRPC. Dropping it closes its port.
 pub struct RaftNode<S = MemoryLogStorage> {
-    replica: PartitionReplica<S>,
+    driver: Driver<S>,
     transport: RaftTransport,
     inbox: Receiver<(NodeId, PeerMessage)>,
     last_tick: Instant,
-    /// The epoch whose members' addresses the transport has.
-    epoch: Epoch,
 }
 
 impl<S: RaftLogStorage> RaftNode<S> {
@@ -57,9 +53,10 @@ impl<S: RaftLogStorage> RaftNode<S> {
             sender.try_send((from, message)).is_ok()
         })
         .map_err(|error| RaftError::Config(error.to_string()))?;
-        let mut node = Self { replica, transport, inbox, last_tick: Instant::now(), epoch: Epoch::default() };
-        node.replica.config.voters.iter().try_for_each(|(id, address)| node.set_peer(*id, address))?;
-        node.follow_membership();
+        let mut node = Self { driver: Driver::new(replica), transport, inbox, last_tick: Instant::now() };
+        node.driver.replica.config.voters.iter().try_for_each(|(id, address)| node.set_peer(*id, address))?;
+        let addresses = node.driver.take_addresses();
+        node.set_members(&addresses);
         Ok(node)
     }
 
@@ -71,7 +68,7 @@ impl<S: RaftLogStorage> RaftNode<S> {
     /// Returns the replica, for proposals, reads and compaction. Leave `tick`, `step` and `ready`
     /// to [`Self::poll`].
     pub fn replica(&mut self) -> &mut PartitionReplica<S> {
-        &mut self.replica
+        &mut self.driver.replica
     }
 
     /// Sets a peer's address. A joining node needs this for members that are not first voters.
@@ -82,7 +79,7 @@ impl<S: RaftLogStorage> RaftNode<S> {
         let place: Place = address.trim().parse().map_err(|error| {
             RaftError::Config(format!("node {node} has the address {address:?}: {error}"))
         })?;
-        if node != self.replica.config.node_id {
+        if node != self.driver.replica.config.node_id {
             self.transport.set_peer(NodeId::new(node), Some(place));
         }
         Ok(())
@@ -94,7 +91,7 @@ impl<S: RaftLogStorage> RaftNode<S> {
     /// # Errors
     /// As for [`PartitionReplica::ready`].
     pub fn poll(&mut self, timeout: Duration) -> Result<Ready, RaftError> {
-        let due = self.replica.next_tick().saturating_sub(self.last_tick.elapsed());
+        let due = self.driver.replica.next_tick().saturating_sub(self.last_tick.elapsed());
         let first = match self.inbox.recv_timeout(timeout.min(due)) {
             Err(RecvTimeoutError::Disconnected) => {
                 return Err(io::Error::other("the transport has stopped").into());
@@ -102,28 +99,21 @@ impl<S: RaftLogStorage> RaftNode<S> {
             received => received.ok(),
         };
         let now = Instant::now();
-        self.replica.tick(now - std::mem::replace(&mut self.last_tick, now));
-        for (from, message) in first.into_iter().chain(self.inbox.try_iter().take(INBOX_MESSAGES_MAX)) {
-            match self.replica.receive(from, message) {
-                Err(RaftError::Invalid(cause)) => tracing::warn!("dropped a message: {cause}"),
-                result => result?,
-            }
-        }
-        let (ready, outgoing) = self.replica.take_ready()?;
-        self.follow_membership();
-        for (to, message) in outgoing {
+        let elapsed = now - std::mem::replace(&mut self.last_tick, now);
+        let turn = self.driver.turn(elapsed, first.into_iter().chain(self.inbox.try_iter()))?;
+        self.set_members(&turn.addresses);
+        for (to, message) in turn.outgoing {
             // A message to an unreachable peer comes back. The protocol sends it again.
             drop(self.transport.carry(to, message));
         }
-        Ok(ready)
+        for cause in turn.dropped {
+            tracing::warn!("dropped a message: {cause}");
+        }
+        Ok(turn.ready)
     }
 
-    fn follow_membership(&mut self) {
-        let membership = self.replica.core.membership();
-        if std::mem::replace(&mut self.epoch, membership.epoch) == membership.epoch {
-            return;
-        }
-        for (node, address) in &membership.addresses {
+    fn set_members(&self, addresses: &[(NodeId, String)]) {
+        for (node, address) in addresses {
             if let Err(error) = self.set_peer(node.get(), address) {
                 tracing::warn!("cannot reach a member: {error}");
             }

@@ -24,7 +24,8 @@ const CRATES: [(&str, &[&str]); 18] = [
     ("server", &["core", "text", "wire", "broker"]),
     ("frontend", &["core", "text", "wire", "server", "broker"]),
     ("kafka", &["core", "server", "broker", "frontend"]),
-    ("raft", &["core", "wire", "server", "frontend"]),
+    // Only its tests use the testbed.
+    ("raft", &["core", "wire", "server", "frontend", "testbed"]),
     ("lab", &["core", "text", "wire", "client", "server"]),
     ("cli", &["core", "text", "wire", "client", "server", "broker", "frontend", "kafka", "lab"]),
     (

@@ -1,6 +1,7 @@
-//! Tests of the library through its public interface.
+//! Tests of the library.
 
 mod faults;
+mod guest;
 mod replica;
 mod storage;
 
