@@ -5,7 +5,7 @@
 //!   -> repeat; once nothing changes, try each removal again under other seeds
 //! ```
 
-use super::scenario::{Action, Fault, InvalidInput, Scenario};
+use super::scenario::{Action, Aim, Fault, InvalidInput, Scenario};
 use super::testbed::Testbed;
 use super::trace::Detail;
 use super::verdict::Failure;
@@ -128,7 +128,7 @@ fn fewer_nodes(scenario: &Scenario, cluster_sizes: &[u64]) -> Vec<Scenario> {
 }
 
 /// Edits that make a fault weaker, or leave it as it is.
-const WEAKENINGS: [fn(&mut Fault); 4] = [
+const WEAKENINGS: [fn(&mut Fault); 5] = [
     |fault| fault.lasts_ns = fault.lasts_ns.min((fault.lasts_ns / 2).next_multiple_of(MILLISECOND).max(1)),
     |fault| {
         if let Action::Repeat { count, .. } = &mut fault.action {
@@ -137,6 +137,11 @@ const WEAKENINGS: [fn(&mut Fault); 4] = [
     },
     |fault| {
         if let Action::Repeat { count: count @ 2.., .. } = &mut fault.action {
+            *count -= 1;
+        }
+    },
+    |fault| {
+        if let Some(Aim { count: count @ 2.., .. }) = &mut fault.aim {
             *count -= 1;
         }
     },
