@@ -1,8 +1,9 @@
 //! Follows a failing step back through the messages and syncs that caused it.
 //!
 //! A node often holds its outputs back until a sync completes, so the cause of an output may be any
-//! input that arrived during the wait. The trace cannot tell which. We repeat the run without each
-//! of those inputs, newest first, until the output disappears.
+//! input that arrived during the wait. The trace cannot tell which. We repeat the run with only the
+//! first few of those inputs, and bisect for the one with which the output appears. Removing single
+//! inputs would miss a cause that arrived twice.
 
 use super::scenario::Scenario;
 use super::testbed::Testbed;
@@ -15,15 +16,12 @@ struct Tracer<'a> {
     testbed: &'a Testbed,
     scenario: &'a Scenario,
     report: &'a Report,
-    runs_left: usize,
 }
 
 /// Describes the steps that led to the last step of `report`, oldest first, and its effects.
 pub(super) fn chain(testbed: &Testbed, scenario: &Scenario, report: &Report) -> Vec<String> {
     let steps = &report.steps;
-    let is_repeatable = testbed.settings().is_repeatable && report.exit_code() != NOT_DETERMINISTIC;
-    let mut tracer =
-        Tracer { testbed, scenario, report, runs_left: if is_repeatable { RUNS_MAX } else { 0 } };
+    let tracer = Tracer { testbed, scenario, report };
     let mut lines = Vec::new();
     let mut cause = steps.len().checked_sub(1);
     let mut message = None;
@@ -50,27 +48,22 @@ pub(super) fn chain(testbed: &Testbed, scenario: &Scenario, report: &Report) -> 
 impl Tracer<'_> {
     /// Returns the input during a sync that `message` needs, or that the failure needs if there is
     /// no message. If there is none, returns the step that started the sync.
-    fn cause_behind_sync(&mut self, end: usize, message: Option<&Sent>) -> usize {
+    fn cause_behind_sync(&self, end: usize, message: Option<&Sent>) -> usize {
         let steps = &self.report.steps;
         let start = start_of_sync(steps, end);
-        let is_input = |index: &usize| {
-            steps[*index].node == steps[end].node
-                && matches!(
-                    steps[*index].event,
-                    Event::Message { .. } | Event::Request { .. } | Event::Reset { .. }
-                )
-        };
-        for index in (start + 1..end).rev().filter(is_input).take(self.runs_left) {
-            self.runs_left -= 1;
-            if self.is_needed(index, message) {
-                return index;
-            }
+        if !self.testbed.settings().is_repeatable || self.report.exit_code() == NOT_DETERMINISTIC {
+            return start;
         }
-        start
+        let is_input =
+            |index: &usize| steps[*index].node == steps[end].node && steps[*index].has_outside_input();
+        let inputs: Vec<usize> = (start + 1..end).filter(is_input).collect();
+        let needed = inputs.partition_point(|input| self.is_needed(*input, message));
+        inputs[..needed].last().copied().unwrap_or(start)
     }
 
+    /// Returns true if the message or failure disappears without this input and the node's later ones.
     fn is_needed(&self, input: usize, message: Option<&Sent>) -> bool {
-        let scenario = Scenario { withheld_step: Some(input), ..self.scenario.clone() };
+        let scenario = Scenario { deaf_from_step: Some(input), ..self.scenario.clone() };
         let rerun = self.testbed.run_once(&scenario, Detail::Steps);
         match message {
             Some(message) => copies(&rerun, message) < copies(self.report, message),
@@ -110,4 +103,3 @@ fn ends_sync(step: &Step) -> bool {
 }
 
 const LINES_MAX: usize = 8;
-const RUNS_MAX: usize = 40;

@@ -109,6 +109,11 @@ impl Sent {
 }
 
 impl Step {
+    /// Returns true if the step handles an input from the network or from a client.
+    pub(super) fn has_outside_input(&self) -> bool {
+        matches!(self.event, Event::Message { .. } | Event::Request { .. } | Event::Reset { .. })
+    }
+
     /// Describes the event, without its time and effects.
     pub(super) fn headline(&self) -> String {
         let node = self.node;

@@ -37,7 +37,7 @@ impl Scenario {
             faults: Vec::new(),
             requests: Vec::new(),
             forks: Vec::new(),
-            withheld_step: None,
+            deaf_from_step: None,
         };
         // A guest that tolerates no loss or no repeats gets none in the background either.
         if !settings.faults.contains(&"loss") {

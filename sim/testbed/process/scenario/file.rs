@@ -254,7 +254,7 @@ impl File {
             faults: Vec::new(),
             requests: Vec::new(),
             forks: Vec::new(),
-            withheld_step: None,
+            deaf_from_step: None,
         })
     }
 }

@@ -42,8 +42,9 @@ pub struct Scenario {
     pub(super) requests: Vec<Request>,
     /// The points at which the run changes its random draws, in the order of their steps.
     pub(super) forks: Vec<Fork>,
-    /// The step whose input the node does not get, in an experiment of `explain`. No file has it.
-    pub(super) withheld_step: Option<usize>,
+    /// In an experiment of `explain`, the node of this step gets nothing from the network or from
+    /// clients, from this step on. No file has it.
+    pub(super) deaf_from_step: Option<usize>,
 }
 
 /// Once the trace has `step` steps, all further draws come from this `branch` of the seed.

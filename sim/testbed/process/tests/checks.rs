@@ -163,10 +163,11 @@ fn the_causal_chain_finds_the_input_that_waited_for_a_sync() {
     let testbed = testbed::<Batcher>();
     for (culprit, position) in [("poison", 1), ("poison", 2), ("poison", 3), ("bomb", 1), ("bomb", 2)] {
         let request = |id| {
-            let call = if id == position { culprit } else { "read" };
+            // A second bomb would cause the same failure, and must not hide the first.
+            let call = if id == position || (id == 4 && culprit == "bomb") { culprit } else { "read" };
             format!(r#"{{ id = {id}, at = "1s", node = 1, call = "{call}" }},"#)
         };
-        let requests: String = (1..=3).map(request).collect();
+        let requests: String = (1..=4).map(request).collect();
         let scenario = testbed.parse(&format!("nodes = 2\nrequests = [{requests}]")).expect("a scenario");
         let causes = chain(&testbed, &scenario, &testbed.run(&scenario));
         assert!(causes[0].ends_with(&format!("receives request {position}: {culprit}")), "{causes:?}");

@@ -9,7 +9,7 @@ use crate::process::guest::Process;
 use crate::process::io::{Boot, Effect, Effects, Input, Now};
 use crate::process::scenario::Action;
 use crate::process::settings::Links;
-use crate::process::trace::{Detail, Event, Output, Sent, line_of, lines_of};
+use crate::process::trace::{Detail, Event, Output, Sent, Step, line_of, lines_of};
 use crate::process::verdict::Failure;
 use crate::random::Purpose;
 use crate::time::WorldTime;
@@ -94,7 +94,9 @@ impl<P: Process> World<'_, P> {
             }
         };
         self.record(node, event);
-        if self.scenario.withheld_step == Some(self.steps.len() - 1) {
+        let deaf_node =
+            self.scenario.deaf_from_step.and_then(|index| self.steps.get(index)).map(|step| step.node);
+        if deaf_node == Some(node) && self.steps.last().is_some_and(Step::has_outside_input) {
             return Ok(());
         }
         self.begin_step(node);
