@@ -112,13 +112,12 @@ fn is_same_write(change: &Change, next: &Change) -> bool {
 }
 
 fn describe(files: &FileSystem, group: &[Change]) -> String {
-    let path_of = |inode| files.path_of(inode).unwrap_or("a removed file");
     match &group[0] {
         Change::Data { inode, sector, write_offset, .. } => {
             let offset = (*write_offset).max((sector * SECTOR_BYTES) as u64);
-            format!("the write to {} at {offset} ({})", path_of(*inode), plural(group.len(), "sector"))
+            format!("the write to {} at {offset} ({})", files.path_of(*inode), plural(group.len(), "sector"))
         }
-        Change::Length { inode, len } => format!("the length {len} of {}", path_of(*inode)),
+        Change::Length { inode, len } => format!("the length {len} of {}", files.path_of(*inode)),
         Change::Create { path, .. } => format!("the creation of {path}"),
         Change::Remove { path } => format!("the removal of {path}"),
         Change::Rename { from, to, .. } => format!("the rename of {from} to {to}"),

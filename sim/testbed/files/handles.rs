@@ -42,8 +42,6 @@ pub struct File(Arc<OpenFile>);
 struct OpenFile {
     fs: Fs,
     inode: Inode,
-    /// The path by which the file was opened.
-    path: String,
 }
 
 impl Fs {
@@ -123,7 +121,7 @@ impl Fs {
     fn open_file(&self, path: &str, create: bool) -> io::Result<File> {
         let kind = if create { CallKind::Create } else { CallKind::Open };
         let inode = self.call(Call::new(kind, path), |files| files.open(path, create))?;
-        Ok(File(Arc::new(OpenFile { fs: self.clone(), inode, path: path.to_owned() })))
+        Ok(File(Arc::new(OpenFile { fs: self.clone(), inode })))
     }
 
     fn call<T>(
@@ -144,7 +142,8 @@ impl fmt::Debug for Fs {
 impl File {
     /// Returns the length in bytes.
     pub fn len(&self) -> io::Result<u64> {
-        let OpenFile { fs, inode, path } = &*self.0;
+        let OpenFile { fs, inode } = &*self.0;
+        let path = self.path();
         fs.call(Call::new(CallKind::Len, path), |files| files.len(*inode))
     }
 
@@ -155,7 +154,8 @@ impl File {
 
     /// Reads into `buffer`, and returns the number of bytes. It is short only at the end of the file.
     pub fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let OpenFile { fs, inode, path } = &*self.0;
+        let OpenFile { fs, inode } = &*self.0;
+        let path = self.path();
         let call = Call::new(CallKind::Read, format!("{path}: {} bytes at {offset}", buffer.len()));
         fs.call(call, |files| files.read(*inode, offset, buffer))
     }
@@ -163,7 +163,7 @@ impl File {
     /// Fills `buffer`, or fails with [`ErrorKind::UnexpectedEof`].
     pub fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         if self.read_at(buffer, offset)? < buffer.len() {
-            let text = format!("`{}` ends before {} bytes at {offset}", self.0.path, buffer.len());
+            let text = format!("`{}` ends before {} bytes at {offset}", self.path(), buffer.len());
             return Err(io::Error::new(ErrorKind::UnexpectedEof, text));
         }
         Ok(())
@@ -178,7 +178,8 @@ impl File {
 
     /// Writes `data`, and extends the file if needed. A write that fails may have written a prefix.
     pub fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        let OpenFile { fs, inode, path } = &*self.0;
+        let OpenFile { fs, inode } = &*self.0;
+        let path = self.path();
         let mut call = Call::new(CallKind::Write, format!("{path}: {} bytes at {offset}", data.len()));
         call.target = Target::Write { inode: *inode, offset, data };
         fs.call(call, |files| files.write(*inode, offset, data))
@@ -186,16 +187,22 @@ impl File {
 
     /// Truncates the file, or extends it with zeros.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
-        let OpenFile { fs, inode, path } = &*self.0;
+        let OpenFile { fs, inode } = &*self.0;
+        let path = self.path();
         fs.call(Call::new(CallKind::SetLen, format!("{path} to {len}")), |files| files.set_len(*inode, len))
     }
 
     /// Makes the data and the length durable. The name needs [`Fs::sync_dir`].
     pub fn sync(&self) -> io::Result<()> {
-        let OpenFile { fs, inode, path } = &*self.0;
+        let OpenFile { fs, inode } = &*self.0;
+        let path = self.path();
         let mut call = Call::new(CallKind::Sync, path);
         call.target = Target::Sync(*inode);
         fs.call(call, |files| files.sync(*inode))
+    }
+
+    fn path(&self) -> String {
+        self.0.fs.machine().files.path_of(self.0.inode).to_owned()
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
     let calls = last_struck.map(calls_up_to_fault).unwrap_or_default();
     vec![
         Section::new("Timeline", "timeline", tail(timeline, TIMELINE_LINES_MAX)),
-        Section::new("The calls that led to the last fault", "calls", tail(calls, DETAIL_LINES_MAX)),
+        Section::new("The calls that led to the last fault", "last_calls", tail(calls, DETAIL_LINES_MAX)),
     ]
 }
 

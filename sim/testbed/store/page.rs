@@ -67,8 +67,8 @@ impl Painter {
         let request = format!("{}: {}", operation.position, operation.action);
         let at = self.step(CLIENT, "asks", None, &request);
         self.sketch.waits(at, CLIENT, id);
-        self.sketch.send(Some(STORE), "request", Some((id, STORE)));
-        let at = self.step(STORE, "request", Some((id, STORE)), &request);
+        self.sketch.send(Some(STORE), operation.action.word(), Some((id, STORE)));
+        let at = self.step(STORE, operation.action.word(), Some((id, STORE)), &request);
         if operation.action == Action::Open {
             self.sketch.start(at, STORE);
         }
@@ -83,8 +83,9 @@ impl Painter {
             let at = self.step(CLIENT, "gives-up", None, &result);
             self.sketch.stops_waiting(at, id, BandKind::Abandoned);
         } else {
-            self.step(STORE, "returns", None, &result);
-            self.sketch.send(Some(CLIENT), "reply", Some((id, CLIENT)));
+            self.step(STORE, "result", None, &result);
+            let word = if operation.outcome == Outcome::Succeeded { "ok" } else { "error" };
+            self.sketch.send(Some(CLIENT), word, Some((id, CLIENT)));
             let at = self.step(CLIENT, "hears", Some((id, CLIENT)), &result);
             self.sketch.stops_waiting(at, id, BandKind::Waiting);
         }

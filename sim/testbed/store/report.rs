@@ -153,9 +153,9 @@ impl fmt::Display for Failure {
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Before(step) => write!(f, "before step {step}"),
+            Self::Before(step) => write!(f, "the start of step {step}"),
             Self::Step(step) => write!(f, "step {step}"),
-            Self::End => f.write_str("at the end"),
+            Self::End => f.write_str("the end"),
         }
     }
 }

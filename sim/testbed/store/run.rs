@@ -13,7 +13,7 @@ use crate::files::Fs;
 use crate::files::event::Event;
 use crate::files::fault::Fault;
 use crate::files::machine::Hardware;
-use crate::panics::catch;
+use crate::panics::{Caught, catch};
 use crate::process::line_of;
 use crate::random::{Purpose, Randomness};
 
@@ -154,9 +154,7 @@ impl<'a, S: Store> Run<'a, S> {
         let caught = catch(|| result = self.call_store(position, action).map_err(|error| error.to_string()));
         match (caught, result) {
             _ if !self.fs.is_alive() => (Outcome::Interrupted, None),
-            (Err(panic), _) => {
-                (Outcome::Panicked { message: line_of(&panic.message), site: panic.site }, None)
-            }
+            (Err(panic), _) => (panicked(&panic), None),
             (Ok(()), Err(error)) => (Outcome::Failed(line_of(&error)), None),
             (Ok(()), Ok(values)) => (Outcome::Succeeded, values),
         }
@@ -216,6 +214,13 @@ impl<'a, S: Store> Run<'a, S> {
     fn ignores(&self, invariant: &str) -> bool {
         self.scenario.ignored.iter().any(|name| name == invariant)
     }
+}
+
+/// Leaves out the directory of Cargo's registry, so that a verdict is the same on every machine.
+fn panicked(panic: &Caught) -> Outcome {
+    let in_registry = panic.site.split_once("/registry/src/").and_then(|(_, path)| path.split_once('/'));
+    let site = in_registry.map_or(panic.site.as_str(), |(_, in_crate)| in_crate);
+    Outcome::Panicked { message: line_of(&panic.message.replace(&panic.site, site)), site: site.to_owned() }
 }
 
 fn violated(invariant: Invariant, position: Position, what: String) -> Failure {

@@ -36,6 +36,11 @@ impl Subject for Testbed {
                 sweep_step(shrinker, index, plainer_faults);
                 sweep_step(shrinker, index, smaller_commits);
             }
+            // A step may serve only to carry its fault.
+            for index in (1..shrinker.plan().steps.len()).rev() {
+                shrinker
+                    .attempt(|scenario| scenario.steps[index - 1].fault = scenario.steps.remove(index).fault);
+            }
         });
         // Any other edit would renumber the changes, so this comes last.
         for index in 0..shrinker.plan().steps.len() {

@@ -164,10 +164,10 @@ impl FileSystem {
         &self.unsynced
     }
 
-    /// Returns a file's present path, unless the file is removed.
-    pub(crate) fn path_of(&self, inode: Inode) -> Option<&str> {
+    /// Returns a file's present path, for messages.
+    pub(crate) fn path_of(&self, inode: Inode) -> &str {
         let named = self.cache.names.iter().find(|(_, entry)| **entry == Entry::File(inode));
-        named.map(|(path, _)| path.as_str())
+        named.map_or("a removed file", |(path, _)| path.as_str())
     }
 
     /// Leaves a file's unsynced data readable, but never writes it. Linux does so when a sync fails.

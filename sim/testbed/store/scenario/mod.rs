@@ -108,6 +108,9 @@ impl Action {
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Commit(transaction) = self else { return f.write_str(self.word()) };
+        if transaction.is_empty() {
+            return f.write_str("commit (no writes)");
+        }
         let writes = transaction.iter().map(|(key, size)| match size {
             Some(size) => format!("{key} = {size} bytes"),
             None => format!("delete {key}"),
