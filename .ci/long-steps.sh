@@ -40,6 +40,14 @@ step_fuzz_targets() {
   cargo test -q --manifest-path fuzz/Cargo.toml --locked --lib
 }
 
+# The workspaces share a target directory, so that the testbed is compiled once.
+step_stores() {
+  local guest
+  for guest in redb redb/later sqlite; do
+    cargo test -q --manifest-path "guests/$guest/Cargo.toml" --locked --target-dir guests/redb/target
+  done
+}
+
 step_guest() {
   cargo test -q --manifest-path guests/raft-rs/Cargo.toml --locked
 }
