@@ -32,8 +32,8 @@ if clippy-driver --version &>/dev/null; then
 fi
 # The examples of the releases need only their types checked.
 readonly PRODUCT=("${LINTING[@]}" --exclude 'released-examples*')
-# The unit tests of these two are inside their libraries, and `tests/units.rs` runs them.
-readonly TESTS=(--exclude chronon-core --exclude chronon-sim --tests)
+# The unit tests of these three are inside their libraries, and `tests/units.rs` runs them.
+readonly TESTS=(--exclude chronon-core --exclude chronon-sim --exclude chronon-testbed --tests)
 
 step_format() {
   require_component fmt rustfmt

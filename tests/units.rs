@@ -1,4 +1,4 @@
-//! Runs the unit tests that the feature `unit-tests` compiles into the core and the simulator.
+//! Runs the unit tests that the feature `unit-tests` compiles into the core, simulator and testbed.
 
 use std::panic;
 
@@ -11,12 +11,20 @@ use libtest_mimic::{Arguments, Failed, Trial};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
-    let mut tests: Vec<&UnitTest> = inventory::iter::<UnitTest>.into_iter().collect();
+    let mut tests: Vec<UnitTest> =
+        inventory::iter::<UnitTest>.into_iter().map(|test| UnitTest { ..*test }).collect();
+    for test in inventory::iter::<chronon_testbed::UnitTest> {
+        tests.push(UnitTest {
+            path: test.path,
+            function: test.function,
+            expected_panic: test.expected_panic,
+        });
+    }
     tests.sort_by_key(|test| test.path);
-    for library in ["chronon_core::", "chronon_sim::"] {
+    for library in ["chronon_core::", "chronon_sim::", "chronon_testbed::"] {
         assert!(tests.iter().any(|test| test.path.starts_with(library)), "no test of {library} is linked");
     }
-    let trials = tests.into_iter().map(|test| Trial::test(test.path, || run(test)));
+    let trials = tests.into_iter().map(|test| Trial::test(test.path, move || run(&test)));
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit();
 }
 

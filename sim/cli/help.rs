@@ -51,7 +51,7 @@ const WIDTH_MAX: usize = 100;
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Find failures", &["swarm", "run", "exhaust", "merge"]),
     ("Debug a failure", &["replay", "shrink", "explain", "example"]),
-    ("Check other systems", &["check"]),
+    ("Check other systems", &["exec", "check"]),
     ("Test the simulator", &["mutants", "bench"]),
     ("Reference", &["list", "man"]),
 ];
@@ -78,6 +78,14 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("shrink", "Shrink a failing seed for at most 5 minutes", "shrink 4711 --out small.toml --for 5m"),
     ("explain", "Explain a scenario that `shrink` wrote", "explain small.toml"),
     ("example", "Save the scenario, whose first lines say what to try", "example > bad-timeout.toml"),
+    ("exec", "Write a Python library and an example node", "exec init python"),
+    ("exec", "Test a key-value store", "exec --workload lin-kv -- python3 node.py"),
+    ("exec init", "Write a Python library and an example node", "exec init python"),
+    ("exec swarm", "Run 20 seeds", "exec swarm --seeds 20 -w lin-kv -- python3 node.py"),
+    ("exec replay", "Draw seed 1", "exec replay 1 --html run.html -w lin-kv -- python3 node.py"),
+    ("exec shrink", "Shrink a failing seed", "exec shrink 1 --out small.toml -w lin-kv -- python3 node.py"),
+    ("exec explain", "Explain a shrunk scenario", "exec explain small.toml -w lin-kv -- python3 node.py"),
+    ("exec merge", "Combine two shards", "exec merge results-1 results-2 -w lin-kv -- python3 node.py"),
     ("check", "Check a history of reads, writes and compare-and-sets", "check h.jsonl --model cas-register"),
     ("check", "Check Maelstrom's lin-kv workload", "check store/latest/history.edn --model cas-register"),
     (

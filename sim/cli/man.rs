@@ -29,7 +29,7 @@ fn write_all(root: Command, dir: &Path) -> io::Result<Vec<PathBuf>> {
     let (mut files, mut pending) = (Vec::new(), vec![&root]);
     while let Some(command) = pending.pop() {
         files.push(Man::new(command.clone()).generate_to(dir)?);
-        pending.extend(command.get_subcommands());
+        pending.extend(command.get_subcommands().filter(|child| !child.is_hide_set()));
     }
     files.order();
     Ok(files)

@@ -40,8 +40,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use chronon_core::kernel::ChrApplication;
-use chronon_testbed::check;
 use chronon_testbed::terminal::{format, interrupt, jobs, print, progress};
+use chronon_testbed::{check, exec};
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::faults::plan::kind::STAGED_WORDS;
@@ -69,6 +69,7 @@ struct Cli {
 enum Command {
     #[command(flatten)]
     SharedCommand(SharedCommand),
+    Exec(Box<exec::ExecArgs>),
     Mutants(mutants::MutantsArgs),
     /// Measure the speed and memory use of the simulator or the checker.
     Bench(bench::BenchArgs),
@@ -186,6 +187,7 @@ fn run_standard(version: &str, arguments: Vec<OsString>) -> ExitCode {
     let replayer = Replayer { application: standard::Standard, is_custom: false, version };
     end(match command {
         Command::SharedCommand(runs) => run_one(&simulation, &replayer, runs, json),
+        Command::Exec(args) => exec::run(&args, PROGRAM, json),
         Command::Mutants(args) => mutants::run(&args, json),
         Command::Bench(args) => bench::run(&args, json),
         Command::Example => Ok(example::print(json)),

@@ -92,10 +92,11 @@ fn parsed<C: Parser>(line: &str) -> Result<(C, bool), clap::Error> {
     try_parse(definition::<C>(PROGRAM), words.into_iter().map(OsString::from).collect())
 }
 
-/// Returns `prefix` and the command line of every command below it.
+/// Returns `prefix` and the command line of every visible command below it.
 fn commands(command: &clap::Command, prefix: &str) -> Vec<String> {
     let below = command
         .get_subcommands()
+        .filter(|child| !child.is_hide_set())
         .flat_map(|child| commands(child, &format!("{prefix} {}", child.get_name())));
     std::iter::once(prefix.to_owned()).chain(below).collect()
 }

@@ -1,7 +1,11 @@
-//! Compiles the library that `exec` preloads into programs. Without that feature it does nothing.
+//! Compiles the library that `exec` preloads into programs, and turns `cfg(test)` on for the feature
+//! `unit-tests`. Without those features it does nothing.
 
 fn main() {
     println!("cargo::rerun-if-changed=exec/preload/library.rs");
+    if cfg!(feature = "unit-tests") {
+        println!("cargo::rustc-cfg=test");
+    }
     #[cfg(feature = "exec")]
     compile_library();
 }

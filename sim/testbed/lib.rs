@@ -16,6 +16,9 @@
 // Lets the tests compile an example as a module.
 #[cfg(test)]
 extern crate self as chronon_testbed;
+#[cfg(feature = "unit-tests")]
+#[macro_use]
+extern crate chronon_units;
 
 // This comes first, because its macros replace `println!` and `eprintln!` in all later modules.
 #[doc(hidden)]
@@ -50,3 +53,16 @@ pub mod toml_reader;
 pub mod units;
 
 pub use commands::{Swarm, SwarmReport};
+
+/// A unit test that `chronon-units` has registered. This crate cannot use the core's type.
+#[cfg(feature = "unit-tests")]
+#[doc(hidden)]
+pub struct UnitTest {
+    pub path: &'static str,
+    pub function: fn(),
+    /// Part of the message with which the test must panic.
+    pub expected_panic: Option<&'static str>,
+}
+
+#[cfg(feature = "unit-tests")]
+inventory::collect!(UnitTest);
