@@ -31,7 +31,7 @@ step_release_node() {
 step_no_features() {
   use_clippy
   cargo check -q --locked --no-default-features -p chronon -p chronon-sim
-  cargo check -q --locked -p chronon-testbed --example register
+  cargo check -q --locked -p chronon-testbed --example quorum_register
 }
 
 # The fuzz workspace has a lock file of its own, and its library runs anywhere.
@@ -56,8 +56,9 @@ step_peers_bench() {
   cargo check -q --manifest-path benches/peers/Cargo.toml --locked
 }
 
-# Compares the public API of the core with each release. The tool cannot follow the re-exports of
-# `chronon` and `chronon-sim` into other crates; tests/compat/*/outside/api.rs covers those.
+# Compares the public API of the core and the simulator with each release. The tool cannot follow the
+# re-exports of `chronon` and `chronon-sim` into other crates, so sim/Cargo.toml turns off its lints for
+# missing items. tests/compat/*/outside/api.rs covers those.
 step_semver() {
   local release
   require_releases
@@ -68,7 +69,7 @@ step_semver() {
       --target-dir target/tools/build --root target/tools cargo-semver-checks --version "$SEMVER_CHECKS_VERSION" \
     || skip "cargo-semver-checks could not be installed"
   for release in "${RELEASES[@]}"; do
-    cargo semver-checks --baseline-rev "$release" --release-type minor --default-features -p chronon-core
+    cargo semver-checks --baseline-rev "$release" --release-type minor --default-features -p chronon-core -p chronon-sim
   done
 }
 
