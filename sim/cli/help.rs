@@ -85,7 +85,7 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("exec replay", "Draw seed 1", "exec replay 1 --html run.html -w lin-kv -- python3 node.py"),
     ("exec shrink", "Shrink a failing seed", "exec shrink 1 --out small.toml -w lin-kv -- python3 node.py"),
     ("exec explain", "Explain a shrunk scenario", "exec explain small.toml -w lin-kv -- python3 node.py"),
-    ("exec merge", "Combine two shards", "exec merge results-1 results-2 -w lin-kv -- python3 node.py"),
+    ("exec merge", "Combine two shards", "exec merge results-1 results-2"),
     ("check", "Check a history of reads, writes and compare-and-sets", "check h.jsonl --model cas-register"),
     ("check", "Check Maelstrom's lin-kv workload", "check store/latest/history.edn --model cas-register"),
     (

@@ -13,7 +13,7 @@ use crate::search::swarm::{Known, News, merge};
 /// Combine the results of swarm shards.
 ///
 /// Prints the seeds covered, the gaps between them, and the failures grouped by cause. The exit
-/// status is 14 if a shard has no results or a swarm with --seeds is incomplete, unless a more
+/// status is 14 if a shard has no results or a swarm is unfinished, unless a more
 /// severe failure occurred. A seed with two results counts once; if they differ, it is a failure
 /// (13).
 ///

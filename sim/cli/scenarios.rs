@@ -47,16 +47,17 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
+    let listings = Vec::from_iter(args.paths.iter().map(|path| scenario::files_of(path)));
+    if let Some(path) = &args.junit {
+        Junit::prepare(path, program(), &Vec::from_iter(listings.iter().flatten().flatten()))?;
+    }
     let mut files = Vec::new();
-    for path in &args.paths {
-        files.extend(scenario::files_of(path)?);
+    for listing in listings {
+        files.extend(listing?);
     }
     // Load all files before the first run, so that a mistake in the last one is reported at once.
     let load = |file| Scenario::load(file, simulation.kinds());
     let scenarios = files.iter().map(|file| load(file)).collect::<Result<Vec<_>, _>>()?;
-    if let Some(path) = &args.junit {
-        Junit::prepare(path, program(), &files)?;
-    }
     let mut runs = Vec::new();
     for (index, scenario) in scenarios.iter().enumerate() {
         runs.extend(runs_of(scenario, args.consensus).into_iter().map(|consensus| (index, consensus)));

@@ -63,6 +63,7 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
+    args.options.prepare_junit(program())?;
     let scenario =
         args.options.file.as_deref().map(|file| Scenario::load(file, simulation.kinds())).transpose()?;
     let runner = SeedRunner::new(scenario, args.options.check_determinism, args.fork_share);
@@ -115,8 +116,8 @@ where
         program()
     }
 
-    fn seed_timeout(&self) -> Duration {
-        SEED_TIMEOUT
+    fn seed_timeout(&self) -> Option<Duration> {
+        Some(SEED_TIMEOUT)
     }
 
     fn begin(&mut self, shared: swarm::Header, earlier: Option<&Header>) -> Result<Header, String> {

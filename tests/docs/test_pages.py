@@ -177,6 +177,36 @@ class Commands(unittest.TestCase):
     def test_access_control(self) -> None:
         self.run_page("docs/operations/access-control.md", CLUSTER_PORTS)
 
+    def test_the_swarm_action_investigates_only_a_failure(self) -> None:
+        for node, status, sections in (
+            ("true", 12, ["swarm", "shrink", "explain", "replay"]),
+            ("./missing", 2, ["swarm"]),
+        ):
+            with self.subTest(node), tempfile.TemporaryDirectory() as folder:
+                out = Path(folder, "the results")
+                summary = Path(folder, "summary.md")
+                inputs = {
+                    "PATH": f"{self.bin_dir}:{os.environ['PATH']}",
+                    "GITHUB_STEP_SUMMARY": str(summary),
+                    "SWARM_PROGRAM": "chronon-sim exec --workload echo --step-timeout 1m",
+                    "SWARM_ARGUMENTS": "--seeds 1",
+                    "SWARM_NODE": node,
+                    "SWARM_OUT": str(out),
+                    "SWARM_SHRINK_FOR": "100ms",
+                }
+                result = subprocess.run(
+                    [sys.executable, ROOT / ".github/actions/swarm/swarm.py"],
+                    cwd=folder,
+                    env=os.environ | inputs,
+                    capture_output=True,
+                    timeout=PAGE_SECONDS_MAX * slowdown(),
+                    check=False,
+                )
+                self.assertEqual(result.returncode, status, result)
+                self.assertEqual(re.findall(r"(?m)^### (\w+)", summary.read_text()), sections)
+                for name in ("shrunk.toml", "failure.html"):
+                    self.assertEqual((out / name).exists(), "shrink" in sections, name)
+
     def run_page(self, name: str, ports: tuple[int, ...]) -> None:
         steps = steps_of((ROOT / name).read_text())
         self.assertTrue(any(step.shown for step in steps), f"{name} shows no output to compare")
@@ -219,6 +249,15 @@ class References(unittest.TestCase):
         for text in guarantees:
             self.assertEqual(text.count("**"), 2, f"a paragraph has one guarantee:\n{text}")
             self.assertRegex(text, r"Invariants:\s`\w+`|No invariant")
+
+    def test_the_exec_guide_shows_the_example_and_its_tested_fixes(self) -> None:
+        guide = (ROOT / "docs/simulator/any-language.md").read_text()
+        example = (ROOT / "sim/testbed/exec/libraries/node.py").read_text()
+        tests = (ROOT / "sim/testbed/exec/tests/programs/modes.rs").read_text()
+        fixes = re.findall(r'_FIX: &str = "(.*)";', tests)
+        self.assertEqual(len(fixes), 2)
+        for text in (example[example.index("@node.on") :], *fixes):
+            self.assertIn(text, guide)
 
     def test_the_http_page_has_every_error_code(self) -> None:
         source = (ROOT / "src/frontend/http/api/problem.rs").read_text()

@@ -63,7 +63,14 @@ impl SwarmPlan {
     }
 
     fn schedule(&self) -> Schedule<'_> {
-        Schedule { seeds: self.seeds, done: &self.done, time: self.time, jobs: self.jobs, seed_timeout: None }
+        Schedule {
+            seeds: self.seeds,
+            done: &self.done,
+            time: self.time,
+            jobs: self.jobs,
+            seed_timeout: None,
+            slow_after: None,
+        }
     }
 }
 
@@ -82,7 +89,7 @@ pub fn swarm<A, W>(
     let runner = SeedRunner::new(None, plan.check_determinism, plan.fork_share);
     run_seeds(&plan.schedule(), stop, &|seed| runner.run(simulation, seed), &mut |event| match event {
         Event::Finished(report) => tell(&report),
-        Event::Hung(_) => unreachable!("the schedule has no timeout"),
+        Event::Slow(_) | Event::Hung(_) => unreachable!("the schedule has no timeout"),
     });
 }
 

@@ -95,6 +95,9 @@ impl Operation {
 /// The `f` of a read that follows the time which an eventually consistent system gets to converge.
 pub(super) const FINAL_READ: &str = "final-read";
 
+/// The error of a `cas` that found its register unset.
+pub(crate) const NO_SUCH_KEY: &str = "mismatch (no such key)";
+
 /// An event that cannot follow the events before it.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum HistoryError {

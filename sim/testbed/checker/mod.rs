@@ -27,6 +27,7 @@ mod value;
 pub use diagram::{picture, tell};
 pub use display::Shown;
 pub use evidence::Evidence;
+pub(crate) use history::NO_SUCH_KEY;
 pub use history::{End, Event, EventKind, History, HistoryError, Operation, ReadError};
 pub use judge::{Judged, judge, proves};
 pub use model::{Bounds, Limit, Limits, Model, Quick, Timed, Wants, Ways, Work};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::evidence::Evidence;
-use super::history::{End, History, Operation};
+use super::history::{End, History, NO_SUCH_KEY, Operation};
 use super::judge::{Judged, judge};
 use super::model::{Limit, Limits, Model, Timed};
 use super::models::bank::Bank;
@@ -257,6 +257,9 @@ fn register(operation: &Operation, values: &mut Numbers) -> ReadOp<RegisterOp> {
             Ok(match end {
                 End::Fail { error, .. } if error.as_deref() == Some("mismatch") => {
                     Some(RegisterOp::Differs(from))
+                }
+                End::Fail { error, .. } if error.as_deref() == Some(NO_SUCH_KEY) => {
+                    Some(RegisterOp::Read(values.of(&Value::Null)))
                 }
                 End::Fail { .. } => None,
                 End::Ok { .. } | End::Unknown => Some(RegisterOp::swap(from, to)),

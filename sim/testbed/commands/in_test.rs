@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 use super::guest::{Guest, shrinkable};
-use super::session::{SEED_TIMEOUT, Selected, Session};
+use super::session::{Selected, Session};
 use super::summary::Summary;
 use crate::exit::ALL_HELD;
+use crate::search::parallel;
 use crate::search::shrink::shrink_here;
 use crate::search::swarm::{Event, Junit, Schedule, Seeds, run_seeds};
 use crate::terminal::jobs;
@@ -124,21 +125,30 @@ impl fmt::Display for SwarmReport {
 
 fn run<G: Guest>(guest: G, options: Options) -> Result<SwarmReport, String> {
     let Options { seeds, jobs, seed_timeout, shrink_time, junit: junit_path } = options;
+    // The test harness names the thread after its test.
+    let session = Arc::new(Session::new(guest, thread::current().name().unwrap_or("swarm"), false));
+    if let Some(path) = &junit_path {
+        Junit::prepare(path, &session.program, &[] as &[PathBuf])?;
+    }
     if !(1..=1024).contains(&jobs) {
         return Err(format!("{jobs} threads: a swarm needs 1 to 1024"));
     }
     let first = *seeds.start();
     let count = seeds.end().checked_sub(first).map_or(0, |span| span.saturating_add(1));
     let seeds = Seeds::new(first, Some(count), None)?;
-    // The test harness names the thread after its test.
-    let session = Arc::new(Session::new(guest, thread::current().name().unwrap_or("swarm"), false));
     let began = Instant::now();
     let (sender, events) = mpsc::sync_channel(jobs);
     let shared = Arc::clone(&session);
     // This thread is left behind if a seed hangs.
     let coordinator = thread::spawn(move || {
-        let schedule =
-            Schedule { seeds, done: &BTreeSet::new(), time: None, jobs, seed_timeout: Some(seed_timeout) };
+        let schedule = Schedule {
+            seeds,
+            done: &BTreeSet::new(),
+            time: None,
+            jobs,
+            seed_timeout: Some(seed_timeout),
+            slow_after: None,
+        };
         let stop = AtomicBool::new(false);
         let run_seed = |seed| {
             Ok::<_, String>(shared.run_in_swarm(
@@ -159,6 +169,7 @@ fn run<G: Guest>(guest: G, options: Options) -> Result<SwarmReport, String> {
         has_hung = matches!(event, Event::Hung(_));
         let records = match event {
             Event::Finished(record) => vec![record?],
+            Event::Slow(_) => unreachable!("the schedule asks for no warning"),
             Event::Hung(seeds) => {
                 seeds.into_iter().map(|seed| session.hung(&selected(seed, ()), seed, seed_timeout)).collect()
             }
@@ -200,14 +211,16 @@ fn selected<P>(seed: u64, plan: P) -> Selected<P> {
 /// Returns `None` if this kind of failure cannot be shrunk, or a smaller run hangs.
 fn shrunk<G: Guest>(guest: G, seed: u64, time: Duration, seed_timeout: Duration) -> Option<String> {
     let (sender, result) = mpsc::channel();
-    thread::spawn(move || {
+    let shrink = move || {
         let began = Instant::now();
         let plan = guest.draw(seed).ok()?;
         let failure = shrinkable(&guest, &plan).ok()?;
         let smallest = shrink_here(&guest, plan, failure, &|| began.elapsed() >= time);
         sender.send(G::to_toml(&smallest.plan)).ok()
-    });
+    };
+    parallel::builder().spawn(shrink).expect("cannot start a thread");
     result.recv_timeout(time.saturating_add(seed_timeout)).ok()
 }
 
+const SEED_TIMEOUT: Duration = Duration::from_secs(120);
 const SHRINK_TIME: Duration = Duration::from_secs(10);

@@ -56,6 +56,15 @@ impl Command {
         crate::units::parse_seed(&run.subject.to_string_lossy()).is_err()
     }
 
+    /// Replaces an earlier JUnit report. Call it before anything else that can fail.
+    pub(crate) fn prepare_junit(&self, program: &str) -> Result<(), String> {
+        match self {
+            Self::Swarm(args) => args.options.prepare_junit(program),
+            Self::Merge(args) => args.prepare_junit(program),
+            Self::Replay(_) | Self::Shrink(_) | Self::Explain(_) => Ok(()),
+        }
+    }
+
     /// Runs the command and returns its exit status.
     pub(crate) fn run<G: Guest>(&self, session: Session<G>) -> Result<u8, String> {
         match self {

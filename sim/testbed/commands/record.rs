@@ -48,7 +48,28 @@ pub(super) enum LineOfRun {
     Run,
 }
 
+/// The facts that all runs of a swarm share.
+pub(super) struct Labels<'a> {
+    /// The start of a printed command.
+    pub(super) program: &'a str,
+    pub(super) mode: Option<&'a str>,
+    pub(super) replayable: bool,
+}
+
+impl Labels<'_> {
+    /// Returns the end of a verdict's first line, which names the mode if there is one.
+    pub(super) fn mode_text(&self) -> String {
+        let promise = if self.replayable { "replays exactly" } else { "cannot be replayed" };
+        self.mode.map_or_else(String::new, |mode| format!("; {mode} mode, {promise}"))
+    }
+}
+
 impl Record {
+    pub(super) fn labels(&self) -> Labels<'_> {
+        let program = self.replay.split_once(" replay ").map_or(self.replay.as_str(), |(start, _)| start);
+        Labels { program, mode: self.mode.as_deref(), replayable: self.replayable }
+    }
+
     pub(super) fn read(line: &[u8]) -> Result<Self, LineError> {
         let record: Self = read_json(line)?;
         if record.failed().is_some() == (record.exit == ALL_HELD) {

@@ -9,7 +9,7 @@ use chronon_text::escape_line;
 use clap::Args;
 
 use super::guest::{Guest, RunOptions, Verdict};
-use super::record::Record;
+use super::record::{Labels, Record};
 use crate::search::swarm::{Failed, RunRecord};
 use crate::terminal::print;
 use crate::units::{as_file, parse_seed, plural, quoted};
@@ -57,7 +57,7 @@ pub(crate) struct Session<G> {
     /// The way in which the guest is run, if there are several.
     pub(crate) mode: Option<&'static str>,
     /// The default of `--seed-timeout`.
-    pub(crate) seed_timeout: Duration,
+    pub(crate) seed_timeout: Option<Duration>,
     pub(crate) json: bool,
     /// The overrides, as the flags that a printed command needs.
     pub(crate) flags: String,
@@ -78,7 +78,7 @@ impl<G: Guest> Session<G> {
             program: program.to_owned(),
             suffix: String::new(),
             mode: None,
-            seed_timeout: SEED_TIMEOUT,
+            seed_timeout: None,
             json,
             flags: String::new(),
         }
@@ -195,10 +195,8 @@ impl<G: Guest> Session<G> {
         }
     }
 
-    /// Returns the end of a verdict's first line, which names the mode if there is one.
-    pub(super) fn mode_text(&self) -> String {
-        let promise = if self.guest.is_repeatable() { "replays exactly" } else { "cannot be replayed" };
-        self.mode.map_or_else(String::new, |mode| format!("; {mode} mode, {promise}"))
+    pub(super) fn labels(&self) -> Labels<'_> {
+        Labels { program: &self.program, mode: self.mode, replayable: self.guest.is_repeatable() }
     }
 
     /// Runs the seed with this index in a swarm.
@@ -217,8 +215,12 @@ impl<G: Guest> Session<G> {
     pub(crate) fn record(&self, selected: &Selected<G::Plan>, report: &G::Report) -> Record {
         let Verdict { steps, hash, figures, extra, marks } = G::verdict(&selected.plan, report);
         let size = G::size(&selected.plan);
-        let head =
-            format!("{}: {size}, {figures}, trace {:08x}{}", selected.name, hash >> 32, self.mode_text());
+        let head = format!(
+            "{}: {size}, {figures}, trace {:08x}{}",
+            selected.name,
+            hash >> 32,
+            self.labels().mode_text()
+        );
         let seed = *G::seed_mut(&mut selected.plan.clone());
         let record =
             Record { steps, trace: format!("{hash:016x}"), marks, extra, ..self.blank(selected, seed) };
@@ -242,7 +244,7 @@ impl<G: Guest> Session<G> {
     /// Returns the record of a run that did not end within `timeout`.
     pub(super) fn hung<P>(&self, selected: &Selected<P>, seed: u64, timeout: Duration) -> Record {
         let (key, cause) = Failed::hang(timeout);
-        let head = format!("{}{}", selected.name, self.mode_text());
+        let head = format!("{}{}", selected.name, self.labels().mode_text());
         Record {
             verdict: format!("FAILED {head}\n  {}: {cause}\n  {}", key.kind, self.replay_line(selected)),
             exit: key.exit,
@@ -292,5 +294,4 @@ impl RunArgs {
     }
 }
 
-pub(super) const SEED_TIMEOUT: Duration = Duration::from_secs(120);
 const RUN_TWICE_EVERY: u64 = 16;

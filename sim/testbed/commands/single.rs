@@ -77,7 +77,7 @@ pub(super) fn replay<G: Guest>(session: Session<G>, args: &ReplayArgs) -> Result
         RunOptions { is_detailed: args.trace || args.html.is_some(), twice: args.check_determinism };
     let report = session.guest.run(&selected.plan, options);
     if let Some(path) = &args.html {
-        let title = selected.name.clone() + &session.mode_text();
+        let title = selected.name.clone() + &session.labels().mode_text();
         write("--html", path, &G::page(&title, &selected.replay, &selected.plan, &report))?;
     }
     if args.trace {
@@ -162,7 +162,7 @@ pub(super) fn shrink<G: Guest>(session: Session<G>, args: &ShrinkArgs) -> Result
         println!("{line}");
         return Ok(failure.exit);
     }
-    println!("{name}: {before}{}", session.mode_text());
+    println!("{name}: {before}{}", session.labels().mode_text());
     println!("{file}: {after}, in {secs:.1} s and {}\n  {}", plural(tried, "run"), failure.headline);
     if !finished {
         println!("  stopped before all reductions were tried; shrink {file} again to continue");

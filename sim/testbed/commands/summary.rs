@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::guest::Guest;
-use super::record::Record;
+use super::record::{Labels, Record};
 use super::session::Session;
 use crate::exit::ALL_HELD;
 use crate::search::swarm::Verdicts;
@@ -16,6 +16,7 @@ use crate::units::plural;
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) verdicts: Verdicts,
+    first: Option<Record>,
     steps: u64,
     /// The sums of [`Guest::TOTALS`].
     totals: BTreeMap<&'static str, u64>,
@@ -31,6 +32,7 @@ impl Summary {
     }
 
     pub(super) fn add_statistics<G: Guest>(&mut self, record: &Record) {
+        self.first.get_or_insert_with(|| record.clone());
         self.steps = self.steps.saturating_add(record.steps);
         for name in G::TOTALS {
             let total = self.totals.entry(name).or_default();
@@ -44,6 +46,11 @@ impl Summary {
     /// Returns the number of runs that reached each mark, including the declared marks that none did.
     pub(super) fn marks(&self, guest: &impl Guest) -> BTreeMap<String, u64> {
         guest.marks().into_iter().map(|mark| (mark.to_owned(), 0)).chain(self.marks.clone()).collect()
+    }
+
+    /// Returns the labels of the runs. The session of a merge does not know them.
+    pub(super) fn labels<'a, G: Guest>(&'a self, session: &'a Session<G>) -> Labels<'a> {
+        self.first.as_ref().map_or_else(|| session.labels(), Record::labels)
     }
 
     fn totals<G: Guest>(&self) -> impl Iterator<Item = (&'static str, u64)> {
@@ -65,6 +72,7 @@ impl Summary {
                 "replay": failed.replay,
             })
         });
+        let labels = self.labels(session);
         let mut line = json!({
             "type": "summary",
             "exit": exit,
@@ -73,8 +81,8 @@ impl Summary {
             "missing": self.verdicts.missing(),
             "steps": self.steps,
             "marks": self.marks(&session.guest),
-            "mode": session.mode,
-            "replayable": session.guest.is_repeatable(),
+            "mode": labels.mode,
+            "replayable": labels.replayable,
             "wall_secs": wall.map(|wall| wall.as_secs_f64()),
             "failures": failures.collect::<Vec<_>>(),
         });
@@ -116,7 +124,7 @@ impl Summary {
         text.extend(wall.map(|wall| format!(", in {:.1} s", wall.as_secs_f64())));
         text += &format!("; {}", plural(self.steps, "step"));
         text.extend(self.totals::<G>().map(|(name, total)| format!(", {total} {name}")));
-        text + &session.mode_text()
+        text + &self.labels(session).mode_text()
     }
 }
 

@@ -32,6 +32,13 @@ pub(crate) struct MergeArgs {
     junit: Option<PathBuf>,
 }
 
+impl MergeArgs {
+    pub(super) fn prepare_junit(&self, program: &str) -> Result<(), String> {
+        let Some(path) = &self.junit else { return Ok(()) };
+        Junit::prepare(path, program, &Vec::from_iter(self.dirs.iter().map(|dir| dir.join(RESULTS))))
+    }
+}
+
 pub(super) fn run<G: Guest>(session: Session<G>, args: &SwarmArgs) -> Result<u8, String> {
     let session = &session.with(&args.overrides)?;
     if args.options.check_determinism {
@@ -43,13 +50,6 @@ pub(super) fn run<G: Guest>(session: Session<G>, args: &SwarmArgs) -> Result<u8,
 }
 
 pub(super) fn merge<G: Guest>(session: &Session<G>, args: &MergeArgs) -> Result<u8, String> {
-    if let Some(path) = &args.junit {
-        Junit::prepare(
-            path,
-            &session.program,
-            &Vec::from_iter(args.dirs.iter().map(|dir| dir.join(RESULTS))),
-        )?;
-    }
     let mut summary = Summary::default();
     let read = |dir: &Path| read_lines(&dir.join(RESULTS), Guests::<G>::read_header, Record::read);
     let merged =
@@ -64,7 +64,7 @@ pub(super) fn merge<G: Guest>(session: &Session<G>, args: &MergeArgs) -> Result<
     summary.verdicts = verdicts;
     summary.print(session, exit, None);
     if let Some(path) = &args.junit {
-        junit.write(path, &session.program, summary.verdicts.missing())?;
+        junit.write(path, summary.labels(session).program, summary.verdicts.missing())?;
     }
     Ok(exit)
 }
@@ -102,7 +102,7 @@ impl<G: Guest> Campaign for Guests<'_, G> {
         &self.session.program
     }
 
-    fn seed_timeout(&self) -> Duration {
+    fn seed_timeout(&self) -> Option<Duration> {
         self.session.seed_timeout
     }
 

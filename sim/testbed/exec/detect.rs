@@ -10,8 +10,13 @@ use super::program::{Mode, Program};
 use super::protocol::Output;
 use crate::process::Now;
 
-/// Starts the program once or twice, as the first of `nodes` nodes.
-pub(super) fn detect(program: &Program, nodes: u64) -> Result<Mode, String> {
+/// Starts the program once or twice, as the first of `nodes` nodes. Without a `chosen_timeout`, the time
+/// of the first start limits the second.
+pub(super) fn detect(
+    program: &Program,
+    nodes: u64,
+    chosen_timeout: Option<Duration>,
+) -> Result<Mode, String> {
     let start = Instant::now();
     match greet(program.in_mode(Mode::Stepped)?, nodes) {
         Ok(outputs) if !opts_in(&outputs) => {}
@@ -20,7 +25,7 @@ pub(super) fn detect(program: &Program, nodes: u64) -> Result<Mode, String> {
         Ok(_) | Err(_) => return Ok(Mode::Stepped),
     }
     // A static program does not load the library, which only its silence shows.
-    let step_timeout = program.step_timeout.min(start.elapsed() * 10 + PATIENCE);
+    let step_timeout = chosen_timeout.unwrap_or(program.step_timeout.min(start.elapsed() * 10 + PATIENCE));
     let preloaded = program.in_mode(Mode::Preloaded).and_then(|program| {
         greet(Program { step_timeout, ..program }, nodes).map_err(|error| match error {
             NodeError::Hangs(_) => "it does not wait for input through a shared C library".to_owned(),

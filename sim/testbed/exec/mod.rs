@@ -29,6 +29,7 @@ use clap::Parser;
 
 use crate::commands::{self, Session};
 use crate::exit::ALL_HELD;
+use crate::process::Testbed;
 use crate::units::quoted;
 use options::Options;
 use program::Mode;
@@ -69,13 +70,24 @@ struct Implied {
 /// # Errors
 /// If the arguments are invalid, or the program cannot start.
 pub fn run(args: &ExecArgs, name: &str, json: bool) -> Result<u8, String> {
+    if let Some(Command::Shared(command)) = &args.command {
+        command.prepare_junit(&format!("{name} exec"))?;
+    }
+    let describes_program = args.options != Options::default() || !args.program.is_empty();
     match &args.command {
-        Some(Command::Init(_)) if args.options != Options::default() || !args.program.is_empty() => {
+        Some(Command::Init(_)) if describes_program => {
             Err("`init` runs no program; remove the program and its options".to_owned())
         }
         Some(Command::Init(init)) => libraries::run(init, json).map(|()| ALL_HELD),
         Some(Command::Supervise(supervise)) => {
             supervisor::run(supervise, &args.program).map(|()| ALL_HELD).map_err(|error| error.to_string())
+        }
+        Some(Command::Shared(command)) if matches!(**command, commands::Command::Merge(_)) => {
+            if describes_program {
+                return Err("`merge` only reads results; remove the program and its options".to_owned());
+            }
+            let testbed = Testbed::new::<cluster::Node>().map_err(|error| error.to_string())?;
+            command.run(Session::new(testbed, &format!("{name} exec"), json))
         }
         Some(Command::Shared(command)) => simulate(args, Some(command), name, json),
         None => simulate(args, None, name, json),
@@ -92,14 +104,18 @@ fn simulate(
     // This is no error, because `shrink` prints a command with the flags that it was given.
     if command.is_some_and(commands::Command::reads_file) {
         for (flag, _) in args.options.flags_of_seeds().iter().filter(|(_, value)| value.is_some()) {
-            eprintln!("note: --{flag} shapes only seeds; the scenario file has its own {flag}");
+            if *flag == "length" {
+                eprintln!("note: --length sets only the defaults of the file's length, heal and timeout");
+            } else {
+                eprintln!("note: --{flag} shapes only seeds; the scenario file has its own {flag}");
+            }
         }
     }
     let mut session = Session::new(testbed, &format!("{name} exec{}", args.options.flags(mode)), json);
     let words: Vec<_> = args.program.iter().map(|word| quoted(word)).collect();
     session.suffix = format!(" -- {}", words.join(" "));
     session.mode = Some(mode.name());
-    session.seed_timeout = SEED_TIMEOUT;
+    session.seed_timeout = Some(SEED_TIMEOUT);
     match command {
         Some(command) => command.run(session),
         None if mode == Mode::RealTime => {

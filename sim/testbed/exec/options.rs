@@ -31,7 +31,8 @@ pub(super) struct Options {
     #[arg(long, global = true, value_name = "KINDS", value_delimiter = ',',
           value_parser = PossibleValuesParser::new(fault_words()).map(fault_word))]
     faults: Vec<&'static str>,
-    /// The length of a seed's fault phase, and the time to recover after it [default: 10s].
+    /// The length of a seed's fault phase, and the time to recover after it. A client waits a tenth
+    /// of this for its reply [default: 10s].
     #[arg(long, global = true, value_name = "SPAN", value_parser = span_from::<SECOND>)]
     length: Option<u64>,
     /// The approximate number of requests of a seed, up to 9,000 [default: 40, 150 or 400].
@@ -93,7 +94,7 @@ impl Options {
         flags.filter_map(|(name, value)| Some(format!(" --{name} {}", value?))).collect()
     }
 
-    /// Returns the flags that shape the scenario of a seed. A scenario file has its own values.
+    /// Returns the flags that shape the scenario of a seed. The values of a scenario file override them.
     pub(super) fn flags_of_seeds(&self) -> [(&'static str, Option<String>); 4] {
         [
             ("nodes", self.nodes.map(|count| count.to_string())),
@@ -119,7 +120,7 @@ impl Options {
         };
         let mode = match self.mode {
             Some(mode) => mode,
-            None => detect(&program, nodes)?,
+            None => detect(&program, nodes, self.step_timeout.map(Duration::from_nanos))?,
         };
         if self.tick.is_some() && mode != Mode::Preloaded {
             return Err(format!("--tick has no effect in the {} mode; remove it", mode.name()));

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use super::error::NodeError;
 use super::protocol::{DEFINITE_ERRORS, KEY_DOES_NOT_EXIST, Message, PRECONDITION_FAILED, node_name};
 use crate::checker::anomalies::{self, Consistency};
-use crate::checker::{End, History, Value, formats};
+use crate::checker::{End, History, NO_SUCH_KEY, Value, formats};
 use crate::process::{Call, Draw, Finding, HistoryCheck};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
@@ -137,7 +137,8 @@ impl Workload {
     fn outcome_of_error(self, kind: &str, code: i64) -> Outcome {
         match (self, kind, code) {
             (Self::LinKv, "read", KEY_DOES_NOT_EXIST) => Outcome::Done(Value::Null),
-            (Self::LinKv, "cas", KEY_DOES_NOT_EXIST | PRECONDITION_FAILED) => Outcome::Refused("mismatch"),
+            (Self::LinKv, "cas", KEY_DOES_NOT_EXIST) => Outcome::Refused(NO_SUCH_KEY),
+            (Self::LinKv, "cas", PRECONDITION_FAILED) => Outcome::Refused("mismatch"),
             _ => match DEFINITE_ERRORS.iter().find(|(definite, _)| *definite == code) {
                 Some((_, name)) => Outcome::Refused(name),
                 None => Outcome::Unknown(code),

@@ -34,6 +34,7 @@ pub fn main_with<P: Process>(program: &str, arguments: impl IntoIterator<Item = 
 fn run(testbed: Result<Testbed, String>, program: &str, arguments: Vec<OsString>) -> ExitCode {
     let about = "Simulate clusters of this protocol with injected faults, and check their invariants";
     commands::main(program, about, arguments, |command: Command, json| {
+        command.prepare_junit(program)?;
         command.run(Session::new(testbed?, program, json))
     })
 }

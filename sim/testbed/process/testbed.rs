@@ -7,6 +7,7 @@ use super::trace::Detail;
 use super::verdict::Report;
 use super::world;
 use crate::panics;
+use crate::search::parallel;
 
 /// The simulator for one [`Process`].
 #[derive(Clone, Debug)]
@@ -108,7 +109,7 @@ impl Testbed {
         let run = || (self.run_world)(self.settings(), scenario, detail);
         let Some(prepare_thread) = self.settings().prepare_thread else { return run() };
         std::thread::scope(|scope| {
-            let thread = scope.spawn(|| {
+            let thread = parallel::spawn(scope, || {
                 prepare_thread(scenario.seed);
                 run()
             });

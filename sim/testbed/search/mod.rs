@@ -5,7 +5,7 @@
 
 pub mod forks;
 pub mod needs;
-mod parallel;
+pub(crate) mod parallel;
 pub mod results_file;
 pub mod shrink;
 pub mod swarm;

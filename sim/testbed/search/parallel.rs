@@ -4,14 +4,18 @@ use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, Scope, ScopedJoinHandle};
 
-/// Starts a thread with at least the stack of a main thread, on which a replay runs.
-pub(super) fn spawn<'scope, T: Send + 'scope>(
+/// Prepares a thread with at least the stack of a main thread, on which a replay runs.
+pub(crate) fn builder() -> thread::Builder {
+    let asked = std::env::var("RUST_MIN_STACK").ok().and_then(|bytes| bytes.parse().ok());
+    thread::Builder::new().stack_size(STACK_BYTES_MIN.max(asked.unwrap_or(0)))
+}
+
+/// Starts a thread from [`builder`].
+pub(crate) fn spawn<'scope, T: Send + 'scope>(
     scope: &'scope Scope<'scope, '_>,
     work: impl FnOnce() -> T + Send + 'scope,
 ) -> ScopedJoinHandle<'scope, T> {
-    let asked = std::env::var("RUST_MIN_STACK").ok().and_then(|bytes| bytes.parse().ok());
-    let builder = thread::Builder::new().stack_size(STACK_BYTES_MIN.max(asked.unwrap_or(0)));
-    builder.spawn_scoped(scope, work).expect("cannot start a thread; lower --jobs")
+    builder().spawn_scoped(scope, work).expect("cannot start a thread; lower --jobs")
 }
 
 /// Calls `run` with each index below `count`, and returns the results in that order. Each thread

@@ -180,6 +180,9 @@ impl Guest for Testbed {
 fn run(testbed: Result<Testbed, InvalidInput>, program: &str, arguments: Vec<OsString>) -> ExitCode {
     let about = "Run transactions on this store with crashes and I/O errors, and check what survives";
     commands::main(program, about, arguments, |command: Command, json| {
+        if let Command::Shared(command) = &command {
+            command.prepare_junit(program)?;
+        }
         let session = Session::new(testbed.map_err(|error| error.0)?, program, json);
         match command {
             Command::Shared(command) => command.run(session),

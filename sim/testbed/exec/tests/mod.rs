@@ -9,6 +9,7 @@ use super::protocol::{Message, Output};
 use super::services::Services;
 use super::workload::{Outcome, Workload, topology};
 use crate::checker::formats::value;
+use crate::checker::{self, EventKind, History, Limits, NO_SUCH_KEY, Verdict};
 use crate::process::{Call, Value};
 
 fn parse(line: &str) -> Message {
@@ -53,7 +54,7 @@ fn a_line_that_is_no_message_is_refused_with_its_cause() {
 fn only_a_definite_error_refuses_a_request() {
     for (name, code, expected) in [
         ("read", 20, Outcome::Done(Value::Null)),
-        ("cas", 20, Outcome::Refused("mismatch")),
+        ("cas", 20, Outcome::Refused(NO_SUCH_KEY)),
         ("cas", 22, Outcome::Refused("mismatch")),
         ("cas", 11, Outcome::Refused("temporarily-unavailable")),
         ("write", 0, Outcome::Unknown(0)),
@@ -62,6 +63,23 @@ fn only_a_definite_error_refuses_a_request() {
     ] {
         let fields = format!(r#""type":"error","code":{code}"#);
         assert_eq!(outcome(Workload::LinKv, &Call::new(name, Value::Null), &fields), Ok(expected));
+    }
+}
+
+#[test]
+fn a_cas_may_miss_its_key_only_before_a_write() {
+    for (write, reason, is_valid) in [
+        (EventKind::Fail, NO_SUCH_KEY, true),
+        (EventKind::Ok, NO_SUCH_KEY, false),
+        (EventKind::Ok, "mismatch", true),
+    ] {
+        let mut history = History::default();
+        history.invoke(1, "write", Value::Null, Value::Int(1)).unwrap();
+        history.complete(1, write, Value::Int(1)).unwrap();
+        history.invoke(2, "cas", Value::Null, value("[2,3]").unwrap()).unwrap();
+        history.refuse(2, reason).unwrap();
+        let verdict = checker::check("cas-register", &history, Limits::default()).unwrap();
+        assert_eq!(matches!(verdict, Verdict::Linearizable { .. }), is_valid, "{history:?}");
     }
 }
 

@@ -95,3 +95,56 @@ fn the_watchdog_names_the_seed_that_hangs() {
     assert_eq!((report.exit, report.runs), (12, 1));
     assert!(report.to_string().starts_with("FAILED seed 7\n  hangs: "), "{report}");
 }
+
+#[test]
+fn a_swarm_for_a_time_merges_only_after_a_clean_end() {
+    let temporary = tempfile::tempdir().expect("a folder");
+    let folder = temporary.path();
+    // A time limit could give any number of runs, so a swarm of one seed loses its count instead.
+    expect(folder, 0, "swarm --seeds 1 --without no-sync --out @a");
+    let results = fs::read_to_string(folder.join("a/results.jsonl")).expect("the results");
+    let results = results.replace(r#""seeds":1"#, r#""seeds":null"#);
+    fs::write(folder.join("a/results.jsonl"), &results).expect("the results");
+    expect(folder, 0, "merge @a");
+
+    let mut settings = Settings::of::<Register>();
+    settings.call = Arc::new(|_, _| panic!("the swarm stops here"));
+    let broken = Testbed::with_settings::<Register>(settings).expect("valid settings");
+    let words = "swarm --without no-sync --for 1h --resume --out".split(' ').map(Into::into);
+    assert_eq!(broken.main_with("register", words.chain([folder.join("a").into()])), ExitCode::from(2));
+    expect(folder, 14, "merge @a");
+    expect(folder, 0, "swarm --without no-sync --for 1ms --jobs 1 --resume --out @a");
+    expect(folder, 0, "merge @a");
+
+    let header = results.split_inclusive('\n').next().expect("a header");
+    fs::write(folder.join("results.jsonl"), header).expect("results without runs");
+    expect(folder, 14, "merge @a @.");
+}
+
+#[test]
+fn a_failed_command_replaces_an_earlier_junit_report() {
+    let temporary = tempfile::tempdir().expect("a folder");
+    let folder = temporary.path();
+    let report = folder.join("all.xml");
+    let has_error = || fs::read_to_string(&report).expect("the report").contains(r#"errors="1""#);
+    for line in
+        ["swarm @missing.toml", "swarm --with nothing", "swarm --start 0xffffffffffffffff", "merge @a"]
+    {
+        fs::write(&report, "passed").expect("a report");
+        expect(folder, 2, &format!("{line} --junit @all.xml"));
+        assert!(has_error(), "{line}");
+    }
+    fs::write(&report, "passed").expect("a report");
+    testbed::<Register>().swarm(1..=1).jobs(0).junit(&report).run().expect_err("no threads");
+    assert!(has_error());
+    expect(folder, 2, "swarm --out @a --junit @a/results.jsonl");
+    assert!(!folder.join("a").exists());
+}
+
+#[test]
+fn a_prepared_thread_has_the_stack_of_a_main_thread() {
+    let mut settings = Settings::of::<Register>();
+    settings.prepare_thread = Some(|_| _ = std::hint::black_box(&mut [0_u8; 3 << 20]));
+    let testbed = Testbed::with_settings::<Register>(settings).expect("valid settings");
+    assert_eq!(testbed.run(&testbed.parse("nodes = 1").expect("a scenario")).failure, None);
+}

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::checker::{EventKind, History, Value};
+use crate::checker::{EventKind, History, NO_SUCH_KEY, Value};
 use crate::exit::{INVARIANT_BROKE, NOTHING_COMPARED, WRONG_USAGE};
 use crate::panics;
 use crate::process::history_check::{Finding, HistoryCheck};
@@ -68,7 +68,7 @@ impl Clients {
         let Some(Progress::Waiting { node, probe }) = self.requests.get_mut(&id) else { return false };
         if let Some(name) = probe.take() {
             let outcome = match &result {
-                Err(reason) if reason != "mismatch" => {
+                Err(reason) if reason != "mismatch" && reason != NO_SUCH_KEY => {
                     self.probed.insert(name, format!("the last refusal was `{reason}`"));
                     Outcome::Refused
                 }

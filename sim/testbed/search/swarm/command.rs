@@ -1,14 +1,15 @@
 //! The `swarm` command: stores and resumes results, shows progress, and writes the reports.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde::Serialize;
 
-use super::header::{Header, RESULTS};
+use super::header::{Header, RESULTS, UNFINISHED};
 use super::junit::Junit;
 use super::record::{Failed, RunRecord};
 use super::verdicts::Verdicts;
@@ -75,8 +76,8 @@ pub trait Campaign: Sync {
 
     /// Returns the command that starts this program.
     fn program(&self) -> &str;
-    /// Returns the default of `--seed-timeout`.
-    fn seed_timeout(&self) -> Duration;
+    /// Returns the default of `--seed-timeout`. Without a timeout, a slow seed gets a warning.
+    fn seed_timeout(&self) -> Option<Duration>;
     /// Prepares the runs, and completes the `header` that the shared options give.
     fn begin(&mut self, header: Header, earlier: Option<&Self::Header>) -> Result<Self::Header, String>;
     fn run(&self, seed: u64) -> Result<Self::Record, String>;
@@ -94,17 +95,25 @@ impl SwarmOptions {
     /// The default of `--seeds`.
     pub const SEEDS_DEFAULT: u64 = 100;
 
+    /// Replaces an earlier JUnit report. Call it before [`Self::run`] and anything else that can fail.
+    pub fn prepare_junit(&self, program: &str) -> Result<(), String> {
+        let Some(path) = &self.junit else { return Ok(()) };
+        let results = self.out.as_ref().map(|dir| dir.join(RESULTS));
+        Junit::prepare(path, program, &Vec::from_iter(self.file.iter().chain(&results)))
+    }
+
     /// Runs the swarm and returns the exit status. If a run hangs, this ends the process instead.
     pub fn run<C: Campaign>(&self, mut campaign: C, json: bool) -> Result<u8, String> {
-        let Opened { header, results, records } = self.open(&mut campaign)?;
+        let Opened { header, results, marker, records } = self.open(&mut campaign)?;
         let done: BTreeSet<u64> = records.iter().map(RunRecord::seed).collect();
-        let timeout = self.seed_timeout.unwrap_or(campaign.seed_timeout());
+        let timeout = self.seed_timeout.or(campaign.seed_timeout());
         let schedule = Schedule {
             seeds: header.seeds()?,
             done: &done,
             time: self.time.map(Duration::from_nanos),
             jobs: jobs(self.jobs),
-            seed_timeout: Some(timeout),
+            seed_timeout: timeout,
+            slow_after: timeout.is_none().then_some(SLOW_AFTER),
         };
         let stop = interrupt::flag()?;
         let mut collector = Collector {
@@ -115,6 +124,7 @@ impl SwarmOptions {
             began: Instant::now(),
             progress: Progress::new("seeds", schedule.total()),
             results,
+            marker,
             summary: C::Summary::default(),
             junit: Junit::default(),
             error: None,
@@ -125,7 +135,9 @@ impl SwarmOptions {
         run_seeds(&schedule, &stop, &|seed| campaign.run(seed), &mut |event| match event {
             Event::Finished(Ok(record)) => collector.add(&record),
             Event::Finished(Err(error)) => collector.abort(error),
+            Event::Slow(seed) => collector.warn_of(seed),
             Event::Hung(seeds) => {
+                let timeout = timeout.expect("only a timeout makes a run count as hung");
                 for seed in seeds {
                     collector.add(&campaign.hung(seed, timeout));
                 }
@@ -162,16 +174,16 @@ impl SwarmOptions {
             let torn = if *torn { "; the last line was incomplete, so that seed runs again" } else { "" };
             eprintln!("{file}: {} already done{torn}", plural(records.len(), "seed"));
         }
-        if let Some(junit) = &self.junit {
-            let inputs: Vec<&Path> = self.file.iter().chain(&path).map(PathBuf::as_path).collect();
-            Junit::prepare(junit, campaign.program(), &inputs)?;
+        let marker = self.out.as_ref().filter(|_| header.seeds.is_none()).map(|dir| dir.join(UNFINISHED));
+        if let Some(path) = &marker {
+            fs::write(path, "").map_err(|error| format!("cannot create {}: {error}", path.display()))?;
         }
         match (&mut results, &past) {
             (Some(results), Some(past)) => results.go_on(past).map_err(text)?,
             (Some(results), None) => results.begin(&stored).map_err(text)?,
             (None, _) => {}
         }
-        Ok(Opened { header, results, records: past.map_or_else(Vec::new, |past| past.records) })
+        Ok(Opened { header, results, marker, records: past.map_or_else(Vec::new, |past| past.records) })
     }
 
     /// Builds the shared part of the header. Options that are not given keep their `earlier` values.
@@ -195,6 +207,8 @@ impl SwarmOptions {
 struct Opened<R> {
     header: Header,
     results: Option<Results>,
+    /// The file [`UNFINISHED`], if this swarm has one.
+    marker: Option<PathBuf>,
     /// The results from before `--resume`.
     records: Vec<R>,
 }
@@ -208,6 +222,7 @@ struct Collector<'a, C: Campaign> {
     began: Instant,
     progress: Progress,
     results: Option<Results>,
+    marker: Option<PathBuf>,
     summary: C::Summary,
     junit: Junit,
     /// The first error, which has stopped the swarm.
@@ -243,6 +258,14 @@ impl<C: Campaign> Collector<'_, C> {
         C::add(&mut self.summary, record)
     }
 
+    fn warn_of(&self, seed: u64) {
+        let program = self.campaign.program();
+        let span = show_span(SLOW_AFTER.as_secs() * SECOND);
+        self.progress.suspend(|| {
+            eprintln!("{program}: seed {seed} has run for {span} and may hang; --seed-timeout sets a limit");
+        });
+    }
+
     fn abort(&mut self, error: String) {
         self.error.get_or_insert(error);
         self.stop.store(true, Ordering::Relaxed);
@@ -253,6 +276,9 @@ impl<C: Campaign> Collector<'_, C> {
         let program = self.campaign.program();
         let verdicts = C::verdicts(&self.summary);
         let is_stopped = self.stop.load(Ordering::Relaxed);
+        if let Some(path) = self.marker.as_ref().filter(|_| !is_stopped) {
+            fs::remove_file(path).map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
+        }
         let exit = match self.error {
             Some(_) => WRONG_USAGE,
             None if is_stopped && verdicts.failed() == 0 => INTERRUPTED,
@@ -280,4 +306,5 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
+const SLOW_AFTER: Duration = Duration::from_secs(120);
 const STOPPED_EARLY: &str = "stopped before the end";

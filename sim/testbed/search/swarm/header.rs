@@ -101,3 +101,6 @@ pub mod shard_text {
 
 /// The name of the results file in its directory.
 pub const RESULTS: &str = "results.jsonl";
+/// The name of an empty file beside the results of a swarm without a seed count, until its time is up.
+/// It is not a line of the results, because their released readers refuse other kinds of lines.
+pub(super) const UNFINISHED: &str = "unfinished";

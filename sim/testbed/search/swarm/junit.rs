@@ -35,8 +35,9 @@ impl Junit {
     /// Checks before the first run that the report can be written, and does not replace one of `inputs`.
     /// Until [`Self::write`], the file reports an error, so that a killed job does not look like a pass.
     pub fn prepare(path: &Path, program: &str, inputs: &[impl AsRef<Path>]) -> Result<(), String> {
-        if let Ok(place) = path.canonicalize()
-            && inputs.iter().any(|input| input.as_ref().canonicalize().is_ok_and(|input| input == place))
+        let resolved = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path));
+        if let Ok(place) = resolved(path)
+            && inputs.iter().any(|input| resolved(input.as_ref()).is_ok_and(|input| input == place))
         {
             return Err(format!(
                 "--junit {}: the command already uses this file; choose another",

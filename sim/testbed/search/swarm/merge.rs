@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::header::{Header, RESULTS};
+use super::header::{Header, RESULTS, UNFINISHED};
 use super::junit::Junit;
 use super::ranges::Ranges;
 use super::record::{Failed, RunRecord};
@@ -56,6 +56,8 @@ struct Part {
     seeds: Ranges,
     runs: usize,
     torn: bool,
+    /// True if the file [`UNFINISHED`] is beside it.
+    has_marker: bool,
 }
 
 /// Reads the results in each of `dirs` and merges them. `count` gets each distinct run once.
@@ -79,6 +81,7 @@ pub fn merge<H: Serialize, R: RunRecord>(
             seeds: Ranges::of(past.records.iter().map(R::seed).collect::<BTreeSet<_>>()),
             runs: past.records.len(),
             torn: past.torn,
+            has_marker: dir.join(UNFINISHED).exists(),
         };
         if let Some(first) = parts.first().filter(|first| first.header.program != part.header.program) {
             let named = |part: &Part| (part.path.clone(), part.header.program.clone());
@@ -123,6 +126,11 @@ pub fn merge<H: Serialize, R: RunRecord>(
 }
 
 impl Part {
+    /// Returns true if a swarm without a seed count ended early. Any other swarm then leaves a gap.
+    fn is_unfinished(&self) -> bool {
+        self.header.seeds.is_none() && (self.has_marker || self.runs == 0)
+    }
+
     /// Returns the key of the part's [`Series`].
     fn series(&self) -> (Option<&str>, &str) {
         (self.header.scenario.as_deref(), &self.header.options)
@@ -197,6 +205,14 @@ impl Coverage {
         }
         if !lacks.is_empty() {
             return Some(format!("shards without results: {}", lacks.join("; ")));
+        }
+        let unfinished = self.parts.iter().filter(|part| part.is_unfinished());
+        let files = Vec::from_iter(unfinished.map(|part| part.path.display().to_string()));
+        if !files.is_empty() {
+            return Some(format!(
+                "unfinished swarms: {}; continue with --resume and --for",
+                files.join(", ")
+            ));
         }
         for Series { name, gaps, .. } in
             self.series.iter().filter(|series| series.has_end && series.gaps.count() > 0)

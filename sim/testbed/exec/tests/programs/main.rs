@@ -42,7 +42,7 @@ fn main() -> ExitCode {
         PYTHON.exists() => modes::each_workload_passes_a_correct_node_and_fails_a_wrong_one,
         PYTHON.exists() && is_linux => modes::a_preloaded_program_repeats_however_it_waits,
         PYTHON.exists() && is_linux => modes::a_program_with_threads_runs_only_in_real_time,
-        true => modes::the_guide_shows_the_example_and_its_fixes,
+        true => modes::a_merge_takes_its_labels_from_the_results,
         true => modes::no_flag_is_ignored_silently,
         true => children::each_misbehaviour_has_its_verdict,
         is_linux => children::no_descendant_outlives_a_run,

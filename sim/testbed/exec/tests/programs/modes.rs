@@ -2,6 +2,7 @@
 
 use crate::user::{NODE, PYTHON, User};
 
+// The tests of the manual check that its guide shows these two fixes.
 const PYTHON_FIX: &str = "node.disk.sync(lambda: node.reply(request, answer))";
 const JAVASCRIPT_FIX: &str = "await node.disk.sync();";
 /// A short run in which a power loss takes an acknowledged write of the examples.
@@ -35,12 +36,14 @@ pub fn a_missing_sync_in_javascript_is_found_and_fixed() {
     user.expect(&run, &node, 0, &[]);
 }
 
-pub fn the_guide_shows_the_example_and_its_fixes() {
-    let guide = include_str!("../../../../../docs/simulator/any-language.md");
-    let example = include_str!("../../libraries/node.py");
-    for text in [&example[example.find("@node.on").unwrap()..], PYTHON_FIX, JAVASCRIPT_FIX] {
-        assert!(guide.contains(text), "the guide lacks: {text}");
-    }
+pub fn a_merge_takes_its_labels_from_the_results() {
+    let user = User::new();
+    user.expect("-w echo --mode real-time swarm --seeds 1 --out results", &["true"], 12, &[]);
+    user.expect("merge results --junit all.xml", &[], 12, &["answered; real-time mode, cannot be replayed"]);
+    assert!(user.read("all.xml").contains(r#"name="chronon-sim exec --workload echo --mode real-time"#));
+    user.expect("merge results --json", &[], 12, &[r#""mode":"real-time""#, r#""replayable":false"#]);
+    user.expect("merge results --nodes 2 --junit all.xml", &[], 2, &["only reads results"]);
+    assert!(user.read("all.xml").contains("before it had a verdict"));
 }
 
 /// The tests of the examples cover `lin-kv`.
@@ -99,6 +102,7 @@ pub fn no_flag_is_ignored_silently() {
     let user = User::new();
     user.write("run.toml", "nodes = 1");
     user.expect("-w echo --nodes 2 replay run.toml", &["true"], 12, &["--nodes shapes only seeds"]);
+    user.expect("-w echo --length 2s replay run.toml", &["true"], 12, &["--length sets only the defaults"]);
     for (arguments, cause) in [
         ("swarm", "--workload is missing"),
         ("-w echo --consistency serializable", "--consistency applies only"),
