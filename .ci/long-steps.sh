@@ -52,6 +52,36 @@ step_guest() {
   cargo test -q --manifest-path guests/raft-rs/Cargo.toml --locked
 }
 
+# Cargo finds the guest's flags only from the guest's folder. A lock file holds one version of
+# openraft 0.9, so the fixed version is built in a copy.
+step_openraft() (
+  local target=$PWD/guests/openraft/target copy=$PWD/target/openraft-fixed
+  local failure=failures/commit-without-quorum.toml
+  unset RUSTFLAGS
+  cd guests/openraft || exit
+  cargo test -q --locked --target-dir "$target"
+  "$target/debug/openraft-0-10" swarm --seeds 30 --check-determinism
+  breaks_invariant CommittedOnQuorum "$target/debug/openraft-0-9" replay "$failure"
+
+  rm -rf "$copy"
+  mkdir -p "$copy"
+  cp -pR .cargo Cargo.* failures src "$copy"
+  cd "$copy" || exit
+  cargo update -q openraft@0.9.24 --precise 0.9.25
+  cargo build -q --locked --target-dir "$target" --bin openraft-0-9
+  "$target/debug/openraft-0-9" replay "$failure"
+  "$target/debug/openraft-0-9" swarm --seeds 100 --check-determinism
+  breaks_invariant KeepsRunning "$target/debug/openraft-0-9" replay failures/snapshot-after-higher-vote.toml
+)
+
+# Usage: breaks_invariant NAME COMMAND...
+breaks_invariant() {
+  local verdict status=0
+  verdict=$("${@:2}") || status=$?
+  echo "$verdict"
+  [ "$status" = 10 ] && grep -q "$1" <<<"$verdict"
+}
+
 step_peers_bench() {
   cargo check -q --manifest-path benches/peers/Cargo.toml --locked
 }

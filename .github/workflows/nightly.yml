@@ -29,6 +29,7 @@ jobs:
         include:
           - { name: long-tests, steps: units tests real-faults seeds grpc http ingest kafka stored-kafka packages }
           - { name: other-builds, steps: no-features fuzz-targets guest peers-bench semver }
+          - { name: openraft, steps: openraft }
           - { name: stores, steps: stores }
           - { name: install, steps: install }
           - { name: swarms, steps: same-trace swarm kafka-swarm sim-bench mutant }
