@@ -28,6 +28,16 @@ const STEPS: &[Step] = &[
     run("check history.jsonl --model cas-register", "/verdict", "linearizable"),
     run("man pages", "/files/0", "chronon-sim.1"),
 
+    // A run of `exec` starts its own executable for each node, which here is the test binary. So
+    // sim/testbed/exec/tests/programs has the runs.
+    run("exec init python", "/file", "node.py"),
+    refused("exec -w echo", 2, "the program is missing"),
+    refused("exec swarm -w echo", 2, "the program is missing"),
+    refused("exec replay 1 -w echo", 2, "the program is missing"),
+    refused("exec shrink 1 --out exec.toml -w echo", 2, "the program is missing"),
+    refused("exec explain 1 -w echo", 2, "the program is missing"),
+    refused("exec merge volume -w echo", 2, "the program is missing"),
+
     // `volume` is like the root of a fresh ext4 volume, and `merge volume/*` names its lost+found.
     refused("merge volume/lost+found", 2, "no results"),
     run("swarm --start 4 --seeds 1 --jobs 1 --out volume", "/trace", ""),
