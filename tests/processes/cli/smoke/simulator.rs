@@ -36,7 +36,7 @@ const STEPS: &[Step] = &[
     refused("exec replay 1 -w echo", 2, "the program is missing"),
     refused("exec shrink 1 --out exec.toml -w echo", 2, "the program is missing"),
     refused("exec explain 1 -w echo", 2, "the program is missing"),
-    refused("exec merge volume -w echo", 2, "the program is missing"),
+    refused("exec merge volume/lost+found", 2, "no results"),
 
     // `volume` is like the root of a fresh ext4 volume, and `merge volume/*` names its lost+found.
     refused("merge volume/lost+found", 2, "no results"),
