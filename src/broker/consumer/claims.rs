@@ -213,7 +213,7 @@ fn claim_now(
         let count = u32_of(wanted - answer.count + surplus).min(CLAIM_MAX);
         let claim = |cx: &mut Context<'_>| {
             // Other workers may have emptied a later partition meanwhile.
-            if index > 0 && !is_forced && is_empty(cx, join, patience)? {
+            if index > 0 && !is_forced && buffered_view(cx, join, patience)? == EventsView::Buffered(false) {
                 return Ok(None);
             }
             claim_from(cx, call, (request, join), count, patience, answer).map(Some)
@@ -245,14 +245,13 @@ fn claim_now(
     Ok(answer)
 }
 
-fn is_empty(cx: &mut Context<'_>, join: &Join, patience: Patience) -> Step<bool> {
-    let view = match patience {
+fn buffered_view(cx: &mut Context<'_>, join: &Join, patience: Patience) -> Step<EventsView> {
+    Ok(match patience {
         Patience::Full => Arc::unwrap_or_clone(topics::view(cx, &join.partition, buffered(join))?),
         Patience::Short => {
             topics::prompt_views(cx, std::slice::from_ref(&join.partition), |_| buffered(join))?[0].clone()?
         }
-    };
-    Ok(view == EventsView::Buffered(false))
+    })
 }
 
 /// Asks all partitions at once whether they have events.
@@ -373,27 +372,40 @@ fn claim_from(
     })?;
     let answered_at = cx.now()?;
     let (options, granted) = &*claimed;
-    cx.once(|shared| {
+    let was_slow = cx.once(|shared| {
         if shared.ack_timeouts.len() >= ACK_TIMEOUTS_MAX {
             shared.ack_timeouts.clear();
         }
         shared.ack_timeouts.insert(key, options.ack_timeout);
+        let was_slow = shared.prompt_claims.slow_groups.contains(&partition.group);
         if answered_at < asked_at + shared.router.stalls.threshold() {
             shared.prompt_claims.slow_groups.remove(&partition.group);
         }
+        was_slow
     })?;
+    // The group may also stall right after the grant.
+    let patience = if was_slow { Patience::Full } else { patience };
     if assumed < lease(options.ack_timeout) {
-        join.attach(cx, (0, lease(options.ack_timeout)), false)?;
+        let extend = |cx: &mut Context<'_>| join.attach(cx, (0, lease(options.ack_timeout)), false);
+        if let Err(error) = cx.with_patience(patience, extend).catch()? {
+            let release = |unseen: &Delivery| (settlement(unseen, Disposition::Release), false);
+            let releases: Vec<_> = granted.iter().map(release).collect();
+            cx.with_patience(patience, |cx| give_back(cx, &join.membership, &releases))?;
+            return Err(error.into());
+        }
     }
 
     // One command passes only so many events that have expired or wait behind their keys.
-    if granted.is_empty() && *topics::view(cx, partition, buffered(join))? == EventsView::Buffered(true) {
+    if granted.is_empty() && buffered_view(cx, join, patience)? == EventsView::Buffered(true) {
         answer.is_partial = true;
     }
 
     let ((_, answer), taken) = cx.collect((0, answer), |cx, (index, answer), taken| {
         let Some(delivery) = granted.get(*index) else { return Ok(Next::Done) };
-        taken.push(take(cx, call, (join, options), delivery, &granted[*index..], answer)?);
+        let upcoming = &granted[*index..];
+        taken.push(
+            cx.with_patience(patience, |cx| take(cx, call, (join, options), delivery, upcoming, answer))?,
+        );
         *index += 1;
         Ok(Next::Again)
     })?;
@@ -401,7 +413,8 @@ fn claim_from(
         Taken::Settled(settlement, is_filtered) => Some((settlement.clone(), *is_filtered)),
         Taken::Shown(_) => None,
     };
-    give_back(cx, &join.membership, &taken.iter().filter_map(settled).collect::<Vec<_>>())?;
+    let unseen: Vec<_> = taken.iter().filter_map(settled).collect();
+    cx.with_patience(patience, |cx| give_back(cx, &join.membership, &unseen))?;
     let shown =
         |taken: &Taken| if let Taken::Shown(delivered) = taken { Some((**delivered).clone()) } else { None };
     let deliveries = taken.iter().filter_map(shown).collect();
@@ -430,6 +443,7 @@ fn take(
         Ok(read) => read,
         Err(error) => {
             cx.report(Report::Retrying { action: "read a claimed event", error })?;
+            cx.once(|shared| shared.prompt_claims.slow_groups.insert(partition.group))?;
             answer.is_full = true;
             return released();
         }

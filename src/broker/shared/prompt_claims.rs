@@ -15,7 +15,8 @@ use crate::scheduler::{Outcome, Waiter};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PromptClaims {
     in_flight: SortedMap<Waiter, InFlight>,
-    /// The groups whose last claim committed late. Callers wait for these, or a slow cluster would deliver nothing.
+    /// The groups whose last claim committed late, or could not read its events. Callers wait for these, or a
+    /// slow cluster would deliver nothing.
     pub slow_groups: SortedSet<GroupId>,
 }
 

@@ -9,8 +9,8 @@ use chronon_core::kernel::internal::{FreezeAnswer, FreezeRequest};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
-use super::journal::{Context, Next, Step, Value};
-use super::requests::{Patience, WRONG_OUTCOME, decoded_answer, encoded, refused};
+use super::journal::{Context, Next, Patience, Step, Value};
+use super::requests::{WRONG_OUTCOME, decoded_answer, encoded, refused};
 use crate::api::internal::Refused;
 use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Waiter};

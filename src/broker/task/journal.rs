@@ -31,6 +31,15 @@ pub(crate) enum Next {
     Done,
 }
 
+/// The time for which a request waits for its consensus group.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Patience {
+    /// The request timeout.
+    Full,
+    /// The time until the group counts as stalled, for a caller that can go on with other groups.
+    Short,
+}
+
 /// Separates a failure from waiting.
 pub(crate) trait Catch<T> {
     /// Returns the failure as a value. The error that remains is always [`Stop::Waiting`].
@@ -47,6 +56,8 @@ pub(crate) struct Context<'a> {
     /// The number of journal entries that this run has passed.
     position: usize,
     wait: &'a mut Wait,
+    /// The time for which each command, and each read of an event, is awaited.
+    pub(super) patience: Patience,
 }
 
 /// The results of a task, or of the current round of one of its loops.
@@ -130,7 +141,7 @@ impl Wait {
 
 impl<'a> Context<'a> {
     pub(super) fn new(shared: &'a mut Shared, journal: &'a mut Journal, wait: &'a mut Wait) -> Self {
-        Self { shared, journal, position: 0, wait }
+        Self { shared, journal, position: 0, wait, patience: Patience::Full }
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -143,6 +154,18 @@ impl<'a> Context<'a> {
 
     pub(crate) fn placement(&self) -> &Placement {
         &self.shared.placement
+    }
+
+    /// Runs `part` with this patience for its commands and its reads of events. A command that it stops waiting for may still commit.
+    pub(crate) fn with_patience<T>(
+        &mut self,
+        patience: Patience,
+        part: impl FnOnce(&mut Self) -> Step<T>,
+    ) -> Step<T> {
+        let outer = std::mem::replace(&mut self.patience, patience);
+        let result = part(self);
+        self.patience = outer;
+        result
     }
 
     /// Runs `action` in the first run that gets here. Later runs get the same result.
@@ -279,7 +302,9 @@ impl<'a> Context<'a> {
         round: &mut Round<'_>,
     ) -> Step<()> {
         let result = loop {
-            match round(&mut Context::new(self.shared, &mut journal, self.wait), &mut progress) {
+            let mut inner = Context::new(self.shared, &mut journal, self.wait);
+            inner.patience = self.patience;
+            match round(&mut inner, &mut progress) {
                 Ok(Next::Again) => journal.clear(),
                 Ok(Next::Done) => break Ok(progress),
                 Err(Stop::Refused(refused)) => break Err(refused),

@@ -31,9 +31,9 @@ use crate::api::internal::Refused;
 use crate::scheduler::{Outcome, Owner, Waiter};
 use crate::shared::Shared;
 use chronon_core::collections::sorted::SortedMap;
-pub(crate) use journal::{Catch, Context, Next, Step, Value};
+pub(crate) use journal::{Catch, Context, Next, Patience, Step, Value};
 use journal::{Journal, Wait};
-pub(crate) use requests::{Patience, encoded, refused};
+pub(crate) use requests::{encoded, refused};
 
 /// The running tasks of one part of the broker. Each ends with a `T`, which the owner handles.
 #[derive(Clone)]

@@ -48,7 +48,7 @@ impl Context<'_> {
         upcoming: impl IntoIterator<Item = Stored>,
     ) -> Step<(Timestamp, EventData)> {
         let upcoming = upcoming.into_iter().map(|stored| (stored, 1));
-        self.read_cached((group, stored), upcoming, Patience::Full, |holder| holder.event(stored))
+        self.read_cached((group, stored), upcoming, self.patience, |holder| holder.event(stored))
     }
 
     /// Like [`Self::next_event`], but returns the event's entry or excerpt. `upcoming` has runs of events.

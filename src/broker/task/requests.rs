@@ -12,7 +12,7 @@ use chronon_core::events::{EventsAnswer, EventsError};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
-use super::journal::{Catch, Context, Next, Step, Value};
+use super::journal::{Catch, Context, Next, Patience, Step, Value};
 use crate::api::internal::{CallId, Item, Membership, Refused, error_text};
 use crate::format::blamed_field;
 use crate::io::{NodeReply, NodeRequest, Zone};
@@ -20,15 +20,6 @@ use crate::report::Report;
 use crate::router::stall_reason;
 use crate::scheduler::{Answered, Failure, Outcome, Statuses};
 use crate::shared::Shared;
-
-/// The time for which a read waits for its consensus group.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Patience {
-    /// The request timeout.
-    Full,
-    /// The time until the group counts as stalled, for a caller that can go on with other groups.
-    Short,
-}
 
 impl Context<'_> {
     #[track_caller]
@@ -112,10 +103,7 @@ impl Context<'_> {
                 let is_slow = shared.prompt_claims.slow_groups.contains(&group);
                 (!is_slow).then(|| shared.now() + shared.router.stalls.threshold())
             },
-            |_, outcome| match outcome {
-                Outcome::Woken => Err(Failure::Unavailable(stall_reason(group))),
-                answered => decoded(answered, EventsAnswer::from_body),
-            },
+            |_, outcome| unless_stalled(group, outcome, EventsAnswer::from_body),
         )
     }
 
@@ -126,13 +114,14 @@ impl Context<'_> {
         body: impl FnOnce(Encoding) -> Blob,
         decode: Decoder<A>,
     ) -> Step<Result<(Op, A), Failure>> {
+        let patience = self.patience;
         self.wait(
             |shared, waiter| {
                 let body = body(shared.form(group).into());
                 shared.router.command(&mut shared.scheduler, waiter, group, body);
-                None
+                (patience == Patience::Short).then(|| shared.now() + shared.router.stalls.threshold())
             },
-            |_, outcome| decoded(outcome, decode),
+            |_, outcome| unless_stalled(group, outcome, decode),
         )
     }
 
@@ -353,6 +342,13 @@ pub(crate) fn refused(failure: &Failure) -> Refused {
 }
 
 pub(super) type Decoder<A> = fn(&[u8]) -> Result<A, CodecError>;
+
+fn unless_stalled<A>(group: GroupId, outcome: Outcome, decode: Decoder<A>) -> Result<(Op, A), Failure> {
+    match outcome {
+        Outcome::Woken => Err(Failure::Unavailable(stall_reason(group))),
+        answered => decoded(answered, decode),
+    }
+}
 
 fn decoded<A>(outcome: Outcome, decode: Decoder<A>) -> Result<(Op, A), Failure> {
     let Outcome::Answered(answer) = outcome else { unreachable!("{WRONG_OUTCOME}") };

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::types::{ClusterId, GroupId, GroupInit, NodeId};
+use chronon_core::events::EventsAnswer;
+use chronon_core::types::{Blob, ClusterId, GroupId, GroupInit, NodeId};
 
-use super::{Catch, Context, Next, Step, Tasks};
+use super::{Catch, Context, Next, Patience, Step, Tasks};
 use crate::api::internal::Refused;
 use crate::config::{Config, TopicPolicy};
 use crate::scheduler::Owner;
@@ -104,4 +105,17 @@ fn another_path_is_caught_even_if_its_results_have_the_same_type() {
     step(&mut machine);
     Arc::make_mut(&mut machine.0.config).clock_ahead = Some(Duration::ZERO);
     step(&mut machine);
+}
+
+#[test]
+fn short_patience_reaches_nested_commands_and_ends_with_its_part() {
+    let mut machine = start(|cx| {
+        let command = |cx: &mut Context<'_>| cx.execute::<EventsAnswer>(GroupId::new(1), |_| Blob::default());
+        assert!(cx.with_patience(Patience::Short, |cx| cx.scope(command))?.is_err());
+        command(cx).map(|_| Vec::new())
+    });
+    assert_eq!(step(&mut machine), None);
+    assert_eq!(machine.0.scheduler.deadline(), Some(machine.0.router.stalls.threshold()));
+    assert_eq!(step(&mut machine), None);
+    assert_eq!(machine.0.scheduler.deadline(), None, "only the router ends the second command");
 }

@@ -1,16 +1,30 @@
 //! Batched deliveries and ranged acknowledgements.
 
 use std::pin::pin;
+use std::process::Command;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use chronon::client::events::{NewEvent, Subscribe};
+use chronon::client::events::{Events, NewEvent, Subscribe};
 use chronon::gateway::proto::ext::batch_service_client::BatchServiceClient;
 use chronon::gateway::proto::{cronos_db as pb, ext};
+use serde_json::Value;
 use tonic::Code;
 
+use crate::common::folder::{CHRONON, Folder};
+use crate::common::launch::{nodes, started};
 use crate::common::node::Node;
-use crate::common::wait::next;
+use crate::common::wait::{WAIT_MAX, block_on, next};
+
+fn subscription() -> ext::SubscribeTopicsRequest {
+    let subscription = pb::SubscribeRequest {
+        topic: "t".to_owned(),
+        consumer_group: "g".to_owned(),
+        ack_timeout_ms: 600_000,
+        ..Default::default()
+    };
+    ext::SubscribeTopicsRequest { topics: Vec::new(), subscription: Some(subscription) }
+}
 
 #[test]
 fn a_range_settles_its_open_deliveries_and_names_the_others() {
@@ -22,14 +36,7 @@ fn a_range_settles_its_open_deliveries_and_names_the_others() {
             .await
             .unwrap();
         let mut client = BatchServiceClient::connect(node.server()).await.unwrap();
-        let subscription = pb::SubscribeRequest {
-            topic: "t".to_owned(),
-            consumer_group: "g".to_owned(),
-            ack_timeout_ms: 600_000,
-            ..Default::default()
-        };
-        let request = ext::SubscribeTopicsRequest { topics: Vec::new(), subscription: Some(subscription) };
-        let mut batches = client.subscribe(request).await.unwrap().into_inner();
+        let mut batches = client.subscribe(subscription()).await.unwrap().into_inner();
         let mut ids = Vec::new();
         while ids.len() < 100 {
             for run in batches.message().await.unwrap().unwrap().runs {
@@ -66,5 +73,54 @@ fn an_acknowledgement_is_sent_although_its_caller_stops_waiting() {
         let second = next(&mut deliveries).await;
         assert!(pin!(second.ack()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
         assert_eq!(next(&mut deliveries).await.attempt(), 1);
+    });
+}
+
+#[test]
+fn a_group_that_is_down_fails_only_its_own_ranges() {
+    let folder = Folder::new("ranges-in-outage");
+    let mut cluster = started(nodes(&folder, 3).for_events());
+    let servers = [0, 1, 2].map(|index| format!("http://{}", cluster.grpc_address(index)));
+    let requests: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
+    let run = |line: &str| -> Value {
+        let mut command = Command::new(CHRONON);
+        command.env("CHRONON_SERVER", &servers[0]).env("CHRONON_NODES", requests.join(","));
+        let output = command.args(line.split(' ')).arg("--json").output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        serde_json::from_str(String::from_utf8(output.stdout).unwrap().lines().last().unwrap()).unwrap()
+    };
+    let placement = run("cluster placement --replicas 1 --replicas-per-node 4");
+    run("topic create t --partitions 8");
+    let holders = |kind: &'static str| {
+        let groups =
+            placement["groups"].as_array().unwrap().iter().filter(move |group| group["kind"] == kind);
+        groups.map(|group| group["voters"][0].as_u64().unwrap() as usize - 1)
+    };
+    let survivor = holders("catalog").next().unwrap();
+    let victim = holders("events").find(|holder| *holder != survivor).unwrap();
+    block_on(async {
+        let events = Events::connect([servers[survivor].clone()], WAIT_MAX).await.unwrap();
+        events
+            .publish_batch((0..100).map(|number| NewEvent::new("t", "x").named(format!("e{number}"))))
+            .await
+            .unwrap();
+        let mut client = BatchServiceClient::connect(servers[survivor].clone()).await.unwrap();
+        let mut batches = client.subscribe(subscription()).await.unwrap().into_inner();
+        let mut ranges = Vec::new();
+        let mut partitions = Vec::new();
+        while partitions.len() < 100 {
+            for run in batches.message().await.unwrap().unwrap().runs {
+                let first_delivery_id = format!("{}{}{}", run.id_prefix, run.first_ready_seq, run.id_suffix);
+                ranges.push(ext::AckRange { first_delivery_id, count: run.events.len() as u32 });
+                partitions.extend(run.events.iter().map(|_| run.partition_id));
+            }
+        }
+        cluster.kill(victim);
+        let failures =
+            client.ack_ranges(ext::AckRangesRequest { ranges }).await.unwrap().into_inner().failures;
+        let failed: Vec<i32> = failures.iter().map(|failure| partitions[failure.index as usize]).collect();
+        assert!((1..100).contains(&failed.len()), "{failures:?}");
+        partitions.retain(|partition| failed.contains(partition));
+        assert_eq!(partitions, failed, "a partition fails as a whole");
     });
 }
