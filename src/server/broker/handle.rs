@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chronon_broker::api::internal::{
-    Administer, Call, CallId, ConnectionId, Credential, Item, Refused, Request, Response,
+    Administer, Call, CallId, ConnectionId, Credential, Item, Publish, Receipt, Refused, Request, Response,
 };
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::Input;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+use super::bursts::Results;
 use crate::net::rights::{Judge, Verdicts};
 
 /// A front end's access to the broker.
@@ -64,6 +65,13 @@ pub struct Items {
     outputs: mpsc::UnboundedReceiver<Output>,
 }
 
+/// Publishes that have been sent together. They go on if this is dropped.
+#[derive(Debug)]
+pub struct Burst {
+    results: mpsc::UnboundedReceiver<Results>,
+    unanswered: usize,
+}
+
 #[derive(Debug)]
 struct OpenCall {
     call: CallId,
@@ -75,7 +83,19 @@ struct OpenCall {
 /// A message to the driver. The broker's limits bound their number.
 #[derive(Debug)]
 pub(super) enum Message {
-    Call { call: CallId, credential: Credential, request: Request, sink: Sink, hangup: Option<Arc<Notify>> },
+    Call {
+        call: CallId,
+        credential: Credential,
+        request: Request,
+        sink: Sink,
+        hangup: Option<Arc<Notify>>,
+    },
+    Burst {
+        first: CallId,
+        credential: Credential,
+        publishes: Vec<Publish>,
+        sink: mpsc::UnboundedSender<Results>,
+    },
     Input(Input),
 }
 
@@ -114,6 +134,16 @@ impl BrokerHandle {
     ) -> Pending<C> {
         let (sink, end) = oneshot::channel();
         Pending { open: self.send(credential, caller, request, Sink::Unary(sink)), end, call: PhantomData }
+    }
+
+    /// Like [`Self::begin`] for each publish in turn.
+    pub fn publish_burst(&self, credential: Credential, publishes: Vec<Publish>) -> Burst {
+        let unanswered = publishes.len();
+        let first = CallId(self.next_id.fetch_add(unanswered as u64, Ordering::Relaxed));
+        let (sink, results) = mpsc::unbounded_channel();
+        // If the driver has stopped, the sink is dropped, and the burst fails.
+        let _ = self.driver.send(Message::Burst { first, credential, publishes, sink });
+        Burst { results, unanswered }
     }
 
     /// Sends a streaming call.
@@ -244,6 +274,26 @@ impl<C> Pending<C> {
         self.open.driver = None;
         self.open.keep(held);
         result
+    }
+}
+
+impl Burst {
+    pub fn is_answered(&self) -> bool {
+        self.unanswered == 0
+    }
+
+    /// Waits for the next receipts, each with the index of its publish.
+    ///
+    /// # Errors
+    /// The broker has stopped.
+    pub async fn receipts(
+        &mut self,
+    ) -> Result<impl Iterator<Item = (usize, Result<Receipt, Refused>)> + use<>, Refused> {
+        let results = self.results.recv().await.ok_or_else(stopped)?;
+        self.unanswered -= results.len();
+        let receipt =
+            |response| Publish::reply(response).expect("the broker answers a publish with a receipt");
+        Ok(results.into_iter().map(move |(index, result)| (index, result.map(receipt))))
     }
 }
 

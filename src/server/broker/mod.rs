@@ -3,6 +3,7 @@
 //!
 //! The driver is one task on the front ends' runtime, so a call reaches it without a thread switch.
 
+mod bursts;
 mod handle;
 mod nodes;
 mod released;
@@ -33,6 +34,7 @@ use crate::net::address_book::AddressBook;
 use crate::poster::{self, Posted, Poster};
 use crate::recorder::Track;
 use crate::status_cell::StatusCell;
+use bursts::Bursts;
 pub use chronon_broker::hide_headers_in;
 pub use handle::{Caller, Connection, Held};
 use handle::{Message, Sink};
@@ -43,7 +45,7 @@ use reports::Reports;
 /// Unstable: the handle that takes the broker's working API.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::handle::{BrokerHandle, Caller, Connection, Held, Items, Pending};
+    pub use super::handle::{BrokerHandle, Burst, Caller, Connection, Held, Items, Pending};
 }
 
 /// The layout of a cluster, as a broker needs it.
@@ -66,6 +68,7 @@ pub struct Driver {
     outbox: mpsc::UnboundedSender<Message>,
     /// The receivers of the calls that are not answered yet.
     calls: HashMap<CallId, (Sink, Option<Arc<Notify>>)>,
+    bursts: Bursts,
     /// The unwritten bytes of each call that has some, and the signal that closes its connection.
     unwritten: BTreeMap<CallId, (usize, Option<Arc<Notify>>)>,
     nodes: Nodes,
@@ -122,6 +125,7 @@ impl Driver {
             inbox,
             outbox,
             calls: HashMap::new(),
+            bursts: Bursts::default(),
             unwritten: BTreeMap::new(),
             poster,
             reports: Reports::new(metrics, status.clone()),
@@ -160,6 +164,7 @@ impl Driver {
                 self.step(now, Input::Timeout);
             }
             self.nodes.flush();
+            self.bursts.flush();
 
             let deadline = self.deadline().map_or(status_due, |deadline| deadline.min(status_due));
             if deadline <= instant {
@@ -188,6 +193,16 @@ impl Driver {
                 }
                 self.calls.insert(call, (sink, hangup));
                 Input::Call { call, credential, request }
+            }
+            Message::Burst { first, credential, publishes, sink } => {
+                self.bursts.open(first, publishes.len(), sink);
+                for (call, publish) in (first.0..).map(CallId).zip(publishes) {
+                    self.step(
+                        now,
+                        Input::Call { call, credential: credential.clone(), request: publish.into() },
+                    );
+                }
+                return;
             }
             Message::Input(input) => input,
         };
@@ -223,7 +238,9 @@ impl Driver {
             }
             Effect::Respond { call, result, bytes } => {
                 let held = self.hold(call, bytes);
-                if let Some((sink, _)) = self.calls.remove(&call) {
+                if let Some(result) = self.bursts.take(call, result)
+                    && let Some((sink, _)) = self.calls.remove(&call)
+                {
                     sink.end(result, held);
                 }
             }

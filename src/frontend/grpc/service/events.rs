@@ -14,7 +14,9 @@ use crate::shared::convert::{self, Wanted};
 use crate::shared::timestamps::now_ms;
 use crate::shared::trace_headers::TraceHeaders;
 use crate::shared::transactions::metadata::transaction_id;
-use chronon_broker::api::internal::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
+use chronon_broker::api::internal::{
+    Item, Publish, PublishBatch, Receipt, Refused, SetCredits, Subscribe, WhenFull,
+};
 use chronon_server::broker::internal::Items;
 use chronon_server::net::idle::IDLE_TIMEOUT;
 use chronon_wire::internal::cronos_db as pb;
@@ -22,21 +24,9 @@ use chronon_wire::internal::cronos_db::event_service_server::EventService;
 use chronon_wire::limits::{ANSWER_BYTES_MAX, shorten};
 
 impl Api {
-    /// Sends one event to the broker at once, and returns a future of its response. An invalid event
-    /// is reported in the response, and other failures as a gRPC status.
-    pub(super) fn publish_one(
-        &self,
-        event: Result<(String, EventData), Refused>,
-        when_full: WhenFull,
-    ) -> impl Future<Output = Result<pb::PublishResponse, Status>> + use<> {
-        let pending = event.map(|(topic, event)| self.begin(Publish { topic, event, when_full }));
-        async move {
-            match async { pending?.reply().await }.await {
-                Ok(receipt) => Ok(convert::response(receipt)),
-                Err(Refused::Invalid(fault)) => Ok(convert::invalid(fault.why)),
-                Err(other) => Err(status(&other)),
-            }
-        }
+    async fn publish_one(&self, event: Result<(String, EventData), Refused>) -> Result<Receipt, Refused> {
+        let (topic, event) = event?;
+        self.begin(Publish { topic, event, when_full: WhenFull::Refuse }).reply().await
     }
 
     /// Publishes the valid events of a batch.
@@ -91,7 +81,7 @@ impl EventService for Api {
         let asked_at = Instant::now();
         let answer = match transaction {
             Some(id) => self.stage_events(id, vec![event]).await?.pop().ok_or_else(wrong_item)?,
-            None => self.publish_one(event, WhenFull::Refuse).await?,
+            None => publish_response(self.publish_one(event).await)?,
         };
         self.0.metrics.published(status_word(answer.status()), 1, asked_at.elapsed());
         Ok(Response::new(answer))
@@ -186,6 +176,15 @@ impl EventService for Api {
         request: Request<pb::ReplayRequest>,
     ) -> Result<Response<Self::ReplayStream>, Status> {
         self.begin_replay(request.into_inner()).await.map(Response::new)
+    }
+}
+
+/// Reports an invalid event in the response, and other failures as a gRPC status.
+pub(super) fn publish_response(result: Result<Receipt, Refused>) -> Result<pb::PublishResponse, Status> {
+    match result {
+        Ok(receipt) => Ok(convert::response(receipt)),
+        Err(Refused::Invalid(fault)) => Ok(convert::invalid(fault.why)),
+        Err(other) => Err(status(&other)),
     }
 }
 

@@ -1,26 +1,25 @@
 //! The `EventStream` service, which publishes many events concurrently over one gRPC stream.
 //!
-//! Events that arrive together form a burst. It has one task and takes its memory at once, but each
-//! event is answered as soon as its own partition has committed it.
+//! Events that arrive together form a burst. It has one task and one message to the broker, and takes its
+//! memory at once. But each event is answered as soon as its own partition has committed it.
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use futures_util::stream::{FuturesUnordered, TryReadyChunksError};
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures_util::stream::TryReadyChunksError;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::events::status_word;
-use super::{Answers, Api, RETRY_AFTER};
+use super::events::{publish_response, status_word};
+use super::{Answers, Api, RETRY_AFTER, status};
 use crate::shared::convert;
 use crate::shared::timestamps::now_ms;
-use chronon_broker::api::internal::WhenFull;
+use chronon_broker::api::internal::{Publish, Receipt, Refused, WhenFull};
 use chronon_broker::drain::ServingState;
-use chronon_wire::internal::cronos_db::PublishResponse;
 use chronon_wire::internal::ext::event_stream_server::EventStream;
 use chronon_wire::internal::ext::{StreamedEvent, StreamedResult};
 
@@ -94,32 +93,69 @@ impl Publishing {
         let kib = permits(events.len() + (bytes >> 10), gateway.config.buffers.publishes >> 10);
         let places = Arc::clone(&self.room).acquire_many_owned(places).await.expect(NEVER_CLOSED);
         let memory = Arc::clone(&gateway.streamed_kib).acquire_many_owned(kib).await.expect(NEVER_CLOSED);
-        let (asked_at, now_ms) = (Instant::now(), now_ms());
-        let publish = |StreamedEvent { id, event, allow_duplicate }| {
-            let event = convert::published(event, allow_duplicate, now_ms);
-            self.api.publish_one(event, WhenFull::Wait).map(move |result| (id, result))
-        };
-        let pending: FuturesUnordered<_> = events.into_iter().map(publish).collect();
-        let (this, places) = (self.clone(), Arc::new(places));
+        let places = Arc::new(places);
+        let asked_at = Instant::now();
+        let now_ms = now_ms();
+        let mut ids = Vec::with_capacity(events.len());
+        let mut publishes = Vec::with_capacity(events.len());
+        let mut invalid = Vec::new();
+        for StreamedEvent { id, event, allow_duplicate } in events {
+            match convert::published(event, allow_duplicate, now_ms) {
+                Ok((topic, event)) => {
+                    ids.push(id);
+                    publishes.push(Publish { topic, event, when_full: WhenFull::Wait });
+                }
+                Err(error) => invalid.push((id, Err(error))),
+            }
+        }
+        self.answer_all(invalid.into_iter(), asked_at, &places);
+        let mut burst = gateway.broker.publish_burst(self.api.credential(), publishes);
+        let this = self.clone();
         tokio::spawn(async move {
-            let mut ready = pending.ready_chunks(BURST_EVENTS_MAX);
-            while let Some(results) = ready.next().await {
-                let answers =
-                    results.into_iter().filter_map(|result| this.answer(result, asked_at)).collect();
-                let _nobody_listens = this.answers.send((answers, Some(Arc::clone(&places))));
+            while !burst.is_answered() {
+                match burst.receipts().await {
+                    Ok(receipts) => {
+                        this.answer_all(
+                            receipts.map(|(index, receipt)| (ids[index], receipt)),
+                            asked_at,
+                            &places,
+                        );
+                    }
+                    Err(stopped) => {
+                        let _nobody_listens = this.answers.send((vec![Err(status(&stopped))], None));
+                        break;
+                    }
+                }
             }
             drop(memory);
         });
     }
 
+    fn answer_all(
+        &self,
+        results: impl Iterator<Item = (u64, Result<Receipt, Refused>)>,
+        asked_at: Instant,
+        places: &Arc<OwnedSemaphorePermit>,
+    ) {
+        let latency = asked_at.elapsed();
+        let mut answers = Vec::with_capacity(results.size_hint().0);
+        for (id, result) in results {
+            answers.extend(self.answer(id, result, latency));
+        }
+        if !answers.is_empty() {
+            let _nobody_listens = self.answers.send((answers, Some(Arc::clone(places))));
+        }
+    }
+
     fn answer(
         &self,
-        (id, result): (u64, Result<PublishResponse, Status>),
-        asked_at: Instant,
+        id: u64,
+        result: Result<Receipt, Refused>,
+        latency: Duration,
     ) -> Option<Result<StreamedResult, Status>> {
-        match result {
+        match publish_response(result) {
             Ok(result) => {
-                self.api.0.metrics.published(status_word(result.status()), 1, asked_at.elapsed());
+                self.api.0.metrics.published(status_word(result.status()), 1, latency);
                 Some(Ok(StreamedResult { id, result: Some(result) }))
             }
             // One invalid event must not end the stream.
