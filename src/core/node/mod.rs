@@ -255,7 +255,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         match input {
             NodeInput::Timeout => self.on_timeout(effects),
-            NodeInput::Message { from, message } => self.on_message(from, message, effects),
+            NodeInput::Message { from, message } => {
+                let staged_before = self.engine.staged_bytes();
+                self.on_message(from, message, effects);
+                if self.engine.staged_bytes() > staged_before {
+                    self.pacer.note_write();
+                }
+            }
             NodeInput::Disk(done) => self.on_disk(done, effects),
             NodeInput::Client { route, request } => self.on_request(route, request, effects),
             NodeInput::Query { route, query } => self.on_query(route, &query, effects),
@@ -520,7 +526,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 let is_full = running.lacks_space(&running.groups[index], self.config.node, &self.engine);
                 let limits = &self.config.limits;
                 let reply = running.groups[index].request(route, request, is_full, limits, &mut self.marks);
-                effects.extend(reply.map(|reply| NodeEffect::Reply { route, reply }));
+                match reply {
+                    Some(reply) => effects.push(NodeEffect::Reply { route, reply }),
+                    None => self.pacer.note_write(),
+                }
             }
         }
     }

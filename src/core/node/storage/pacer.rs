@@ -1,15 +1,16 @@
 //! Flush pacing: keeps the journal below a disk's limit on operations a second.
 //!
-//! Such a disk grants a budget per period, and stalls all writers once it is spent. Its stalls
-//! therefore come in a regular series, with many quick flushes between them. The mean interval
-//! between the flushes of a series is the one that the disk can sustain, whoever else uses it. The
-//! pacer then keeps a slightly longer *gap* between the starts of flushes.
+//! Such a disk grants a budget per period, and stalls all writers once it is spent. Two stalls with
+//! many quick flushes between them thus frame one period. The mean interval between its flushes is
+//! the one that the disk can sustain, whoever else uses it. The pacer then keeps a slightly longer
+//! *gap* between the starts of flushes.
 //!
-//! * Without such a series the gap is zero.
-//! * The gap never exceeds [`GAP_MAX`], and fades to zero within [`FADE`] of the last series.
+//! * Without such a period the gap is zero.
+//! * The gap applies only while flushes have several writes each. A lone writer has nothing to batch.
+//! * The gap never exceeds [`GAP_MAX`], and fades to zero within [`FADE`] of the last period.
 //! * If stalls persist at a much lower rate of flushes, they have another cause. The pacer then
 //!   drops the gap, and ignores stalls for [`BACKOFF`].
-//! * A flush of [`UNPACED_BYTES`] never waits, so the gap does not limit throughput. A series of
+//! * A flush of [`UNPACED_BYTES`] never waits, so the gap does not limit throughput. A period of
 //!   mostly such flushes says nothing about the gap, and is ignored.
 
 use crate::types::{Monotonic, Nanos};
@@ -18,12 +19,13 @@ use crate::types::{Monotonic, Nanos};
 const STALL: Nanos = Nanos::from_millis(5);
 /// A stall counts only after this many quick flushes, which a slow disk does not have.
 const QUICK_FLUSHES_MIN: u64 = 8;
-/// The longest time between two stalls of a series.
 const PERIOD_MAX: Nanos = Nanos::from_millis(250);
-/// Number of stalls that complete a series, after the one that begins it.
-const SERIES_STALLS: u64 = 6;
-/// The stalls must take at least the duration of their series divided by this.
-const STALLED_SHARE: u64 = 16;
+/// A stall must take at least the duration of its period divided by this.
+const STALLED_SHARE: u64 = 20;
+/// The gap applies if this many of the last 32 flushes had several writes.
+const SHARED_FLUSHES_MIN: u32 = 4;
+/// Pacing ends after this many periods in a row that call for a gap above the ceiling.
+const FUTILE_PERIODS_MAX: u32 = 6;
 /// The gap exceeds the sustained interval by that interval divided by this.
 const MARGIN_SHARE: u64 = 4;
 /// The gap may grow to this many times the first interval. It grows while other writers, which have
@@ -39,7 +41,11 @@ pub(super) const UNPACED_BYTES: usize = 8 << 10;
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::node) struct Pacer {
     mode: Mode,
-    series: Option<Series>,
+    period: Option<Period>,
+    futile_periods: u32,
+    waiting_writes: u64,
+    /// One bit for each recent flush, set if it had several writes.
+    shared_flushes: u32,
     /// The gap that applies even without stalls.
     gap_min: Nanos,
     /// The end of the gap after the last flush.
@@ -52,26 +58,21 @@ pub(in crate::node) struct Pacer {
 enum Mode {
     #[default]
     Off,
-    /// The gap fades from `gap` to zero at `until`. A further series may raise it to `ceiling`.
+    /// The gap fades from `gap` to zero at `until`. A further period may raise it to `ceiling`.
     Pacing { gap: Nanos, ceiling: Nanos, until: Monotonic },
     /// Pacing did not help.
     BackingOff { until: Monotonic },
 }
 
-/// The flushes since a stall. Both ends are completions of stalls, so it spans whole periods.
+/// The flushes since the end of a stall.
 #[derive(Clone, Copy, Debug, Default)]
-struct Series {
+struct Period {
     began: Monotonic,
-    last_stall: Monotonic,
     flushes: u64,
     /// Number of flushes of at least [`UNPACED_BYTES`].
     unpaced: u64,
     /// Number of quick flushes since the last slow one.
     quick: u64,
-    stalls: u64,
-    stalled_ns: u64,
-    /// The longest time between two stalls.
-    period_max: Nanos,
 }
 
 impl Pacer {
@@ -83,6 +84,9 @@ impl Pacer {
     /// Returns the least time between the starts of two small flushes.
     pub(in crate::node) fn gap(&self, now: Monotonic) -> Nanos {
         let Mode::Pacing { gap, until, .. } = self.mode else { return self.gap_min };
+        if !self.can_batch() {
+            return self.gap_min;
+        }
         let left = until.since(now).min(FADE);
         Nanos::from_nanos(gap.as_nanos() * left.as_nanos() / FADE.as_nanos()).max(self.gap_min)
     }
@@ -106,65 +110,62 @@ impl Pacer {
         self.brake_ends = self.gap_ends;
     }
 
+    /// Records a request, or a peer's message, that needs the next flush.
+    pub(in crate::node) fn note_write(&mut self) {
+        self.waiting_writes += 1;
+    }
+
     /// Records the start of a flush of `bytes`.
     pub(in crate::node) fn started(&mut self, now: Monotonic, bytes: usize) {
-        if let Some(series) = &mut self.series {
-            series.unpaced += u64::from(bytes >= UNPACED_BYTES);
+        if let Some(period) = &mut self.period {
+            period.unpaced += u64::from(bytes >= UNPACED_BYTES);
         }
+        self.shared_flushes = self.shared_flushes << 1 | u32::from(self.waiting_writes > 1);
+        self.waiting_writes = 0;
         self.gap_ends = now.after(self.gap(now));
     }
 
     /// Records the completion of a flush that began at `started`.
     pub(in crate::node) fn completed(&mut self, now: Monotonic, started: Monotonic) {
         let took = now.since(started);
-        let Some(series) = self.series.as_mut().filter(|series| now.since(series.last_stall) <= PERIOD_MAX)
-        else {
-            self.series = (took >= STALL).then(|| Series::beginning(now));
+        let next = Period { began: now, ..Period::default() };
+        let Some(period) = self.period.as_mut().filter(|period| now.since(period.began) <= PERIOD_MAX) else {
+            self.period = (took >= STALL).then_some(next);
+            self.futile_periods = 0;
             return;
         };
-        series.add(now, took);
-        if series.stalls == SERIES_STALLS {
-            let (lasted_ns, series) = (now.since(series.began).as_nanos(), *series);
-            self.series = Some(Series::beginning(now));
-            // Random stalls seldom all come within 7/4 of their mean distance. A limit's do, even if
-            // one period has no stall or two have a second one.
-            let is_regular = 4 * series.period_max.as_nanos() <= 7 * lasted_ns / SERIES_STALLS;
-            let is_costly = series.stalled_ns >= lasted_ns / STALLED_SHARE;
-            if is_regular && is_costly && 2 * series.unpaced < series.flushes {
-                self.limit_found(now, lasted_ns / series.flushes);
+        period.flushes += 1;
+        if took < STALL {
+            period.quick += 1;
+        } else if core::mem::take(&mut period.quick) >= QUICK_FLUSHES_MIN {
+            let Period { began, flushes, unpaced, .. } = core::mem::replace(period, next);
+            let lasted_ns = now.since(began).as_nanos();
+            let is_costly = took.as_nanos() >= lasted_ns / STALLED_SHARE;
+            if is_costly && 2 * unpaced < flushes && self.can_batch() {
+                self.limit_found(now, lasted_ns / flushes);
             }
         }
     }
 
-    /// Handles a series in which the disk sustained one flush every `interval_ns`.
+    fn can_batch(&self) -> bool {
+        self.shared_flushes.count_ones() >= SHARED_FLUSHES_MIN
+    }
+
+    /// Handles a period in which the disk sustained one flush every `interval_ns`.
     fn limit_found(&mut self, now: Monotonic, interval_ns: u64) {
         let gap = Nanos::from_nanos(interval_ns + interval_ns / MARGIN_SHARE);
-        let pacing = |ceiling| Mode::Pacing { gap, ceiling, until: now.after(FADE) };
-        self.mode = match self.mode {
+        let ceiling = match self.mode {
             Mode::BackingOff { until } if now < until => return,
-            Mode::Pacing { ceiling, until, .. } if now < until && gap <= ceiling => pacing(ceiling),
-            Mode::Pacing { until, .. } if now < until => Mode::BackingOff { until: now.after(BACKOFF) },
-            _ if gap <= GAP_MAX => pacing(Nanos::from_nanos(GROWTH_MAX * interval_ns).min(GAP_MAX)),
-            _ => Mode::Off,
+            Mode::Pacing { ceiling, until, .. } if now < until => ceiling,
+            _ if gap > GAP_MAX => return,
+            _ => Nanos::from_nanos(GROWTH_MAX * interval_ns).min(GAP_MAX),
         };
-    }
-}
-
-impl Series {
-    fn beginning(now: Monotonic) -> Self {
-        Self { began: now, last_stall: now, ..Self::default() }
-    }
-
-    fn add(&mut self, now: Monotonic, took: Nanos) {
-        self.flushes += 1;
-        if took < STALL {
-            self.quick += 1;
-        } else if core::mem::take(&mut self.quick) >= QUICK_FLUSHES_MIN {
-            self.period_max = self.period_max.max(now.since(self.last_stall));
-            self.last_stall = now;
-            self.stalls += 1;
-            self.stalled_ns += took.as_nanos();
-        }
+        self.futile_periods = if gap > ceiling { self.futile_periods + 1 } else { 0 };
+        self.mode = if self.futile_periods < FUTILE_PERIODS_MAX {
+            Mode::Pacing { gap: gap.min(ceiling), ceiling, until: now.after(FADE) }
+        } else {
+            Mode::BackingOff { until: now.after(BACKOFF) }
+        };
     }
 }
 
@@ -194,6 +195,11 @@ mod tests {
         Monotonic::from_nanos(ns)
     }
 
+    fn start_flush(pacer: &mut Pacer, at_ns: u64, bytes: usize, writes: usize) {
+        (0..writes).for_each(|_| pacer.note_write());
+        pacer.started(at(at_ns), bytes);
+    }
+
     /// Runs writers that always have a small flush ready. `disk` maps its start to its completion.
     fn run(writers: usize, for_ns: u64, mut disk: impl FnMut(u64) -> u64) -> Outcome {
         let (mut writers, mut outcome) = (vec![(0, Pacer::default()); writers], Outcome::default());
@@ -201,7 +207,7 @@ mod tests {
             writers.iter_mut().filter(|(next, _)| *next < for_ns).min_by_key(|(next, _)| *next)
         {
             let (start, end) = (*next, disk(*next));
-            pacer.started(at(start), 0);
+            start_flush(pacer, start, 0, 2);
             pacer.completed(at(end), at(start));
             *next = pacer.holds_until(at(end)).map_or(end, Monotonic::as_nanos);
             outcome.flushes += 1;
@@ -234,14 +240,13 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_is_fast_or_slow_or_stalls_irregularly_gets_no_gap() {
-        let disks: [fn(u64) -> u64; 6] = [
+    fn a_disk_that_is_fast_or_slow_or_stalls_seldom_gets_no_gap() {
+        let disks: [fn(u64) -> u64; 5] = [
             |now| now + 200 * US,
             |now| now + 8 * MS,
             |now| now + if now % (100 * MS) < 3 * MS { 20 * MS } else { 3 * MS },
             |now| now + if now == SECOND { 3 * SECOND } else { 200 * US },
             |now| now + if now % SECOND < 100 * MS { 20 * MS } else { 200 * US },
-            |now| now + if [0, 40, 80].contains(&(now / MS % 250)) { 20 * MS } else { 200 * US },
         ];
         for disk in disks {
             assert_eq!(run(1, 20 * SECOND, disk).gap_max, Nanos::default());
@@ -256,16 +261,26 @@ mod tests {
             assert!(outcome.held_ns > 0 && outcome.held_ns < 12 * SECOND, "{outcome:?}");
             assert!(outcome.gap_max <= GAP_MAX, "{outcome:?}");
         }
+        let irregular = |now| now + if [0, 40, 80].contains(&(now / MS % 250)) { 20 * MS } else { 200 * US };
+        assert!(run(1, 120 * SECOND, irregular).held_ns < 12 * SECOND);
     }
 
     #[test]
-    fn stalls_under_large_flushes_cause_no_gap_and_no_backoff() {
+    fn the_second_stall_is_the_last_of_the_first_seconds() {
+        let outcome = run(3, 3 * SECOND, limited(900, 100 * MS));
+        assert!(outcome.stalled_ns / 3 < 2 * 30 * MS, "{outcome:?}");
+    }
+
+    #[test]
+    fn large_flushes_and_lone_writes_cause_no_gap_and_no_backoff() {
         let (mut pacer, mut disk, mut now) = (Pacer::default(), limited(200, 100 * MS), 0);
-        for (until, bytes, is_paced) in [(10 * SECOND, UNPACED_BYTES, false), (12 * SECOND, 0, true)] {
-            while now < until {
+        for (second, bytes, writes, is_paced) in
+            [(10, UNPACED_BYTES, 2, false), (20, 0, 1, false), (21, 0, 2, true), (22, 0, 1, false)]
+        {
+            while now < second * SECOND {
                 let start = pacer.holds_until(at(now)).map_or(now, Monotonic::as_nanos);
                 now = disk(start);
-                pacer.started(at(start), bytes);
+                start_flush(&mut pacer, start, bytes, writes);
                 pacer.completed(at(now), at(start));
             }
             assert_eq!(pacer.gap(at(now)) > Nanos::default(), is_paced);
