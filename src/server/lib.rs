@@ -9,6 +9,7 @@ pub mod allowed;
 pub mod any_runtime;
 pub mod bootstrap;
 pub mod broker;
+mod clock;
 pub mod config;
 pub mod dev_clock;
 pub mod disk;

@@ -17,18 +17,17 @@ use std::net::TcpListener as StdListener;
 use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use chronon_broker::io::{LocalStatus, NodeReply, RequestId};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, VirtualDisk};
 use chronon_core::kernel::{AttemptDone, ChrApplication};
 use chronon_core::node::internal::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
 use chronon_core::node::{AdminRequest, HaltReason, Node, NodeConfig, Reply, Role, Route};
-use chronon_core::types::{Epoch, GroupId, Monotonic, NodeId, Now, Protocol, Wall};
+use chronon_core::types::{Epoch, GroupId, NodeId, Protocol};
 use mio::net::TcpListener;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
-use rustix::time::clock_gettime;
 
 use super::disk::DataDirectory;
 use super::guard::{self, GUARD};
@@ -37,7 +36,7 @@ use super::poster::Receivers;
 use super::stop::Stop;
 use super::wake::Wake;
 use super::webhooks::Webhooks;
-use crate::dev_clock::DevClock;
+use crate::clock::Clock;
 use crate::disk::backend::Backend;
 use crate::net::address_book::AddressBook;
 use crate::net::clients::{ClientRequest, Clients};
@@ -48,7 +47,7 @@ use crate::net::peers::{LocalNode, Peers};
 use crate::net::raft_carrier::RaftPort;
 use crate::net::roster::Roster;
 use crate::net::tls::{NodeTls, TlsMode};
-use crate::platform::{BOOT_CLOCK, wait_precisely};
+use crate::platform::wait_precisely;
 use crate::recorder::Track;
 use crate::status_cell::StatusCell;
 use crate::status_log;
@@ -312,9 +311,10 @@ impl<A: ChrApplication> Runtime<A> {
         if self.stop.is_to_leave() {
             self.leave()?;
         }
-        self.disk.kick();
         let now = Instant::now();
+        // The backups have the longer way to durability, so they go first.
         self.peers.flush(now);
+        self.disk.kick();
         for peer in self.peers.take_closed() {
             self.track.connection_closed(&mut self.node, self.clock.now().monotonic, peer);
         }
@@ -494,6 +494,9 @@ impl<A: ChrApplication> Runtime<A> {
         for effect in self.effects.drain(..) {
             match effect {
                 NodeEffect::Send { to, message } => self.peers.send(to, message),
+                NodeEffect::Disk(op @ DiskOp::Read { id, .. }) if self.node.is_cacheable(id) => {
+                    self.disk.submit_cached(op);
+                }
                 NodeEffect::Disk(op) => {
                     if let DiskOp::Barrier { id } = &op {
                         self.barriers.insert(*id, Instant::now());
@@ -597,46 +600,6 @@ impl<A: ChrApplication> Runtime<A> {
         self.metrics.paced(Duration::from_nanos(self.node.flush_gap().as_nanos()));
         self.status.set(report, self.consensus_report());
     }
-}
-
-/// The monotonic and wall clocks that the node is given.
-struct Clock {
-    /// The origin of the monotonic clock.
-    origin: Duration,
-    advanced: Arc<DevClock>,
-}
-
-impl Clock {
-    fn start(advanced: Arc<DevClock>) -> Self {
-        Self { origin: since_boot() + advanced.ahead(), advanced }
-    }
-
-    fn now(&self) -> Now {
-        // A wall clock before 1970 reads as 1970: the cluster outvotes it.
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let ahead = self.advanced.ahead();
-        Now { monotonic: self.monotonic(ahead), wall: Wall::from_nanos(nanos(wall + ahead)) }
-    }
-
-    fn until(&self, deadline: Monotonic) -> Duration {
-        Duration::from_nanos(deadline.since(self.monotonic(self.advanced.ahead())).as_nanos())
-    }
-
-    fn monotonic(&self, ahead: Duration) -> Monotonic {
-        Monotonic::from_nanos(nanos(since_boot() + ahead - self.origin))
-    }
-}
-
-/// Reads the monotonic clock. Like the wall clock it advances during suspend, so a resume does not
-/// look like a clock jump.
-fn since_boot() -> Duration {
-    let time = clock_gettime(BOOT_CLOCK);
-    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
-}
-
-/// Converts to nanoseconds, saturating at 584 years.
-fn nanos(span: Duration) -> u64 {
-    u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Reads the groups' protocols, which peers compare before the node has recovered.

@@ -92,6 +92,7 @@ pub fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     trials.extend(on_granted_backends(an_allocated_file_holds_zeros_and_then_what_was_written));
     trials.extend(on_granted_backends(allocating_again_wipes_what_was_there));
+    trials.extend(on_granted_backends(a_cached_read_follows_a_file_that_is_written_or_replaced));
     trials.extend(on_granted_backends(a_missing_file_is_missing_and_a_short_one_fails));
     trials.extend(on_granted_backends(a_barrier_does_not_cover_a_failed_write));
     trials.extend(on_granted_backends(more_operations_than_the_bound_wait_for_their_turn));
@@ -102,6 +103,19 @@ pub fn trials() -> Vec<Trial> {
     trials.extend(on_granted_backends(a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it));
     trials.extend(on_granted_backends(a_boot_removes_unfinished_files));
     trials
+}
+
+fn a_cached_read_follows_a_file_that_is_written_or_replaced() {
+    on_both(|bench| {
+        for (change, byte) in [(allocate(1, 4), 0), (write(2, 1, 7), 7), (allocate(3, 4), 0)] {
+            assert_eq!(bench.one(change), DiskOutcome::Done);
+            // The second read completes at once, and must still signal.
+            for id in [4, 5] {
+                bench.disk.submit_cached(read(id, 1, 1));
+                assert_eq!(bench.wait(1)[0].outcome, DiskOutcome::Read(Blob::from(vec![byte; BLOCK_BYTES])));
+            }
+        }
+    });
 }
 
 fn an_allocated_file_holds_zeros_and_then_what_was_written() {

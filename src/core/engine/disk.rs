@@ -208,6 +208,11 @@ pub trait VirtualDisk {
     /// Starts `op`. Its completion comes from [`VirtualDisk::poll`], never from here.
     fn submit(&mut self, op: DiskOp);
 
+    /// Like [`Self::submit`], but a read may use a cache, and so may return stale bytes.
+    fn submit_cached(&mut self, op: DiskOp) {
+        self.submit(op);
+    }
+
     /// Starts the submitted operations on a disk that batches them. The driver calls it after its
     /// last `submit`. The default does nothing.
     fn kick(&mut self) {}

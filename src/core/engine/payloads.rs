@@ -59,6 +59,10 @@ impl Engine {
         running.files.answers.pop()
     }
 
+    pub(crate) fn is_cacheable(&self, read: DiskOpId) -> bool {
+        self.running().is_some_and(|running| running.files.is_cacheable(read))
+    }
+
     /// Returns true if [`Engine::read_payload`] knows where an entry's payload is.
     pub(crate) fn has_payload(&self, header: &EntryHeader) -> bool {
         self.running().is_some_and(|running| running.journal.payload_place(header).is_some())

@@ -30,6 +30,14 @@ use crate::wake::Wake;
 pub(crate) struct OpenFiles {
     for_writes: Handles,
     for_reads: Handles,
+    for_cached_reads: Handles,
+}
+
+/// The source of a read.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum ReadMode {
+    Direct,
+    Cached,
 }
 
 /// An LRU cache of file handles, most recent first. The scrubber reads every archive chunk, and
@@ -43,6 +51,7 @@ pub(crate) struct DurabilityWorker {
     files: Arc<OpenFiles>,
     done: SyncSender<DiskDone>,
     wake: Wake,
+    read_mode: ReadMode,
     /// Contiguous writes, and the barriers between them, collected for one system call.
     run: Vec<Pending>,
     /// Consecutive whole-file writes, collected to be synced together.
@@ -87,12 +96,17 @@ impl DurabilityWorker {
             files,
             done,
             wake,
+            read_mode: ReadMode::Direct,
             run: Vec::new(),
             puts: Vec::new(),
             buffer: None,
             writes_failed: false,
             made_at: None,
         }
+    }
+
+    pub(crate) fn with_read_mode(self, read_mode: ReadMode) -> Self {
+        Self { read_mode, ..self }
     }
 
     /// Performs operations until the queue is closed.
@@ -132,7 +146,7 @@ impl DurabilityWorker {
             }
             DiskOp::Read { id, file, offset, bytes } => {
                 self.write_run();
-                let result = self.files.for_reads(&self.directory, file);
+                let result = self.files.for_reads(&self.directory, file, self.read_mode);
                 let result = result.and_then(|open| read(&open, offset, bytes as usize));
                 self.report(id, outcome(&self.directory, "read", file, result.map(DiskOutcome::Read)));
             }
@@ -306,13 +320,16 @@ impl OpenFiles {
         self.for_writes.get(file, || directory.open_for_writes(file))
     }
 
-    fn for_reads(&self, directory: &DataDirectory, file: FileId) -> io::Result<Arc<File>> {
-        self.for_reads.get(file, || directory.open_for_reads(file))
+    fn for_reads(&self, directory: &DataDirectory, file: FileId, mode: ReadMode) -> io::Result<Arc<File>> {
+        match mode {
+            ReadMode::Direct => self.for_reads.get(file, || directory.open_for_reads(file)),
+            ReadMode::Cached => self.for_cached_reads.get(file, || directory.open_for_cached_reads(file)),
+        }
     }
 
     /// Drops the handles of replaced files.
     fn close(&self, files: &RangeInclusive<FileId>) {
-        for Handles(handles) in [&self.for_writes, &self.for_reads] {
+        for Handles(handles) in [&self.for_writes, &self.for_reads, &self.for_cached_reads] {
             handles.lock().unwrap_or_else(PoisonError::into_inner).retain(|(open, _)| !files.contains(open));
         }
     }
@@ -402,7 +419,7 @@ const SPIN_TIME: Duration = Duration::from_micros(50);
 const URGENT_WITHIN: Duration = Duration::from_millis(250);
 /// Maximum number of operations in a worker's queue. Further ones wait in the disk's own queue.
 pub const OPERATIONS_IN_FLIGHT_MAX: usize = 1024;
-/// Number of files kept open for reads, and again for writes: a small part of what `open_files.rs`
+/// Number of files kept open for writes, and for each mode of reads: a small part of what `open_files.rs`
 /// reserves.
 pub const HANDLES_MAX: usize = 32;
 /// Size of the bounce buffer, a multiple of the block size.

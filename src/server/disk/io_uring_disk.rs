@@ -27,7 +27,7 @@ use chronon_core::types::Blob;
 use super::DataDirectory;
 use super::aligned::{align_pieces, is_aligned};
 use super::durability_worker::{
-    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, outcome, yield_to_reader,
+    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, ReadMode, Worker, outcome, yield_to_reader,
 };
 use super::read_buffer::{HUGE_PAGE_BYTES, Room, lay_together};
 use super::ring::{FileSlot, Finished, Memory, Ring, Transfer};
@@ -77,6 +77,7 @@ struct Read {
     file: FileId,
     offset: u64,
     bytes: usize,
+    mode: ReadMode,
 }
 
 impl IoUringDisk {
@@ -177,8 +178,8 @@ impl IoUringDisk {
 
     /// Returns false if the ring is full.
     fn push_read(&mut self, number: u64) -> bool {
-        let Read { id, file, offset, bytes } = self.reads[&number];
-        match self.files.slot(&mut self.ring, &self.directory, file, Direction::Read) {
+        let Read { id, file, offset, bytes, mode } = self.reads[&number];
+        match self.files.slot(&mut self.ring, &self.directory, file, Direction::Read(mode)) {
             Ok(_) if !self.ring.has_room() => return false,
             Ok(slot) => {
                 let memory = Memory::Room(Room::new(bytes));
@@ -238,10 +239,8 @@ impl IoUringDisk {
             self.done.push(DiskDone { id, outcome });
         }
     }
-}
 
-impl VirtualDisk for IoUringDisk {
-    fn submit(&mut self, op: DiskOp) {
+    fn begin(&mut self, op: DiskOp, mode: ReadMode) {
         self.directory.observe(&op);
         match op {
             DiskOp::Barrier { id } => {
@@ -267,7 +266,7 @@ impl VirtualDisk for IoUringDisk {
             DiskOp::Read { id, file, offset, bytes } => {
                 self.last += 1;
                 self.queue.push_back(self.last);
-                self.reads.insert(self.last, Read { id, file, offset, bytes: bytes as usize });
+                self.reads.insert(self.last, Read { id, file, offset, bytes: bytes as usize, mode });
             }
         }
         self.push_queued();
@@ -275,6 +274,16 @@ impl VirtualDisk for IoUringDisk {
             // The operation completed immediately, so the kernel will not signal it.
             self.wake.wake();
         }
+    }
+}
+
+impl VirtualDisk for IoUringDisk {
+    fn submit(&mut self, op: DiskOp) {
+        self.begin(op, ReadMode::Direct);
+    }
+
+    fn submit_cached(&mut self, op: DiskOp) {
+        self.begin(op, ReadMode::Cached);
     }
 
     fn kick(&mut self) {
@@ -312,12 +321,12 @@ impl VirtualDisk for IoUringDisk {
 /// The access mode of an open file.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum Direction {
-    Read,
+    Read(ReadMode),
     Write,
 }
 
 /// The files registered with the ring, where they use no descriptor. A file is opened once for
-/// reads and once for writes.
+/// each access mode.
 #[derive(Default)]
 struct RingFiles {
     slots: BTreeMap<(FileId, Direction), FileSlot>,
@@ -339,7 +348,8 @@ impl RingFiles {
             return Ok(*slot);
         }
         let open: File = match direction {
-            Direction::Read => directory.open_for_reads(file)?,
+            Direction::Read(ReadMode::Direct) => directory.open_for_reads(file)?,
+            Direction::Read(ReadMode::Cached) => directory.open_for_cached_reads(file)?,
             Direction::Write => directory.open_for_writes(file)?,
         };
         let slot = self.free_slot(ring)?;
@@ -366,7 +376,7 @@ impl RingFiles {
 
     /// Closes replaced files.
     fn close(&mut self, ring: &Ring, files: &RangeInclusive<FileId>) {
-        let open = (*files.start(), Direction::Read)..=(*files.end(), Direction::Write);
+        let open = (*files.start(), Direction::Read(ReadMode::Direct))..=(*files.end(), Direction::Write);
         for ((file, _), slot) in self.slots.extract_if(open, |_, _| true) {
             match ring.close(slot) {
                 Ok(()) => self.free.push(slot),

@@ -295,6 +295,13 @@ impl DataDirectory {
         open_direct(OpenOptions::new().read(true), OFlags::empty(), &self.path_of(file))
     }
 
+    /// Opens a file for short random reads through the page cache.
+    fn open_for_cached_reads(&self, file: FileId) -> io::Result<File> {
+        let open = File::open(self.path_of(file))?;
+        crate::platform::disable_read_ahead(&open)?;
+        Ok(open)
+    }
+
     /// Reads a whole file, with zeros for unreadable blocks. Returns `None` if it cannot be opened.
     fn read_best_effort(&self, file: FileId) -> Option<ReadFile> {
         let file = self.open_for_reads(file).ok()?;

@@ -1,8 +1,9 @@
-//! A [`VirtualDisk`] that uses blocking I/O on three threads.
+//! A [`VirtualDisk`] that uses blocking I/O on four threads.
 //!
 //! ```text
 //! node thread --- submit ---> writer     writes and barriers, in order  --+
 //!                       +---> allocator  allocations, whole files       --+
+//!                       +---> cache      reads through the page cache   --+
 //!                       +---> reader     reads                          --+--> poll, after a wake-up
 //! ```
 //!
@@ -20,7 +21,7 @@ use chronon_core::engine::{self, DiskDone, DiskOp, DiskOutcome, Identity, Virtua
 use chronon_core::types::Protocols;
 
 use super::durability_worker::{
-    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, yield_to_reader,
+    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, ReadMode, Worker, yield_to_reader,
 };
 use super::{DataDirectory, DirectoryError};
 use crate::wake::Wake;
@@ -56,9 +57,10 @@ pub struct SyncDisk {
     writer: Worker,
     allocator: Worker,
     reader: Worker,
+    cache_reader: Worker,
     done: Receiver<DiskDone>,
     in_flight: usize,
-    waiting: VecDeque<DiskOp>,
+    waiting: VecDeque<(DiskOp, ReadMode)>,
 }
 
 impl SyncDisk {
@@ -70,40 +72,55 @@ impl SyncDisk {
     pub fn start(directory: Arc<DataDirectory>, wake: Wake) -> io::Result<Self> {
         let files = Arc::new(OpenFiles::default());
         let (sender, done) = sync_channel(OPERATIONS_IN_FLIGHT_MAX);
-        let worker = |name| {
-            let (directory, files) = (Arc::clone(&directory), Arc::clone(&files));
-            Worker::start(name, DurabilityWorker::new(directory, files, sender.clone(), wake.clone()))
+        let start = |name, read_mode| {
+            let worker = DurabilityWorker::new(
+                Arc::clone(&directory),
+                Arc::clone(&files),
+                sender.clone(),
+                wake.clone(),
+            );
+            Worker::start(name, worker.with_read_mode(read_mode))
         };
-        let (writer, allocator, reader) =
-            (worker("disk-writer")?, worker("disk-allocator")?, worker("disk-reader")?);
-        Ok(Self { writer, allocator, reader, done, in_flight: 0, waiting: VecDeque::new() })
+        Ok(Self {
+            writer: start("disk-writer", ReadMode::Direct)?,
+            allocator: start("disk-allocator", ReadMode::Direct)?,
+            reader: start("disk-reader", ReadMode::Direct)?,
+            cache_reader: start("disk-cache", ReadMode::Cached)?,
+            done,
+            in_flight: 0,
+            waiting: VecDeque::new(),
+        })
     }
 
-    fn pass_on(&mut self, op: DiskOp) {
+    fn pass_on(&mut self, op: DiskOp, read_mode: ReadMode) {
+        // This bound keeps every channel within its capacity, so no send blocks.
+        if self.in_flight == OPERATIONS_IN_FLIGHT_MAX {
+            return self.waiting.push_back((op, read_mode));
+        }
         self.in_flight += 1;
         match op {
             DiskOp::Write { .. } | DiskOp::Barrier { .. } => self.writer.take(op),
             DiskOp::Allocate { .. } | DiskOp::Put { .. } => self.allocator.take(op),
+            DiskOp::Read { .. } if read_mode == ReadMode::Cached => self.cache_reader.take(op),
             DiskOp::Read { .. } => self.reader.take(op),
         }
     }
 
     fn completed(&mut self) {
         self.in_flight -= 1;
-        if let Some(op) = self.waiting.pop_front() {
-            self.pass_on(op);
+        if let Some((op, read_mode)) = self.waiting.pop_front() {
+            self.pass_on(op, read_mode);
         }
     }
 }
 
 impl VirtualDisk for SyncDisk {
     fn submit(&mut self, op: DiskOp) {
-        // This bound keeps every channel within its capacity, so no send blocks.
-        if self.in_flight < OPERATIONS_IN_FLIGHT_MAX {
-            self.pass_on(op);
-        } else {
-            self.waiting.push_back(op);
-        }
+        self.pass_on(op, ReadMode::Direct);
+    }
+
+    fn submit_cached(&mut self, op: DiskOp) {
+        self.pass_on(op, ReadMode::Cached);
     }
 
     fn poll(&mut self, done: &mut Vec<DiskDone>) {

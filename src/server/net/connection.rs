@@ -13,6 +13,7 @@ use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 
 use super::tls::{Layer, TlsFailure};
+use crate::platform::read_appending;
 
 /// An error that ends a connection.
 #[derive(Debug, thiserror::Error)]
@@ -128,15 +129,32 @@ impl Connection {
     /// Reads what has arrived, up to a bound, so that one connection cannot keep the others
     /// waiting.
     pub(crate) fn receive(&mut self, scratch: &mut [u8]) -> Result<(), ConnectionError> {
+        self.receive_through(Some(scratch))
+    }
+
+    /// Like [`Self::receive`], with one copy less. The connection then keeps a large buffer, so use it only for peers.
+    pub(crate) fn receive_bulk(&mut self, scratch: &mut [u8]) -> Result<(), ConnectionError> {
+        let is_plain = matches!(self.layer, Layer::Plain);
+        self.receive_through((!is_plain).then_some(scratch))
+    }
+
+    fn receive_through(&mut self, mut scratch: Option<&mut [u8]>) -> Result<(), ConnectionError> {
+        let room = scratch.as_ref().map_or(SCRATCH_BYTES, |scratch| scratch.len());
         let mut budget = READ_BYTES_MAX;
         while self.readable && budget > 0 {
-            match self.stream.read(scratch) {
+            let read = match &mut scratch {
+                Some(scratch) => self.stream.read(scratch),
+                None => self.stream.try_io(|| read_appending(&self.stream, &mut self.incoming, room)),
+            };
+            match read {
                 Ok(0) => return Err(ConnectionError::Closed),
                 Ok(count) => {
                     budget = budget.saturating_sub(count);
                     // A short read has drained the socket. Later data raises a new event.
-                    self.readable = count == scratch.len();
-                    if let Err(failure) = self.layer.take(&scratch[..count], &mut self.incoming) {
+                    self.readable = count == room;
+                    if let Some(scratch) = &scratch
+                        && let Err(failure) = self.layer.take(&scratch[..count], &mut self.incoming)
+                    {
                         return Err(self.refuse(failure));
                     }
                 }

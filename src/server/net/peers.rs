@@ -583,7 +583,7 @@ impl Link {
     ) -> Result<(), HelloError> {
         self.shake_hands(own, peer, scratch, now)?;
         let LinkState::Up { protocol, connection } = &mut self.state else { return Ok(()) };
-        let received = connection.receive(scratch);
+        let received = connection.receive_bulk(scratch);
         while let Some(frame) = connection.next_frame()? {
             let layout = match frame.kind {
                 MESSAGES => frame.version.into(),

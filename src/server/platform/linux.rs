@@ -70,6 +70,11 @@ pub(crate) fn open_direct(options: &mut OpenOptions, flags: OFlags, path: &Path)
     }
 }
 
+/// Makes each buffered read fetch only its own pages.
+pub(crate) fn disable_read_ahead(file: &File) -> io::Result<()> {
+    Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random)?)
+}
+
 /// Makes the completed writes to an `O_DSYNC` file durable. On Linux they already are.
 pub(crate) fn flush_dsync_writes(_file: &File) -> io::Result<()> {
     Ok(())

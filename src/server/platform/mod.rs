@@ -10,8 +10,10 @@ mod linux;
 mod portable;
 #[cfg(test)]
 mod tests;
+mod uninit;
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::*;
 #[cfg(not(target_os = "linux"))]
 pub(crate) use portable::*;
+pub(crate) use uninit::read_appending;

@@ -70,6 +70,11 @@ pub(crate) fn open_direct(options: &mut OpenOptions, flags: OFlags, path: &Path)
     Ok(file)
 }
 
+/// Leaves it to the kernel to notice that reads are random.
+pub(crate) fn disable_read_ahead(_file: &File) -> io::Result<()> {
+    Ok(())
+}
+
 /// Makes the completed writes to an `O_DSYNC` file durable.
 ///
 /// On macOS, `O_DSYNC` and `fsync` leave data in the drive's volatile cache, and only `F_FULLFSYNC`

@@ -30,6 +30,19 @@ macro_rules! contract {
             use crate::platform::$form::*;
 
             #[test]
+            fn a_file_without_read_ahead_is_read_as_usual() {
+                let path = std::env::current_exe().unwrap();
+                let files = [File::open(&path).unwrap(), File::open(&path).unwrap()];
+                disable_read_ahead(&files[0]).unwrap();
+                let [random, usual] = files.map(|file| {
+                    let mut bytes = [0; 64];
+                    file.read_exact_at(&mut bytes, 4090).unwrap();
+                    bytes
+                });
+                assert_eq!(random, usual);
+            }
+
+            #[test]
             fn any_number_of_signals_is_cleared_at_once() {
                 let signal = Signal::new().unwrap();
                 for count in [1, 512, FLOOD] {

@@ -32,6 +32,8 @@ pub(super) struct BlockReads {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Blocks {
     outstanding: usize,
+    /// True if the device could not read some block.
+    pub has_failed: bool,
     /// By file and end offset.
     read: SortedMap<(FileId, u64), Bytes>,
 }
@@ -91,6 +93,12 @@ impl BlockReads {
         self.running.contains_key(&id)
     }
 
+    /// Returns the set of a running read that has only a few blocks.
+    pub(super) fn set_of_short(&self, id: DiskOpId) -> Option<Ticket> {
+        let (ticket, extent) = self.running.get(&id)?;
+        (extent.bytes <= SHORT_BYTES_MAX).then_some(*ticket)
+    }
+
     /// Returns the set that this read completes. A failed read is split until only unreadable blocks are missing.
     pub(super) fn on_done(&mut self, done: &DiskDone) -> Option<(Ticket, Blocks)> {
         let (ticket, extent) = self.running.remove(&done.id)?;
@@ -104,7 +112,8 @@ impl BlockReads {
                 self.queue.extend([(ticket, Extent { bytes: half, ..extent }), (ticket, rest)]);
                 blocks.outstanding += 2;
             }
-            DiskOutcome::Failed | DiskOutcome::Missing | DiskOutcome::Done | DiskOutcome::Full => {}
+            DiskOutcome::Failed | DiskOutcome::Missing => blocks.has_failed = true,
+            DiskOutcome::Done | DiskOutcome::Full => {}
         }
         if blocks.outstanding > 0 {
             return None;
@@ -154,3 +163,5 @@ impl Blocks {
 
 /// Enough for a device's random reads, and few enough for a flush to pass them.
 const IN_FLIGHT_MAX: usize = 32;
+/// A longer read returns most of its bytes to the reader, so nobody is likely to need its blocks again.
+const SHORT_BYTES_MAX: u64 = 32 << 10;

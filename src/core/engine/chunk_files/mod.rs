@@ -6,6 +6,7 @@
 
 mod blocks;
 mod cache;
+mod census;
 mod excerpts;
 mod index;
 mod layout;
@@ -18,6 +19,7 @@ use alloc::vec::Vec;
 use blocks::Blocks;
 use bytes::Bytes;
 use cache::IndexCache;
+use census::Census;
 use excerpts::ExcerptRead;
 pub(in crate::engine) use layout::{ChunkId, ChunkMap, Loan};
 use reader::{ChunkRead, ChunkReader, Owner, Parts, Want};
@@ -41,11 +43,7 @@ pub(in crate::engine) struct ChunkFiles {
     cache: IndexCache,
     requests: SortedMap<u64, ExcerptRead>,
     writes: SortedMap<DiskOpId, ChunkMap>,
-    /// The last chunk that this pass of the census has asked for.
-    census_at: Option<ChunkId>,
-    census_reads: usize,
-    /// The number of passes that have failed to read each map.
-    census_failures: SortedMap<ChunkId, u32>,
+    census: Census,
 }
 
 /// A read that the layer has completed for its user.
@@ -69,9 +67,7 @@ impl ChunkFiles {
             cache: IndexCache::new(cache_bytes),
             requests: SortedMap::new(),
             writes: SortedMap::new(),
-            census_at: None,
-            census_reads: 0,
-            census_failures: SortedMap::new(),
+            census: Census::default(),
         }
     }
 
@@ -142,24 +138,17 @@ impl ChunkFiles {
 
     /// Lets the census try again the maps that it could not read. Returns the chunks that keep failing.
     pub(in crate::engine) fn repeat_census(&mut self) -> Vec<ChunkId> {
-        if self.census_reads == 0 {
-            self.census_at = None;
-        }
-        self.census_failures.retain(|chunk, _| self.table.is_unknown(*chunk));
-        self.census_failures
-            .iter()
-            .filter(|(_, count)| **count >= CENSUS_ATTEMPTS)
-            .map(|(chunk, _)| *chunk)
-            .collect()
+        self.census.repeat(&self.table)
+    }
+
+    /// Lets the census end without the maps that stay corrupt, so that a full disk gets its segments back.
+    pub(in crate::engine) fn write_off_corrupt_maps(&mut self) {
+        self.census.write_off_corrupt(&mut self.table);
     }
 
     /// Continues the census, and submits the reads that have a turn.
     pub(in crate::engine) fn submit(&mut self, ids: &mut dyn FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
-        while self.census_reads < CENSUS_READS_MAX
-            && let Some(chunk) = self.table.next_unknown(self.census_at)
-        {
-            self.census_at = Some(chunk);
-            self.census_reads += 1;
+        while let Some(chunk) = self.census.next_read(&self.table) {
             self.reader.start(ChunkRead { chunk, want: Want::Map, owner: Owner::Census }, None);
         }
         self.reader.blocks.submit(ids, out);
@@ -169,11 +158,15 @@ impl ChunkFiles {
         self.reader.blocks.awaits(id)
     }
 
+    pub(in crate::engine) fn is_cacheable(&self, id: DiskOpId) -> bool {
+        self.reader.reads_few_slices(id)
+    }
+
     pub(in crate::engine) fn on_read(&mut self, done: &DiskDone) -> Option<Completed> {
         let (read, parts) = self.reader.on_done(done)?;
         match read.owner {
             Owner::Engine(id) => {
-                if parts.as_ref().is_some_and(has_corrupt_page) {
+                if parts.as_ref().is_ok_and(has_corrupt_page) {
                     self.unindexed.insert(read.chunk);
                 }
                 let outcome = parts
@@ -181,16 +174,13 @@ impl ChunkFiles {
                 return Some(Completed::Read(DiskDone { id, outcome }));
             }
             Owner::Rewrite => {
-                return Some(Completed::Whole(parts.map(|parts| (parts.map, parts.bytes[0].clone()))));
+                return Some(Completed::Whole(parts.ok().map(|parts| (parts.map, parts.bytes[0].clone()))));
             }
             Owner::Census => {
-                self.census_reads -= 1;
-                match parts {
-                    Some(parts) => self.table.learn(&parts.map),
-                    None => *self.census_failures.entry(read.chunk).or_default() += 1,
-                }
+                let map = parts.as_ref().map(|parts| &*parts.map).map_err(|error| *error);
+                self.census.on_read(&mut self.table, read.chunk, map);
             }
-            Owner::Excerpts(token) => self.on_request_read(token, &read, parts),
+            Owner::Excerpts(token) => self.on_request_read(token, &read, parts.ok()),
         }
         None
     }
@@ -255,6 +245,3 @@ pub(in crate::engine) fn assemble(chunk: ChunkId, read: &mut dyn FnMut(FileId) -
     }
     bytes.into()
 }
-
-const CENSUS_ATTEMPTS: u32 = 3;
-const CENSUS_READS_MAX: usize = 8;

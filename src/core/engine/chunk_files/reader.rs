@@ -51,6 +51,15 @@ pub(super) struct Parts {
     pub bytes: Vec<Bytes>,
 }
 
+/// The reason why a read has no [`Parts`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum MapError {
+    /// The device returned an error, which may pass.
+    Unreadable,
+    Corrupt,
+    LacksParts,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct ChunkReader {
     pub blocks: BlockReads,
@@ -89,15 +98,24 @@ impl ChunkReader {
         self.suspended.remove(&chunk).into_iter().flatten().for_each(|read| self.start(read, None));
     }
 
-    /// Returns the read that this completion ends. It has no parts if the map is corrupt or lacks them.
-    pub(super) fn on_done(&mut self, done: &DiskDone) -> Option<(ChunkRead, Option<Parts>)> {
+    /// Returns true if this operation is a short read of slices. A wrong result of it only causes a lookup.
+    pub(super) fn reads_few_slices(&self, id: DiskOpId) -> bool {
+        let running = self.blocks.set_of_short(id).and_then(|ticket| self.running.get(&ticket));
+        matches!(
+            running,
+            Some((ChunkRead { want: Want::Ranges(_), owner: Owner::Excerpts(_), .. }, Stage::Parts(..)))
+        )
+    }
+
+    /// Returns the read that this completion ends.
+    pub(super) fn on_done(&mut self, done: &DiskDone) -> Option<(ChunkRead, Result<Parts, MapError>)> {
         let (ticket, blocks) = self.blocks.on_done(done)?;
         let (read, stage) = self.running.remove(&ticket).expect("each set of reads has a purpose");
         let extent = match stage {
             Stage::Map(extent) => extent,
             Stage::Parts(map, parts) => {
                 let bytes = parts.iter().map(|extents| blocks.gather(extents)).collect();
-                return Some((read, Some(Parts { map, bytes })));
+                return Some((read, Ok(Parts { map, bytes })));
             }
         };
         let start = blocks.gather(&[extent]);
@@ -106,11 +124,16 @@ impl ChunkReader {
             self.read_map(read, map_bytes);
             return None;
         }
-        let Some(map) = ChunkMap::read(read.chunk, &start).map(Arc::new) else { return Some((read, None)) };
+        let Some(map) = ChunkMap::read(read.chunk, &start).map(Arc::new) else {
+            let error = if blocks.has_failed { MapError::Unreadable } else { MapError::Corrupt };
+            return Some((read, Err(error)));
+        };
         if let Want::Map = read.want {
-            return Some((read, Some(Parts { map, bytes: Vec::new() })));
+            return Some((read, Ok(Parts { map, bytes: Vec::new() })));
         }
-        let Some((ticket, stage)) = self.queue_parts(&read.want, map) else { return Some((read, None)) };
+        let Some((ticket, stage)) = self.queue_parts(&read.want, map) else {
+            return Some((read, Err(MapError::LacksParts)));
+        };
         self.running.insert(ticket, (read, stage));
         None
     }

@@ -5,7 +5,7 @@
 //! Invariants:
 //! * A segment is lent from the start of the write of a chunk that borrows from it. It stays lent until a
 //!   manifest without the chunk is current, or a file without the loan is durable.
-//! * While any chunk's map is unknown, every segment of an earlier boot counts as lent.
+//! * While any chunk's map is unknown and not written off, every segment of an earlier boot counts as lent.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -22,6 +22,8 @@ pub(in crate::engine) struct FileTable {
     numbers: SortedMap<(GroupId, Op), u64>,
     /// The chunks of earlier boots whose maps have not been read.
     unknown: SortedSet<ChunkId>,
+    /// The unknown chunks whose loans are given up.
+    written_off: SortedSet<ChunkId>,
     /// Earlier boots may have lent the segment slots below this one. Zero after the census.
     inherited_slots: u32,
     lenders: SortedMap<u32, Lender>,
@@ -69,7 +71,13 @@ impl FileTable {
     }
 
     pub(in crate::engine) fn is_complete(&self) -> bool {
-        self.unknown.is_empty()
+        self.unknown.len() == self.written_off.len()
+    }
+
+    pub(super) fn write_off(&mut self, chunk: ChunkId) {
+        if self.is_unknown(chunk) {
+            self.written_off.insert(chunk);
+        }
     }
 
     pub(super) fn is_unknown(&self, chunk: ChunkId) -> bool {
@@ -89,9 +97,9 @@ impl FileTable {
         self.chunks.get(&chunk).filter(|file| file.first_op <= op).map(|_| chunk)
     }
 
-    /// Records a map that the census has read, unless the chunk was dropped or replaced meanwhile.
+    /// Records a map that the census has read, unless the chunk was dropped, replaced or written off meanwhile.
     pub(super) fn learn(&mut self, map: &ChunkMap) {
-        if self.is_unknown(map.id()) {
+        if self.is_unknown(map.id()) && !self.written_off.contains(&map.id()) {
             self.begin_write(map);
             self.end_write(map, true);
         }
@@ -147,6 +155,7 @@ impl FileTable {
 
     fn remove(&mut self, chunk: ChunkId) {
         self.unknown.remove(&chunk);
+        self.written_off.remove(&chunk);
         let Some(file) = self.chunks.remove(&chunk) else { return };
         self.numbers.remove(&(chunk.0, file.last_op));
         for slot in file.slots {

@@ -92,6 +92,9 @@ impl Running {
     /// Starts the repair of the chunks whose maps are unreadable, because no inherited segment is freed until then.
     pub(super) fn repeat_census(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         let from = out.ops.len();
+        if self.space.is_full() {
+            self.files.write_off_corrupt_maps();
+        }
         // A chunk's name is in the next one, so the later of two neighbours is repaired first.
         for (group, number) in self.files.repeat_census().into_iter().rev() {
             if let Some(meta) = self.archive_meta(group).copied().filter(|meta| meta.has(number)) {

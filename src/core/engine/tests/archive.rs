@@ -8,7 +8,7 @@ use crate::types::{Archiving, usize_of};
 const CHUNK_BYTES: u32 = 1 << 10;
 
 /// Formats a disk for a group whose archive retains `chunks_max` chunks.
-fn archiving(chunks_max: u32) -> PerfectDisk {
+pub(super) fn archiving(chunks_max: u32) -> PerfectDisk {
     let mut identity = identity();
     identity.groups[0].archive = Some(Archiving { chunk_bytes: CHUNK_BYTES, chunks_max });
     let mut disk = PerfectDisk::default();
@@ -51,7 +51,7 @@ fn chunks(log: &[Entry]) -> Vec<Vec<Sealed>> {
 }
 
 impl Harness {
-    fn act<T>(&mut self, act: impl FnOnce(&mut Engine, &mut DiskOut<'_>) -> T) -> T {
+    pub(super) fn act<T>(&mut self, act: impl FnOnce(&mut Engine, &mut DiskOut<'_>) -> T) -> T {
         let mut ops = Vec::new();
         let result = act(&mut self.engine, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
         self.drain(ops).expect("the disk is perfect");
@@ -59,7 +59,7 @@ impl Harness {
     }
 
     /// Seals these chunks, first reading the previous head if necessary.
-    fn seal(&mut self, chunks: &[Vec<Sealed>]) {
+    pub(super) fn seal(&mut self, chunks: &[Vec<Sealed>]) {
         for chunk in chunks {
             if !self.act(|engine, out| engine.archive_ready(GROUP, out)) {
                 assert!(self.act(|engine, out| engine.archive_ready(GROUP, out)), "the head was read");
@@ -107,7 +107,7 @@ impl Harness {
     }
 
     /// Flips a bit of a chunk on disk.
-    fn corrupt_chunk(&mut self, number: u64, at: usize) {
+    pub(super) fn corrupt_chunk(&mut self, number: u64, at: usize) {
         self.disk.0.get_mut(&archive_file(GROUP, number)).expect("it is there")[at] ^= 1;
     }
 }

@@ -1,6 +1,7 @@
 //! The harness for the engine's tests, which run on an in-memory disk with injected faults.
 
 mod archive;
+mod chunk_files;
 mod corruption;
 mod holdings;
 mod journal;

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::collections::sorted::SortedMap;
-use crate::engine::DiskOut;
+use crate::engine::{DiskOpId, DiskOut};
 use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication};
 use crate::node::io::{NodeEffect, NodeEffects, Query, QueryAnswer, Route};
 use crate::node::{Lifecycle, Node};
@@ -36,6 +36,12 @@ struct Resident {
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
+    /// Unstable: returns true if this read may go to [`VirtualDisk::submit_cached`](crate::engine::VirtualDisk).
+    #[doc(hidden)]
+    pub fn is_cacheable(&self, read: DiskOpId) -> bool {
+        self.engine.is_cacheable(read)
+    }
+
     /// Tells the engine of the groups whose chunks can have an index.
     pub(in crate::node) fn register_slicers(&mut self) {
         let Lifecycle::Running(running) = &self.lifecycle else { return };
