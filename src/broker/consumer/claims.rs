@@ -372,19 +372,20 @@ fn claim_from(
     })?;
     let answered_at = cx.now()?;
     let (options, granted) = &*claimed;
-    let was_slow = cx.once(|shared| {
+    let is_slow = cx.once(|shared| {
         if shared.ack_timeouts.len() >= ACK_TIMEOUTS_MAX {
             shared.ack_timeouts.clear();
+            shared.prompt_claims.slow_reads.clear();
         }
-        shared.ack_timeouts.insert(key, options.ack_timeout);
-        let was_slow = shared.prompt_claims.slow_groups.contains(&partition.group);
+        shared.ack_timeouts.insert(key.clone(), options.ack_timeout);
         if answered_at < asked_at + shared.router.stalls.threshold() {
             shared.prompt_claims.slow_groups.remove(&partition.group);
         }
-        was_slow
+        shared.prompt_claims.slow_groups.contains(&partition.group)
+            || shared.prompt_claims.slow_reads.contains(&key)
     })?;
     // The group may also stall right after the grant.
-    let patience = if was_slow { Patience::Full } else { patience };
+    let patience = if is_slow { Patience::Full } else { patience };
     if assumed < lease(options.ack_timeout) {
         let extend = |cx: &mut Context<'_>| join.attach(cx, (0, lease(options.ack_timeout)), false);
         if let Err(error) = cx.with_patience(patience, extend).catch()? {
@@ -409,6 +410,13 @@ fn claim_from(
         *index += 1;
         Ok(Next::Again)
     })?;
+    cx.once(|shared| {
+        if shared.now() >= answered_at + shared.router.stalls.threshold() {
+            shared.prompt_claims.slow_reads.insert(key);
+        } else if !granted.is_empty() {
+            shared.prompt_claims.slow_reads.remove(&key);
+        }
+    })?;
     let settled = |taken: &Taken| match taken {
         Taken::Settled(settlement, is_filtered) => Some((settlement.clone(), *is_filtered)),
         Taken::Shown(_) => None,
@@ -418,7 +426,7 @@ fn claim_from(
     let shown =
         |taken: &Taken| if let Taken::Shown(delivered) = taken { Some((**delivered).clone()) } else { None };
     let deliveries = taken.iter().filter_map(shown).collect();
-    Ok((answer, Arc::new(Leased { deliveries, asked_at, answered_at })))
+    Ok((answer, Arc::new(Leased { deliveries, asked_at, answered_at, patience })))
 }
 
 /// Reads a granted event, and adds it to the answer if it fits. The replicated state does not know
@@ -443,7 +451,6 @@ fn take(
         Ok(read) => read,
         Err(error) => {
             cx.report(Report::Retrying { action: "read a claimed event", error })?;
-            cx.once(|shared| shared.prompt_claims.slow_groups.insert(partition.group))?;
             answer.is_full = true;
             return released();
         }

@@ -9,7 +9,7 @@ use chronon_core::events::{Disposition, EventsAnswer, Settled};
 
 use super::settler::{settle, settlement};
 use crate::api::internal::{Delivered, Refused};
-use crate::task::{Context, Next, Step};
+use crate::task::{Context, Next, Patience, Step};
 use crate::units::{duration, nanos};
 
 /// The deliveries that one command has granted.
@@ -19,6 +19,8 @@ pub(super) struct Leased {
     /// The leases began between these two times.
     pub asked_at: Duration,
     pub answered_at: Duration,
+    /// The wait for a renewal, during which the claim's other leases age.
+    pub patience: Patience,
 }
 
 /// Returns the deliveries that are still open, after renewing the aged ones.
@@ -28,7 +30,9 @@ pub(super) fn hand_over(cx: &mut Context<'_>, mut batches: Vec<Leased>) -> Step<
         let (renewed, unrenewed) = cx.collect(batches, |cx, batches, unrenewed| {
             let count = batches.len();
             let renewed = cx.each(batches, |cx, batch| {
-                cx.attempt("renew the leases of a slow claim", |cx| batch.renew(cx))
+                cx.attempt("renew the leases of a slow claim", |cx| {
+                    cx.with_patience(batch.patience, |cx| batch.renew(cx))
+                })
             })?;
             let failed = batches.iter().zip(renewed.iter()).filter(|(_, renewed)| renewed.is_none());
             unrenewed.extend(failed.map(|(batch, _)| batch.clone()));
@@ -75,7 +79,7 @@ impl Leased {
                 deliveries.push(delivered);
             }
         }
-        Ok(Self { deliveries, asked_at, answered_at: cx.now()? })
+        Ok(Self { deliveries, asked_at, answered_at: cx.now()?, ..*self })
     }
 }
 
@@ -98,7 +102,7 @@ mod tests {
     };
     use chronon_core::types::{Blob, Op, Timestamp};
 
-    use super::{Delivered, Duration, EventsAnswer, Leased, Settled, hand_over, nanos};
+    use super::{Delivered, Duration, EventsAnswer, Leased, Patience, Settled, hand_over, nanos};
     use crate::api::internal::Membership;
     use crate::scheduler::{Answered, Failure, Outcome, Owner, Waiter};
     use crate::shared::Shared;
@@ -146,6 +150,7 @@ mod tests {
             deliveries: vec![delivered(0), delivered(1)],
             asked_at: Duration::ZERO,
             answered_at: Duration::ZERO,
+            patience: Patience::Full,
         }
     }
 

@@ -15,9 +15,10 @@ use crate::scheduler::{Outcome, Waiter};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PromptClaims {
     in_flight: SortedMap<Waiter, InFlight>,
-    /// The groups whose last claim committed late, or could not read its events. Callers wait for these, or a
-    /// slow cluster would deliver nothing.
+    /// The groups whose last claim committed late. Callers wait for these, or a slow cluster would deliver nothing.
     pub slow_groups: SortedSet<GroupId>,
+    /// The partitions and consumer groups whose last events took long to read. Callers wait for these too.
+    pub slow_reads: SortedSet<(i32, String)>,
 }
 
 #[derive(Clone, Debug)]

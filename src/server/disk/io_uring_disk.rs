@@ -5,7 +5,7 @@
 //! poll   <-- completions, after a wake-up; no other thread is involved
 //! ```
 //!
-//! Files are opened with `O_DIRECT` and `O_DSYNC`, so a write completes when it is durable, and the
+//! Files are written with `O_DIRECT` and `O_DSYNC`, so a write completes when it is durable, and the
 //! kernel orders each device flush after its own write. A barrier therefore costs nothing: it
 //! completes when the writes before it have. Several journal flushes can overlap.
 //!

@@ -24,6 +24,8 @@ const PERIOD_MAX: Nanos = Nanos::from_millis(250);
 const STALLED_SHARE: u64 = 20;
 /// The gap applies if this many of the last 32 flushes had several writes.
 const SHARED_FLUSHES_MIN: u32 = 4;
+/// It also applies after a stall behind which this many writes have queued.
+const BACKLOG_WRITES_MIN: u64 = 4;
 /// Pacing ends after this many periods in a row that call for a gap above the ceiling.
 const FUTILE_PERIODS_MAX: u32 = 6;
 /// The gap exceeds the sustained interval by that interval divided by this.
@@ -131,7 +133,6 @@ impl Pacer {
         let next = Period { began: now, ..Period::default() };
         let Some(period) = self.period.as_mut().filter(|period| now.since(period.began) <= PERIOD_MAX) else {
             self.period = (took >= STALL).then_some(next);
-            self.futile_periods = 0;
             return;
         };
         period.flushes += 1;
@@ -141,6 +142,10 @@ impl Pacer {
             let Period { began, flushes, unpaced, .. } = core::mem::replace(period, next);
             let lasted_ns = now.since(began).as_nanos();
             let is_costly = took.as_nanos() >= lasted_ns / STALLED_SHARE;
+            // Independent writers may each get a flush of their own, until a stall shows how many they are.
+            if self.waiting_writes >= BACKLOG_WRITES_MIN {
+                self.shared_flushes = u32::MAX;
+            }
             if is_costly && 2 * unpaced < flushes && self.can_batch() {
                 self.limit_found(now, lasted_ns / flushes);
             }
@@ -285,6 +290,21 @@ mod tests {
             }
             assert_eq!(pacer.gap(at(now)) > Nanos::default(), is_paced);
         }
+    }
+
+    #[test]
+    fn a_backlog_behind_a_stall_shows_that_single_writes_can_be_batched() {
+        let mut pacer = Pacer::default();
+        let mut disk = limited(200, 100 * MS);
+        let mut now = 0;
+        while now < 200 * MS {
+            let start = now;
+            now = disk(start);
+            start_flush(&mut pacer, start, 0, 1);
+            (0..(now - start) / MS).for_each(|_| pacer.note_write());
+            pacer.completed(at(now), at(start));
+        }
+        assert!(pacer.gap(at(now)) > Nanos::default());
     }
 
     #[test]
