@@ -405,7 +405,8 @@ impl SimDisk {
         }
         let mut buffer = self.durable.read_into_buffer(file, offset, bytes)?;
         for write in self.unbarriered.iter().filter(|write| write.file == file) {
-            let (data, end) = (&write.data, offset + bytes as u64);
+            let data = &write.data;
+            let end = offset + bytes as u64;
             let from = write.offset.max(offset);
             let to = (write.offset + data.len() as u64).min(end);
             if from < to {

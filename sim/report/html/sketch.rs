@@ -100,7 +100,8 @@ impl ClusterSketch {
             }
         }
         let Some(status) = status else { return Vec::new() };
-        let (mut changed, mut entered) = (Vec::new(), Vec::new());
+        let mut changed = Vec::new();
+        let mut entered = Vec::new();
         for new in &status.groups {
             let old = self.replicas.insert((lane, new.group), *new);
             changed.extend((old != Some(*new)).then(|| drawn(new)));
@@ -137,8 +138,10 @@ impl ClusterSketch {
         texts: impl FnOnce() -> (String, Vec<String>),
     ) {
         if !self.is_skipping {
-            let (tape, (input, effects)) = (&mut self.recorder.record().tape, texts());
-            let (kind, about) = (tape.kind(kind), About { group, ..About::default() });
+            let tape = &mut self.recorder.record().tape;
+            let (input, effects) = texts();
+            let kind = tape.kind(kind);
+            let about = About { group, ..About::default() };
             tape.step(Step { at, lane, kind, about, came: NONE }, &input);
             effects.iter().for_each(|effect| tape.add_line(effect));
         }

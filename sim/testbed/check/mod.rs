@@ -226,7 +226,8 @@ fn model_names() -> PossibleValuesParser {
 
 /// Reads the file. Stops one byte beyond the size limit, which the parser then reports.
 fn bytes_of(path: &Path) -> io::Result<Vec<u8>> {
-    let (mut bytes, most) = (Vec::new(), FILE_BYTES_MAX as u64);
+    let mut bytes = Vec::new();
+    let most = FILE_BYTES_MAX as u64;
     if path.as_os_str() == "-" {
         io::stdin().take(most + 1).read_to_end(&mut bytes)?;
         return Ok(bytes);

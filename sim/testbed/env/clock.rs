@@ -56,7 +56,8 @@ impl Clock {
         let speed = MILLION.saturating_add_signed(i64::from(self.drift_ppm));
         // Split into quotient and remainder to avoid a 128-bit division. Round up, so that a
         // deadline never fires early.
-        let (whole, rest) = (elapsed / speed, elapsed % speed);
+        let whole = elapsed / speed;
+        let rest = elapsed % speed;
         WorldTime::from_nanos(whole.saturating_mul(MILLION).saturating_add((rest * MILLION).div_ceil(speed)))
     }
 
@@ -88,7 +89,8 @@ impl Clock {
     /// Returns the nanoseconds that the node's oscillator has counted since the start of the run.
     #[inline]
     fn elapsed(&self, at: WorldTime) -> i128 {
-        let (at, drift) = (at.as_nanos(), i64::from(self.drift_ppm));
+        let at = at.as_nanos();
+        let drift = i64::from(self.drift_ppm);
         let (whole, rest) = (at / MILLION, at % MILLION);
         let gained = (rest as i64 * drift).div_euclid(MILLION as i64);
         i128::from(at) + i128::from(whole) * i128::from(drift) + i128::from(gained)

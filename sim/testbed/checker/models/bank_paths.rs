@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn reported_transfer_sets_are_sound_and_complete() {
-        let (bank, mut prng) = (Bank::founded(3), Randomness::new(13, 0).draw(Purpose::Message, 0, &[]));
+        let bank = Bank::founded(3);
+        let mut prng = Randomness::new(13, 0).draw(Purpose::Message, 0, &[]);
         let balances = vec![Some(100_u128); 3];
         let mut reached = [0; 2];
         for _ in 0..2000 {
