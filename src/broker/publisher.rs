@@ -1,5 +1,5 @@
-//! Serves `Publish` and `PublishBatch`. Single events that arrive together, or while their group
-//! is busy, are combined into one command for each partition.
+//! Serves `Publish` and `PublishBatch`. Single events that arrive together, or while all of their
+//! group's sessions are busy, are combined into one command for each partition.
 //!
 //! All consensus groups share one budget. A stalled group keeps only a part of it, and only for the
 //! request timeout, so that publishes to the other groups go on.
@@ -35,8 +35,6 @@ pub(crate) struct Publisher {
     unrouted: SortedMap<String, Vec<Single>>,
     lanes: SortedMap<GroupId, Lane>,
     is_flush_due: bool,
-    /// True while a timer runs for the lanes that linger.
-    is_lingering: bool,
     /// The calls of each command in flight, and the bytes that they are charged.
     commands: SortedMap<u64, (Vec<CallId>, usize)>,
     batches: SortedMap<CallId, Batch>,
@@ -60,8 +58,6 @@ struct Lane {
     turns: VecDeque<i32>,
     queued_bytes: usize,
     in_flight: usize,
-    /// The start of the latest command.
-    sent_at: Duration,
 }
 
 /// A `PublishBatch` call.
@@ -81,7 +77,6 @@ type Found = Result<Arc<KnownTopic>, Refused>;
 #[derive(Clone)]
 enum Event {
     Flush,
-    LingerOver,
     /// The end of a lookup, with the last publish that was waiting when it began.
     TopicFound(String, CallId, Found),
     Published {
@@ -107,7 +102,6 @@ impl Publisher {
             unrouted,
             lanes,
             is_flush_due: false,
-            is_lingering: false,
             commands,
             batches,
             cancelled: SortedSet::new(),
@@ -159,14 +153,7 @@ impl Publisher {
     pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) {
         match self.tasks.resume(shared, waiter, outcome) {
             None => return,
-            Some(Event::Flush) => {
-                self.is_flush_due = false;
-                self.flush(shared);
-            }
-            Some(Event::LingerOver) => {
-                self.is_lingering = false;
-                self.flush(shared);
-            }
+            Some(Event::Flush) => self.flush(shared),
             Some(Event::TopicFound(name, last_call, found)) => {
                 let mut singles = self.unrouted.remove(&name).unwrap_or_default();
                 // The topic may have been created between the lookup and a later publish.
@@ -285,14 +272,9 @@ impl Publisher {
 
     /// Sends a command for each queue in turn, while its group has a free session.
     fn flush(&mut self, shared: &mut Shared) {
+        self.is_flush_due = false;
         let limits = shared.config.limits;
         for (&group, lane) in &mut self.lanes {
-            if let Some(until) = lane.lingers_until(shared) {
-                if !std::mem::replace(&mut self.is_lingering, true) {
-                    self.tasks.timer(shared, until, Event::LingerOver);
-                }
-                continue;
-            }
             while lane.in_flight < limits.sessions
                 && let Some(id) = lane.turns.pop_front()
                 && let Some((partition, mut queue)) = lane.queues.remove(&id)
@@ -311,7 +293,6 @@ impl Publisher {
                 let commands = PublishCommand::of(shared, &partition, events);
                 self.commands.insert(command, (calls, bytes));
                 lane.in_flight += 1;
-                lane.sent_at = shared.now();
                 self.tasks.spawn(
                     shared,
                     move |cx| topics::publish(cx, &partition, &commands),
@@ -434,14 +415,6 @@ impl Publisher {
 }
 
 impl Lane {
-    /// Returns the time until which a few events wait for the commands in flight. Each further command would
-    /// cost every replica more than its events do.
-    fn lingers_until(&self, shared: &Shared) -> Option<Duration> {
-        let until = self.sent_at + LINGER_MAX;
-        let has_few_events = (1..LINGERING_BYTES_MAX).contains(&self.queued_bytes);
-        (self.in_flight > 0 && has_few_events && shared.now() < until).then_some(until)
-    }
-
     fn sweep(
         &mut self,
         shared: &mut Shared,
@@ -486,9 +459,6 @@ fn respond(shared: &mut Shared, call: CallId, result: Result<Response, Refused>)
 
 /// The memory that a waiting call takes beside its events.
 const CALL_BYTES: usize = 256;
-/// Between distant nodes, an event must not wait for a whole commit before its own.
-const LINGER_MAX: Duration = Duration::from_millis(4);
-const LINGERING_BYTES_MAX: usize = 4 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -496,7 +466,7 @@ mod tests {
     use chronon_core::events::{Due, EventName, TopicConfig};
     use chronon_core::types::{Blob, ClusterId, GroupInit, NodeId};
 
-    use super::{CallId, EventData, GroupId, LINGER_MAX, Owner, Publisher, Refused, Shared, Single, Waiter};
+    use super::{CallId, EventData, GroupId, Owner, Publisher, Refused, Shared, Single, Waiter};
     use crate::config::{Config, TopicPolicy};
 
     fn shared() -> Shared {
@@ -532,20 +502,6 @@ mod tests {
         let single = Single { call: CallId(call), event, bytes: 1000, arrived: shared.now() };
         shared.admit_publish(single.bytes).unwrap();
         publisher.enqueue(shared, &topic, single);
-    }
-
-    #[test]
-    fn only_a_few_events_wait_for_a_command_in_flight_and_only_briefly() {
-        let shared = &mut shared();
-        let mut publisher = Publisher::new();
-        for (calls, commands) in [(0..1, 1), (1..3, 1), (3..6, 2), (6..7, 2)] {
-            calls.for_each(|call| enqueue(&mut publisher, shared, call));
-            publisher.flush(shared);
-            assert_eq!(publisher.commands.len(), commands);
-        }
-        shared.scheduler.now = LINGER_MAX;
-        publisher.flush(shared);
-        assert_eq!(publisher.commands.len(), 3);
     }
 
     #[test]
