@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::{
     EventName, EventState, EventView, EventsCommand, EventsQuery, EventsView, FateQuery, FateView,
     MovedEvent, NameHash, PastEnd, PastName,
@@ -15,7 +16,7 @@ use super::partition::{command, log_time_ms, view};
 use super::schema::fates_of_all;
 use crate::api::internal::{Partition, Refused};
 use crate::recurrence::{Series, occurrence_name};
-use crate::task::{Context, Next, Step};
+use crate::task::{Context, Next, Patience, Step};
 use crate::units::signed;
 
 /// The copy of one schedule's ids.
@@ -40,16 +41,23 @@ impl IdCopy<'_> {
         let start_ms =
             self.after_ms.unwrap_or(now_ms).min(now_ms) - signed(self.series.terms.options.jitter_ms);
         let accepted_at = Timestamp::from_nanos(u64::try_from(now_ms).unwrap_or_default() * NANOS_PER_MS);
+        let mut sources = self.sources.to_vec();
+        // A source holds the ids of earlier partitions only from its own time on. A target whose clock is
+        // behind needs older ones too.
+        if now_ms < self.stopped_ms {
+            let is_new = |sibling: &Partition| self.sources.iter().all(|source| source.id != sibling.id);
+            sources.extend(answering_siblings(cx, self.target)?.into_iter().filter(is_new));
+        }
         let (.., is_current) = cx.repeat((start_ms, 0, true), |cx, (after_ms, pages, is_current)| {
             let instants =
                 cx.once(|_| self.series.instants(*after_ms, PAGE_INSTANTS))?.map_err(Refused::invalid)?;
             let Some(last) = instants.last() else { return Ok(Next::Done) };
-            let holders = holders_of(cx, self.sources, self.series.name, &instants)?;
+            let holders = holders_of(cx, &sources, self.series.name, &instants)?;
             let known: Vec<(i64, usize)> =
                 instants.iter().zip(holders).filter_map(|(at, holder)| Some((*at, holder?))).collect();
             let names = cx.each(&known, |cx, (at, holder)| {
                 let event = occurrence_name(self.series.name, *at);
-                let end = match event_view(cx, &self.sources[*holder], &event)?.map(|event| event.state) {
+                let end = match event_view(cx, &sources[*holder], &event)?.map(|event| event.state) {
                     Some(EventState::Cancelled) => PastEnd::Cancelled,
                     _ => PastEnd::Settled,
                 };
@@ -70,6 +78,16 @@ impl IdCopy<'_> {
         })?;
         Ok(is_current)
     }
+}
+
+/// Returns the topic's other partitions, without those of stalled consensus groups.
+pub(super) fn answering_siblings(cx: &mut Context<'_>, partition: &Partition) -> Step<Vec<Partition>> {
+    let mut siblings = cx.placement().partitions(&partition.topic);
+    siblings.retain(|sibling| sibling.id != partition.id);
+    let query = |sibling: &Partition| (sibling.group, BuiltinQuery::fates(&FateQuery::Schema));
+    let answers = cx.try_query_each(&siblings, Patience::Short, query, |_| Ok(()))?;
+    let answering = siblings.into_iter().zip(answers.iter()).filter(|(_, answer)| answer.is_ok());
+    Ok(answering.map(|(sibling, _)| sibling).collect())
 }
 
 /// Returns for each instant whether one of these partitions knows the id of the schedule's occurrence.

@@ -19,15 +19,14 @@
 //! * No call changes a schedule before its move has ended.
 //! * A `Leaving` or `Standby` record asks for a plan, which makes the planner finish an interrupted move.
 
-use chronon_core::builtin::BuiltinQuery;
 use chronon_core::events::internal::{Declaration, EventData, ScheduleRole, Transfer};
-use chronon_core::events::{EventsCommand, FateQuery, RecurringView, Rule};
+use chronon_core::events::{EventsCommand, RecurringView, Rule};
 use chronon_core::model::Form;
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
 use super::activation::{ask_form, decide_schema, prompt_form};
-use super::occurrence_ids::{IdCopy, event_view};
+use super::occurrence_ids::{IdCopy, answering_siblings, event_view};
 use super::partition::log_time_ms;
 use super::schedule_records::{Records, ScheduleRecord, check_patience, records};
 use super::schedules::{Definition, Revised, command_if, revise};
@@ -35,7 +34,7 @@ use crate::api::internal::{Partition, Refused};
 use crate::format::Packer;
 use crate::recurrence::{Series, instant_of};
 use crate::report::{Report, ScheduleNotice};
-use crate::task::{Catch, Context, Next, Patience, Step};
+use crate::task::{Catch, Context, Next, Step};
 
 /// A record to store, apart from its place.
 #[derive(Clone, Copy)]
@@ -140,15 +139,12 @@ pub(crate) fn gather_occurrences(
 /// whose clock is ahead. An edit must work while other partitions are down, so it asks only those that answer.
 pub(crate) fn gather_for_edit(cx: &mut Context<'_>, record: &ScheduleRecord, series: Series<'_>) -> Step<()> {
     let target = &record.partition;
-    let mut others = cx.placement().partitions(&target.topic);
-    others.retain(|partition| partition.id != target.id);
-    if others.is_empty() || ask_form(cx, target.group, Freshness::Linearizable)? == Form::Folded {
+    if target.topic.topic.partitions == 1
+        || ask_form(cx, target.group, Freshness::Linearizable)? == Form::Folded
+    {
         return Ok(());
     }
-    let query = |partition: &Partition| (partition.group, BuiltinQuery::fates(&FateQuery::Schema));
-    let answers = cx.try_query_each(&others, Patience::Short, query, |_| Ok(()))?;
-    let answering = others.into_iter().zip(answers.iter()).filter(|(_, answer)| answer.is_ok());
-    let sources: Vec<Partition> = answering.map(|(partition, _)| partition).collect();
+    let sources = answering_siblings(cx, target)?;
     let ids = IdCopy { series, sources: &sources, target, after_ms: None, stopped_ms: i64::MIN };
     // If the record has changed, the partition refuses the edit too.
     ids.run(cx, &|cx| record.is_unchanged(cx)).map(drop)
