@@ -91,7 +91,8 @@ impl Clock {
     fn elapsed(&self, at: WorldTime) -> i128 {
         let at = at.as_nanos();
         let drift = i64::from(self.drift_ppm);
-        let (whole, rest) = (at / MILLION, at % MILLION);
+        let whole = at / MILLION;
+        let rest = at % MILLION;
         let gained = (rest as i64 * drift).div_euclid(MILLION as i64);
         i128::from(at) + i128::from(whole) * i128::from(drift) + i128::from(gained)
     }
@@ -136,7 +137,8 @@ mod tests {
         let at = |seconds: u64| WorldTime::from_nanos(seconds * SECOND);
         let mut clock = Clock::new(200, 9, 0);
         let wall = |clock: &Clock, seconds| clock.now(at(seconds)).wall;
-        let (stood, monotonic) = (wall(&clock, 10), clock.now(at(15)).monotonic);
+        let stood = wall(&clock, 10);
+        let monotonic = clock.now(at(15)).monotonic;
         clock.freeze(at(10), at(20));
         clock.freeze(at(12), at(14));
         clock.go_on(at(14));

@@ -28,7 +28,8 @@ impl Sketch {
     /// Adds a step. It receives the message that was sent with the identity `came`, if one was.
     pub fn step(&mut self, at: u64, lane: u32, kind: &str, came: impl Hash, text: &str) {
         if !self.is_skipping {
-            let (kind, came) = (self.tape.kind(kind), self.tape.sending_of(came));
+            let kind = self.tape.kind(kind);
+            let came = self.tape.sending_of(came);
             self.tape.step(Step { at, lane, kind, about: About::default(), came }, text);
         }
     }

@@ -117,7 +117,8 @@ pub fn read_lines<H, R>(
     while let Some(record) = lines.next(&read_record)? {
         records.push(record);
     }
-    let (torn, end) = (!lines.line.is_empty(), lines.end);
+    let torn = !lines.line.is_empty();
+    let end = lines.end;
     Ok(Some(Past { path: path.to_owned(), header, records, torn, end }))
 }
 
