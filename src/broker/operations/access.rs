@@ -34,7 +34,11 @@ pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token
             let mut groups = statuses.get(&NodeId::new(node)).into_iter().flatten().flat_map(|of| &of.groups);
             groups.any(|report| report.group == catalog.get() && report.applied >= first_op.get())
         };
-        let members = &cluster::latest_report(&statuses, catalog)?.members;
+        let Ok(members) = cluster::latest_report(&statuses, catalog).map(|report| &report.members) else {
+            return Ok(Some(
+                "no node that holds the catalog answers; see `chronon cluster status`".to_owned(),
+            ));
+        };
         let unconfirmed = placement::guard_access(cx)?.map(NodeId::get);
         Ok(members.iter().map(|member| member.node).find(|node| !has_applied(*node)).or(unconfirmed).map(
             |node| {
