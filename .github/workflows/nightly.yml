@@ -31,6 +31,7 @@ jobs:
           - { name: other-builds, steps: no-features fuzz-targets guest peers-bench semver }
           - { name: openraft, steps: openraft }
           - { name: stores, steps: stores }
+          - { name: rustdoc, steps: rustdoc }
           - { name: install, steps: install }
           - { name: swarms, steps: same-trace swarm kafka-swarm sim-bench mutant }
           - { name: scenarios, steps: all-scenarios days scale crashes scenario-crashes }
