@@ -1,9 +1,13 @@
 //! The broker's entry points: it takes an input, passes it to the part that it concerns, and runs
 //! every task that can continue.
 
+use std::sync::Arc;
+
+use chronon_core::catalog::access::AccessState;
+use chronon_core::placement::Map;
 use chronon_core::types::{Monotonic, Now};
 
-use crate::access::{Guard, Lapsed, Viewer};
+use crate::access::{Guard, Lapsed, Viewer, check_monitor};
 use crate::api::internal::{CallId, Credential, Item, Refused, Request, Response};
 use crate::calls::Calls;
 use crate::config::Config;
@@ -86,6 +90,39 @@ impl Broker {
     pub fn is_unrestricted(&self) -> bool {
         let Shared { access, config, .. } = &self.shared;
         !access.state.is_enabled() && access.is_usable(self.shared.now(), config.timeouts.access_age_max)
+    }
+
+    /// Returns the placement map, which is empty without placement, or `None` while it is unknown.
+    #[doc(hidden)]
+    pub fn placement_map(&self) -> Option<&Arc<Map>> {
+        let map = &self.shared.placed.map;
+        let is_unplaced = self.shared.status.report.is_running() && !self.shared.is_placed();
+        (is_unplaced || map.is_enabled()).then_some(map)
+    }
+
+    /// Returns true if the broker accepts calls, can check their rights, and reaches a group that serves them.
+    #[doc(hidden)]
+    pub fn can_route(&self) -> bool {
+        let shared = &self.shared;
+        *self.drain.state() == ServingState::Open
+            && self.placement_map().is_some()
+            && shared.cut_off().is_none()
+            && shared.access.is_usable(shared.now(), shared.config.timeouts.access_age_max)
+    }
+
+    /// Checks the right to read the node's metrics and status, by the last known access state.
+    ///
+    /// # Errors
+    /// The credential lacks the right, access control is off, or the broker has never read its state.
+    #[doc(hidden)]
+    pub fn check_monitor(&self, credential: &Credential) -> Result<(), Refused> {
+        check_monitor(&self.shared, credential)
+    }
+
+    /// Returns the broker's copy of the access state, however old it is.
+    #[doc(hidden)]
+    pub fn access_state(&self) -> &Arc<AccessState> {
+        &self.shared.access.state
     }
 
     /// Returns the name and the amount of each resource that it holds for calls, consumers and endpoints. One

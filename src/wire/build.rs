@@ -91,7 +91,9 @@ fn generate(files: FileDescriptorSet, omitted: &Names, out_dir: &Path) -> Result
     let mut builder =
         tonic_prost_build::configure().bytes(".").codec_path("crate::grpc_codec::Codec").out_dir(out_dir);
     for name in omitted {
-        builder = builder.extern_path(name, format!("crate::proto{}", name.replace('.', "::")));
+        // prost writes an acronym in a type's name as a word.
+        let path = name.replace('.', "::").replace("WAL", "Wal");
+        builder = builder.extern_path(name, format!("crate::proto{path}"));
     }
     Ok(builder.compile_fds(files)?)
 }

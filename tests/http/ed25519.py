@@ -34,13 +34,13 @@ def base64url(data):
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
-def key_set():
-    return {"keys": [{"kty": "OKP", "crv": "Ed25519", "x": base64url(encoded_multiple(SECRET))}]}
+def key_set(secret=SECRET):
+    return {"keys": [{"kty": "OKP", "crv": "Ed25519", "x": base64url(encoded_multiple(secret))}]}
 
 
-def jwt(**claims):
+def jwt(secret=SECRET, **claims):
     signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "EdDSA"}, claims))
     nonce = scalar(signed.encode())
     commitment = encoded_multiple(nonce)
-    proof = nonce + scalar(commitment + encoded_multiple(SECRET) + signed.encode()) * SECRET
+    proof = nonce + scalar(commitment + encoded_multiple(secret) + signed.encode()) * secret
     return f"{signed}.{base64url(commitment + (proof % ORDER).to_bytes(32, 'little'))}"

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use chronon_broker::api::internal::{
     Administer, Authorize, Claims, ConnectionId, CreateToken, Credential, DeleteIdentity, DescribeAccess,
-    DisableAccess, EnableAccess, GetJwtIssuer, GetScramKeys, ListIdentities, ListTokens, RevokeToken,
-    SetIdentity, SetJwtIssuer, SetScramKeys, WatchCredential,
+    DisableAccess, EnableAccess, GetJwtIssuer, GetScramKeys, KeySource, ListIdentities, ListTokens,
+    RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys, WatchCredential,
 };
 use chronon_core::catalog::access::{
     Action, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota, Right, TokenId,
@@ -61,7 +61,7 @@ pub(super) fn get_jwt_issuer(_: &mut Scene<'_>) -> Option<GetJwtIssuer> {
 }
 
 pub(super) fn set_jwt_issuer(scene: &mut Scene<'_>) -> Option<SetJwtIssuer> {
-    Some(SetJwtIssuer { issuer: (!scene.one_in(5)).then(|| issuer(scene)) })
+    Some(SetJwtIssuer { issuer: (!scene.one_in(5)).then(|| issuer(scene)), source: KeySource::Given })
 }
 
 pub(super) fn enable(scene: &mut Scene<'_>) -> Option<EnableAccess> {

@@ -82,6 +82,19 @@ pub struct GetJwtIssuer;
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct SetJwtIssuer {
     pub issuer: Option<JwtIssuer>,
+    pub source: KeySource,
+}
+
+/// The origin of the keys in a [`SetJwtIssuer`].
+#[derive(Clone, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum KeySource {
+    /// The caller has given them.
+    Given,
+    /// The front end has fetched them from the caller's URL.
+    Url(String),
+    /// The node has fetched them again. This needs no credential, so a client must never be able to choose it.
+    Rotation { url: String, replaces: Box<JwtIssuer> },
 }
 
 /// Turns checking on, and adds the first administrator's token.

@@ -31,8 +31,9 @@ use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 pub use crate::released::{
     BackedUpEvent, BackupRecord, Call, Delivered, Inspected, Item, Letter, ListedEvent, LogDirectory,
-    LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request, Response, Restore, SetSchedule,
-    Settlements, Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name, routing_key,
+    LogError, Publish, PublishBatch, Refused, ReplaceEvent, Request, Response, Restore, SetJwtIssuer,
+    SetSchedule, Settlements, Stage, StoredEvent, Transact, delivery_bytes, event_bytes, read_state_name,
+    routing_key,
 };
 pub use internal::{
     AccessDescription, Acknowledgement, AddToTransaction, Administer, AdvanceClock, AdvertiseKafka,
@@ -52,12 +53,12 @@ pub use internal::{
     PlannedMove, Produce, Receipt, RedriveMatching, RedriveProgress, RemoveEndpoint, Replaced, Replay,
     RescheduleEvents, Rescheduled, Resolution, ResolveDead, RestoreProgress, Retained, RevokeToken,
     RunRetention, Schedule, ScheduleOptions, ScheduleWebhook, ScheduledWebhook, SeekGroup, SelectPartition,
-    Selected, SelectedState, SetCredits, SetEndpoint, SetIdentity, SetJwtIssuer, SetScramKeys, SettingType,
-    Settle, Sought, SoughtOffset, SplitTopic, StageOffsets, Staged, Subscribe, SubscribeTopics,
-    SyncKafkaGroup, SyncPartition, TRANSACT_BYTES_MAX, Tail, TopicSplit, TopicState, TransactionEnd,
-    TransferLeader, TriggerSchedule, TruncateLog, Verdict, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX,
-    WEBHOOK_URL_KEY, WORKER_LEASE_MAX, WatchCredential, WatchEvent, WebhookOutcome, WebhookTiming,
-    WebhookUrl, WhenFull, signing_key, topic_of,
+    Selected, SelectedState, SetCredits, SetEndpoint, SetIdentity, SetScramKeys, SettingType, Settle, Sought,
+    SoughtOffset, SplitTopic, StageOffsets, Staged, Subscribe, SubscribeTopics, SyncKafkaGroup,
+    SyncPartition, TRANSACT_BYTES_MAX, Tail, TopicSplit, TopicState, TransactionEnd, TransferLeader,
+    TriggerSchedule, TruncateLog, Verdict, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY,
+    WORKER_LEASE_MAX, WatchCredential, WatchEvent, WebhookOutcome, WebhookTiming, WebhookUrl, WhenFull,
+    signing_key, topic_of,
 };
 
 /// Unstable: the working API.

@@ -13,7 +13,7 @@ use chronon_core::types::NodeId;
 
 use crate::access::{Viewer, refresh};
 use crate::api::internal::{
-    AccessDescription, ChangePlacement, CreateToken, DeleteIdentity, EnableAccess, GetScramKeys,
+    AccessDescription, ChangePlacement, CreateToken, DeleteIdentity, EnableAccess, GetScramKeys, KeySource,
     ListIdentities, Page, Refused, RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys,
 };
 use crate::task::{Catch, Context, Next, Step, refused};
@@ -130,7 +130,17 @@ pub(crate) fn jwt_issuer(cx: &mut Context<'_>) -> Step<Option<JwtIssuer>> {
 
 pub(crate) fn set_jwt_issuer(cx: &mut Context<'_>, request: &SetJwtIssuer) -> Step<()> {
     activate(cx)?;
-    execute(cx, &AccessCommand::SetJwtIssuer(request.issuer.clone())).map(drop)
+    let command = match (request.issuer.clone(), request.source.clone()) {
+        (issuer, KeySource::Given) => AccessCommand::SetJwtIssuer(issuer),
+        (Some(issuer), KeySource::Url(url)) => AccessCommand::FollowJwtKeys { issuer, url, replaces: None },
+        (Some(issuer), KeySource::Rotation { url, replaces }) => {
+            AccessCommand::FollowJwtKeys { issuer, url, replaces: Some(*replaces) }
+        }
+        (None, KeySource::Url(_) | KeySource::Rotation { .. }) => {
+            return Err(Refused::invalid("keys from a URL need an issuer".to_owned()).into());
+        }
+    };
+    execute(cx, &command).map(drop)
 }
 
 /// Activates the catalog's schema 2, which its primary declines until every member supports it.
@@ -211,7 +221,14 @@ fn retry(
 /// Executes a command, and lets this broker enforce it before the caller gets the answer.
 fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>> {
     let executed = cx.execute_in_catalog::<AccessAnswer>(|| command.body())?;
-    let token = executed.map_err(|failure| refused(&failure))?.1.map_err(|error| match error {
+    let (_, answer) = executed.map_err(|failure| match (command, refused(&failure)) {
+        // Under an earlier schema, the catalog takes this command for a malformed one.
+        (AccessCommand::FollowJwtKeys { .. }, Refused::Invalid(_)) => {
+            Refused::invalid(NO_KEYS_URL.to_owned())
+        }
+        (_, error) => error,
+    })?;
+    let token = answer.map_err(|error| match error {
         AccessError::UnknownIdentity => Refused::NotFound(error.to_string()),
         _ => Refused::invalid(error.to_string()),
     })?;
@@ -223,6 +240,7 @@ fn added(token: Option<Token>) -> Step<Token> {
     Ok(token.ok_or_else(|| Refused::Unavailable("the catalog answered without the new token".to_owned()))?)
 }
 
+const NO_KEYS_URL: &str = "keys from a URL need schema 3, which the cluster activates once every node has been upgraded and started";
 const SETTING_UP: &str = "set up access control";
 /// The time that a member gets to report its schema, or to apply an entry.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,11 +3,13 @@
 //! A call converts to the working one on its way in, and a reply or an item converts back on its way out.
 //! New calls, fields and items are left out.
 
+mod access;
 mod backup;
 mod errors;
 mod events;
 mod table;
 
+pub use access::SetJwtIssuer;
 pub use backup::{BackedUpEvent, BackupRecord, Restore};
 pub use errors::{LogDirectory, LogError, Refused};
 pub use events::{

@@ -7,6 +7,7 @@ use chronon_core::catalog::access::{Identity, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, PreparedTransaction, ProducerEpoch};
 
+use super::access::SetJwtIssuer;
 use super::backup::{BackupRecord, Restore};
 use super::errors::{LogDirectory, LogError, log_result};
 use super::events::{

@@ -11,7 +11,7 @@ use clap::{Arg, Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::webhook::{HeaderArg, read_headers};
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, if_implemented};
+use super::{ServerArgs, block_on, connect, lists};
 use crate::args::Timeout;
 use crate::output::Answer;
 use crate::output::{counted, table, warn};
@@ -284,51 +284,23 @@ async fn list(events: &Events, topic: &str) -> anyhow::Result<Answer> {
 }
 
 /// Returns each endpoint with the names of its headers.
-async fn endpoints(events: &Events, topic: &str) -> Result<Vec<(ext::Endpoint, Vec<String>)>, EventsError> {
-    let request = ext::ListEndpointsRequest { topic: topic.to_owned() };
-    let ask = |channel, request| async move {
-        if_implemented(
-            WebhookServiceClient::new(channel)
-                .max_decoding_message_size(ANSWER_BYTES_MAX)
-                .list_endpoints(request)
-                .await,
-        )
-    };
-    if let Some(listed) = events.call(request.clone(), ask).await? {
-        return Ok(listed
-            .endpoints
+async fn endpoints(events: &Events, topic: &str) -> anyhow::Result<Vec<(ext::Endpoint, Vec<String>)>> {
+    if let Some(details) = lists::endpoint_details(events, topic).await? {
+        return Ok(details
             .into_iter()
-            .map(|of| (of.endpoint.unwrap_or_default(), of.header_names))
+            .map(|detail| (detail.endpoint.unwrap_or_default(), detail.header_names))
             .collect());
     }
-    let ask = |channel, request| async move {
-        EffectServiceClient::new(channel)
-            .max_decoding_message_size(ANSWER_BYTES_MAX)
-            .list_endpoints(request)
-            .await
-    };
-    Ok(events
-        .call(request, ask)
-        .await?
-        .endpoints
-        .into_iter()
-        .map(|endpoint| (endpoint, Vec::new()))
-        .collect())
+    Ok(lists::endpoints(events, topic).await?.into_iter().map(|endpoint| (endpoint, Vec::new())).collect())
 }
 
 /// Returns the topics and names of the paused consumer groups. Only the partitions know them, and
 /// endpoints can be listed while one is down, so a failure is a warning.
 async fn paused_groups(events: &Events, topic: &str) -> Option<BTreeSet<(String, String)>> {
-    let ask = |channel, request| async move {
-        GroupServiceClient::new(channel)
-            .max_decoding_message_size(ANSWER_BYTES_MAX)
-            .list_groups(request)
-            .await
-    };
-    let listed = events.call(ext::ListGroupsRequest { topic: topic.to_owned() }, ask).await;
+    let listed = lists::groups(events, topic).await;
     let listed =
         listed.inspect_err(|error| warn(format_args!("cannot tell which endpoints are paused: {error}")));
-    let paused = listed.ok()?.groups.into_iter().filter(|group| group.paused);
+    let paused = listed.ok()?.into_iter().filter(|group| group.paused);
     Some(paused.map(|group| (group.topic, group.consumer_group)).collect())
 }
 

@@ -4,12 +4,9 @@
 
 use std::time::Duration;
 
-use super::{ServerArgs, block_on, connect};
+use super::{ServerArgs, block_on, connect, lists};
 use crate::output::warn;
 use chronon_client::events::Events;
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
-use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
 
 /// Passes on the result of a command about a consumer group, given as topic and name. If the group
 /// is unknown and an endpoint has its name, the error says so.
@@ -41,15 +38,10 @@ pub(super) async fn warn_of_new_group(events: &Events, topic: &str, group: &str)
 /// Returns true if the topic has an endpoint called `name`, and no consumer group of that name.
 async fn is_endpoint_only(events: &Events, topic: &str, name: &str) -> anyhow::Result<bool> {
     let lookup = async {
-        let channel = events.channel().await?;
-        let request = ext::ListEndpointsRequest { topic: topic.to_owned() };
-        let listed = EffectServiceClient::new(channel.clone()).list_endpoints(request).await?;
-        if !listed.get_ref().endpoints.iter().any(|endpoint| endpoint.name == name) {
+        if !lists::endpoints(events, topic).await?.iter().any(|endpoint| endpoint.name == name) {
             return Ok(false);
         }
-        let request = ext::ListGroupsRequest { topic: topic.to_owned() };
-        let listed = GroupServiceClient::new(channel).list_groups(request).await?;
-        Ok(!listed.get_ref().groups.iter().any(|group| group.consumer_group == name))
+        Ok(!lists::groups(events, topic).await?.iter().any(|group| group.consumer_group == name))
     };
     tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await?
 }

@@ -3,7 +3,6 @@
 mod access;
 mod backup;
 mod consumers;
-mod contexts;
 mod dev;
 mod dlq;
 pub(super) mod effect;
@@ -14,6 +13,7 @@ mod hint;
 mod import;
 mod layout;
 mod letters;
+mod lists;
 mod pairs;
 
 mod publish;
@@ -37,6 +37,7 @@ use serde_json::Value;
 use tonic::{Code, Response, Status};
 
 use crate::args::{CONNECTION, Timeout};
+use crate::contexts::{Contexts, Profile};
 use crate::output::text_or_hex as text;
 use crate::output::{note, rows};
 use crate::ports::GrpcFailure;
@@ -45,7 +46,6 @@ use chronon_client::events::{ConnectOptions, Events, EventsError, TokenSource, p
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::tls;
-use contexts::{Contexts, Profile};
 
 pub(super) use access::{AuthVerb, ContextVerb, IdentityArgs, TokenArgs, auth, context, identity, token};
 pub(super) use backup::{BackupArgs, RestoreArgs, backup, restore};
@@ -137,6 +137,7 @@ impl ServerArgs {
         }
         Ok(Profile {
             server: if self.server.is_empty() { saved.server } else { self.server.clone() },
+            nodes: saved.nodes,
             tls_ca: self.tls_ca.clone().or(saved.tls_ca),
             tls_certificate: self.tls_certificate.clone().or(saved.tls_certificate),
             tls_key: self.tls_key.clone().or(saved.tls_key),

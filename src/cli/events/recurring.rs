@@ -6,7 +6,7 @@ use chronon_text::{Time, format_span_ms};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::{connect, if_implemented, time};
+use super::{connect, lists, time};
 use crate::output::Answer;
 use crate::output::counted;
 use crate::times::{ZoneArgs, fixed_span, span_ms};
@@ -218,25 +218,10 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
 }
 
 async fn list(events: &Events, topic: &str) -> anyhow::Result<Vec<ext::ScheduleDetail>> {
-    let request = ext::ListRecurringRequest { topic: topic.to_owned() };
-    let list = |channel, request| async move {
-        if_implemented(
-            RecurringServiceClient::new(channel)
-                .max_decoding_message_size(super::ANSWER_BYTES_MAX)
-                .list(request)
-                .await,
-        )
-    };
-    if let Some(listed) = events.call(request.clone(), list).await? {
-        return Ok(listed.schedules);
+    if let Some(details) = lists::schedule_details(events, topic).await? {
+        return Ok(details);
     }
-    let list = |channel, request| async move {
-        ScheduleServiceClient::new(channel)
-            .max_decoding_message_size(super::ANSWER_BYTES_MAX)
-            .list_recurring(request)
-            .await
-    };
-    Ok(events.call(request, list).await?.schedules.into_iter().map(without_options).collect())
+    Ok(lists::schedules(events, topic).await?.into_iter().map(without_options).collect())
 }
 
 /// Wraps the answer of a method that does not tell the options.

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::consumers::{GroupName, describe};
 use super::hint::with_endpoint_hint;
 use super::layout::{self, SplitArgs, partition_count};
-use super::{ServerArgs, block_on, connect};
+use super::{ServerArgs, block_on, connect, lists};
 use crate::output::Answer;
 use crate::output::rows;
 use crate::output::warn;
@@ -19,7 +19,6 @@ use crate::output::{counted, table};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
 use chronon_client::events::{Events, EventsError};
 use chronon_wire::proto::cronos_db as pb;
-use chronon_wire::proto::cronos_db::consumer_group_service_client::ConsumerGroupServiceClient;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::layout_service_client::LayoutServiceClient;
 use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
@@ -226,16 +225,8 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 Ok(Answer::line(format!("topic {} exists", made.topic), json!({ "topic": made.topic })))
             }
             TopicVerb::List => {
-                let request = ext::ListTopicsRequest {};
-                let listed = events
-                    .call(request, |channel, request| async move {
-                        TopicServiceClient::new(channel)
-                            .max_decoding_message_size(super::ANSWER_BYTES_MAX)
-                            .list_topics(request)
-                            .await
-                    })
-                    .await?;
-                Ok(Answer { text: rows(&listed.topics), json: json!(listed.topics) })
+                let topics = lists::topics(&events).await?;
+                Ok(Answer { text: rows(&topics), json: json!(topics) })
             }
             TopicVerb::Describe { topic } => {
                 let request = ext::DescribeTopicRequest { topic: topic.clone() };
@@ -244,16 +235,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                         TopicServiceClient::new(channel).describe_topic(request).await
                     })
                     .await?;
-                let request = pb::ListConsumerGroupsRequest { topic: topic.clone() };
-                let groups = events
-                    .call(request, |channel, request| async move {
-                        ConsumerGroupServiceClient::new(channel)
-                            .max_decoding_message_size(super::ANSWER_BYTES_MAX)
-                            .list_consumer_groups(request)
-                            .await
-                    })
-                    .await?
-                    .groups;
+                let groups = lists::group_totals(&events, topic).await?;
                 Ok(described(&info, &groups))
             }
             TopicVerb::Alter {

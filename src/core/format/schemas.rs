@@ -26,6 +26,8 @@ impl Feature {
             | Self::ScheduleContinuity
             | Self::TaggedForm
             | Self::AnnouncedAccess
+            | Self::JwtKeysUrl
+            | Self::Enrolment
             | Self::TimedProducerIds => 3,
         }
     }

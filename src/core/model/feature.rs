@@ -32,6 +32,8 @@ pub enum Feature {
     AccessControl,
     /// Another access command always precedes the one that enables access control.
     AnnouncedAccess,
+    /// The keys for JWTs may come from a URL.
+    JwtKeysUrl,
     /// The catalog coordinates Kafka groups and transactions.
     Coordinator,
     /// Producer ids follow the clock.
@@ -42,4 +44,6 @@ pub enum Feature {
     Layouts,
     /// The catalog assigns consensus groups to nodes.
     Placement,
+    /// Nodes enrol under ids that are never reused, and change their addresses.
+    Enrolment,
 }

@@ -4,6 +4,7 @@
 //! format 2 only carries such a record. Format 1 has only the protobuf fields of version 0.1.0, so `first` and
 //! `statuses` hide the rest in those.
 
+mod contents;
 mod file;
 mod first;
 mod records;
@@ -15,6 +16,7 @@ mod tests;
 
 pub use chronon_broker::format::backup::FileError;
 pub(crate) use chronon_broker::format::backup::Format;
+pub use contents::{Contents, TopicContents};
 pub use file::{Decoder, Encoder};
 pub(crate) use records::{read_encoded, read_into};
 pub use restoring::{Latest, Restoring, is_event};

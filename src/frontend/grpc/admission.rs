@@ -1,5 +1,5 @@
-//! Refuses new calls while the node drains or is cut off from its cluster, and those without a valid
-//! credential.
+//! Refuses new calls while the node drains or is cut off from its cluster, those without a valid
+//! credential, and those beyond their caller's share.
 
 use std::sync::Arc;
 
@@ -9,18 +9,18 @@ use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
 use axum::response::Response;
 use chronon_broker::drain::CallClass;
-use chronon_server::broker::internal::BrokerHandle;
+use http_body_util::BodyExt as _;
 use tonic::Status;
 
 use super::service::status;
-use crate::shared::access::{CREDENTIAL, Peer};
+use crate::shared::access::{CREDENTIAL, Peer, Permit, Port, Stay};
 use crate::shared::transactions::metadata;
 
 /// Passes a call on, or rejects it before its body is read.
-pub(super) async fn admit(State(broker): State<BrokerHandle>, request: Request, next: Next) -> Response {
+pub(super) async fn admit(State(port): State<Arc<Port>>, request: Request, next: Next) -> Response {
     let (head, body) = request.into_parts();
     let path = head.uri.path();
-    let rejection = broker.state().rejection(class(path));
+    let rejection = port.broker.state().rejection(class(path));
     // Reflection needs no cluster.
     if let Some(why) = rejection.filter(|_| !path.starts_with("/grpc.reflection.")) {
         return Status::unavailable(why).into_http::<Body>();
@@ -29,10 +29,30 @@ pub(super) async fn admit(State(broker): State<BrokerHandle>, request: Request, 
         return status(&error).into_http::<Body>();
     }
     let peer: &Arc<Peer> = head.extensions.get().expect("the transport adds the peer to each request");
-    match peer.admit(&broker, path, head.headers.get(AUTHORIZATION)).await {
-        Ok(credential) => CREDENTIAL.scope(credential, next.run(Request::from_parts(head, body))).await,
+    match peer.admit(&port, path, stay(path), head.headers.get(AUTHORIZATION)).await {
+        Ok((credential, permit)) => {
+            let response = CREDENTIAL.scope(credential, next.run(Request::from_parts(head, body))).await;
+            match permit {
+                Some(permit) => response.map(|body| holding(body, permit)),
+                None => response,
+            }
+        }
         Err(error) => status(&error).into_http::<Body>(),
     }
+}
+
+/// Keeps a permit for as long as a response's body lives.
+fn holding(body: Body, permit: Permit) -> Body {
+    Body::new(body.map_err(move |error| {
+        let _permit = &permit;
+        error
+    }))
+}
+
+fn stay(path: &str) -> Stay {
+    let waits =
+        ["/Subscribe", "/Claim", "/Replay", "/WatchEvent"].iter().any(|method| path.ends_with(method));
+    if waits { Stay::Waiting } else { Stay::Brief }
 }
 
 fn class(path: &str) -> CallClass {

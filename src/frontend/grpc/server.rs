@@ -16,7 +16,7 @@ use tonic::service::Routes;
 
 use super::health::Health;
 use super::{admission, service};
-use crate::shared::access::Peer;
+use crate::shared::access::{KeyFetcher, Peer, Port};
 use crate::shared::budget::Budget;
 use crate::shared::tls::{self, ServerTls};
 use crate::shared::transport::{Schema, Transport};
@@ -73,6 +73,8 @@ pub fn start_with(
     let (requests, http_calls) = (Budget::new(config.buffers.requests), watch::Sender::new(()));
     let schema = Schema::new(&[proto::DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET]);
     let schema = Arc::new(schema.map_err(io::Error::other)?);
+    let (keys, following_keys) = KeyFetcher::new(broker.clone(), Arc::clone(&poster));
+    let port = Arc::new(Port::grpc(broker.clone(), Arc::clone(&keys), room.grpc, config.limits.calls));
     let gateway = Arc::new(Gateway {
         broker: broker.clone(),
         config,
@@ -80,6 +82,7 @@ pub fn start_with(
         status,
         disk,
         poster,
+        keys,
         streamed_kib,
         requests,
         schema: Arc::clone(&schema),
@@ -100,7 +103,7 @@ pub fn start_with(
     let serve = async move {
         let listening = Listening::new(listener, "gRPC", room.grpc)?;
         let health = Health::server(schema.services(), gateway.status.clone(), gateway.broker.clone());
-        let let_in = from_fn_with_state(gateway.broker.clone(), admission::admit);
+        let let_in = from_fn_with_state(port, admission::admit);
         let checked = service::routes(&gateway).add_service(reflection).add_service(reflection_before);
         let routes = Routes::from(checked.into_axum_router().layer(let_in)).add_service(health);
         let transport = Transport::new(routes, schema, gateway.requests.clone(), closing);
@@ -122,6 +125,7 @@ pub fn start_with(
         let until_ended = async {
             tokio::pin!(serve);
             let mut driver = tokio::spawn(driver.run());
+            tokio::spawn(following_keys);
             tokio::select! {
                 served = &mut serve => return served,
                 panicked = &mut driver => return panicked.map_err(io::Error::other),

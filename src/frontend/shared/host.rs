@@ -68,7 +68,14 @@ impl Host {
     /// # Errors
     /// The keys for JWTs cannot be read.
     pub async fn credential(&self, token: &str) -> Result<Credential, Refused> {
-        Peer::new(None).of_token(self.broker(), token, !self.broker().is_unrestricted()).await
+        let peer = Peer::new(None);
+        let is_checked = !self.broker().is_unrestricted();
+        match peer.of_token(self.broker(), token, is_checked) {
+            Credential::Unverified if is_checked => {
+                peer.verify_with_new_keys(self.broker(), &self.0.keys, token).await
+            }
+            credential => Ok(credential),
+        }
     }
 
     /// Accepts connections. An error concerns only one of them.

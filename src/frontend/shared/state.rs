@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 
 use tokio::sync::{Semaphore, oneshot, watch};
 
+use super::access::KeyFetcher;
 use super::budget::Budget;
 use super::transport::Schema;
 use chronon_broker::api::internal::{Field, Refused, WebhookUrl};
@@ -39,6 +40,7 @@ pub(crate) struct Gateway {
     pub(crate) status: StatusCell,
     pub(crate) disk: DiskUsage,
     pub(crate) poster: Arc<Poster>,
+    pub(crate) keys: Arc<KeyFetcher>,
     /// The memory for events that publish streams have read and the broker has not answered, in KiB.
     pub(crate) streamed_kib: Arc<Semaphore>,
     /// The memory for requests that are being read or handled.

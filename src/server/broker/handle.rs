@@ -9,6 +9,7 @@ use chronon_broker::api::internal::{
 };
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::Input;
+use chronon_core::catalog::access::AccessState;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
@@ -22,6 +23,7 @@ pub struct BrokerHandle {
     /// The next id for a call or a connection.
     next_id: Arc<AtomicU64>,
     is_unrestricted: Arc<AtomicBool>,
+    access: watch::Receiver<Arc<AccessState>>,
     serving: watch::Receiver<ServingState>,
     drained: watch::Receiver<bool>,
 }
@@ -96,6 +98,10 @@ pub(super) enum Message {
         publishes: Vec<Publish>,
         sink: mpsc::UnboundedSender<Results>,
     },
+    CheckMonitor {
+        credential: Credential,
+        verdict: oneshot::Sender<Result<(), Refused>>,
+    },
     Input(Input),
 }
 
@@ -115,10 +121,11 @@ impl BrokerHandle {
     pub(super) fn new(
         driver: Outbox,
         is_unrestricted: Arc<AtomicBool>,
+        access: watch::Receiver<Arc<AccessState>>,
         serving: watch::Receiver<ServingState>,
         drained: watch::Receiver<bool>,
     ) -> Self {
-        Self { driver, next_id: Arc::default(), is_unrestricted, serving, drained }
+        Self { driver, next_id: Arc::default(), is_unrestricted, access, serving, drained }
     }
 
     /// Sends a call. The broker takes calls in the order in which they were sent.
@@ -164,6 +171,29 @@ impl BrokerHandle {
     /// Returns true if the broker knows that access control is off. It checks each call in any case.
     pub fn is_unrestricted(&self) -> bool {
         self.is_unrestricted.load(Ordering::Relaxed)
+    }
+
+    /// Checks the right to read the node's metrics and status. It needs no quorum.
+    ///
+    /// # Errors
+    /// The broker refuses the credential, or has stopped.
+    pub async fn check_monitor(&self, credential: Credential) -> Result<(), Refused> {
+        let (verdict, answer) = oneshot::channel();
+        self.driver.send(Message::CheckMonitor { credential, verdict }).map_err(|_| stopped())?;
+        answer.await.map_err(|_| stopped())?
+    }
+
+    /// Returns the broker's copy of the access state. It may be old, so it must never grant a right.
+    pub fn access(&self) -> Arc<AccessState> {
+        Arc::clone(&self.access.borrow())
+    }
+
+    /// Waits until that copy satisfies `is_so`, which is for ever if the broker has stopped.
+    pub async fn until_access(&self, is_so: impl Fn(&AccessState) -> bool) {
+        let has_stopped = self.access.clone().wait_for(|state| is_so(state)).await.is_err();
+        if has_stopped {
+            std::future::pending::<()>().await;
+        }
     }
 
     /// Names a new connection.

@@ -23,6 +23,7 @@ use chronon_broker::api::internal::{CallId, Request, WebhookUrl};
 use chronon_broker::config::{Config, KeyHash, TopicPolicy};
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
+use chronon_core::catalog::access::AccessState;
 use chronon_core::types::{GroupInit, Monotonic, NodeId, Now, Wall};
 use chronon_text::ZoneTable;
 use tokio::sync::{Notify, mpsc, watch};
@@ -76,6 +77,9 @@ pub struct Driver {
     status: StatusCell,
     reports: Reports,
     is_unrestricted: Arc<AtomicBool>,
+    access: watch::Sender<Arc<AccessState>>,
+    /// The revision in `access`, so that a step takes no lock.
+    access_revision: u64,
     serving: watch::Sender<ServingState>,
     drained: watch::Sender<bool>,
     origin: Instant,
@@ -111,9 +115,11 @@ impl Driver {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (serving, drained) = (watch::Sender::default(), watch::Sender::default());
         let is_unrestricted = Arc::default();
+        let access = watch::Sender::default();
         let handle = handle::BrokerHandle::new(
             outbox.clone(),
             Arc::clone(&is_unrestricted),
+            access.subscribe(),
             serving.subscribe(),
             drained.subscribe(),
         );
@@ -131,6 +137,8 @@ impl Driver {
             reports: Reports::new(metrics, status.clone()),
             status,
             is_unrestricted,
+            access,
+            access_revision: 0,
             serving,
             drained,
             origin: Instant::now(),
@@ -154,6 +162,10 @@ impl Driver {
                 status_due = instant + STATUS_EVERY;
                 let status = self.status.for_broker(self.nodes.known());
                 self.step(now, Input::Status(Box::new(status)));
+                self.status.set_can_route(self.broker.can_route());
+                if let Some(map) = self.broker.placement_map() {
+                    self.reports.follow_map(map);
+                }
             }
             for (id, reply) in self.nodes.take_local_replies() {
                 self.step(now, Input::Reply { id, reply: Ok(reply) });
@@ -204,6 +216,11 @@ impl Driver {
                 }
                 return;
             }
+            Message::CheckMonitor { credential, verdict } => {
+                // An error means that the client has left.
+                let _ = verdict.send(self.broker.check_monitor(&credential));
+                return;
+            }
             Message::Input(input) => input,
         };
         match input {
@@ -224,6 +241,11 @@ impl Driver {
         self.track.step_broker(&mut self.broker, now, input, &mut effects);
         // Before the effects, so that a front end with an answer sees the state that gave it.
         self.is_unrestricted.store(self.broker.is_unrestricted(), Ordering::Relaxed);
+        let access = self.broker.access_state();
+        if access.revision() != self.access_revision {
+            self.access_revision = access.revision();
+            self.access.send_replace(Arc::clone(access));
+        }
         effects.drain(..).for_each(|effect| self.perform(effect));
         self.effects = effects;
     }

@@ -16,6 +16,7 @@
 //! A target outside the allow-list also counts as failed, because an operator may allow it later.
 
 mod connector;
+mod fetch;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

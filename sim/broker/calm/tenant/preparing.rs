@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use chronon_broker::api::internal::{
-    Claims, CreateGroup, CreateTopic, Credential, DescribeTopics, EnableAccess, GroupRequest, PublishBatch,
-    Refused, Request, Response, SetEndpoint, SetIdentity, SetJwtIssuer, WEBHOOK_ENDPOINT,
+    Claims, CreateGroup, CreateTopic, Credential, DescribeTopics, EnableAccess, GroupRequest, KeySource,
+    PublishBatch, Refused, Request, Response, SetEndpoint, SetIdentity, SetJwtIssuer, WEBHOOK_ENDPOINT,
 };
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::catalog::access::{
@@ -26,7 +26,7 @@ impl Tenant {
         let mut calls: Vec<Request> = Vec::new();
         if enables_access {
             calls.push(EnableAccess { hash: admin_token() }.into());
-            calls.push(SetJwtIssuer { issuer: Some(issuer()) }.into());
+            calls.push(SetJwtIssuer { issuer: Some(issuer()), source: KeySource::Given }.into());
         }
         let mut config = TopicConfig::default();
         if self.habits.trouble == Trouble::FullTopic {

@@ -116,7 +116,7 @@ define::calls! { |call|
     WatchCredential -> (): Other, Open, Free, Plain, [Identity];
     Administer -> (): Node, Open, Counted, Plain, [Admin];
     GetJwtIssuer -> Option<JwtIssuer>: Other, Unary, Counted, Plain, [];
-    SetJwtIssuer -> (): Other, Unary, Counted, Plain, [Admin];
+    SetJwtIssuer -> (): Other, Unary, Counted, Plain, call.needs();
     EnableAccess -> Token: Other, Unary, Counted, Plain, [Admin];
     DisableAccess -> (): Other, Unary, Counted, Plain, [Admin];
     DescribeAccess -> AccessDescription: Other, Unary, Counted, Plain, [Identity];

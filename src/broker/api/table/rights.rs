@@ -7,8 +7,9 @@ use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_core::events::EventStatus;
 
 use crate::api::internal::{
-    AddToTransaction, Authorize, CommitOffsets, CreateTopic, DescribePartitions, JoinKafkaGroup, ListEvents,
-    Membership, PublishBatch, ScheduleWebhook, SetEndpoint, Transact, WebhookTiming, WebhookUrl,
+    AddToTransaction, Authorize, CommitOffsets, CreateTopic, DescribePartitions, JoinKafkaGroup, KeySource,
+    ListEvents, Membership, PublishBatch, ScheduleWebhook, SetEndpoint, SetJwtIssuer, Transact,
+    WebhookTiming, WebhookUrl,
 };
 
 /// One condition on the caller.
@@ -147,6 +148,15 @@ impl Transact {
 impl AddToTransaction {
     pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
         self.partitions.iter().map(|(name, _)| topic(Publish, name)).chain([Need::Worker])
+    }
+}
+
+impl SetJwtIssuer {
+    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
+        match self.source {
+            KeySource::Given | KeySource::Url(_) => Some(Need::Admin),
+            KeySource::Rotation { .. } => None,
+        }
     }
 }
 

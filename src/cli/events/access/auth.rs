@@ -12,6 +12,7 @@ use chronon_core::catalog::access::{ADMIN, AccessAnswer, AccessCommand, AccessQu
 use chronon_core::codec;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Hash};
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tonic::{Code, Status};
@@ -23,7 +24,7 @@ use crate::events::ServerArgs;
 use crate::output::{Answer, rows, warn};
 use crate::status::survey::Survey;
 use chronon_frontend::shared::KeySet;
-use chronon_wire::proto::ext;
+use chronon_wire::internal::ext;
 
 /// Turn access control on or off, and show its state.
 ///
@@ -49,6 +50,7 @@ pub(crate) enum AuthVerb {
     /// Accept the JWTs of an issuer, for identities that have --jwt.
     #[command(after_help = "\
         chronon auth jwt --issuer https://login.example.com --audience chronon --keys jwks.json\n\
+        chronon auth jwt --issuer https://login.example.com --audience chronon --keys-url https://login.example.com/keys\n\
         chronon auth jwt --off")]
     Jwt(JwtArgs),
     /// Replace the tokens of the identity `admin` with a new one, through the requests port.
@@ -68,10 +70,13 @@ pub(crate) struct JwtArgs {
     #[arg(long, value_name = "TEXT", required_unless_present = "off")]
     audience: Option<String>,
     /// The issuer's public keys, as a JSON Web Key Set for RS256, ES256 or EdDSA.
-    #[arg(long, value_name = "FILE", required_unless_present = "off")]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["off", "keys_url"])]
     keys: Option<PathBuf>,
+    /// Instead of --keys, the issuer's `jwks_uri`. The nodes fetch the keys from it, and follow their rotation.
+    #[arg(long, value_name = "URL", conflicts_with = "keys", value_parser = NonEmptyStringValueParser::new())]
+    keys_url: Option<String>,
     /// Accept no JWTs any more.
-    #[arg(long, conflicts_with_all = ["issuer", "audience", "keys"])]
+    #[arg(long, conflicts_with_all = ["issuer", "audience", "keys", "keys_url"])]
     off: bool,
     #[command(flatten)]
     server: ServerArgs,
@@ -109,15 +114,22 @@ fn enable(server: &ServerArgs) -> anyhow::Result<Answer> {
 
 fn status(server: &ServerArgs) -> anyhow::Result<Answer> {
     let request = ext::DescribeAccessRequest {};
-    let ext::AccessDescription { enabled, caller, jwt_issuer } =
+    let ext::AccessDescription { enabled, caller, jwt_issuer, jwt_keys_url } =
         ask(server, request, |mut client, request| async move { client.describe(request).await })?;
     let jwt_issuer = Some(jwt_issuer).filter(|issuer| !issuer.is_empty());
+    let jwt_keys_url = Some(jwt_keys_url).filter(|url| !url.is_empty());
     let lines = [
         Some(if enabled { "access control is on" } else { OFF }.to_owned()),
         caller.as_ref().map(|caller| format!("you are {}", identity::line(caller))),
         jwt_issuer.as_ref().map(|issuer| format!("JWTs of {issuer} are accepted")),
+        jwt_keys_url.as_ref().map(|url| format!("their keys come from {url}")),
     ];
-    let json = json!({ "enabled": enabled, "caller": caller.as_ref().map(identity::json), "jwt_issuer": jwt_issuer });
+    let json = json!({
+        "enabled": enabled,
+        "caller": caller.as_ref().map(identity::json),
+        "jwt_issuer": jwt_issuer,
+        "jwt_keys_url": jwt_keys_url,
+    });
     Ok(Answer { text: rows(lines.into_iter().flatten()), json })
 }
 
@@ -126,8 +138,11 @@ fn jwt(args: &JwtArgs) -> anyhow::Result<Answer> {
         issuer: args.issuer.clone().unwrap_or_default(),
         audience: args.audience.clone().unwrap_or_default(),
         key_set: String::new(),
+        key_set_url: args.keys_url.clone().unwrap_or_default(),
     };
     if let Some(path) = &args.keys {
+        let is_url = path.starts_with("https:") || path.starts_with("http:");
+        anyhow::ensure!(!is_url || path.exists(), "--keys takes a file; give a URL with --keys-url");
         let read = File::open(path)
             .and_then(|file| file.take(KEY_SET_BYTES_MAX + 1).read_to_string(&mut request.key_set));
         let bytes = read.with_context(|| format!("cannot read {}", path.display()))? as u64;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::ask;
 use super::identity::RightsArgs;
-use crate::events::ServerArgs;
+use crate::events::{ServerArgs, block_on, connect, lists};
 use crate::output::{Answer, table};
 use crate::times::{fixed_span, span_ms};
 use chronon_wire::proto::ext;
@@ -75,10 +75,7 @@ pub(crate) fn token(TokenArgs { verb, server }: &TokenArgs) -> anyhow::Result<An
             Ok(shown_once("created", &created, &token))
         }
         TokenVerb::List => {
-            let request = ext::ListTokensRequest {};
-            let listed =
-                ask(server, request, |mut client, request| async move { client.list_tokens(request).await })?;
-            let mut tokens = listed.tokens;
+            let mut tokens = block_on(async { lists::tokens(&connect(server).await?).await })?;
             tokens.sort_by(|one, other| {
                 (&one.identity, one.created_ts).cmp(&(&other.identity, other.created_ts))
             });

@@ -1,6 +1,7 @@
-//! `chronon cluster backup` and `restore`: write topics to a file, and read them back.
+//! `chronon cluster backup` and `restore`: write topics to a file, verify it, and read them back.
 
 mod encryption;
+mod summary;
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, BufWriter, Read, Write};
@@ -14,9 +15,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::output::Answer;
-use crate::output::{counted, progress};
+use crate::output::{counted, progress, warn};
 use chronon_client::events::Events;
-use chronon_frontend::format::{Decoder, Encoder, FileError, Latest, Restoring, is_event};
+use chronon_frontend::format::{Contents, Decoder, Encoder, FileError, Latest, Restoring, is_event};
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::cluster_service_client::ClusterServiceClient;
 use chronon_wire::internal::ext::{BackupRecord, BackupRequest, RestoreResponse};
@@ -27,6 +28,9 @@ pub(crate) struct BackupArgs {
     /// The file to write. It appears only when complete, and only its owner can read it, because it
     /// holds the endpoints' secrets.
     file: PathBuf,
+    /// Write nothing: check the existing file without a cluster, and show what it holds.
+    #[arg(long, conflicts_with_all = ["topics", "backup_format"])]
+    verify: bool,
     /// Back up only this topic; may be repeated [default: all topics].
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
@@ -34,7 +38,8 @@ pub(crate) struct BackupArgs {
     /// delivery keys and the positions of schedules.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=2))]
     backup_format: u32,
-    /// Encrypt the backup with the key in this file, which `openssl rand -hex 32` makes.
+    /// Encrypt the backup with the key in this file, which `openssl rand -hex 32` makes. With --verify,
+    /// decrypt it.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     #[command(flatten)]
@@ -57,6 +62,9 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
+    if args.verify {
+        return verify(args);
+    }
     let partial = args.file.with_added_extension("partial");
     let (records, events) = write(&partial, args).inspect_err(|_| {
         // A partial backup is useless.
@@ -66,6 +74,23 @@ pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
         .with_context(|| format!("cannot rename {} to {}", partial.display(), args.file.display()))?;
     let text = format!("{} in {}", counted(events, "event"), args.file.display());
     Ok(Answer::line(text, json!({ "file": args.file, "events": events, "records": records })))
+}
+
+fn verify(args: &BackupArgs) -> anyhow::Result<Answer> {
+    let server = &args.server;
+    for (is_set, flag, variable) in [
+        (!server.server.is_empty(), "--server", "CHRONON_SERVER"),
+        (server.context.is_some(), "--context", "CHRONON_CONTEXT"),
+    ] {
+        if is_set && std::env::var_os(variable).is_none() {
+            warn(format_args!("--verify asks no cluster, so {flag} has no effect"));
+        }
+    }
+    let cannot = || format!("cannot verify {}", args.file.display());
+    let key = args.key_file.as_deref().map(Key::read).transpose()?;
+    let file = open(&args.file, key.as_ref()).with_context(cannot)?;
+    let contents = Contents::read(file).with_context(cannot)?;
+    Ok(summary::answer(&args.file, key.is_some(), &contents))
 }
 
 fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
@@ -195,7 +220,7 @@ fn open(path: &Path, key: Option<&Key>) -> anyhow::Result<Box<dyn Read>> {
     match (file.fill_buf()?.starts_with(encryption::MAGIC), key) {
         (false, None) => Ok(Box::new(file)),
         (false, Some(_)) => {
-            bail!("the file is not an encrypted backup; to restore a plain one, omit --key-file")
+            bail!("the file is not an encrypted backup; for a plain one, omit --key-file")
         }
         (true, None) => bail!("the backup is encrypted; give its key with --key-file"),
         (true, Some(key)) => {

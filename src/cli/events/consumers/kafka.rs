@@ -5,7 +5,7 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use tonic::transport::Channel;
 
-use crate::events::ANSWER_BYTES_MAX;
+use crate::events::{ANSWER_BYTES_MAX, lists};
 use crate::output::{Answer, counted, table};
 use chronon_client::events::{Events, EventsError};
 use chronon_wire::proto::ext;
@@ -47,9 +47,8 @@ pub(super) async fn run(events: &Events, verb: &KafkaVerb) -> anyhow::Result<Ans
 }
 
 async fn list(events: &Events) -> anyhow::Result<Answer> {
-    let ask = |channel, request| async move { client(channel).list(request).await };
     let mut details = Vec::new();
-    for group in events.call(ext::ListKafkaGroupsRequest {}, ask).await?.groups {
+    for group in lists::kafka_groups(events).await? {
         match describe(events, &group.name).await {
             // It was deleted after the listing.
             Err(EventsError::NotFound { .. }) => {}

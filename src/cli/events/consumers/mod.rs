@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::pairs::{self, pair};
-use super::{ServerArgs, block_on, connect};
+use super::{ServerArgs, block_on, connect, lists};
 use crate::output::Answer;
 use crate::output::{counted, table};
 use crate::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
@@ -168,14 +168,7 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
         let events = connect(&args.server).await?;
         match &args.verb {
             ConsumersVerb::List { topic } => {
-                let request = ext::ListGroupsRequest { topic: topic.clone().unwrap_or_default() };
-                let list = |channel, request| async move {
-                    GroupServiceClient::new(channel)
-                        .max_decoding_message_size(super::ANSWER_BYTES_MAX)
-                        .list_groups(request)
-                        .await
-                };
-                Ok(listed(&events.call(request, list).await?.groups))
+                Ok(listed(&lists::groups(&events, topic.as_deref().unwrap_or_default()).await?))
             }
             ConsumersVerb::Create { of, ordered, latest, max_deliver, ack_timeout, filters } => {
                 let mode = if *ordered { GroupMode::Ordered } else { GroupMode::Shared };

@@ -3,6 +3,7 @@
 use alloc::string::String;
 
 use super::error::{AccessError, IDENTITIES_MAX, TOKENS_MAX};
+use super::jwt::check_url;
 use super::{AccessState, Identity, JwtIssuer, Token, TokenId};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, Hash, Nanos, Timestamp, u64_of};
@@ -57,6 +58,16 @@ pub enum AccessCommand {
     SetJwtIssuer(Option<JwtIssuer>),
     /// Sets the [`Token::scram`] of a token. Does nothing for an unknown one.
     SetScramKeys(TokenId, Blob),
+    /// Sets an issuer whose keys the nodes fetch again. It needs schema 3.
+    FollowJwtKeys {
+        /// The issuer, with the keys that the URL has served.
+        issuer: JwtIssuer,
+        /// The URL of its key set.
+        url: String,
+        /// For a rotation, the issuer from before the fetch. The command then does nothing if the issuer or
+        /// the URL has changed since, so a slow fetch cannot undo an administrator's decision.
+        replaces: Option<JwtIssuer>,
+    },
 }
 
 /// The answer to an [`AccessCommand`]: the token that it has added or revoked, if any. An error is
@@ -127,6 +138,16 @@ impl AccessState {
             AccessCommand::SetJwtIssuer(issuer) => {
                 issuer.iter().try_for_each(JwtIssuer::check)?;
                 self.settings.jwt = issuer;
+                self.jwt_keys_url = None;
+            }
+            AccessCommand::FollowJwtKeys { issuer, url, replaces } => {
+                issuer.check()?;
+                check_url(&url)?;
+                if replaces.is_none() || (replaces == self.settings.jwt && self.jwt_keys_url() == Some(&url))
+                {
+                    self.settings.jwt = Some(issuer);
+                    self.jwt_keys_url = Some(url);
+                }
             }
         }
         Ok(None)

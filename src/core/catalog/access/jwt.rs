@@ -77,5 +77,13 @@ impl JwtIssuer {
     }
 }
 
+/// Bounds the URL of a key set. Each node judges its form before a fetch.
+pub(super) fn check_url(url: &str) -> Result<(), AccessError> {
+    if (1..=TEXT_BYTES_MAX).contains(&url.len()) {
+        return Ok(());
+    }
+    Err(AccessError::Invalid(format!("the URL of a key set must have 1 to {TEXT_BYTES_MAX} bytes")))
+}
+
 const TEXT_BYTES_MAX: usize = 512;
 const KEYS_MAX: usize = 16;

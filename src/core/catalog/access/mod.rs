@@ -35,6 +35,8 @@ pub use released::ACCESS_SCHEMA;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct AccessState {
     settings: Settings,
+    /// The source of the issuer's keys, unless an administrator has given them.
+    jwt_keys_url: Option<String>,
     identities: PersistentMap<String, Identity>,
     tokens: PersistentMap<TokenId, Token>,
     /// The most recently revoked tokens, each with the number of its revocation.
@@ -105,7 +107,7 @@ impl AccessPage {
         }
         self.rows.truncate(count);
         let after = self.rows.last().map(|Row(content)| match content {
-            Content::Settings(_) => Key::Settings,
+            Content::Settings(_) | Content::SettingsWithKeysUrl(..) => Key::Settings,
             Content::Identity(name, _) => Key::Identity(name.clone()),
             Content::Token(token) => Key::Token(TokenId::of(&token.hash)),
             Content::Revoked(id, _) => Key::Revoked(*id),
@@ -127,6 +129,7 @@ enum Content {
     Identity(String, Identity),
     Token(Token),
     Revoked(TokenId, u64),
+    SettingsWithKeysUrl(Settings, String),
 }
 
 /// The position of a [`Row`].
@@ -153,6 +156,11 @@ impl AccessState {
     /// Returns the issuer whose JWTs are accepted.
     pub fn jwt_issuer(&self) -> Option<&JwtIssuer> {
         self.settings.jwt.as_ref()
+    }
+
+    /// Returns the URL from which the nodes fetch the issuer's keys.
+    pub fn jwt_keys_url(&self) -> Option<&str> {
+        self.jwt_keys_url.as_deref()
     }
 
     /// Returns the identities by name.
@@ -201,8 +209,10 @@ impl AccessState {
             Some(Key::Token(id)) => (None, Some(Excluded(id)), Unbounded),
             Some(Key::Revoked(id)) => (None, None, Excluded(id)),
         };
-        let settings = (after.is_none() && self.revision() > 0)
-            .then(|| (Key::Settings, Content::Settings(self.settings.clone())));
+        let settings = (after.is_none() && self.revision() > 0).then(|| match self.jwt_keys_url.clone() {
+            None => (Key::Settings, Content::Settings(self.settings.clone())),
+            Some(url) => (Key::Settings, Content::SettingsWithKeysUrl(self.settings.clone(), url)),
+        });
         let identities = identities_from.into_iter().flat_map(|from| self.identities.range(from));
         let identities = identities.map(|(name, identity)| {
             (Key::Identity(name.clone()), Content::Identity(name.clone(), identity.clone()))
@@ -220,6 +230,10 @@ impl AccessState {
     pub(super) fn insert(&mut self, Row(content): Row) {
         match content {
             Content::Settings(settings) => self.settings = settings,
+            Content::SettingsWithKeysUrl(settings, url) => {
+                self.settings = settings;
+                self.jwt_keys_url = Some(url);
+            }
             Content::Identity(name, identity) => drop(self.identities.insert(name, identity)),
             Content::Token(token) => drop(self.tokens.insert(TokenId::of(&token.hash), token)),
             Content::Revoked(id, number) => _ = self.revoked.insert(id, number),

@@ -6,8 +6,8 @@ use alloc::{format, vec};
 
 use super::error::{IDENTITIES_MAX, TOKENS_MAX};
 use super::{
-    ADMIN, AccessAnswer, AccessCommand, AccessError, AccessQuery, AccessState, Action, Identity, Pattern,
-    Right, TokenId,
+    ADMIN, AccessAnswer, AccessCommand, AccessError, AccessQuery, AccessState, Action, Identity,
+    JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Right, TokenId,
 };
 use crate::catalog::{Catalog, CatalogError, CatalogState};
 use crate::events::TopicConfig;
@@ -175,4 +175,36 @@ fn schema_1_refuses_access_commands_and_keeps_its_snapshot() {
 
     Catalog.migrate(&mut state, Schema::FIRST, Catalog::SCHEMA);
     assert!(state.apply(&body, Timestamp::default()).is_ok() && state.access.is_enabled());
+}
+
+#[test]
+fn a_rotation_replaces_only_the_keys_that_preceded_its_fetch() {
+    let issuer = |byte: u8| JwtIssuer {
+        issuer: "i".into(),
+        audience: "a".into(),
+        keys: vec![JwtKey { id: String::new(), algorithm: JwtAlgorithm::EdDsa([byte; 32]) }],
+    };
+    let follow = |url: &str, old: Option<u8>, new: u8| AccessCommand::FollowJwtKeys {
+        issuer: issuer(new),
+        url: url.into(),
+        replaces: old.map(issuer),
+    };
+    let mut state = AccessState::default();
+    for (command, key, url) in [
+        (follow("u", None, 1), Some(1), Some("u")),
+        (follow("u", Some(1), 2), Some(2), Some("u")),
+        (follow("u", Some(1), 3), Some(2), Some("u")),
+        (follow("other", Some(2), 3), Some(2), Some("u")),
+        (AccessCommand::SetJwtIssuer(Some(issuer(2))), Some(2), None),
+        (follow("u", Some(2), 3), Some(2), None),
+        (AccessCommand::SetJwtIssuer(None), None, None),
+        (follow("u", Some(2), 3), None, None),
+    ] {
+        run(&mut state, command).unwrap();
+        assert_eq!(state.jwt_issuer(), key.map(issuer).as_ref());
+        assert_eq!(state.jwt_keys_url(), url);
+        let mut copy = AccessState::default();
+        copy.load(&state.page(&AccessQuery::default(), true));
+        assert_eq!(copy, state);
+    }
 }

@@ -24,9 +24,11 @@ impl Command {
         match self {
             Self::Topic(_) => None,
             Self::Change(_) => Some(Feature::TaggedForm),
+            Self::Access(AccessCommand::FollowJwtKeys { .. }) => Some(Feature::JwtKeysUrl),
             Self::Access(_) => Some(Feature::AccessControl),
             Self::Coordinator(_) => Some(Feature::Coordinator),
             Self::Layout(_) => Some(Feature::Layouts),
+            Self::Placement(PlacementCommand::Change { change, .. }) => Some(change.feature()),
             Self::Placement(_) => Some(Feature::Placement),
         }
     }

@@ -4,6 +4,7 @@ use chronon_core::catalog::Endpoint;
 use tonic::{Request, Response, Status};
 
 use super::{Api, given, pull, respond, status};
+use crate::grpc::pages::Pager;
 use crate::shared::convert;
 use crate::shared::settings::{read_endpoint, write_endpoint};
 use chronon_broker::api::internal::{EndpointState, ListEndpoints, RemoveEndpoint, Resolution, SetEndpoint};
@@ -61,9 +62,14 @@ impl EffectService for Api {
         &self,
         request: Request<ListEndpointsRequest>,
     ) -> Result<Response<ListEndpointsResponse>, Status> {
-        let states = self.ask(ListEndpoints { topic: given(request.into_inner().topic) }).await?;
-        let endpoints = states.iter().map(|state| self.state_message(state));
-        Ok(Response::new(ListEndpointsResponse { endpoints: endpoints.collect() }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let states = self.ask(ListEndpoints { topic: given(wanted.topic) }).await?;
+        let page = pager.cut(states.iter().map(|state| {
+            let key = (state.topic.clone(), state.endpoint.name.clone());
+            (key, self.state_message(state))
+        }));
+        Ok(Response::new(ListEndpointsResponse { endpoints: page.rows, next_page: page.next }))
     }
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<ClaimResponse>, Status> {

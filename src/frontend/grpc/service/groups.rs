@@ -7,6 +7,7 @@ use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::{Api, given, status};
+use crate::grpc::pages::Pager;
 use crate::shared::convert::signed;
 use crate::shared::settings::{group_mode, read_group};
 use chronon_broker::api::internal::{DescribeTopics, Fault, PartitionState, Refused};
@@ -46,8 +47,12 @@ impl ConsumerGroupService for Api {
         &self,
         request: Request<ListConsumerGroupsRequest>,
     ) -> Result<Response<ListConsumerGroupsResponse>, Status> {
-        let groups = self.groups_of(&request.into_inner().topic).await.map_err(|error| status(&error))?;
-        Ok(Response::new(ListConsumerGroupsResponse { groups }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let groups = self.groups_of(&wanted.topic).await.map_err(|error| status(&error))?;
+        let page =
+            pager.cut(groups.into_iter().map(|group| ((group.topic.clone(), group.group_id.clone()), group)));
+        Ok(Response::new(ListConsumerGroupsResponse { groups: page.rows, next_page: page.next }))
     }
 
     async fn rebalance_consumer_group(

@@ -4,6 +4,7 @@ use chronon_core::events::Rule;
 use tonic::{Request, Response, Status};
 
 use super::{Api, respond, status};
+use crate::grpc::pages::Pager;
 use crate::shared::settings::read_schedule;
 use crate::shared::timestamps::{check_event, check_millis, now_ms};
 use chronon_broker::api::internal::{
@@ -39,8 +40,12 @@ impl RecurringService for Api {
         &self,
         request: Request<ListRecurringRequest>,
     ) -> Result<Response<ScheduleDetails>, Status> {
-        let schedules = self.ask(ListSchedules { topic: request.into_inner().topic }).await?;
-        Ok(Response::new(ScheduleDetails { schedules: schedules.into_iter().map(to_detail).collect() }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let schedules = self.ask(ListSchedules { topic: wanted.topic }).await?;
+        let page =
+            pager.cut(schedules.into_iter().map(|schedule| (schedule.name.clone(), to_detail(schedule))));
+        Ok(Response::new(ScheduleDetails { schedules: page.rows, next_page: page.next }))
     }
 }
 

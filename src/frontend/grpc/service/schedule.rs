@@ -7,6 +7,7 @@ use tonic::{Request, Response, Status};
 use super::ids::named;
 use super::recurring::to_message;
 use super::{Api, respond, status};
+use crate::grpc::pages::Pager;
 use crate::shared::convert::{self, signed};
 use crate::shared::timestamps::{check_millis, now_ms};
 use chronon_broker::api::internal::{
@@ -51,10 +52,12 @@ impl ScheduleService for Api {
         &self,
         request: Request<ListRecurringRequest>,
     ) -> Result<Response<ListRecurringResponse>, Status> {
-        let schedules = self.ask(ListSchedules { topic: request.into_inner().topic }).await?;
-        Ok(Response::new(ListRecurringResponse {
-            schedules: schedules.into_iter().map(to_message).collect(),
-        }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let schedules = self.ask(ListSchedules { topic: wanted.topic }).await?;
+        let page =
+            pager.cut(schedules.into_iter().map(|schedule| (schedule.name.clone(), to_message(schedule))));
+        Ok(Response::new(ListRecurringResponse { schedules: page.rows, next_page: page.next }))
     }
 
     async fn pause_recurring(

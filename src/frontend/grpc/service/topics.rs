@@ -4,6 +4,7 @@ use chronon_core::events::TopicConfig;
 use tonic::{Request, Response, Status};
 
 use super::{Api, respond, status};
+use crate::grpc::pages::Pager;
 use crate::shared::convert::{signed, span};
 use crate::shared::settings::{read_limits, retain_age};
 use chronon_broker::api::internal::{
@@ -27,11 +28,13 @@ impl TopicService for Api {
 
     async fn list_topics(
         &self,
-        _request: Request<ListTopicsRequest>,
+        request: Request<ListTopicsRequest>,
     ) -> Result<Response<ListTopicsResponse>, Status> {
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
         let topics = self.ask(ListTopics).await?;
-        let topics = topics.iter().map(|topic| topic.name.clone()).collect();
-        Ok(Response::new(ListTopicsResponse { topics }))
+        let page = pager.cut(topics.iter().map(|topic| (topic.name.clone(), topic.name.clone())));
+        Ok(Response::new(ListTopicsResponse { topics: page.rows, next_page: page.next }))
     }
 
     async fn describe_topic(

@@ -6,6 +6,7 @@ use chronon_core::types::Blob;
 use tonic::{Request, Response, Status};
 
 use super::{Api, given, recurring, status};
+use crate::grpc::pages::Pager;
 use crate::shared::timestamps::{check_millis, now_ms};
 use crate::shared::{convert, settings};
 use chronon_broker::api::internal::{
@@ -55,9 +56,14 @@ impl WebhookService for Api {
         &self,
         request: Request<ext::ListEndpointsRequest>,
     ) -> Result<Response<ext::EndpointDetails>, Status> {
-        let states = self.ask(ListEndpoints { topic: given(request.into_inner().topic) }).await?;
-        let endpoints = states.iter().map(|state| detail(self.state_message(state), &state.endpoint));
-        Ok(Response::new(ext::EndpointDetails { endpoints: endpoints.collect() }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let states = self.ask(ListEndpoints { topic: given(wanted.topic) }).await?;
+        let page = pager.cut(states.iter().map(|state| {
+            let key = (state.topic.clone(), state.endpoint.name.clone());
+            (key, detail(self.state_message(state), &state.endpoint))
+        }));
+        Ok(Response::new(ext::EndpointDetails { endpoints: page.rows, next_page: page.next }))
     }
 }
 

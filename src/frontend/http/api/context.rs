@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::decode::json;
 use super::problem::Problem;
 use crate::shared::Gateway;
+use crate::shared::access::Permit;
 use crate::shared::trace_headers::TraceHeaders;
 use chronon_broker::api::internal::{Call, Credential, Refused};
 use chronon_server::broker::internal::{Caller, Held, Items, Pending};
@@ -32,6 +33,7 @@ struct Request {
     trace: TraceHeaders,
     has_body: bool,
     _open: watch::Receiver<()>,
+    _permit: Option<Permit>,
 }
 
 /// A part of a response, with the memory that it is charged until it has been written.
@@ -49,6 +51,7 @@ impl Context {
         headers: &HeaderMap,
         body: &[u8],
         open: watch::Receiver<()>,
+        permit: Option<Permit>,
     ) -> Self {
         // A copy, because a clone would keep the connection's read buffer.
         let last_event_id =
@@ -63,11 +66,16 @@ impl Context {
             trace: TraceHeaders::of(headers),
             has_body: !json::is_blank(body),
             _open: open,
+            _permit: permit,
         }))
     }
 
     pub(super) fn gateway(&self) -> &Gateway {
         &self.0.gateway
+    }
+
+    pub(super) fn credential(&self) -> Credential {
+        self.0.credential.clone()
     }
 
     /// Returns a parameter of the route's path.

@@ -2,7 +2,7 @@
 //! reply. `docs/clients/http.md` is its manual.
 //!
 //! ```text
-//! is it on? -> origin -> route -> drain state -> credential -> host -> body -> handler
+//! is it on? -> origin -> route -> drain state -> share and credential -> host -> body -> handler
 //! ```
 //!
 //! Every step before `body` decides by the request's head alone.
@@ -32,7 +32,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::shared::access::Peer;
+use crate::shared::access::{Peer, Port};
 use crate::shared::transactions::metadata;
 use crate::shared::{Gateway, Serving};
 use chronon_server::broker::Caller;
@@ -48,14 +48,15 @@ pub struct ApiOptions {
     is_always_on: bool,
     /// The host names that clients without a credential may use, beside `localhost` and addresses.
     hosts: Vec<String>,
+    /// True if `/metrics` and `/status` need a credential.
+    metrics_auth: bool,
 }
 
 /// The API of one node.
 pub(super) struct Api {
-    options: Option<ApiOptions>,
+    options: Option<(ApiOptions, Port)>,
     routes: Vec<Route>,
     document: OnceLock<Bytes>,
-    open_max: usize,
 }
 
 /// The other end of a connection.
@@ -69,7 +70,13 @@ pub(super) struct Client {
 impl ApiOptions {
     /// Returns the settings for the broker behind `serving`. `hosts` must be in lower case.
     pub fn new(serving: &Serving, is_always_on: bool, hosts: Vec<String>) -> Self {
-        Self { gateway: serving.gateway(), is_always_on, hosts }
+        Self { gateway: serving.gateway(), is_always_on, hosts, metrics_auth: false }
+    }
+
+    /// Makes `/metrics` and `/status` need the right to read all topics.
+    #[must_use]
+    pub fn with_metrics_auth(self, metrics_auth: bool) -> Self {
+        Self { metrics_auth, ..self }
     }
 }
 
@@ -85,17 +92,36 @@ impl Client {
 }
 
 impl Api {
-    /// Creates the API. It leaves a quarter of the port's connections to probes.
+    /// Creates the API of a port with this many connections.
     pub(super) fn new(options: Option<ApiOptions>, connections_max: usize) -> Self {
-        let open_max = connections_max - connections_max / 4;
-        Self { options, routes: routes::all(), document: OnceLock::new(), open_max }
+        let options = options.map(|options| {
+            let port = Port::http(
+                options.gateway.broker.clone(),
+                Arc::clone(&options.gateway.keys),
+                connections_max,
+            );
+            (options, port)
+        });
+        Self { options, routes: routes::all(), document: OnceLock::new() }
     }
 
     /// Returns true unless the node knows that the API is off. One that has just started does not
     /// know yet whether access control is on.
     pub(super) fn is_on(&self) -> bool {
         let is_on = |options: &ApiOptions| options.is_always_on || !options.gateway.broker.is_unrestricted();
-        self.options.as_ref().is_some_and(is_on)
+        self.options.as_ref().is_some_and(|(options, _)| is_on(options))
+    }
+
+    /// Returns the refusal of a request for `/metrics` or `/status`, or `None` to serve it.
+    pub(super) async fn monitor_refusal(&self, client: &Client, head: &Parts) -> Option<Response> {
+        let (_, port) = self.options.as_ref().filter(|(options, _)| options.metrics_auth)?;
+        let authorization = head.headers.get(header::AUTHORIZATION);
+        let admit = client.peer.admit_monitor(port, head.uri.path(), authorization);
+        match timeout(ANSWER_TIMEOUT, admit).await {
+            Ok(Ok(())) => None,
+            Ok(Err(refusal)) => Some(Problem::from(refusal).respond()),
+            Err(_) => Some(no_answer().respond()),
+        }
     }
 
     /// Answers any request that no probe's route has taken.
@@ -125,7 +151,8 @@ impl Api {
         if path != "/v1" && !path.starts_with("/v1/") {
             return Err(route::unknown(path));
         }
-        let options = self.options.as_ref().ok_or_else(|| Problem::new(Code::ApiDisabled, NO_BROKER))?;
+        let (options, port) =
+            self.options.as_ref().ok_or_else(|| Problem::new(Code::ApiDisabled, NO_BROKER))?;
         let (gateway, broker) = (&options.gateway, &options.gateway.broker);
         if broker.is_unrestricted() {
             options.check_without_credential(client, head)?;
@@ -137,15 +164,10 @@ impl Api {
         if let Some(why) = rejection {
             return Err(Problem::new(Code::Unavailable, why));
         }
-        if gateway.http_calls.receiver_count() >= self.open_max {
-            let max = self.open_max;
-            let why =
-                format!("this node has reached its limit of {max} open HTTP requests; retry on another node");
-            return Err(Problem::new(Code::Overloaded, why));
-        }
         let open = gateway.http_calls.subscribe();
-        let admit = client.peer.admit(broker, route.name, head.headers.get(header::AUTHORIZATION));
-        let credential = timeout(ANSWER_TIMEOUT, admit).await.map_err(|_| no_answer())??;
+        let admit =
+            client.peer.admit(port, route.name, route.stay(), head.headers.get(header::AUTHORIZATION));
+        let (credential, permit) = timeout(ANSWER_TIMEOUT, admit).await.map_err(|_| no_answer())??;
         // A node that has just started may have learned only now that it needs no credential.
         if broker.is_unrestricted() {
             options.check_without_credential(client, head)?;
@@ -154,8 +176,15 @@ impl Api {
         // The decoded request lives until the handler answers, and so does its charge.
         let charge = gateway.requests.open();
         let body = body::read(&head.headers, body, route, &charge).await?;
-        let cx =
-            Context::new(Arc::clone(gateway), (credential, caller), parameters, &head.headers, &body, open);
+        let cx = Context::new(
+            Arc::clone(gateway),
+            (credential, caller),
+            parameters,
+            &head.headers,
+            &body,
+            open,
+            permit,
+        );
         let answer = route.start(cx, head.uri.query().unwrap_or_default(), body)?;
         if route.is_job {
             answer.await

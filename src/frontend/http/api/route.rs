@@ -13,6 +13,7 @@ use super::context::{Context, Parameters};
 use super::decode::{json, path, query};
 use super::problem::{Code, Problem};
 use super::reply::{Reply, Schemas};
+use crate::shared::access::Stay;
 use chronon_broker::drain::CallClass;
 
 /// One operation of the API.
@@ -130,6 +131,11 @@ impl Route {
 
     pub(super) fn job(self) -> Self {
         Self { is_job: true, ..self }
+    }
+
+    pub(super) fn stay(&self) -> Stay {
+        let waits = ["/claim", "/tail", "/replay", "/watch"].iter().any(|end| self.name.ends_with(end));
+        if waits { Stay::Waiting } else { Stay::Brief }
     }
 
     pub(super) fn method_and_path(&self) -> (&'static str, &'static str) {

@@ -13,11 +13,19 @@ use serde_json::Value;
 
 use chronon_broker::api::internal::Claims;
 
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum JwtError {
+    #[error("no key of the cluster's key set has signed the JWT")]
+    UnknownKey,
+    #[error("{0}")]
+    Invalid(&'static str),
+}
+
 /// Returns the claims of a token that `trusted` has issued. An error quotes nothing of the token.
-pub(super) fn verify(token: &str, trusted: &JwtIssuer) -> Result<Claims, &'static str> {
-    let header = header_of(token).ok_or(MALFORMED)?;
+pub(super) fn verify(token: &str, trusted: &JwtIssuer) -> Result<Claims, JwtError> {
+    let header = header_of(token).ok_or(JwtError::Invalid(MALFORMED))?;
     if header.get("crit").is_some() {
-        return Err("the JWT has a `crit` header, and no extension is supported");
+        return Err(JwtError::Invalid("the JWT has a `crit` header, and no extension is supported"));
     }
     let wanted: Option<Algorithm> = header["alg"].as_str().and_then(|name| name.parse().ok());
     for key in &trusted.keys {
@@ -27,18 +35,18 @@ pub(super) fn verify(token: &str, trusted: &JwtIssuer) -> Result<Claims, &'stati
             continue;
         }
         let error = match jsonwebtoken::decode(token, &public_key, &validation(algorithm, trusted)) {
-            Ok(decoded) => return claims(&decoded.claims, key, trusted),
+            Ok(decoded) => return claims(&decoded.claims, key, trusted).map_err(JwtError::Invalid),
             Err(error) => error,
         };
         // The library's own texts may quote the token.
-        return Err(match error.kind() {
+        return Err(JwtError::Invalid(match error.kind() {
             ErrorKind::InvalidSignature => continue,
             ErrorKind::InvalidIssuer => OTHER_ISSUER,
             ErrorKind::InvalidAudience | ErrorKind::MissingRequiredClaim(_) => OTHER_AUDIENCE,
             _ => MALFORMED,
-        });
+        }));
     }
-    Err("no key of the cluster's key set has signed the JWT")
+    Err(JwtError::UnknownKey)
 }
 
 /// The library's header drops `crit`.

@@ -10,7 +10,7 @@ use serde_json::Value;
 /// The signature keys of a set.
 #[derive(Debug, Default)]
 pub struct KeySet {
-    usable: Vec<JwtKey>,
+    pub(super) usable: Vec<JwtKey>,
     /// The reason for each key that cannot be used. RFC 7517, 5 has a reader skip those.
     pub skipped: Vec<String>,
 }
@@ -88,4 +88,4 @@ fn read_key(key: &Value) -> Result<JwtKey, String> {
 }
 
 const UNSUPPORTED: &str = "is not for RS256, ES256 or EdDSA with Ed25519";
-const KEY_SET_BYTES_MAX: usize = 64 << 10;
+pub(super) const KEY_SET_BYTES_MAX: usize = 64 << 10;

@@ -1,22 +1,30 @@
 //! Turns the `authorization` header or the client certificate of a request into a credential, and has
-//! the broker check it before the request's body is read. The broker decides everything.
+//! the broker check it before the request's body is read. The broker decides all rights.
 
 mod certificate;
 mod jwt;
 mod key_set;
+mod monitor;
+mod rotation;
 pub(crate) mod scram;
+mod shares;
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use axum::http::HeaderValue;
+use chronon_core::catalog::access::JwtIssuer;
 use chronon_core::types::Hash;
 
 pub use certificate::CertificateNames;
 use chronon_broker::api::internal::{Authorize, Credential, GetJwtIssuer, Refused};
 use chronon_server::broker::internal::{BrokerHandle, Connection};
 use chronon_wire::limits::TOKEN_BYTES_MAX;
+use jwt::JwtError;
 pub use key_set::KeySet;
 pub(crate) use key_set::read_key_set;
+pub(crate) use rotation::KeyFetcher;
+pub(crate) use shares::Stay;
+use shares::{Holder, Resource, Shares, Slot};
 
 tokio::task_local! {
     /// The credential of the request that the current task is answering.
@@ -30,6 +38,41 @@ pub(crate) struct Peer {
     connection: OnceLock<Connection>,
     /// The hash and the claims of its last valid JWT.
     last_jwt: Mutex<Option<(Hash, Credential)>>,
+    /// The connection counts once for each holder who has requests open on it.
+    slots: Mutex<Vec<Weak<Slot>>>,
+}
+
+/// The entrance of the HTTP or the gRPC port.
+#[derive(Debug)]
+pub(crate) struct Port {
+    pub broker: BrokerHandle,
+    keys: Arc<KeyFetcher>,
+    connections: Arc<Shares>,
+    /// `None` if a connection has one request at a time.
+    calls: Option<Arc<Shares>>,
+}
+
+/// An open request's part of its port, returned on drop.
+#[derive(Debug)]
+pub(crate) struct Permit {
+    _connection: Arc<Slot>,
+    _call: Option<Slot>,
+}
+
+impl Port {
+    pub(crate) fn http(broker: BrokerHandle, keys: Arc<KeyFetcher>, connections_max: usize) -> Self {
+        Self { broker, keys, connections: Shares::new(Resource::HttpRequests, connections_max), calls: None }
+    }
+
+    pub(crate) fn grpc(
+        broker: BrokerHandle,
+        keys: Arc<KeyFetcher>,
+        connections_max: usize,
+        calls_max: usize,
+    ) -> Self {
+        let connections = Shares::new(Resource::GrpcConnections, connections_max);
+        Self { broker, keys, connections, calls: Some(Shares::new(Resource::GrpcCalls, calls_max)) }
+    }
 }
 
 impl Peer {
@@ -39,68 +82,129 @@ impl Peer {
             certificate: CertificateNames::of(certificate),
             connection: OnceLock::new(),
             last_jwt: Mutex::default(),
+            slots: Mutex::default(),
         }
     }
 
-    /// Returns the credential of a request to `path`, unless the broker refuses it. A header takes
-    /// precedence over the certificate.
+    /// Returns the credential of a request to `path`, unless the broker refuses it or its holder's share is
+    /// used up. A header takes precedence over the certificate.
     pub(crate) async fn admit(
         &self,
-        broker: &BrokerHandle,
+        port: &Port,
         path: &str,
+        stay: Stay,
         authorization: Option<&HeaderValue>,
-    ) -> Result<Credential, Refused> {
+    ) -> Result<(Credential, Option<Permit>), Refused> {
+        let broker = &port.broker;
         let is_checked = !broker.is_unrestricted();
-        let credential = match authorization.map(bearer) {
+        let mut credential = self.credential_of(broker, authorization, is_checked);
+        // The permit comes before any wait, or requests that wait for their check could fill the port.
+        let presumed = Holder::of(&broker.access(), &credential);
+        let mut permit = self.permit(port, &presumed, stay)?;
+        if !is_checked {
+            return Ok((credential, permit));
+        }
+        if credential == Credential::Unverified
+            && let Some(token) = authorization.and_then(bearer)
+        {
+            credential = self.verify_with_new_keys(broker, &port.keys, token).await?;
+        }
+        let authorize = Authorize {
+            method: path.chars().take(METHOD_CHARS_MAX).collect(),
+            connection: self.connection.get_or_init(|| broker.connection()).id(),
+            shows_cluster: SHOWING_CLUSTER.contains(&path),
+        };
+        let credential = self.certificate.authorize(broker, credential, authorize).await?;
+        let holder = Holder::of(&broker.access(), &credential);
+        if holder != presumed {
+            drop(permit);
+            permit = self.permit(port, &holder, stay)?;
+        }
+        Ok((credential, permit))
+    }
+
+    fn credential_of(
+        &self,
+        broker: &BrokerHandle,
+        authorization: Option<&HeaderValue>,
+        is_checked: bool,
+    ) -> Credential {
+        match authorization.map(bearer) {
             None => self.certificate.credential(),
             Some(None) => {
                 rejected("the authorization header must be `Bearer`, a space, and a token of at most 32 KiB")
             }
-            Some(Some(token)) => self.of_token(broker, token, is_checked).await?,
-        };
-        if is_checked {
-            let authorize = Authorize {
-                method: path.chars().take(METHOD_CHARS_MAX).collect(),
-                connection: self.connection.get_or_init(|| broker.connection()).id(),
-                shows_cluster: SHOWING_CLUSTER.contains(&path),
-            };
-            return self.certificate.authorize(broker, credential, authorize).await;
+            Some(Some(token)) => self.of_token(broker, token, is_checked),
         }
-        Ok(credential)
     }
 
-    /// Returns the credential of an API token or a JWT.
-    pub(crate) async fn of_token(
+    /// Returns `None` on a gRPC port without access control, which has nothing to divide.
+    fn permit(&self, port: &Port, holder: &Holder, stay: Stay) -> Result<Option<Permit>, Refused> {
+        let call = match &port.calls {
+            Some(_) if *holder == Holder::Anybody => return Ok(None),
+            Some(calls) => Some(calls.take(holder, stay)?),
+            None => None,
+        };
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.retain(|slot| slot.strong_count() > 0);
+        let connection = match slots.iter().filter_map(Weak::upgrade).find(|slot| slot.holder == *holder) {
+            Some(slot) => slot,
+            None => {
+                let slot = Arc::new(port.connections.take(holder, stay)?);
+                slots.push(Arc::downgrade(&slot));
+                slot
+            }
+        };
+        Ok(Some(Permit { _connection: connection, _call: call }))
+    }
+
+    /// Returns the credential of an API token or a JWT. A JWT whose key the node lacks stays unverified.
+    pub(crate) fn of_token(&self, broker: &BrokerHandle, token: &str, is_checked: bool) -> Credential {
+        if !token.contains('.') {
+            return Credential::Token(Hash::of(token.as_bytes()));
+        }
+        let state = broker.access();
+        let Some(issuer) = state.jwt_issuer().filter(|_| is_checked) else { return Credential::Unverified };
+        match self.verify(token, issuer) {
+            Ok(credential) => credential,
+            Err(JwtError::UnknownKey) => Credential::Unverified,
+            Err(JwtError::Invalid(why)) => rejected(why),
+        }
+    }
+
+    /// Judges a JWT that [`Self::of_token`] has left unverified.
+    pub(crate) async fn verify_with_new_keys(
         &self,
         broker: &BrokerHandle,
+        keys: &KeyFetcher,
         token: &str,
-        is_checked: bool,
     ) -> Result<Credential, Refused> {
-        if !token.contains('.') {
-            Ok(Credential::Token(Hash::of(token.as_bytes())))
-        } else if is_checked {
-            self.verify(broker, token).await
-        } else {
-            Ok(Credential::Unverified)
-        }
-    }
-
-    /// Verifies the signature of a JWT, once for each connection.
-    async fn verify(&self, broker: &BrokerHandle, token: &str) -> Result<Credential, Refused> {
-        let hash = Hash::of(token.as_bytes());
-        let last = || self.last_jwt.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, credential)) = last().as_ref().filter(|(known, _)| *known == hash) {
-            return Ok(credential.clone());
-        }
+        // A node that has just started reads the access state first.
         let Some(issuer) = broker.begin(Credential::None, None, GetJwtIssuer).reply().await? else {
             return Ok(rejected(
                 "the token looks like a JWT, and this cluster accepts none; see `chronon auth jwt`",
             ));
         };
-        Ok(match jwt::verify(token, &issuer) {
-            Ok(claims) => last().insert((hash, Credential::Jwt(Arc::new(claims)))).1.clone(),
-            Err(why) => rejected(why),
-        })
+        let mut verdict = self.verify(token, &issuer);
+        if let Err(JwtError::UnknownKey) = verdict {
+            keys.look_for_new_keys().await;
+            if let Some(rotated) = broker.access().jwt_issuer().filter(|current| **current != issuer) {
+                verdict = self.verify(token, rotated);
+            }
+        }
+        Ok(verdict.unwrap_or_else(|error| rejected(&error.to_string())))
+    }
+
+    /// Verifies the signature of a JWT, once for each connection.
+    fn verify(&self, token: &str, issuer: &JwtIssuer) -> Result<Credential, JwtError> {
+        let hash = Hash::of(token.as_bytes());
+        let mut last = self.last_jwt.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, credential)) = last.as_ref().filter(|(known, _)| *known == hash) {
+            return Ok(credential.clone());
+        }
+        let credential = Credential::Jwt(Arc::new(jwt::verify(token, issuer)?));
+        *last = Some((hash, credential.clone()));
+        Ok(credential)
     }
 }
 
@@ -119,7 +223,9 @@ fn rejected(why: &str) -> Credential {
 }
 
 /// The methods that show the state of the cluster or of this node. Some never call the broker.
-const SHOWING_CLUSTER: [&str; 4] = [
+const SHOWING_CLUSTER: [&str; 6] = [
+    "/metrics",
+    "/status",
     "/cronos_db.PartitionService/GetWALStatus",
     "/cronos_db.RaftService/Status",
     "/cronos_db.ext.v1.ClusterService/Status",

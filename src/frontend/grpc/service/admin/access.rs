@@ -4,12 +4,13 @@ use chronon_core::catalog::access::{Action, Identity, JwtIssuer, Pattern, Quota,
 use chronon_core::types::{Hash, Timestamp};
 use tonic::{Request, Response, Status};
 
+use crate::grpc::pages::Pager;
 use crate::grpc::service::{Api, given, respond};
 use crate::shared::access::{read_key_set, scram};
 use crate::shared::convert::{signed, span};
 use chronon_broker::api::internal::{
-    CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, ListIdentities, ListTokens,
-    RevokeToken, SetIdentity, SetJwtIssuer,
+    CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, KeySource, ListIdentities,
+    ListTokens, RevokeToken, SetIdentity, SetJwtIssuer,
 };
 use chronon_wire::internal::ext::access_service_server::AccessService;
 use chronon_wire::internal::ext::{self, AccessChanged, TokenInfo};
@@ -40,6 +41,7 @@ impl AccessService for Api {
     ) -> Result<Response<ext::AccessDescription>, Status> {
         let described = self.ask(DescribeAccess).await?;
         Ok(Response::new(ext::AccessDescription {
+            jwt_keys_url: self.0.keys.url_for(&described).unwrap_or_default(),
             enabled: described.is_enabled,
             caller: described.caller.map(write_identity),
             jwt_issuer: described.jwt_issuer.unwrap_or_default(),
@@ -85,10 +87,13 @@ impl AccessService for Api {
 
     async fn list_tokens(
         &self,
-        _request: Request<ext::ListTokensRequest>,
+        request: Request<ext::ListTokensRequest>,
     ) -> Result<Response<ext::ListTokensResponse>, Status> {
-        let tokens = self.ask(ListTokens).await?.into_iter().map(token_info).collect();
-        Ok(Response::new(ext::ListTokensResponse { tokens }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let tokens = self.ask(ListTokens).await?.into_iter().map(token_info);
+        let page = pager.cut(tokens.map(|token| (token.id.clone(), token)));
+        Ok(Response::new(ext::ListTokensResponse { tokens: page.rows, next_page: page.next }))
     }
 
     async fn revoke_token(
@@ -105,13 +110,20 @@ impl AccessService for Api {
         &self,
         request: Request<ext::SetJwtIssuerRequest>,
     ) -> Result<Response<AccessChanged>, Status> {
-        let wanted =
-            Some(request.into_inner()).filter(|wanted| *wanted != ext::SetJwtIssuerRequest::default());
-        let issuer = wanted.map(|ext::SetJwtIssuerRequest { issuer, audience, key_set }| {
-            read_key_set(&key_set).map(|keys| JwtIssuer { issuer, audience, keys })
-        });
-        let issuer = issuer.transpose().map_err(Status::invalid_argument)?;
-        respond(self.call(SetJwtIssuer { issuer }).await.map(|()| AccessChanged {}))
+        let is_off = *request.get_ref() == ext::SetJwtIssuerRequest::default();
+        let ext::SetJwtIssuerRequest { issuer, audience, key_set, key_set_url } = request.into_inner();
+        let changed = if is_off {
+            self.call(SetJwtIssuer { issuer: None, source: KeySource::Given }).await
+        } else if key_set_url.is_empty() {
+            let keys = read_key_set(&key_set).map_err(Status::invalid_argument)?;
+            let issuer = Some(JwtIssuer { issuer, audience, keys });
+            self.call(SetJwtIssuer { issuer, source: KeySource::Given }).await
+        } else if key_set.is_empty() {
+            self.0.keys.trust(self.credential(), issuer, audience, &key_set_url).await
+        } else {
+            return Err(Status::invalid_argument("give either key_set or key_set_url"));
+        };
+        respond(changed.map(|()| AccessChanged {}))
     }
 }
 

@@ -3,6 +3,7 @@
 use chronon_core::coordinator::CoordinatorError;
 use tonic::{Request, Response, Status};
 
+use crate::grpc::pages::Pager;
 use crate::grpc::service::{Api, respond};
 use crate::shared::kafka_groups::{detail, outline, unknown};
 use chronon_broker::api::internal::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
@@ -13,10 +14,13 @@ use chronon_wire::internal::ext::kafka_group_service_server::KafkaGroupService;
 impl KafkaGroupService for Api {
     async fn list(
         &self,
-        _: Request<ext::ListKafkaGroupsRequest>,
+        request: Request<ext::ListKafkaGroupsRequest>,
     ) -> Result<Response<ext::KafkaGroups>, Status> {
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
         let groups = self.ask(ListKafkaGroups).await?;
-        Ok(Response::new(ext::KafkaGroups { groups: groups.into_iter().map(outline).collect() }))
+        let page = pager.cut(groups.into_iter().map(|group| (group.name.clone(), outline(group))));
+        Ok(Response::new(ext::KafkaGroups { groups: page.rows, next_page: page.next }))
     }
 
     async fn describe(

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chronon_core::events::{GroupChange, GroupOptions, GroupView, Start};
 use tonic::{Request, Response, Status};
 
+use crate::grpc::pages::Pager;
 use crate::grpc::service::{Api, given, respond, status};
 use crate::shared::convert::{at_ms, signed, span, span_ms};
 use crate::shared::settings::{group_mode, read_group};
@@ -45,10 +46,13 @@ impl GroupService for Api {
         &self,
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
-        let topics = self.ask(DescribeTopics { topic: given(request.into_inner().topic) }).await?;
-        Ok(Response::new(ListGroupsResponse {
-            groups: topics.iter().flat_map(|topic| infos(topic).into_values()).collect(),
-        }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let topics = self.ask(DescribeTopics { topic: given(wanted.topic) }).await?;
+        let groups = topics.iter().flat_map(|topic| infos(topic).into_values());
+        let page =
+            pager.cut(groups.map(|group| ((group.topic.clone(), group.consumer_group.clone()), group)));
+        Ok(Response::new(ListGroupsResponse { groups: page.rows, next_page: page.next }))
     }
 
     async fn pause_group(&self, request: Request<GroupRequest>) -> Result<Response<GroupInfo>, Status> {

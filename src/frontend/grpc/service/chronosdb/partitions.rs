@@ -4,6 +4,7 @@ use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::types::Nanos;
 use tonic::{Request, Response, Status};
 
+use crate::grpc::pages::Pager;
 use crate::grpc::service::{Api, given, status};
 use crate::shared::convert::signed;
 use crate::shared::timestamps::unix_ms;
@@ -31,10 +32,12 @@ impl PartitionService for Api {
         &self,
         request: Request<ListPartitionsRequest>,
     ) -> Result<Response<ListPartitionsResponse>, Status> {
-        let call =
-            given(request.into_inner().topic).map_or(DescribePartitions::All, DescribePartitions::Topic);
-        let partitions = self.ask(call).await?.iter().map(|state| self.info(state)).collect();
-        Ok(Response::new(ListPartitionsResponse { partitions }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let call = given(wanted.topic).map_or(DescribePartitions::All, DescribePartitions::Topic);
+        let states = self.ask(call).await?;
+        let page = pager.cut(states.iter().map(|state| (state.selected.id, self.info(state))));
+        Ok(Response::new(ListPartitionsResponse { partitions: page.rows, next_page: page.next }))
     }
 
     async fn get_scheduler_status(

@@ -7,6 +7,7 @@ use chronon_core::events::Published;
 use chronon_core::model::Rejection;
 use tonic::{Request, Response, Status};
 
+use crate::grpc::pages::Pager;
 use crate::grpc::service::{Api, status};
 use crate::shared::convert;
 use crate::shared::timestamps::now_ms;
@@ -38,13 +39,16 @@ impl TransactService for Api {
 
     async fn list_prepared(
         &self,
-        _: Request<ListPreparedRequest>,
+        request: Request<ListPreparedRequest>,
     ) -> Result<Response<PreparedTransactions>, Status> {
-        let transactions = self.ask(ListPrepared).await?.into_iter().map(|prepared| PreparedTransaction {
-            transaction_id: prepared.id,
-            owner: prepared.owner.unwrap_or_default(),
-        });
-        Ok(Response::new(PreparedTransactions { transactions: transactions.collect() }))
+        let (metadata, _, wanted) = request.into_parts();
+        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let transactions = self.ask(ListPrepared).await?;
+        let page = pager.cut(transactions.into_iter().map(|prepared| {
+            let owner = prepared.owner.unwrap_or_default();
+            (prepared.number, PreparedTransaction { transaction_id: prepared.id, owner })
+        }));
+        Ok(Response::new(PreparedTransactions { transactions: page.rows, next_page: page.next }))
     }
 }
 

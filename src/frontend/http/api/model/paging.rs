@@ -1,10 +1,12 @@
 //! The parameters of a list that has pages.
 
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::content::Encoding;
 use crate::http::api::problem::Problem;
+use crate::shared::pages::{ROWS_MAX, Window};
 
 /// The query of a list of events.
 #[derive(Deserialize, ToSchema)]
@@ -16,6 +18,32 @@ pub(crate) struct PageQuery {
     /// The `next_page` of the previous response.
     pub page: Option<String>,
     pub encoding: Option<Encoding>,
+}
+
+/// The query of a list that is whole by default.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ListQuery {
+    /// The most rows. The default is all.
+    #[schema(minimum = 1, maximum = 1000)]
+    limit: Option<u32>,
+    /// The `next_page` of the previous response.
+    page: Option<String>,
+}
+
+impl ListQuery {
+    /// Returns the rows of the page, and the token of the next. `key` must differ between all rows.
+    pub(crate) fn cut<K: Ord + Serialize + DeserializeOwned, T>(
+        self,
+        rows: impl IntoIterator<Item = T>,
+        key: impl Fn(&T) -> K,
+    ) -> Result<(Vec<T>, Option<String>), Problem> {
+        let rows_max = if self.limit.is_some() { limit(self.limit)? as usize } else { usize::MAX };
+        let window = Window::new(&self.page.unwrap_or_default(), rows_max, usize::MAX);
+        let window = window.map_err(|error| Problem::invalid("page", error))?;
+        let page = window.cut(rows.into_iter().map(|row| (key(&row), row)), |_| 0);
+        Ok((page.rows, next_page(page.next)))
+    }
 }
 
 /// Checks the number of rows that a request asks for.
@@ -32,4 +60,3 @@ pub(crate) fn next_page(token: String) -> Option<String> {
 }
 
 const ROWS_DEFAULT: u32 = 100;
-const ROWS_MAX: u32 = 1000;

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use crate::http::api::context::Context;
 use crate::http::api::model::content::{Raw, random};
 use crate::http::api::model::numbers::{Count, Uint64};
-use crate::http::api::model::paging::next_page;
+use crate::http::api::model::paging::{ListQuery, next_page};
 use crate::http::api::model::times::{DateTime, Span, long};
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::{Created, Json};
@@ -19,8 +19,8 @@ use crate::shared::access::read_key_set;
 use crate::shared::access::scram;
 use crate::shared::timestamps::unix_ms;
 use chronon_broker::api::internal::{
-    CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, ListIdentities, ListTokens,
-    RevokeToken, SetIdentity, SetJwtIssuer,
+    CreateToken, DeleteIdentity, DescribeAccess, DisableAccess, EnableAccess, KeySource, ListIdentities,
+    ListTokens, RevokeToken, SetIdentity, SetJwtIssuer,
 };
 use chronon_wire::proto::{TOKEN_DIGITS, TOKEN_PREFIX};
 
@@ -64,6 +64,8 @@ struct Me {
     identity: Option<Identity>,
     /// The issuer whose JWTs are accepted.
     jwt_issuer: Option<String>,
+    /// The URL of that issuer's keys, if it has one. Only administrators see it.
+    jwt_keys_url: Option<String>,
     /// True on a node that was started with `--dev`, whose clock can be advanced.
     dev: bool,
     /// True if the first use of a topic creates it.
@@ -172,6 +174,7 @@ struct Token {
 #[derive(Serialize, ToSchema)]
 struct TokenList {
     tokens: Vec<Token>,
+    next_page: Option<String>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -180,13 +183,16 @@ struct JwtInput {
     issuer: String,
     audience: String,
     /// The issuer's JSON Web Key Set.
-    #[schema(value_type = Object)]
-    jwks: Raw,
+    #[schema(value_type = Object, required = false)]
+    jwks: Option<Raw>,
+    /// Instead of `jwks`, the URL from which the nodes fetch it, now and after each rotation.
+    jwks_url: Option<String>,
 }
 
 async fn me(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Me>, Problem> {
     let (access, config) = (cx.call(DescribeAccess).await?, &cx.gateway().config);
     Ok(Json(Me {
+        jwt_keys_url: cx.gateway().keys.url_for(&access),
         auth_enabled: access.is_enabled,
         identity: access.caller.map(Identity::of),
         jwt_issuer: access.jwt_issuer,
@@ -212,14 +218,23 @@ async fn disable(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
 async fn set_jwt(
     cx: Context,
     _: Nothing,
-    JwtInput { issuer, audience, jwks }: JwtInput,
+    JwtInput { issuer, audience, jwks, jwks_url }: JwtInput,
 ) -> Result<(), Problem> {
-    let keys = read_key_set(jwks.get()).map_err(|why| Problem::invalid("jwks", why))?;
-    Ok(cx.call(SetJwtIssuer { issuer: Some(JwtIssuer { issuer, audience, keys }) }).await?)
+    match (jwks, jwks_url) {
+        (Some(jwks), None) => {
+            let keys = read_key_set(jwks.get()).map_err(|why| Problem::invalid("jwks", why))?;
+            let issuer = Some(JwtIssuer { issuer, audience, keys });
+            Ok(cx.call(SetJwtIssuer { issuer, source: KeySource::Given }).await?)
+        }
+        (None, Some(url)) => Ok(cx.gateway().keys.trust(cx.credential(), issuer, audience, &url).await?),
+        (None, None) | (Some(_), Some(_)) => {
+            Err(Problem::invalid("jwks", "give either `jwks` or `jwks_url`"))
+        }
+    }
 }
 
 async fn delete_jwt(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
-    Ok(cx.call(SetJwtIssuer { issuer: None }).await?)
+    Ok(cx.call(SetJwtIssuer { issuer: None, source: KeySource::Given }).await?)
 }
 
 async fn list_identities(
@@ -242,8 +257,10 @@ async fn delete_identity(cx: Context, _: Nothing, _: Nothing) -> Result<(), Prob
     Ok(cx.call(DeleteIdentity { name: cx.path("name") }).await?)
 }
 
-async fn list_tokens(cx: Context, _: Nothing, _: Nothing) -> Result<Json<TokenList>, Problem> {
-    Ok(Json(TokenList { tokens: cx.call(ListTokens).await?.into_iter().map(Token::of).collect() }))
+async fn list_tokens(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<TokenList>, Problem> {
+    let all = cx.call(ListTokens).await?;
+    let (tokens, next_page) = query.cut(all.into_iter().map(Token::of), |token| token.id.clone())?;
+    Ok(Json(TokenList { tokens, next_page }))
 }
 
 async fn create_token(cx: Context, _: Nothing, input: TokenInput) -> Result<Created<Token>, Problem> {

@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::{Count, Uint64};
+use crate::http::api::model::paging::ListQuery;
 use crate::http::api::model::times::{Span, short, span_text};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
@@ -126,14 +127,21 @@ enum BreakerState {
 #[derive(Serialize, ToSchema)]
 struct EndpointList {
     endpoints: Vec<Endpoint>,
+    next_page: Option<String>,
 }
 
-async fn list_all(cx: Context, _: Nothing, _: Nothing) -> Result<Json<EndpointList>, Problem> {
-    Ok(Json(EndpointList { endpoints: endpoints(&cx, None).await? }))
+async fn list_all(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<EndpointList>, Problem> {
+    let all = endpoints(&cx, None).await?;
+    let (endpoints, next_page) =
+        query.cut(all, |endpoint| (endpoint.topic.clone(), endpoint.name.clone()))?;
+    Ok(Json(EndpointList { endpoints, next_page }))
 }
 
-async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<EndpointList>, Problem> {
-    Ok(Json(EndpointList { endpoints: endpoints(&cx, Some(cx.topic())).await? }))
+async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<EndpointList>, Problem> {
+    let all = endpoints(&cx, Some(cx.topic())).await?;
+    let (endpoints, next_page) =
+        query.cut(all, |endpoint| (endpoint.topic.clone(), endpoint.name.clone()))?;
+    Ok(Json(EndpointList { endpoints, next_page }))
 }
 
 async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Endpoint>, Problem> {

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 use crate::http::api::context::Context;
 use crate::http::api::model::group_options::{GroupOptions, position};
 use crate::http::api::model::numbers::{Count, Uint64};
+use crate::http::api::model::paging::ListQuery;
 use crate::http::api::model::times::{Calendar, Span, short, span_text};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
@@ -103,6 +104,7 @@ struct Position {
 #[derive(Serialize, ToSchema)]
 struct GroupList {
     groups: Vec<Group>,
+    next_page: Option<String>,
 }
 
 /// The options to change. One that is left out keeps its value.
@@ -150,12 +152,16 @@ struct DeletedGroup {
     dead: Count,
 }
 
-async fn list_all(cx: Context, _: Nothing, _: Nothing) -> Result<Json<GroupList>, Problem> {
-    Ok(Json(GroupList { groups: groups(&cx, None).await? }))
+async fn list_all(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<GroupList>, Problem> {
+    let all = groups(&cx, None).await?;
+    let (groups, next_page) = query.cut(all, |group| (group.topic.clone(), group.name.clone()))?;
+    Ok(Json(GroupList { groups, next_page }))
 }
 
-async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<GroupList>, Problem> {
-    Ok(Json(GroupList { groups: groups(&cx, Some(cx.topic())).await? }))
+async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<GroupList>, Problem> {
+    let all = groups(&cx, Some(cx.topic())).await?;
+    let (groups, next_page) = query.cut(all, |group| (group.topic.clone(), group.name.clone()))?;
+    Ok(Json(GroupList { groups, next_page }))
 }
 
 async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Group>, Problem> {

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::{Count, Uint64};
+use crate::http::api::model::paging::ListQuery;
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
@@ -29,6 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Serialize, ToSchema)]
 struct KafkaGroupList {
     groups: Vec<KafkaGroup>,
+    next_page: Option<String>,
 }
 
 /// A consumer group of Kafka clients.
@@ -79,9 +81,11 @@ struct KafkaOffset {
     lag: Option<Count>,
 }
 
-async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<KafkaGroupList>, Problem> {
-    let groups = cx.call(ListKafkaGroups).await?;
-    Ok(Json(KafkaGroupList { groups: groups.into_iter().map(outline).map(KafkaGroup::of).collect() }))
+async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<KafkaGroupList>, Problem> {
+    let all = cx.call(ListKafkaGroups).await?;
+    let (groups, next_page) =
+        query.cut(all.into_iter().map(outline).map(KafkaGroup::of), |group| group.name.clone())?;
+    Ok(Json(KafkaGroupList { groups, next_page }))
 }
 
 async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<KafkaGroupDetail>, Problem> {

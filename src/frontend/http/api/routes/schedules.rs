@@ -10,6 +10,7 @@ use crate::http::api::context::Context;
 use crate::http::api::model::content::{Encoding, Meta, Raw, Shown};
 use crate::http::api::model::event::Receipt;
 use crate::http::api::model::inputs::ScheduleInput;
+use crate::http::api::model::paging::ListQuery;
 use crate::http::api::model::recurrence::{CatchUp, Repetition, occurrence_expires};
 use crate::http::api::model::times::{Calendar, DateTime, Time, long, span_ms};
 use crate::http::api::problem::Problem;
@@ -116,6 +117,7 @@ struct Schedule {
 #[derive(Serialize, ToSchema)]
 struct ScheduleList {
     schedules: Vec<Schedule>,
+    next_page: Option<String>,
 }
 
 /// A past period, including both of its ends.
@@ -141,9 +143,11 @@ struct Triggered {
     due: Option<DateTime>,
 }
 
-async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<ScheduleList>, Problem> {
-    let schedules = cx.call(ListSchedules { topic: cx.topic() }).await?;
-    Ok(Json(ScheduleList { schedules: schedules.into_iter().map(Schedule::of).collect() }))
+async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<ScheduleList>, Problem> {
+    let all = cx.call(ListSchedules { topic: cx.topic() }).await?;
+    let (schedules, next_page) =
+        query.cut(all.into_iter().map(Schedule::of), |schedule| schedule.name.clone())?;
+    Ok(Json(ScheduleList { schedules, next_page }))
 }
 
 async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Schedule>, Problem> {

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 
 use crate::http::api::context::Context;
 use crate::http::api::model::numbers::Count;
+use crate::http::api::model::paging::ListQuery;
 use crate::http::api::model::times::{DateTime, Span, is_zero, long, span_text};
 use crate::http::api::problem::{Code, Problem};
 use crate::http::api::reply::Json;
@@ -130,6 +131,7 @@ struct Counters {
 #[derive(Serialize, ToSchema)]
 struct TopicList {
     topics: Vec<Topic>,
+    next_page: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -155,10 +157,10 @@ struct DeletedTopic {
     dead: Count,
 }
 
-async fn list(cx: Context, _: Nothing, _: Nothing) -> Result<Json<TopicList>, Problem> {
-    Ok(Json(TopicList {
-        topics: cx.call(DescribeTopics { topic: None }).await?.iter().map(Topic::of).collect(),
-    }))
+async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<TopicList>, Problem> {
+    let all = cx.call(DescribeTopics { topic: None }).await?;
+    let (topics, next_page) = query.cut(all.iter().map(Topic::of), |topic| topic.name.clone())?;
+    Ok(Json(TopicList { topics, next_page }))
 }
 
 async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Topic>, Problem> {

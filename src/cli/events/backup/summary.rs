@@ -1,0 +1,54 @@
+//! Shows the contents of a verified backup.
+
+use std::path::Path;
+
+use chronon_frontend::format::Contents;
+use chronon_text::escape_line;
+use serde_json::json;
+
+use crate::output::{Answer, counted, table};
+
+pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> Answer {
+    let Contents { format, topics, kafka_groups, .. } = contents;
+    let file = path.to_string_lossy();
+    let events: u64 = topics.values().map(|topic| topic.events).sum();
+    let mut text = format!(
+        "{} is intact: format {format}, {}, {}, {}, {}",
+        escape_line(&file),
+        if is_encrypted { "encrypted" } else { "not encrypted" },
+        counted(topics.len() as u64, "topic"),
+        counted(events, "event"),
+        counted(kafka_groups.len() as u64, "Kafka group"),
+    );
+    let mut lines = Vec::new();
+    let mut rows = Vec::new();
+    for (name, topic) in topics {
+        let counts = [
+            topic.partitions,
+            topic.events,
+            topic.message_ids,
+            topic.consumer_groups,
+            topic.endpoints,
+            topic.schedules,
+        ];
+        lines.push(std::iter::once(name.clone()).chain(counts.map(|count| count.to_string())));
+        let mut row = json!(topic);
+        row["topic"] = json!(name);
+        rows.push(row);
+    }
+    if !lines.is_empty() {
+        text = format!("{text}\n{}", table(HEADER, lines));
+    }
+    let json = json!({
+        "file": file,
+        "format": format,
+        "encrypted": is_encrypted,
+        "events": events,
+        "topics": rows,
+        "kafka_groups": kafka_groups,
+    });
+    Answer { text, json }
+}
+
+const HEADER: [&str; 7] =
+    ["topic", "partitions", "events", "finished ids", "consumer groups", "endpoints", "schedules"];

@@ -1,0 +1,98 @@
+//! Decodes every record of a backup file as a restore does, and counts what the file holds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+
+use serde::Serialize;
+
+use super::file::Decoder;
+use super::records::read_into;
+use chronon_broker::api::internal::{BackupRecord, KafkaRecord, RestoreBatch, RestoreProgress};
+use chronon_broker::format::backup::{FileError, Format};
+use chronon_wire::internal::ext::backup_record::What;
+
+/// The contents of a whole backup.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Contents {
+    pub format: u32,
+    pub topics: BTreeMap<String, TopicContents>,
+    pub kafka_groups: BTreeSet<String>,
+    /// The partitions and offsets so far, in format 1, which may record an event twice.
+    seen_events: BTreeSet<(i32, u64)>,
+}
+
+/// The counts of one topic.
+#[derive(Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct TopicContents {
+    pub partitions: u64,
+    pub events: u64,
+    /// The ids of finished events.
+    pub message_ids: u64,
+    pub consumer_groups: u64,
+    pub endpoints: u64,
+    pub schedules: u64,
+}
+
+impl Contents {
+    /// Reads a file to its end.
+    ///
+    /// # Errors
+    /// The file is truncated, corrupt or unreadable, or has a record that this version cannot restore.
+    pub fn read(input: impl Read) -> Result<Self, FileError> {
+        let mut decoder = Decoder::open(input)?;
+        let mut contents = Self { format: Format::First.number(), ..Self::default() };
+        let mut batch = RestoreBatch::default();
+        let mut claimed = None;
+        while let Some(message) = decoder.next_message()? {
+            let number = batch.total() + 1;
+            let corrupt = |why: &str| FileError::Corrupt(format!("record {number}: {why}"));
+            match message.what.ok_or_else(|| corrupt("its kind is unknown"))? {
+                What::Header(header) => contents.format = header.format,
+                What::End(end) => claimed = Some(end.records),
+                what => read_into(&mut batch, what).map_err(|error| corrupt(&error.to_string()))?,
+            }
+            for record in batch.take(RestoreProgress::default(), false).records {
+                contents.count(record).map_err(corrupt)?;
+            }
+        }
+        let claimed = claimed.ok_or(FileError::Truncated)?;
+        batch.check_end(Some(claimed)).map_err(|damage| FileError::Corrupt(damage.to_string()))?;
+        Ok(contents)
+    }
+
+    fn count(&mut self, record: BackupRecord) -> Result<(), &'static str> {
+        match record {
+            BackupRecord::Topic { topic, partitions, .. } => {
+                self.topics.entry(topic).or_default().partitions = partitions.into();
+            }
+            BackupRecord::Split { topic, .. } => self.topic(&topic)?.partitions += 1,
+            BackupRecord::Group(group) => self.topic(&group.topic)?.consumer_groups += 1,
+            BackupRecord::Endpoint(endpoint) => self.topic(&endpoint.topic)?.endpoints += 1,
+            BackupRecord::Schedule(schedule) => self.topic(&schedule.topic)?.schedules += 1,
+            BackupRecord::Ids { topic, ids, .. } => self.topic(&topic)?.message_ids += ids.len() as u64,
+            BackupRecord::Event(event) => {
+                if self.format != Format::First.number()
+                    || self.seen_events.insert((event.partition_id, event.offset))
+                {
+                    self.topic(&event.topic)?.events += 1;
+                }
+            }
+            BackupRecord::Kafka(KafkaRecord::Offsets { group, .. }) => {
+                self.kafka_groups.insert(group);
+            }
+            BackupRecord::Kafka(KafkaRecord::Settings { .. } | KafkaRecord::Bounds { .. })
+            | BackupRecord::Limits(_)
+            | BackupRecord::PausedTopic(_)
+            | BackupRecord::PausedGroup(_)
+            | BackupRecord::PausedSchedule(_)
+            | BackupRecord::SchedulePosition { .. } => {}
+        }
+        Ok(())
+    }
+
+    fn topic(&mut self, name: &str) -> Result<&mut TopicContents, &'static str> {
+        self.topics.get_mut(name).ok_or("no earlier record creates its topic")
+    }
+}

@@ -1,0 +1,37 @@
+//! Reads the `limit` and `page` of a list, and keeps its response within a client's default receive limit.
+
+use chronon_broker::api::internal::Page;
+use prost::Message;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tonic::Status;
+use tonic::metadata::MetadataMap;
+
+use crate::shared::pages::{ROWS_MAX, Window};
+
+/// The page that a request asks for.
+pub(super) struct Pager<K>(Window<K>);
+
+impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
+    pub(super) fn new(metadata: &MetadataMap, limit: u32, page: &str) -> Result<Self, Status> {
+        let rows_max = if limit == 0 { usize::MAX } else { limit.min(ROWS_MAX) as usize };
+        // The exported Rust structs have no `next_page`. Their users, such as earlier versions of the command
+        // line, would take a first page for the whole list.
+        let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+        let wants_all = limit == 0 && page.is_empty() && agent.contains("tonic/");
+        let window = Window::new(page, rows_max, if wants_all { usize::MAX } else { RESPONSE_BYTES_MAX });
+        window.map(Self).map_err(|error| Status::invalid_argument(format!("invalid page: {error}")))
+    }
+
+    /// Returns the page of rows, each of which comes with its key.
+    pub(super) fn cut<T: Message>(&self, rows: impl IntoIterator<Item = (K, T)>) -> Page<T> {
+        self.0.cut(rows, |row| {
+            let length = row.encoded_len();
+            TAG_BYTES + prost::length_delimiter_len(length) + length
+        })
+    }
+}
+
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// The rows are field 1 of each response.
+const TAG_BYTES: usize = 1;

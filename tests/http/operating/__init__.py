@@ -1,0 +1,1 @@
+"""Tests of keys, shares, pages and backup files."""
