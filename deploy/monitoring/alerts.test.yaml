@@ -108,6 +108,35 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chronon, topic: t, consumer_group: g}
             exp_annotations: {summary: "Consumer group g of t has dead letters."}
+  - name: Under placement, a lag is summed over consensus groups and not over their replicas
+    interval: 1m
+    input_series:
+      - {series: 'chronon_consumer_group_lag{job="chronon",instance="a",topic="t",consumer_group="g",group="4"}', values: 600+1x30}
+      - {series: 'chronon_consumer_group_lag{job="chronon",instance="b",topic="t",consumer_group="g",group="5"}', values: 600+1x30}
+      - {series: 'chronon_consumer_group_lag{job="chronon",instance="a",topic="t",consumer_group="small",group="4"}', values: 600+1x30}
+      - {series: 'chronon_consumer_group_lag{job="chronon",instance="b",topic="t",consumer_group="small",group="4"}', values: 600+1x30}
+      - {series: 'chronon_consumer_group_lag{job="chronon",instance="a",topic="t",consumer_group="recovering",group="4"}', values: 2000+1x30}
+      - {series: 'chronon_consumer_group_lag{job="chronon",instance="b",topic="t",consumer_group="recovering",group="5"}', values: 9000-100x30}
+    alert_rule_test:
+      - alertname: ChrononConsumerLagGrowing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chronon, topic: t, consumer_group: g}
+            exp_annotations: {summary: "Consumer group g of t is falling behind."}
+  - name: A group whose only replica is down has no leader, and an election is not reported
+    interval: 1m
+    input_series:
+      - {series: 'chronon_group_has_leader{job="chronon",instance="a",group="4"}', values: 1 1 stale}
+      - {series: 'chronon_group_has_leader{job="chronon",instance="b",group="4"}', values: 0x5}
+      - {series: 'chronon_group_has_leader{job="chronon",instance="a",group="5"}', values: 0 0 stale}
+      - {series: 'chronon_group_has_leader{job="chronon",instance="b",group="5"}', values: 1 1 0 1 1 1}
+    alert_rule_test:
+      - {alertname: ChrononGroupWithoutLeader, eval_time: 2m, exp_alerts: []}
+      - alertname: ChrononGroupWithoutLeader
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: chronon, group: "4"}
+            exp_annotations: {summary: "Consensus group 4 of chronon has no leader."}
   - name: Only lasting delays, failures and drops are reported
     interval: 1m
     input_series:

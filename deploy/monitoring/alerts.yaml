@@ -49,6 +49,13 @@ groups:
 
   - name: chronon-consensus
     rules:
+      - alert: ChrononGroupWithoutLeader
+        # Every node reports every group, so this also fires if all of a group's replicas are down.
+        expr: max by (job, group) (chronon_group_has_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Consensus group {{ $labels.group }} of {{ $labels.job }} has no leader."
       - alert: ChrononReplicasDiverged
         expr: chronon_groups_diverged > 0
         labels: {severity: critical}
@@ -69,15 +76,21 @@ groups:
   - name: chronon-events
     rules:
       - alert: ChrononConsumerLagGrowing
+        # The maximum counts each consensus group once, however many replicas report it.
         expr: |
-          max by (job, topic, consumer_group) (chronon_consumer_group_lag) > 1000
-          and max by (job, topic, consumer_group) (deriv(chronon_consumer_group_lag[10m])) > 0
+          sum by (job, topic, consumer_group) (max by (job, topic, consumer_group, group) (chronon_consumer_group_lag)) > 1000
+          and deriv(
+            sum by (job, topic, consumer_group) (max by (job, topic, consumer_group, group) (chronon_consumer_group_lag))[10m:1m]
+          ) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} of {{ $labels.topic }} is falling behind."
       - alert: ChrononDeadLetters
-        expr: max by (job, topic, consumer_group) (chronon_consumer_group_dead_letters) > 0
+        expr: |
+          sum by (job, topic, consumer_group) (
+            max by (job, topic, consumer_group, group) (chronon_consumer_group_dead_letters)
+          ) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

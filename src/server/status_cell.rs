@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Instant;
 
 use chronon_broker::io::LocalStatus;
 use chronon_core::node::Role;
 
 use chronon_core::types::{Assignment, GroupId, NodeId};
 
+use chronon_wire::status::readiness::{Readiness, Routing};
 use chronon_wire::status::{ConsensusReport, EndpointReport, StatusReport};
 
 use crate::dev_clock::DevClock;
@@ -21,6 +23,7 @@ use crate::traces::SpanQueue;
 #[derive(Clone, Debug, Default)]
 pub struct StatusCell {
     report: Arc<Mutex<(StatusReport, ConsensusReport)>>,
+    probe: Arc<Mutex<Probe>>,
     endpoints: Arc<Mutex<Vec<EndpointReport>>>,
     for_broker: Arc<Mutex<LocalStatus>>,
     assigned: Arc<Mutex<Option<Assigned>>>,
@@ -31,6 +34,16 @@ pub struct StatusCell {
     access_warning: Arc<OnceLock<String>>,
     recording: Option<Arc<Queues>>,
     dev_clock: Arc<DevClock>,
+}
+
+/// The state behind the readiness probes.
+#[derive(Debug, Default)]
+struct Probe {
+    readiness: Readiness,
+    /// The time of the first report.
+    origin: Option<Instant>,
+    /// `None` on a node without a broker.
+    can_route: Option<bool>,
 }
 
 /// An assignment on its way from the broker to the node, with the peer addresses of all nodes.
@@ -114,6 +127,16 @@ impl StatusCell {
         self.spans.get()
     }
 
+    /// Returns true if a load balancer should send clients to the node. Unstable.
+    #[doc(hidden)]
+    pub fn is_ready(&self) -> bool {
+        self.probe.lock().unwrap_or_else(PoisonError::into_inner).readiness.is_ready()
+    }
+
+    pub(crate) fn set_can_route(&self, can_route: bool) {
+        self.probe.lock().unwrap_or_else(PoisonError::into_inner).can_route = Some(can_route);
+    }
+
     /// The latest report.
     pub fn get(&self) -> StatusReport {
         self.report.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
@@ -136,6 +159,21 @@ impl StatusCell {
 
     /// Replaces the report.
     pub(super) fn set(&self, report: StatusReport, consensus: ConsensusReport) {
+        let is_placed = self.for_broker.lock().unwrap_or_else(PoisonError::into_inner).assignment > 0;
+        // The lock is held until the report is replaced, so no reader sees a verdict before its report.
+        let mut probe = self.probe.lock().unwrap_or_else(PoisonError::into_inner);
+        let routing = match probe.can_route.filter(|_| is_placed) {
+            None => Routing::Unplaced,
+            Some(true) => Routing::Possible,
+            Some(false) => Routing::Impossible,
+        };
+        let now = probe.origin.get_or_insert_with(Instant::now).elapsed();
+        let was_ready = probe.readiness.is_ready();
+        probe.readiness.observe(now, &report, routing);
         *self.report.lock().unwrap_or_else(PoisonError::into_inner) = (report, consensus);
+        drop(probe);
+        if self.is_ready() != was_ready {
+            tracing::info!(ready = !was_ready, "readiness has changed");
+        }
     }
 }

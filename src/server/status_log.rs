@@ -7,9 +7,6 @@ pub(crate) fn log_changes(before: &StatusReport, now: &StatusReport) {
     if now.phase != before.phase {
         tracing::info!(phase = now.phase, incarnation = now.incarnation, "the node's phase changed");
     }
-    if now.ready != before.ready {
-        tracing::info!(ready = now.ready, "readiness has changed");
-    }
     if now.full != before.full && now.full {
         tracing::warn!(
             "no space is left on the disk: new commands are rejected until space is freed; accepted ones are still processed"

@@ -8,6 +8,8 @@ mod json;
 pub mod members;
 mod of_node;
 pub mod placement;
+#[doc(hidden)]
+pub mod readiness;
 mod security;
 
 use std::time::Duration;
@@ -33,7 +35,7 @@ pub struct StatusReport {
     /// The number of times the node has started.
     pub incarnation: u64,
     /// True if the node has recovered, has disk space, reaches a majority whose clocks agree with
-    /// its own, and knows a primary for every group.
+    /// its own, and knows a primary for every group. Under placement, the readiness probe asks for less.
     pub ready: bool,
     /// True if the disk is full. The node's primaries then reject new commands.
     pub full: bool,

@@ -11,6 +11,7 @@
 mod audit;
 mod bucket;
 mod check;
+mod monitor;
 mod quotas;
 mod refresh;
 mod shares;
@@ -32,6 +33,7 @@ use audit::Audit;
 pub(crate) use check::Viewer;
 use check::{check, names_unknown_partition, stale, wall_time};
 use chronon_core::collections::sorted::{Order as _, SortedMap};
+pub(crate) use monitor::check_monitor;
 use quotas::Quotas;
 pub(crate) use refresh::refresh;
 use shares::Shares;

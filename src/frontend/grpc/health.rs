@@ -37,7 +37,7 @@ impl Health {
     fn of(&self, service: &str) -> ServingStatus {
         if !self.services.contains(service) {
             ServingStatus::ServiceUnknown
-        } else if *self.broker.state() == ServingState::Open && self.status.get().ready {
+        } else if *self.broker.state() == ServingState::Open && self.status.is_ready() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

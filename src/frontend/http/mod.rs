@@ -71,6 +71,7 @@ pub fn start_with_api(
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let api = Arc::new(Api::new(api, max));
+    let probes = probes::router(status, metrics, Arc::clone(&api));
     let answer = move |Extension(client): Extension<Arc<Client>>, request: Request| {
         let api = Arc::clone(&api);
         async move {
@@ -80,7 +81,7 @@ pub fn start_with_api(
             }
         }
     };
-    let serve = serve(listener, tls, probes::router(status, metrics).fallback(answer), max);
+    let serve = serve(listener, tls, probes.fallback(answer), max);
     thread::Builder::new().name("http".to_owned()).spawn(move || {
         let Err(error) = runtime.block_on(serve);
         tracing::error!(%error, "the HTTP server has stopped, so this node serves no health checks, metrics or HTTP API \

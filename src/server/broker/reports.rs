@@ -1,14 +1,16 @@
 //! Turns the broker's reports into log lines, metrics and spans.
 
+use std::sync::Arc;
+
 use chronon_broker::api::internal::Partition;
 use chronon_broker::report::{
-    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, Report, ScheduleNotice, Skipped,
+    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, GroupSurvey, Report, ScheduleNotice, Skipped,
 };
 use chronon_broker::trace_context::Traced;
 use chronon_core::events::Published;
-use chronon_core::placement::PlacementCommand;
+use chronon_core::placement::{Map, PlacementCommand};
 
-use super::sample::Sample;
+use super::sample::Samples;
 use crate::metrics::GatewayMetrics;
 use crate::status_cell::StatusCell;
 use chronon_wire::status::{BreakerReport, EndpointReport};
@@ -18,12 +20,22 @@ use chronon_wire::status::{BreakerReport, EndpointReport};
 pub(super) struct Reports {
     metrics: GatewayMetrics,
     status: StatusCell,
-    last_sample: Sample,
+    /// A survey that waits for the placement map, which decides its labels.
+    survey: Option<Vec<GroupSurvey>>,
+    samples: Samples,
 }
 
 impl Reports {
     pub(super) fn new(metrics: GatewayMetrics, status: StatusCell) -> Self {
-        Self { metrics, status, last_sample: Sample::default() }
+        Self { metrics, status, survey: None, samples: Samples::default() }
+    }
+
+    /// Updates the metrics that depend on the placement map.
+    pub(super) fn follow_map(&mut self, map: &Arc<Map>) {
+        self.metrics.set_placement(Arc::clone(map));
+        if let Some(groups) = self.survey.take() {
+            self.samples = self.samples.next(&groups, map, &self.metrics);
+        }
     }
 
     pub(super) fn take(&mut self, report: Report) {
@@ -67,7 +79,7 @@ impl Reports {
             Report::Posted { result } => self.metrics.posted(result),
             Report::Endpoints(endpoints) => self.set_endpoints(endpoints),
             Report::Endpoint { topic, endpoint, change } => log_endpoint(&topic, &endpoint, change),
-            Report::Survey(groups) => self.last_sample = self.last_sample.next(&groups, &self.metrics),
+            Report::Survey(groups) => self.survey = Some(groups),
             Report::PartitionReconciled { topic, group, revision } => {
                 tracing::info!(topic, %group, revision, "applied the topic's latest configuration to a partition that lacked it");
             }

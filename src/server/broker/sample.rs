@@ -1,4 +1,7 @@
 //! Sums the broker's survey of its partitions by topic and consumer group, and updates their metrics.
+//!
+//! A node surveys only its own replicas. If the nodes hold different consensus groups, no node has a topic's
+//! total, so each group gets its own series. Otherwise the series have no label for the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -7,13 +10,23 @@ use chronon_broker::api::internal::topic_of;
 use chronon_broker::report::GroupSurvey;
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::PartitionView;
-use chronon_core::types::Timestamp;
+use chronon_core::placement::Map;
+use chronon_core::types::{GroupId, Timestamp};
 
 use crate::metrics::{ConsumerTotals, GatewayMetrics, TopicTotals};
 
-/// The totals over all partitions of the cluster.
+/// The sums of one survey.
 #[derive(Debug, Default)]
-pub(super) struct Sample {
+pub(super) struct Samples {
+    groups: BTreeSet<GroupId>,
+    total: Sample,
+    /// By the label `group` of their series.
+    parts: BTreeMap<Option<GroupId>, Sample>,
+}
+
+/// The totals over the partitions of some consensus groups.
+#[derive(Debug, Default)]
+struct Sample {
     topics: BTreeMap<String, TopicTotals>,
     /// By topic.
     forgotten_ids: BTreeMap<String, u64>,
@@ -31,20 +44,46 @@ struct ConsumerSample {
     dead_max: u32,
 }
 
-impl Sample {
-    /// Returns the sample that follows this one, after exporting it.
-    pub(super) fn next(&self, groups: &[GroupSurvey], metrics: &GatewayMetrics) -> Self {
-        let mut sample = Self::default();
-        for GroupSurvey { group, next_alarm, partitions, forgotten_ids } in groups {
-            for (name, count) in forgotten_ids.iter() {
-                *sample.forgotten_ids.entry(topic_of(name).to_owned()).or_default() += count;
-            }
-            metrics.overdue(group.get(), next_alarm.map_or(Duration::ZERO, ago));
-            partitions.iter().for_each(|(name, partition)| sample.add(topic_of(name), partition));
+impl Samples {
+    /// Returns the samples that follow these, after exporting them.
+    pub(super) fn next(&self, surveys: &[GroupSurvey], map: &Map, metrics: &GatewayMetrics) -> Self {
+        let is_spread = map.settings.is_some_and(|settings| map.nodes.len() > settings.replicas as usize)
+            || map.groups.values().any(|group| group.holders.len() < map.nodes.len());
+        let mut next = Self::default();
+        for survey in surveys {
+            metrics.overdue(survey.group.get(), survey.next_alarm.map_or(Duration::ZERO, ago));
+            next.groups.insert(survey.group);
+            next.total.add_group(survey);
+            next.parts.entry(is_spread.then_some(survey.group)).or_default().add_group(survey);
         }
-        sample.export(self, metrics);
-        sample.warn_of_losses(self);
-        sample
+        next.export(self, metrics);
+        next.total.warn_of_losses(&self.total);
+        next
+    }
+
+    fn export(&self, before: &Self, metrics: &GatewayMetrics) {
+        for group in before.groups.difference(&self.groups) {
+            metrics.forget_overdue(*group);
+        }
+        let empty = Sample::default();
+        for (group, part) in before.parts.iter().filter(|(group, _)| !self.parts.contains_key(group)) {
+            empty.export(part, &metrics.of_consensus_group(*group));
+        }
+        for (group, part) in &self.parts {
+            part.export(before.parts.get(group).unwrap_or(&empty), &metrics.of_consensus_group(*group));
+        }
+        self.total.export_endpoints(&before.total, metrics);
+    }
+}
+
+impl Sample {
+    fn add_group(&mut self, survey: &GroupSurvey) {
+        for (name, count) in survey.forgotten_ids.iter() {
+            *self.forgotten_ids.entry(topic_of(name).to_owned()).or_default() += count;
+        }
+        for (name, partition) in survey.partitions.iter() {
+            self.add(topic_of(name), partition);
+        }
     }
 
     fn add(&mut self, topic: &str, partition: &PartitionView) {
@@ -87,6 +126,9 @@ impl Sample {
             metrics.consumer_group(topic, group, consumer.totals);
             metrics.dead_letters_dropped(topic, group, consumer.dead_dropped);
         }
+    }
+
+    fn export_endpoints(&self, before: &Self, metrics: &GatewayMetrics) {
         let endpoints = self.endpoints();
         for (topic, endpoint) in before.endpoints().keys().filter(|name| !endpoints.contains_key(name)) {
             metrics.forget_endpoint(topic, endpoint);
@@ -163,12 +205,12 @@ fn ago(time: Timestamp) -> Duration {
     now.saturating_sub(Duration::from_nanos(time.as_nanos()))
 }
 
-/// Maximum number of topics with series, and likewise of consumer groups.
+/// Maximum number of topics with series in one sample, and likewise of consumer groups.
 const SERIES_MAX: usize = 1000;
 
 #[cfg(test)]
 mod tests {
-    use super::{ConsumerSample, SERIES_MAX, Sample, TopicTotals, growth};
+    use super::{ConsumerSample, GroupId, SERIES_MAX, Sample, Samples, TopicTotals, growth};
     use crate::metrics::Metrics;
     use chronon_wire::status::StatusReport;
 
@@ -197,6 +239,21 @@ mod tests {
         assert_eq!(full, 10 * SERIES_MAX);
         new.export(&old, &metrics.gateway);
         assert_eq!((series(&metrics, "topic=\"old").len(), series(&metrics, "topic=\"new").len()), (0, full));
+    }
+
+    #[test]
+    fn a_replica_that_moves_away_leaves_no_series() {
+        let metrics = Metrics::default();
+        let mut before = Samples::default();
+        for (group, label) in [(None, ""), (Some(4), ",group=\"4\""), (Some(5), ",group=\"5\""), (None, "")] {
+            let parts = [(group.map(GroupId::new), sample(["t".to_owned()], 0))].into();
+            let now = Samples { parts, ..Samples::default() };
+            now.export(&before, &metrics.gateway);
+            before = now;
+            let line = format!("chronon_topic_ready_events{{topic=\"t\"{label}}} 0");
+            assert_eq!(series(&metrics, "ready_events{"), [line]);
+            assert_eq!(series(&metrics, "topic=\"t\"").len(), 10);
+        }
     }
 
     #[test]

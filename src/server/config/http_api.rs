@@ -2,7 +2,7 @@
 
 use super::{ConfigError, Settings, get, parse_switch};
 
-/// The validated keys `http_api` and `http_hosts`.
+/// The validated keys `http_api`, `http_hosts` and `metrics_auth`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct HttpApiSettings {
@@ -10,6 +10,8 @@ pub struct HttpApiSettings {
     pub is_always_on: Option<bool>,
     /// Host names in lower case, under which it answers then.
     pub hosts: Vec<String>,
+    /// True if `/metrics` and `/status` need a credential.
+    pub metrics_auth: bool,
 }
 
 impl HttpApiSettings {
@@ -21,7 +23,8 @@ impl HttpApiSettings {
         let is_always_on =
             settings.contains_key(API).then(|| get(settings, API, parse_switch)).transpose()?;
         let hosts = settings.contains_key(HOSTS).then(|| get(settings, HOSTS, parse_hosts)).transpose()?;
-        Ok(Self { is_always_on, hosts: hosts.unwrap_or_default() })
+        let metrics_auth = settings.contains_key(METRICS_AUTH) && get(settings, METRICS_AUTH, parse_switch)?;
+        Ok(Self { is_always_on, hosts: hosts.unwrap_or_default(), metrics_auth })
     }
 }
 
@@ -34,6 +37,7 @@ fn parse_hosts(text: &str) -> Option<Vec<String>> {
 
 const API: &str = "http_api";
 const HOSTS: &str = "http_hosts";
+const METRICS_AUTH: &str = "metrics_auth";
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,10 @@
 //! Metrics of the gateway: publishes, deliveries, topics, consumer groups, webhooks and TLS.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use chronon_core::placement::Map;
+use chronon_core::types::GroupId;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -14,6 +17,9 @@ use super::{Labels, Seconds, signed};
 /// The metrics of a gateway. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct GatewayMetrics {
+    /// The label `group` that this clone gives the series of topics and consumer groups.
+    consensus_group: Option<GroupId>,
+    placement: Arc<Mutex<Arc<Map>>>,
     published: Family<Labels, Counter>,
     /// The counter of `published` that nearly every event uses. Looking it up would allocate.
     accepted: Counter,
@@ -113,6 +119,8 @@ impl Default for GatewayMetrics {
         let published = Family::<Labels, Counter>::default();
         let accepted = published.get_or_create(&vec![("status", ACCEPTED.to_owned())]).clone();
         Self {
+            consensus_group: None,
+            placement: Arc::default(),
             published,
             accepted,
             publish: Histogram::new(publish),
@@ -270,6 +278,18 @@ impl GatewayMetrics {
         );
     }
 
+    pub(crate) fn of_consensus_group(&self, consensus_group: Option<GroupId>) -> Self {
+        Self { consensus_group, ..self.clone() }
+    }
+
+    pub(crate) fn set_placement(&self, map: Arc<Map>) {
+        *self.placement.lock().unwrap_or_else(PoisonError::into_inner) = map;
+    }
+
+    pub(super) fn placement(&self) -> Arc<Map> {
+        Arc::clone(&self.placement.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Counts a failed TLS handshake.
     pub fn handshake_failed(&self, failure: HandshakeFailure) {
         self.handshakes_failed.get_or_create(&failure.labels()).inc();
@@ -290,7 +310,7 @@ impl GatewayMetrics {
 
     /// Sets the gauges of a topic.
     pub fn topic(&self, topic: &str, totals: TopicTotals) {
-        let labels = topic_labels(topic);
+        let labels = self.topic_labels(topic);
         self.scheduled.get_or_create(&labels).set(signed(totals.scheduled));
         self.ready.get_or_create(&labels).set(signed(totals.ready));
         self.message_ids.get_or_create(&labels).set(signed(totals.message_ids));
@@ -299,7 +319,7 @@ impl GatewayMetrics {
 
     /// Sets the gauges of a consumer group.
     pub fn consumer_group(&self, topic: &str, group: &str, totals: ConsumerTotals) {
-        let labels = group_labels(topic, group);
+        let labels = self.group_labels(topic, group);
         self.lag.get_or_create(&labels).set(signed(totals.lag));
         self.open.get_or_create(&labels).set(signed(totals.open));
         self.dead.get_or_create(&labels).set(signed(totals.dead));
@@ -308,17 +328,17 @@ impl GatewayMetrics {
 
     /// Sets the number of dead letters that a consumer group has dropped since it was created.
     pub fn dead_letters_dropped(&self, topic: &str, group: &str, total: u64) {
-        set_total(&self.dead_dropped, &group_labels(topic, group), total);
+        set_total(&self.dead_dropped, &self.group_labels(topic, group), total);
     }
 
     /// Sets the number of message ids that a topic has forgotten within their window.
     pub(crate) fn ids_forgotten(&self, topic: &str, total: u64) {
-        set_total(&self.ids_forgotten, &topic_labels(topic), total);
+        set_total(&self.ids_forgotten, &self.topic_labels(topic), total);
     }
 
     /// Removes the series of a topic.
     pub fn forget_topic(&self, topic: &str) {
-        let labels = topic_labels(topic);
+        let labels = self.topic_labels(topic);
         self.ids_forgotten.remove(&labels);
         for family in [&self.scheduled, &self.ready, &self.message_ids, &self.dedup_window] {
             family.remove(&labels);
@@ -327,7 +347,7 @@ impl GatewayMetrics {
 
     /// Removes the series of a consumer group.
     pub fn forget_consumer_group(&self, topic: &str, group: &str) {
-        let labels = group_labels(topic, group);
+        let labels = self.group_labels(topic, group);
         for family in [&self.lag, &self.open, &self.dead, &self.expired] {
             family.remove(&labels);
         }
@@ -337,6 +357,10 @@ impl GatewayMetrics {
     /// Sets the time by which a group's next timer is overdue.
     pub fn overdue(&self, group: u32, by: Duration) {
         self.overdue.get_or_create(&vec![("group", group.to_string())]).set(by.as_secs_f64());
+    }
+
+    pub(crate) fn forget_overdue(&self, group: GroupId) {
+        self.overdue.remove(&vec![("group", group.get().to_string())]);
     }
 
     /// Replaces the circuit-breaker gauges with `seen`, given as (topic, endpoint, state). Only the
@@ -396,14 +420,18 @@ impl GatewayMetrics {
     pub fn settled(&self, how: &str, count: u64) {
         self.settled.get_or_create(&vec![("result", how.to_owned())]).inc_by(count);
     }
-}
 
-fn topic_labels(topic: &str) -> Labels {
-    vec![("topic", label(topic))]
-}
+    fn topic_labels(&self, topic: &str) -> Labels {
+        let mut labels = vec![("topic", label(topic))];
+        labels.extend(self.consensus_group.map(|group| ("group", group.get().to_string())));
+        labels
+    }
 
-fn group_labels(topic: &str, group: &str) -> Labels {
-    vec![("topic", label(topic)), ("consumer_group", label(group))]
+    fn group_labels(&self, topic: &str, group: &str) -> Labels {
+        let mut labels = self.topic_labels(topic);
+        labels.insert(1, ("consumer_group", label(group)));
+        labels
+    }
 }
 
 /// Maximum number of endpoints with a series.

@@ -101,6 +101,7 @@ impl Metrics {
         // The lock keeps one scrape from seeing the series that another has just cleared.
         let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         self.node.set(report, &self.driver.ages);
+        self.node.set_leaders(report, &self.gateway.placement());
         let mut out = String::new();
         match text::encode(&mut out, &registry) {
             Ok(()) => plain(&out),

@@ -9,10 +9,13 @@ use prometheus_client::registry::{Registry, Unit};
 use super::ages::Ages;
 use super::{Labels, Seconds, signed};
 use chronon_core::node::Role;
+use chronon_core::placement::Map;
+use chronon_wire::status::readiness::has_leader;
 use chronon_wire::status::{ConsensusReport, GroupReport, MemberReport, StatusReport};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeMetrics {
+    info: Family<Labels, Gauge>,
     ready: Gauge,
     disk_full: Gauge,
     clock_outvoted: Gauge,
@@ -23,6 +26,7 @@ pub(super) struct NodeMetrics {
     peers_linked: Gauge,
     peers_refused: Gauge,
     protocol: Family<Labels, Gauge>,
+    has_leader: Family<Labels, Gauge>,
     leader: Family<Labels, Gauge>,
     lag: Family<Labels, Gauge>,
     high_watermark: Family<Labels, Gauge>,
@@ -38,9 +42,10 @@ pub(super) struct NodeMetrics {
 
 impl NodeMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
+        to.register("node_info", "Always 1; the label has the node's id", self.info.clone());
         to.register(
             "ready",
-            "1 if the node has recovered, has disk space, reaches a majority whose clocks agree, and every group has a primary",
+            "1 if the node can serve clients, so that /readyz answers 200",
             self.ready.clone(),
         );
         to.register("disk_full", "1 if the disk is full", self.disk_full.clone());
@@ -74,6 +79,9 @@ impl NodeMetrics {
         to.register("group_protocol", protocol, self.protocol.clone());
         let leader = "Node id of the consensus group's leader (primary); 0 if this node knows none";
         to.register("group_leader", leader, self.leader.clone());
+        let is_led = "1 if this node votes in the consensus group, and reaches its leader and a majority whose \
+             clocks agree; 0 for every other group of the cluster";
+        to.register("group_has_leader", is_led, self.has_leader.clone());
         to.register("group_term", "Raft's name for chronon_group_view", self.view.clone());
         let lag = "Entries in the leader's log that are not known to be durable on the member; only the \
              leader exports it";
@@ -128,7 +136,21 @@ impl NodeMetrics {
         }
     }
 
+    /// Gives every group of the map a series, so that one whose replicas are all down still has some.
+    pub(super) fn set_leaders(&self, report: &StatusReport, map: &Map) {
+        let placed = map.groups.keys().map(|group| (group.get(), false));
+        let waiting = report.waiting.iter().map(|waiting| (waiting.group, false));
+        let replicas = report.groups.iter().filter(|group| !group.is(Role::Outside));
+        let held = replicas.map(|group| (group.group, has_leader(report, group)));
+        self.has_leader.clear();
+        for (group, is_led) in placed.chain(waiting).chain(held) {
+            self.has_leader.get_or_create(&vec![("group", group.to_string())]).set(is_led.into());
+        }
+    }
+
     pub(super) fn set(&self, report: &StatusReport, ages: &Ages) {
+        self.info.clear();
+        self.info.get_or_create(&vec![("node", report.node.to_string())]).set(1);
         self.ready.set(report.ready.into());
         self.disk_full.set(report.full.into());
         self.clock_outvoted.set(report.is_outvoted().into());

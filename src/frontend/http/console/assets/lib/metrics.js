@@ -1,16 +1,39 @@
 // Reads the Prometheus text of `/metrics`.
 
-import { getText } from "./api.js";
+import { Problem, getText } from "./api.js";
 
 /** @typedef {Map<string, number>} Metrics Values by series, as in `published_total{status="accepted"}`. */
 
 /**
+ * Returns no series if the caller may not read them.
  * @param {AbortSignal} signal
  * @returns {Promise<Metrics>}
  */
 export async function getMetrics(signal) {
-  const lines = (await getText("metrics", signal)).matchAll(/^chronon_(.+) (\S+)$/gm);
-  return new Map([...lines].map(([, series, value]) => [series, Number(value)]));
+  try {
+    const lines = (await getText("metrics", signal)).matchAll(/^chronon_(.+) (\S+)$/gm);
+    return new Map([...lines].map(([, series, value]) => [series, Number(value)]));
+  } catch (error) {
+    if (error instanceof Problem && error.code === "denied") return new Map();
+    throw error;
+  }
+}
+
+/**
+ * Returns the values of a metric's only label.
+ * @param {Metrics} metrics
+ * @param {string} name
+ */
+export function labelValues(metrics, name) {
+  return [...metrics.keys()].filter((series) => series.startsWith(`${name}{`)).map((series) => series.split('"')[1]);
+}
+
+/**
+ * Returns the id of the node that has answered. Version 0.2.0 does not tell it.
+ * @param {Metrics} metrics
+ */
+export function nodeOf(metrics) {
+  return labelValues(metrics, "node_info").at(0);
 }
 
 /**

@@ -1,13 +1,17 @@
 // The history behind the charts. The node keeps none, so this tab samples the counters itself.
+//
+// Behind a load balancer, any node may answer `/metrics`. A node's counters are compared only with its
+// own earlier ones, and the nodes' rates are then added.
 
 import { get, messageOf } from "./api.js";
-import { buckets, getMetrics, quantile, total } from "./metrics.js";
+import { buckets, getMetrics, nodeOf, quantile, total } from "./metrics.js";
 
 /**
  * Rates are per second, and lateness is in milliseconds. Null is a gap in the chart.
  * @typedef {"published" | "due" | "delivered" | "lag" | "retrying" | "p50" | "p99" | "succeeded" | "failed"} Measure
  * @typedef {{at: number} & Record<Measure, number | null>} Sample
- * @typedef {{at: number, stats: Api.Stats, metrics: import("./metrics.js").Metrics}} Reading
+ * @typedef {import("./metrics.js").Metrics} Metrics
+ * @typedef {{at: number, stats: Api.Stats, metrics: Metrics}} Reading
  */
 
 const HISTORY_MS = 600_000;
@@ -15,6 +19,11 @@ const HISTORY_MS = 600_000;
 export const GAP_MS = 30_000;
 const INTERVAL_MS_MIN = 1_000;
 const BACKGROUND_INTERVAL_MS = 5_000;
+/** While only one node has answered, the tab looks for others this often. */
+const SEARCH_INTERVAL_MS = 10_000;
+/** The most reads of `/metrics` for one sample. */
+const SCRAPES_MAX = 16;
+const NODE_COUNTERS = /^(deliveries_total|endpoint_posts_total|delivery_lateness_seconds_bucket)/;
 
 /** @type {Sample[]} */
 let history = [];
@@ -23,9 +32,21 @@ let last;
 /** @type {{at: number, message: string} | undefined} */
 let failure;
 let startedAt = 0;
+/** @type {Map<string, {at: number, metrics: Metrics, rates?: Metrics}>} */
+const nodes = new Map();
+let searchedAt = 0;
+/** Each refusal is a line in the audit trail, so the tab does not ask again. */
+let areMetricsDenied = false;
 
 export function samples() {
   return history;
+}
+
+/** Names the nodes whose counters the last sample has. */
+export function sampledNodes() {
+  if (nodes.size === 0) return areMetricsDenied ? "no node: metrics are denied" : "no node";
+  const ids = [...nodes.keys()].sort((one, other) => Number(one) - Number(other));
+  return `${ids.length > 1 ? "nodes" : "node"} ${ids.join(", ")}`;
 }
 
 /** Returns the last failure of a background sample, while its gap is in the charts. */
@@ -36,6 +57,8 @@ export function samplingFailure() {
 /** Forgets the history, which depends on the caller's rights. */
 export function clearSamples() {
   [history, last, failure] = [[], undefined, undefined];
+  nodes.clear();
+  areMetricsDenied = false;
 }
 
 /**
@@ -45,8 +68,8 @@ export function clearSamples() {
  */
 export async function sample(signal) {
   startedAt = Date.now();
-  const [stats, metrics] = await Promise.all([get("v1/stats", signal), getMetrics(signal)]);
-  const reading = { at: Date.now(), stats, metrics };
+  const stats = await get("v1/stats", signal);
+  const reading = { at: Date.now(), stats, metrics: await scrapeNodes(signal) };
   if (last && reading.at - last.at < INTERVAL_MS_MIN) return reading;
   const previous = last && reading.at - last.at < GAP_MS ? last : undefined;
   history = [...history.filter(({ at }) => reading.at - at < HISTORY_MS), sampleOf(previous, reading)];
@@ -66,29 +89,78 @@ export function sampleInBackground(signal) {
 }
 
 /**
+ * Reads `/metrics` until a node answers twice, and returns the last answer.
+ * @param {AbortSignal} signal
+ */
+async function scrapeNodes(signal) {
+  for (const [node, { at }] of nodes) if (Date.now() - at >= GAP_MS) nodes.delete(node);
+  const searches = nodes.size > 1 || Date.now() - searchedAt >= SEARCH_INTERVAL_MS;
+  if (searches) searchedAt = Date.now();
+  const answered = new Set();
+  /** @type {Metrics} */
+  let metrics = new Map();
+  while (!areMetricsDenied && answered.size < (searches ? SCRAPES_MAX : 1)) {
+    metrics = await getMetrics(signal);
+    areMetricsDenied = metrics.size === 0;
+    const node = nodeOf(metrics);
+    if (node === undefined || answered.has(node)) break;
+    answered.add(node);
+    noteCounters(node, metrics);
+  }
+  return metrics;
+}
+
+/**
+ * @param {string} node
+ * @param {Metrics} metrics
+ */
+function noteCounters(node, metrics) {
+  const at = Date.now();
+  const before = nodes.get(node);
+  if (!before || before.metrics.get("starts") !== metrics.get("starts")) {
+    nodes.set(node, { at, metrics });
+  } else if (at - before.at >= INTERVAL_MS_MIN) {
+    const counters = [...metrics].filter(([series]) => NODE_COUNTERS.test(series));
+    const rates = new Map(counters.map(([series, value]) =>
+      [series, ((value - (before.metrics.get(series) ?? 0)) * 1000) / (at - before.at)]));
+    nodes.set(node, { at, metrics, rates });
+  }
+}
+
+/** Adds the latest rates of all nodes, by series. */
+function summedRates() {
+  /** @type {Metrics} */
+  const sums = new Map();
+  for (const { rates } of nodes.values()) {
+    for (const [series, rate] of rates ?? []) sums.set(series, (sums.get(series) ?? 0) + rate);
+  }
+  return sums;
+}
+
+/**
  * @param {Reading | undefined} before
  * @param {Reading} after
  * @returns {Sample}
  */
 function sampleOf(before, after) {
-  /** A counter falls when its node restarts or its topic is deleted. */
+  /** A counter falls when its topic is deleted. */
   const rate = (/** @type {(reading: Reading) => number} */ counter) =>
     before && counter(after) >= counter(before)
       ? ((counter(after) - counter(before)) * 1000) / (after.at - before.at)
       : null;
-  const succeeded = (/** @type {Reading} */ { metrics }) => total(metrics, 'endpoint_posts_total{result="done"}');
-  const earlier = before ? buckets(before.metrics, "delivery_lateness_seconds") : [];
-  const lateness = buckets(after.metrics, "delivery_lateness_seconds").map(({ bound, count }, index) => ({
-    bound: bound * 1000,
-    count: before ? count - (earlier[index]?.count ?? 0) : 0,
+  const rates = summedRates();
+  const hasRates = rates.size > 0;
+  const succeeded = total(rates, 'endpoint_posts_total{result="done"}');
+  const lateness = buckets(rates, "delivery_lateness_seconds").map(({ bound, count }) => ({
+    bound: bound * 1000, count,
   }));
   return {
     at: after.at,
     published: rate(({ stats }) => stats.counters.published_total),
     due: rate(({ stats }) => stats.counters.due_total),
-    delivered: rate(({ metrics }) => total(metrics, "deliveries_total")),
-    succeeded: rate(succeeded),
-    failed: rate((reading) => total(reading.metrics, "endpoint_posts_total") - succeeded(reading)),
+    delivered: hasRates ? total(rates, "deliveries_total") : null,
+    succeeded: hasRates ? succeeded : null,
+    failed: hasRates ? total(rates, "endpoint_posts_total") - succeeded : null,
     lag: after.stats.counters.lag,
     retrying: after.stats.counters.resting,
     p50: quantile(lateness, 0.5),

@@ -7,7 +7,7 @@ import { href, parameter, setParameters } from "../lib/router.js";
 import { card, facts, heading, name, notice, tiles, topicLink } from "../ui/blocks.js";
 import { pauseGroupButton } from "../ui/columns.js";
 import { loadEventList } from "../ui/event-list.js";
-import { breakerBadge, pauseBadge } from "../ui/states.js";
+import { breakerBadge, consumerBadge } from "../ui/states.js";
 import { targetOf } from "./endpoints.js";
 
 const STATES = ["resting", "buffered", "open", "dead", "processed"];
@@ -26,7 +26,7 @@ export function endpoint() {
       const events = await loadEventList(topic, found.group, STATES, signal, { withAttempts: true });
       const deadLetters = href("dead-letters", { topic, group: found.group });
       return () => [
-        heading([name(endpointName), pauseBadge(group.paused)],
+        heading([name(endpointName), consumerBadge(group, found)],
           ["Endpoint from ", topicLink(topic), " to ", h("code", {}, name(targetOf(found)))], pauseGroupButton(group)),
         warning(found),
         tiles([

@@ -4,10 +4,10 @@ import { get } from "../lib/api.js";
 import { plural } from "../lib/format.js";
 import { refusalEverywhere } from "../lib/rights.js";
 import { href } from "../lib/router.js";
-import { amount, badge, card, empty, heading, link, name, refused, stacked } from "../ui/blocks.js";
+import { amount, card, empty, heading, link, name, refused, stacked } from "../ui/blocks.js";
 import { TOPIC, deadAmount, groupKey, pauseGroupButton } from "../ui/columns.js";
 import { examples } from "../ui/examples.js";
-import { breakerBadge, pauseBadge } from "../ui/states.js";
+import { breakerBadge, consumerBadge } from "../ui/states.js";
 import { filterInput, pagedTable } from "../ui/table.js";
 
 /** @typedef {Api.Endpoint & {backlog?: Api.Group}} Row */
@@ -19,10 +19,7 @@ const COLUMNS = [
     cell: (row) => stacked(link(href("endpoint", { topic: row.topic, name: row.name }), row.name), name(targetOf(row))),
   },
   TOPIC,
-  {
-    title: "Status",
-    cell: ({ forbidden, backlog }) => (forbidden ? badge("bad", "Not allowed") : backlog && pauseBadge(backlog.paused)),
-  },
+  { title: "Status", cell: (row) => row.backlog && consumerBadge(row.backlog, row) },
   { title: "Breaker", cell: breakerBadge },
   { title: "Lag", kind: "number", cell: ({ backlog }) => backlog && amount(backlog.lag) },
   { title: "Retrying", kind: "number", cell: ({ backlog }) => backlog && amount(backlog.resting, "warn") },

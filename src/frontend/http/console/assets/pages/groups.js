@@ -1,11 +1,10 @@
 // The consumer groups of all topics.
 
-import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { card, empty, heading } from "../ui/blocks.js";
-import { GROUP_COLUMNS, groupKey } from "../ui/columns.js";
+import { GROUP_COLUMNS, groupKey, loadGroups } from "../ui/columns.js";
 import { examples } from "../ui/examples.js";
 import { filterInput, pagedTable } from "../ui/table.js";
 
@@ -14,8 +13,7 @@ export function groups() {
   return {
     title: "Consumer groups",
     async load(signal) {
-      /** @type {Api.Group[]} */
-      const rows = (await get("v1/groups", signal)).groups;
+      const rows = await loadGroups("v1", signal);
       return () => [
         heading("Consumer groups", "The members of a group share the events of its topic.",
           h("a.button", { href: href("kafka-groups") }, "Kafka groups")),

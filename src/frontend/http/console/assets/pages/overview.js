@@ -5,12 +5,13 @@ import { h } from "../lib/dom.js";
 import { compact, count, plural, sentence, span } from "../lib/format.js";
 import { refusal, refusalEverywhere } from "../lib/rights.js";
 import { href } from "../lib/router.js";
-import { sample, samples, samplingFailure } from "../lib/samples.js";
+import { sample, sampledNodes, samples, samplingFailure } from "../lib/samples.js";
 import { card, empty, heading, link, notice, refused, tiles } from "../ui/blocks.js";
 import { DUE, ID, PAYLOAD, TOPIC, eventKey } from "../ui/columns.js";
 import { examples } from "../ui/examples.js";
 import { healthNotice } from "../ui/health.js";
 import { lineChart } from "../ui/line-chart.js";
+import { isFailing } from "../ui/states.js";
 import { table } from "../ui/table.js";
 
 const NEXT_EVENTS = 5;
@@ -20,10 +21,11 @@ export function overview() {
   return {
     title: "Overview",
     async load(signal) {
-      const [{ stats, metrics }, cluster, due] = await Promise.all([
+      const [{ stats, metrics }, cluster, due, { endpoints }] = await Promise.all([
         sample(signal),
         refusal("read", "*") ? undefined : get("v1/cluster", signal),
         getPage("v1/due", "events", signal, { limit: NEXT_EVENTS, encoding: "text" }),
+        refusalEverywhere("manage") ? { endpoints: [] } : get("v1/endpoints", signal),
       ]);
       const isNew = stats.counters.published_total === 0 && !refusalEverywhere("publish");
       const isQuiet = stats.counters.published_total <= NEXT_EVENTS;
@@ -31,7 +33,7 @@ export function overview() {
         heading("Overview", `Events and deliveries in ${plural(stats.topics, "topic")}.`,
           !refusalEverywhere("publish") && h("a.button.primary", { href: href("publish") }, "Publish")),
         cluster && healthNotice(cluster, metrics, link(href("cluster"), "Details")),
-        breakerNotice(metrics),
+        breakerNotice(endpoints),
         isNew && h("section.card", {}, empty("publish", "Schedule your first webhook",
           "Run this command, then open the event to see it wait, arrive and succeed.", examples.webhook())),
         counters(stats.counters),
@@ -43,11 +45,11 @@ export function overview() {
   };
 }
 
-/** @param {import("../lib/metrics.js").Metrics} metrics */
-function breakerNotice(metrics) {
-  const tripped = [...metrics].filter(([series, state]) => series.startsWith("endpoint_breaker{") && state > 0);
-  return tripped.length > 0 && !refusal("manage", "*") && notice("warn", "Webhooks are failing.",
-    `The circuit breaker holds back ${plural(tripped.length, "endpoint")} on this node.`,
+/** @param {Api.Endpoint[]} endpoints */
+function breakerNotice(endpoints) {
+  const tripped = endpoints.filter(isFailing);
+  return tripped.length > 0 && notice("warn", "Webhooks are failing.",
+    `The circuit breaker holds back ${plural(tripped.length, "endpoint")}.`,
     link(href("endpoints"), "Endpoints"));
 }
 
@@ -72,7 +74,7 @@ function charts() {
         series: [
           { measure: "published", label: "Published", color: "color-0" },
           { measure: "due", label: "Due", color: "color-1" },
-          { measure: "delivered", label: "Delivered by this node", color: "color-3" },
+          { measure: "delivered", label: `Delivered by ${sampledNodes()}`, color: "color-3" },
         ],
       }),
       lineChart({
@@ -83,14 +85,14 @@ function charts() {
         ],
       }),
       lineChart({
-        title: "Lateness", scope: "Due time to first delivery, on this node", samples: history, format: span,
+        title: "Lateness", scope: `Due time to first delivery, on ${sampledNodes()}`, samples: history, format: span,
         series: [
           { measure: "p50", label: "Median", color: "color-0" },
           { measure: "p99", label: "99th percentile", color: "color-2" },
         ],
       }),
       lineChart({
-        title: "Webhooks", scope: "Requests a second, from this node", samples: history, format: compact,
+        title: "Webhooks", scope: `Requests a second, from ${sampledNodes()}`, samples: history, format: compact,
         series: [
           { measure: "succeeded", label: "Succeeded", color: "good" },
           { measure: "failed", label: "Failed", color: "bad" },

@@ -7,7 +7,7 @@ import { refusal } from "../lib/rights.js";
 import { go, href, parameter } from "../lib/router.js";
 import { button, perform } from "../ui/actions.js";
 import { card, empty, facts, heading, name, tiles } from "../ui/blocks.js";
-import { GROUP_COLUMNS, TOPIC, groupKey } from "../ui/columns.js";
+import { GROUP_COLUMNS, TOPIC, groupKey, loadGroups } from "../ui/columns.js";
 import { GROUP_STATES, TOPIC_STATES, loadEventList } from "../ui/event-list.js";
 import { examples } from "../ui/examples.js";
 import { pauseBadge } from "../ui/states.js";
@@ -20,10 +20,10 @@ export function topic() {
   return {
     title: topicName,
     async load(signal) {
-      /** @type {[Api.Topic, {groups: Api.Group[]}, View]} */
-      const [{ counters, settings }, { groups }, events] = await Promise.all([
+      /** @type {[Api.Topic, Api.Group[], View]} */
+      const [{ counters, settings }, groups, events] = await Promise.all([
         get(route, signal),
-        get(`${route}/groups`, signal),
+        loadGroups(route, signal),
         loadEventList(topicName, group, group ? GROUP_STATES : TOPIC_STATES, signal),
       ]);
       const pause = async () => {

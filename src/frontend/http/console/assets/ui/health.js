@@ -1,16 +1,16 @@
-// Judges the cluster's health from its consensus groups and this node's metrics.
+// Judges the cluster's health from its consensus groups and one node's metrics.
 
 import { plural } from "../lib/format.js";
-import { total } from "../lib/metrics.js";
+import { labelValues, nodeOf, total } from "../lib/metrics.js";
 import { notice } from "./blocks.js";
 
 /** Gauges that are zero on a healthy node. */
 const ALARMS = [
-  ["disk_full", "This node's disk is full."],
-  ["clocks_disagree", "No majority of the clocks agrees."],
-  ["clock_outvoted", "This node's clock disagrees with the majority."],
-  ["groups_diverged", "Another voter has computed a different result."],
-  ["peers_refused", "This node refuses a peer."],
+  ["disk_full", "has a full disk."],
+  ["clocks_disagree", "sees no majority of clocks that agree."],
+  ["clock_outvoted", "has a clock that disagrees with the majority."],
+  ["groups_diverged", "and another voter have computed different results."],
+  ["peers_refused", "refuses a peer."],
 ];
 
 /** @param {Api.Cluster} cluster */
@@ -37,14 +37,20 @@ export function hasQuorum({ silent_nodes }, { members }) {
 export function healthNotice(cluster, metrics, aside) {
   const leaderless = cluster.groups.filter(({ primary }) => primary === null).length;
   const cutOff = cluster.groups.filter((group) => !hasQuorum(cluster, group)).length;
+  // The cluster's state lacks a group whose replicas are all down.
+  const reported = new Set(cluster.groups.map(({ group }) => String(group)));
+  const missing = labelValues(metrics, "group_has_leader").filter((group) => !reported.has(group)).length;
+  const subject = nodeOf(metrics) ? `Node ${nodeOf(metrics)}` : "A node";
   const outages = [
+    ...(missing > 0 && cluster.silent_nodes.length > 0
+      ? [`No replica reports in ${plural(missing, "consensus group")}.`] : []),
     ...(cutOff > 0 ? [`This node reaches no majority in ${plural(cutOff, "consensus group")}.`] : []),
     ...(leaderless > 0 ? [`There is no primary in ${plural(leaderless, "consensus group")}.`] : []),
     ...cluster.groups.flatMap(({ group, halted }) => (halted ? `Group ${group} has halted: ${halted}.` : [])),
   ];
   const warnings = [
     ...cluster.silent_nodes.map((node) => `Node ${node} does not report.`),
-    ...ALARMS.filter(([metric]) => total(metrics, metric) > 0).map(([, text]) => text),
+    ...ALARMS.filter(([metric]) => total(metrics, metric) > 0).map(([, text]) => `${subject} ${text}`),
   ];
   if (outages.length > 0) return notice("bad", "The cluster is failing.", [...outages, ...warnings].join(" "), aside);
   if (warnings.length > 0) return notice("warn", "The cluster is degraded.", warnings.join(" "), aside);

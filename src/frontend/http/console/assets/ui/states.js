@@ -45,6 +45,23 @@ export function pauseBadge(isPaused) {
   return isPaused ? badge("warn", "Paused") : badge("good", "Active");
 }
 
+/**
+ * Returns true if the breaker of any node holds the endpoint back.
+ * @param {Api.Endpoint} endpoint
+ */
+export function isFailing({ breaker }) {
+  return breaker !== null && breaker.state !== "closed";
+}
+
+/**
+ * @param {Api.Group} group
+ * @param {Api.Endpoint} [endpoint] The endpoint that consumes as this group.
+ */
+export function consumerBadge({ paused }, endpoint) {
+  if (endpoint?.forbidden) return badge("bad", "Not allowed");
+  return !paused && endpoint && isFailing(endpoint) ? badge("bad", "Failing") : pauseBadge(paused);
+}
+
 /** @param {Api.Endpoint} endpoint */
 export function breakerBadge({ breaker, breaker_failures }) {
   if (breaker_failures === 0) return badge("plain", "Off");
