@@ -15,6 +15,7 @@ use crate::units::signed;
 pub fn fold(event: &mut EventData) {
     event.take_field(|fields| &mut fields.origin);
     event.take_field(|fields| &mut fields.schedule_role);
+    event.take_field(|fields| &mut fields.schedule_left_ms);
     if let Some(headers) = event.take_field(|fields| &mut fields.webhook_headers) {
         let lines: Vec<String> = headers.iter().map(|(name, value)| format!("{name}:{value}")).collect();
         event.meta.insert(0, (HEADERS_KEY.to_owned(), lines.join("\n")));

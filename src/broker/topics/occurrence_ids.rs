@@ -15,7 +15,7 @@ use chronon_core::types::Timestamp;
 use super::partition::{command, log_time_ms, view};
 use super::schema::fates_of_all;
 use crate::api::internal::{Partition, Refused};
-use crate::recurrence::{Series, occurrence_name};
+use crate::recurrence::{Series, label, occurrence_name};
 use crate::task::{Context, Next, Patience, Step};
 use crate::units::signed;
 
@@ -28,9 +28,37 @@ pub(super) struct IdCopy<'a> {
     pub after_ms: Option<i64>,
     /// The search ends at the first page after this time that has no id.
     pub stopped_ms: i64,
+    /// The time up to which any partition may be the only one that knows an id.
+    pub left_ms: Option<i64>,
 }
 
 impl IdCopy<'_> {
+    /// Returns the partitions to ask, when the target's clock shows `now_ms`.
+    fn sources_at(&self, cx: &mut Context<'_>, now_ms: i64) -> Step<Vec<Partition>> {
+        let mut sources = self.sources.to_vec();
+        let pending_ms = self.left_ms.filter(|left_ms| now_ms < *left_ms);
+        // A source holds the ids of earlier partitions only from its own time on. A target whose clock is
+        // behind needs older ones too.
+        if now_ms < self.stopped_ms || pending_ms.is_some() {
+            let is_new = |sibling: &Partition| self.sources.iter().all(|source| source.id != sibling.id);
+            sources.extend(answering_siblings(cx, self.target)?.into_iter().filter(is_new));
+        }
+        let Some(left_ms) = pending_ms else { return Ok(sources) };
+        let is_silent = |sibling: &Partition| {
+            sibling.id != self.target.id && sources.iter().all(|source| source.id != sibling.id)
+        };
+        match cx.placement().partitions(&self.target.topic).into_iter().find(is_silent) {
+            None => Ok(sources),
+            Some(silent) => Err(Refused::Unavailable(format!(
+                "schedule {} may have fired in partition {}, which does not answer; try again when it does, or after {}",
+                self.series.name,
+                silent.position(),
+                label(left_ms)
+            ))
+            .into()),
+        }
+    }
+
     /// Asks `is_wanted` before each command. Returns false as soon as that does.
     pub(super) fn run(
         &self,
@@ -41,13 +69,7 @@ impl IdCopy<'_> {
         let start_ms =
             self.after_ms.unwrap_or(now_ms).min(now_ms) - signed(self.series.terms.options.jitter_ms);
         let accepted_at = Timestamp::from_nanos(u64::try_from(now_ms).unwrap_or_default() * NANOS_PER_MS);
-        let mut sources = self.sources.to_vec();
-        // A source holds the ids of earlier partitions only from its own time on. A target whose clock is
-        // behind needs older ones too.
-        if now_ms < self.stopped_ms {
-            let is_new = |sibling: &Partition| self.sources.iter().all(|source| source.id != sibling.id);
-            sources.extend(answering_siblings(cx, self.target)?.into_iter().filter(is_new));
-        }
+        let sources = self.sources_at(cx, now_ms)?;
         let (.., is_current) = cx.repeat((start_ms, 0, true), |cx, (after_ms, pages, is_current)| {
             let instants =
                 cx.once(|_| self.series.instants(*after_ms, PAGE_INSTANTS))?.map_err(Refused::invalid)?;
@@ -74,6 +96,17 @@ impl IdCopy<'_> {
             }
             *after_ms = *last;
             *pages += 1;
+            if let Some(left_ms) = self.left_ms.filter(|left_ms| last < left_ms && now_ms < *left_ms) {
+                if *pages >= PAGES_MAX {
+                    let reason = format!(
+                        "schedule {} may have fired in another partition, whose clock is far ahead; try again after {}",
+                        self.series.name,
+                        label(left_ms)
+                    );
+                    return Err(Refused::Unavailable(reason).into());
+                }
+                return Ok(Next::Again);
+            }
             Ok(Next::again_if(*pages < PAGES_MAX && (!names.is_empty() || instants[0] <= self.stopped_ms)))
         })?;
         Ok(is_current)

@@ -35,6 +35,7 @@ use crate::format::Packer;
 use crate::recurrence::{Series, instant_of};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
+use crate::units::signed;
 
 /// A record to store, apart from its place.
 #[derive(Clone, Copy)]
@@ -43,6 +44,7 @@ struct Content<'a> {
     rule: &'a Rule,
     template: &'a EventData,
     role: Option<ScheduleRole>,
+    left_ms: Option<i64>,
 }
 
 /// Returns a schedule's running record, once that is in the partition of its key. Under an older schema it
@@ -109,7 +111,7 @@ pub(crate) fn reserve_for_schedule(
     let Some(target) = target_of(cx, holder, name, template)? else { return Ok(()) };
     let is_home = cx.placement().partition_of(&holder.topic, name).id == target.id;
     if !is_home && takes_schedules(cx, &target)? {
-        reserve(cx, &target, Content { name, rule, template, role: None })?;
+        reserve(cx, &target, Content { name, rule, template, role: None, left_ms: None })?;
     }
     Ok(())
 }
@@ -129,14 +131,14 @@ pub(crate) fn gather_occurrences(
     sources.retain(|partition| partition.id != target.id);
     // A node of version 0.1.0 cannot answer the question.
     if !sources.is_empty() && decide_schema(cx, target.group)? {
-        IdCopy { series, sources: &sources, target, after_ms, stopped_ms: i64::MIN }
+        IdCopy { series, sources: &sources, target, after_ms, stopped_ms: i64::MIN, left_ms: None }
             .run(cx, &|_| Ok(true))?;
     }
     Ok(())
 }
 
 /// Prepares a schedule for an edit that gives it other instants. Some may have fired in an earlier partition
-/// whose clock is ahead. An edit must work while other partitions are down, so it asks only those that answer.
+/// whose clock is ahead. Once that time has passed here too, the edit works while other partitions are down.
 pub(crate) fn gather_for_edit(cx: &mut Context<'_>, record: &ScheduleRecord, series: Series<'_>) -> Step<()> {
     let target = &record.partition;
     if target.topic.topic.partitions == 1
@@ -145,7 +147,10 @@ pub(crate) fn gather_for_edit(cx: &mut Context<'_>, record: &ScheduleRecord, ser
         return Ok(());
     }
     let sources = answering_siblings(cx, target)?;
-    let ids = IdCopy { series, sources: &sources, target, after_ms: None, stopped_ms: i64::MIN };
+    // The new plan starts with the instants that jitter may still hold back.
+    let left_ms =
+        record.left_ms.map(|left_ms| left_ms.saturating_add(signed(series.terms.options.jitter_ms)));
+    let ids = IdCopy { series, sources: &sources, target, after_ms: None, stopped_ms: i64::MIN, left_ms };
     // If the record has changed, the partition refuses the edit too.
     ids.run(cx, &|cx| record.is_unchanged(cx)).map(drop)
 }
@@ -292,6 +297,7 @@ fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &Sched
         target: &idle.partition,
         after_ms: (!is_paused).then_some(until_ms),
         stopped_ms: schedule.declared_ms,
+        left_ms: frozen.left_ms,
     };
     // Other brokers may have finished this move. The idle record may then belong to a later one, and the ids
     // may include planned ones, which would never fire.
@@ -299,7 +305,8 @@ fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &Sched
         return Ok(false);
     }
     let transfer = Transfer { until_ms: Some(until_ms), is_paused };
-    Content::of(frozen, &schedule.template, None).store(
+    let left_ms = frozen.left_ms.max(Some(schedule.declared_ms));
+    Content { left_ms, ..Content::of(frozen, &schedule.template, None) }.store(
         cx,
         &idle.partition,
         Some(idle.view.revision),
@@ -311,7 +318,7 @@ fn start_in_place_of(cx: &mut Context<'_>, frozen: &ScheduleRecord, idle: &Sched
 
 impl<'a> Content<'a> {
     fn of(record: &'a ScheduleRecord, template: &'a EventData, role: Option<ScheduleRole>) -> Self {
-        Self { name: &record.view.name, rule: &record.view.rule, template, role }
+        Self { name: &record.view.name, rule: &record.view.rule, template, role, left_ms: record.left_ms }
     }
 
     /// Stores the record in place of the one with this revision. Returns false if that has changed.
@@ -322,14 +329,13 @@ impl<'a> Content<'a> {
         revision: Option<Op>,
         complete: impl FnOnce(&mut Declaration),
     ) -> Step<bool> {
-        let lagging =
-            || Refused::Unavailable(format!("group {} has yet to activate schema 3", partition.group));
-        if ask_form(cx, partition.group, Freshness::Linearizable)? != Form::Tagged {
-            return Err(lagging().into());
-        }
+        require_tagged(cx, partition)?;
         let mut event = self.template.clone();
         if self.role.is_some() {
             event.fields_mut().schedule_role = self.role;
+        }
+        if self.left_ms.is_some() {
+            event.fields_mut().schedule_left_ms = self.left_ms;
         }
         let mut packer = Packer::new(Form::Tagged);
         let mut declaration = Declaration {
@@ -346,7 +352,19 @@ impl<'a> Content<'a> {
         match revise(cx, partition, &declaration, &packer.fields)? {
             Revised::Stored { .. } => Ok(true),
             Revised::Overtaken => Ok(false),
-            Revised::Unsupported => Err(lagging().into()),
+            Revised::Unsupported => Err(lagging(partition).into()),
         }
     }
+}
+
+/// Fails unless a partition's group accepts the fields of a schedule that moves.
+pub(crate) fn require_tagged(cx: &mut Context<'_>, partition: &Partition) -> Step<()> {
+    if ask_form(cx, partition.group, Freshness::Linearizable)? != Form::Tagged {
+        return Err(lagging(partition).into());
+    }
+    Ok(())
+}
+
+fn lagging(partition: &Partition) -> Refused {
+    Refused::Unavailable(format!("group {} has yet to activate schema 3", partition.group))
 }

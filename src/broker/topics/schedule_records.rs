@@ -25,10 +25,13 @@ pub(crate) struct ScheduleRecord {
     pub view: RecurringView,
     /// `None` for an ordinary schedule, which runs here.
     pub role: Option<ScheduleRole>,
+    /// The time up to which occurrences may have fired in other partitions, if the schedule has ever moved.
+    pub left_ms: Option<i64>,
 }
 
 /// The records of a name, as they were at one moment.
 #[derive(Clone)]
+#[expect(clippy::large_enum_variant, reason = "a call holds one value at a time")]
 pub(super) enum Records {
     Absent,
     Home(ScheduleRecord),
@@ -46,20 +49,22 @@ impl ScheduleRecord {
     }
 
     pub(crate) fn of(cx: &mut Context<'_>, partition: &Partition, view: &RecurringView) -> Step<Self> {
-        let role = cx.scope(|cx| {
-            Ok(cx.event(partition.group, view.made)?.fields.and_then(|fields| fields.schedule_role))
+        let (role, left_ms) = cx.scope(|cx| {
+            let fields = cx.event(partition.group, view.made)?.fields.unwrap_or_default();
+            Ok((fields.schedule_role, fields.schedule_left_ms))
         })?;
         let mut view = view.clone();
         if let Some(ScheduleRole::Leaving { is_paused, .. }) = role {
             view.is_paused = is_paused;
         }
-        Ok(Self { partition: partition.clone(), view, role })
+        Ok(Self { partition: partition.clone(), view, role, left_ms })
     }
 
     /// Reads the template of the occurrences, with its terms.
     pub(crate) fn template(&self, cx: &mut Context<'_>) -> Step<EventData> {
         let mut template = cx.event(self.partition.group, self.view.made)?;
         template.take_field(|fields| &mut fields.schedule_role);
+        template.take_field(|fields| &mut fields.schedule_left_ms);
         Ok(template)
     }
 

@@ -54,6 +54,7 @@ impl Definition {
         cx.scope(|cx| {
             let (declared, mut template) = cx.next_event(group, view.made, [])?;
             let role = template.take_field(|fields| &mut fields.schedule_role);
+            template.take_field(|fields| &mut fields.schedule_left_ms);
             let terms = Terms::of(&template).map_err(Refused::invalid)?;
             let zone = cx.zone(recurrence::zone_name(&view.rule))?;
             Ok(Arc::new(Self {

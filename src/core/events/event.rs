@@ -50,6 +50,9 @@ pub struct OptionalFields {
     pub origin: Option<EventOrigin>,
     /// The role of the record of a schedule whose template this is. Occurrences and backups have none.
     pub schedule_role: Option<ScheduleRole>,
+    /// The latest log time at which the schedule whose template this is has left a partition. Occurrences and
+    /// backups have none.
+    pub schedule_left_ms: Option<i64>,
 }
 
 /// The place and time at which a cluster first accepted an event. Its text is the event's delivery key.

@@ -22,6 +22,8 @@ class StalledGroups(unittest.TestCase):
     is_down: list[bool]
     keys: dict[bool, str]
     stalled_delivery: str
+    homes: list[str]
+    moved: list[str]
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -44,10 +46,29 @@ class StalledGroups(unittest.TestCase):
         receipts = cls.api.post(f"{TOPIC}/batch", batch)["results"]
         ids = sorted({receipt["partition"] for receipt in receipts})
         cls.keys = {cls.is_down[ids.index(row["partition"])]: str(key) for key, row in enumerate(receipts)}
+        cls.homes = [
+            str(key) for key, row in enumerate(receipts) if not cls.is_down[ids.index(row["partition"])]
+        ]
         claimed = cls.api.post(f"{TOPIC}/groups/renewing/claim", {"count": 200})["deliveries"]
         stalled = [row for row in claimed if cls.is_down[ids.index(row["partition"])]]
         cls.stalled_delivery = stalled[0]["delivery_id"]
+        cls.moved = [cls.move_schedule(jitter) for jitter in ("1ms", "1h")]
         members[victim].kill()
+
+    @classmethod
+    def move_schedule(cls, jitter: str) -> str:
+        """Returns a schedule that has run in a partition that goes down, and is back in one that stays up."""
+        name = cls.homes.pop()
+        for is_down in (True, False):
+            body = {"cron": "0 0 29 2 *", "start": "2200-01-01T00:00:00Z", "jitter": jitter}
+            cls.api.put(f"{TOPIC}/schedules/{name}", body | {"key": cls.keys[is_down]})
+        return f"{TOPIC}/schedules/{name}"
+
+    def test_a_new_rule_needs_a_former_partition_only_while_its_instants_may_have_fired_there(self) -> None:
+        passed, recent = (self.api.exchange("PATCH", path, {"cron": "0 1 29 2 *"}) for path in self.moved)
+        self.assertEqual(passed.status, 200, passed.body)
+        self.assertEqual(recent.status, 503)
+        self.assertIn(b"may have fired in partition", recent.body)
 
     def test_an_outage_does_not_tell_a_worker_that_its_lease_is_lost(self) -> None:
         server = f"--server=http://{self.node.address('grpc')}"

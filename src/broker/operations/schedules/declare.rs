@@ -59,9 +59,14 @@ struct Edit<'a> {
 
 impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, after_ms: Option<i64>) -> Step<Declared> {
-        let Some(event) = self.template(cx)? else { return Ok(Declared::Stored) };
+        let Some(mut event) = self.template(cx)? else { return Ok(Declared::Stored) };
         topics::reserve_for_schedule(cx, self.partition, &self.request.name, &self.rule, &event)?;
         cx.scope(|cx| self.gather_ids(cx, &event))?;
+        if let Some(left_ms) = self.record.and_then(|record| record.left_ms) {
+            // The folded form would drop the field.
+            topics::require_tagged(cx, self.partition)?;
+            event.fields_mut().schedule_left_ms = Some(left_ms);
+        }
         let has_terms = Terms::of(&event) != Ok(Terms::default());
         let count_start_ms = self.start_of_new_count(&event);
         let mut packer = Packer::new(topics::form_for(cx, self.partition.group, [&event])?);
@@ -94,6 +99,7 @@ impl Edit<'_> {
         event.name.message_id.clone_from(name);
         // A backup is input, and may have any field.
         event.take_field(|fields| &mut fields.schedule_role);
+        event.take_field(|fields| &mut fields.schedule_left_ms);
         let mut counted_after = None;
         if let Some(before) =
             self.before.as_ref().filter(|before| recurrence::is_same(&before.view.rule, &self.rule))

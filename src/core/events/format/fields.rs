@@ -22,11 +22,13 @@ const SCHEDULE_TERMS: u8 = 4;
 const KAFKA_RECORD: u8 = 6;
 const ORIGIN: u8 = 8;
 const SCHEDULE_ROLE: u8 = 10;
+const SCHEDULE_LEFT: u8 = 12;
 
 impl OptionalFields {
     /// Returns the stored form.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Self { webhook_headers, schedule_terms, kafka_record, origin, schedule_role } = self;
+        let Self { webhook_headers, schedule_terms, kafka_record, origin, schedule_role, schedule_left_ms } =
+            self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
             put(&mut bytes, WEBHOOK_HEADERS, headers);
@@ -43,6 +45,9 @@ impl OptionalFields {
         if let Some(role) = schedule_role {
             put(&mut bytes, SCHEDULE_ROLE, role);
         }
+        if let Some(left_ms) = schedule_left_ms {
+            put(&mut bytes, SCHEDULE_LEFT, left_ms);
+        }
         bytes
     }
 
@@ -58,6 +63,7 @@ impl OptionalFields {
             kafka_record: reader.take(KAFKA_RECORD)?,
             origin: reader.take(ORIGIN)?,
             schedule_role: reader.take(SCHEDULE_ROLE)?,
+            schedule_left_ms: reader.take(SCHEDULE_LEFT)?,
         };
         reader.finish()?;
         Ok(fields)
