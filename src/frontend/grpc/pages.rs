@@ -5,7 +5,6 @@ use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::Status;
-use tonic::metadata::MetadataMap;
 
 use crate::shared::pages::{ROWS_MAX, Window};
 
@@ -13,12 +12,10 @@ use crate::shared::pages::{ROWS_MAX, Window};
 pub(super) struct Pager<K>(Window<K>);
 
 impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
-    pub(super) fn new(metadata: &MetadataMap, limit: u32, page: &str) -> Result<Self, Status> {
+    pub(super) fn new(limit: u32, page: &str) -> Result<Self, Status> {
         let rows_max = if limit == 0 { usize::MAX } else { limit.min(ROWS_MAX) as usize };
-        // The exported Rust structs have no `next_page`. Their users, such as earlier versions of the command
-        // line, would take a first page for the whole list.
-        let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default();
-        let wants_all = limit == 0 && page.is_empty() && agent.contains("tonic/");
+        // A client that knows no pages would take the first for the whole list.
+        let wants_all = limit == 0 && page.is_empty();
         let window = Window::new(page, rows_max, if wants_all { usize::MAX } else { RESPONSE_BYTES_MAX });
         window.map(Self).map_err(|error| Status::invalid_argument(format!("invalid page: {error}")))
     }

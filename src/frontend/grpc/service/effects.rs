@@ -62,8 +62,8 @@ impl EffectService for Api {
         &self,
         request: Request<ListEndpointsRequest>,
     ) -> Result<Response<ListEndpointsResponse>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let states = self.ask(ListEndpoints { topic: given(wanted.topic) }).await?;
         let page = pager.cut(states.iter().map(|state| {
             let key = (state.topic.clone(), state.endpoint.name.clone());

@@ -47,8 +47,8 @@ impl ConsumerGroupService for Api {
         &self,
         request: Request<ListConsumerGroupsRequest>,
     ) -> Result<Response<ListConsumerGroupsResponse>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let groups = self.groups_of(&wanted.topic).await.map_err(|error| status(&error))?;
         let page =
             pager.cut(groups.into_iter().map(|group| ((group.topic.clone(), group.group_id.clone()), group)));

@@ -40,8 +40,8 @@ impl RecurringService for Api {
         &self,
         request: Request<ListRecurringRequest>,
     ) -> Result<Response<ScheduleDetails>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let schedules = self.ask(ListSchedules { topic: wanted.topic }).await?;
         let page =
             pager.cut(schedules.into_iter().map(|schedule| (schedule.name.clone(), to_detail(schedule))));

@@ -30,8 +30,8 @@ impl TopicService for Api {
         &self,
         request: Request<ListTopicsRequest>,
     ) -> Result<Response<ListTopicsResponse>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let topics = self.ask(ListTopics).await?;
         let page = pager.cut(topics.iter().map(|topic| (topic.name.clone(), topic.name.clone())));
         Ok(Response::new(ListTopicsResponse { topics: page.rows, next_page: page.next }))

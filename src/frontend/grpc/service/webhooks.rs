@@ -56,8 +56,8 @@ impl WebhookService for Api {
         &self,
         request: Request<ext::ListEndpointsRequest>,
     ) -> Result<Response<ext::EndpointDetails>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let states = self.ask(ListEndpoints { topic: given(wanted.topic) }).await?;
         let page = pager.cut(states.iter().map(|state| {
             let key = (state.topic.clone(), state.endpoint.name.clone());

@@ -89,8 +89,8 @@ impl AccessService for Api {
         &self,
         request: Request<ext::ListTokensRequest>,
     ) -> Result<Response<ext::ListTokensResponse>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let tokens = self.ask(ListTokens).await?.into_iter().map(token_info);
         let page = pager.cut(tokens.map(|token| (token.id.clone(), token)));
         Ok(Response::new(ext::ListTokensResponse { tokens: page.rows, next_page: page.next }))

@@ -16,8 +16,8 @@ impl KafkaGroupService for Api {
         &self,
         request: Request<ext::ListKafkaGroupsRequest>,
     ) -> Result<Response<ext::KafkaGroups>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let groups = self.ask(ListKafkaGroups).await?;
         let page = pager.cut(groups.into_iter().map(|group| (group.name.clone(), outline(group))));
         Ok(Response::new(ext::KafkaGroups { groups: page.rows, next_page: page.next }))

@@ -46,8 +46,8 @@ impl GroupService for Api {
         &self,
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let topics = self.ask(DescribeTopics { topic: given(wanted.topic) }).await?;
         let groups = topics.iter().flat_map(|topic| infos(topic).into_values());
         let page =

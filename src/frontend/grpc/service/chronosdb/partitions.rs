@@ -32,8 +32,8 @@ impl PartitionService for Api {
         &self,
         request: Request<ListPartitionsRequest>,
     ) -> Result<Response<ListPartitionsResponse>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let call = given(wanted.topic).map_or(DescribePartitions::All, DescribePartitions::Topic);
         let states = self.ask(call).await?;
         let page = pager.cut(states.iter().map(|state| (state.selected.id, self.info(state))));

@@ -41,8 +41,8 @@ impl TransactService for Api {
         &self,
         request: Request<ListPreparedRequest>,
     ) -> Result<Response<PreparedTransactions>, Status> {
-        let (metadata, _, wanted) = request.into_parts();
-        let pager = Pager::new(&metadata, wanted.limit, &wanted.page)?;
+        let wanted = request.into_inner();
+        let pager = Pager::new(wanted.limit, &wanted.page)?;
         let transactions = self.ask(ListPrepared).await?;
         let page = pager.cut(transactions.into_iter().map(|prepared| {
             let owner = prepared.owner.unwrap_or_default();
