@@ -61,7 +61,16 @@ pub(super) fn get_jwt_issuer(_: &mut Scene<'_>) -> Option<GetJwtIssuer> {
 }
 
 pub(super) fn set_jwt_issuer(scene: &mut Scene<'_>) -> Option<SetJwtIssuer> {
-    Some(SetJwtIssuer { issuer: (!scene.one_in(5)).then(|| issuer(scene)), source: KeySource::Given })
+    if scene.one_in(5) {
+        return Some(SetJwtIssuer { issuer: None, source: KeySource::Given });
+    }
+    let url = scene.text(&["https://issuer.invalid/keys", "https://other.invalid/keys"]);
+    let source = match scene.draw.below(3) {
+        0 => KeySource::Given,
+        1 => KeySource::Url(url),
+        _ => KeySource::Rotation { url, replaces: Box::new(issuer(scene)) },
+    };
+    Some(SetJwtIssuer { issuer: Some(issuer(scene)), source })
 }
 
 pub(super) fn enable(scene: &mut Scene<'_>) -> Option<EnableAccess> {

@@ -2,7 +2,8 @@
 //! `docs/operations/access-control.md`, and shares no code with the broker's check.
 
 use chronon_broker::api::internal::{
-    CommitOffsets, Credential, DescribePartitions, Membership, Request, Transact, WebhookTiming,
+    CommitOffsets, Credential, DescribePartitions, KeySource, Membership, Request, SetJwtIssuer, Transact,
+    WebhookTiming,
 };
 use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read};
 use chronon_core::catalog::access::{AccessState, Identity, Pattern, Right};
@@ -279,7 +280,7 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         | R::Backup(_)
         | R::Restore(_)
         | R::Administer(_)
-        | R::SetJwtIssuer(_)
+        | R::SetJwtIssuer(SetJwtIssuer { source: KeySource::Given | KeySource::Url(_), .. })
         | R::EnableAccess(_)
         | R::DisableAccess(_)
         | R::SetIdentity(_)
@@ -289,7 +290,11 @@ pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
         | R::ListTokens(_)
         | R::RevokeToken(_)
         | R::SetScramKeys(_) => Need::Admin,
-        R::GetJwtIssuer(_) | R::GetScramKeys(_) | R::AdvertiseKafka(_) | R::Handshake(_) => {
+        R::SetJwtIssuer(SetJwtIssuer { source: KeySource::Rotation { .. }, .. })
+        | R::GetJwtIssuer(_)
+        | R::GetScramKeys(_)
+        | R::AdvertiseKafka(_)
+        | R::Handshake(_) => {
             return Vec::new();
         }
     };

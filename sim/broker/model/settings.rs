@@ -2,7 +2,7 @@
 //!
 //! A change that puts back an old value has no such call, so this also finds lost updates.
 
-use chronon_broker::api::internal::{AlterTopic, Request, SetEndpoint, WEBHOOK_ENDPOINT};
+use chronon_broker::api::internal::{AlterTopic, KeySource, Request, SetEndpoint, WEBHOOK_ENDPOINT};
 use chronon_core::catalog::access::AccessState;
 use chronon_core::catalog::{Endpoint, PARTITIONS_MAX, TopicEntry};
 use chronon_core::events::TopicConfig;
@@ -210,9 +210,16 @@ impl Change<'_> {
             self.require(is_caused, || "access control has been turned off".to_owned());
         }
         if before.jwt_issuer() != after.jwt_issuer() {
-            let is_caused = self.intents.any(
-                |request| matches!(request, Request::SetJwtIssuer(call) if call.issuer.as_ref() == after.jwt_issuer()),
-            );
+            let may_apply = |source: &KeySource| match source {
+                KeySource::Given | KeySource::Url(_) => true,
+                KeySource::Rotation { url, replaces } => {
+                    before.jwt_issuer() == Some(replaces) && before.jwt_keys_url() == Some(url)
+                }
+            };
+            let is_caused = self.intents.any(|request| {
+                matches!(request, Request::SetJwtIssuer(call)
+                    if call.issuer.as_ref() == after.jwt_issuer() && may_apply(&call.source))
+            });
             self.require(is_caused, || format!("the issuer of JWTs has become {:?}", after.jwt_issuer()));
         }
     }

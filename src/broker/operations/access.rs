@@ -224,7 +224,7 @@ fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>>
     let (_, answer) = executed.map_err(|failure| match (command, refused(&failure)) {
         // Under an earlier schema, the catalog takes this command for a malformed one.
         (AccessCommand::FollowJwtKeys { .. }, Refused::Invalid(_)) => {
-            Refused::invalid(NO_KEYS_URL.to_owned())
+            Refused::Unavailable(NO_KEYS_URL.to_owned())
         }
         (_, error) => error,
     })?;

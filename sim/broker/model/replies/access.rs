@@ -1,8 +1,8 @@
 //! The replies about access control and about the cluster itself.
 
 use chronon_broker::api::internal::{
-    AccessDescription, ClusterState, ClusterTime, CreateToken, GetScramKeys, ListIdentities, Page,
-    SetScramKeys,
+    AccessDescription, ClusterState, ClusterTime, CreateToken, GetScramKeys, KeySource, ListIdentities, Page,
+    SetJwtIssuer, SetScramKeys,
 };
 use chronon_core::catalog::access::{AccessState, Identity, JwtIssuer, Token};
 
@@ -16,6 +16,21 @@ impl Judge<'_> {
     pub(super) fn access_became(&mut self, holds: impl Fn(&AccessState) -> bool) {
         let is_true = self.window.catalogs().any(|catalog| holds(&catalog.access));
         self.expect_in_catalog(is_true, || "an access state that agrees with the reply".to_owned());
+    }
+
+    pub(super) fn set_jwt_issuer(&mut self, call: &SetJwtIssuer) {
+        let issuer = call.issuer.as_ref();
+        self.access_became(|access| {
+            let stored = (access.jwt_issuer(), access.jwt_keys_url());
+            match &call.source {
+                KeySource::Given => stored == (issuer, None),
+                KeySource::Url(url) => stored == (issuer, Some(url)),
+                // A rotation does nothing once another change has come first.
+                KeySource::Rotation { url, replaces } => {
+                    stored.0 == issuer || stored != (Some(replaces), Some(url))
+                }
+            }
+        });
     }
 
     /// A broker answers from its copy, however old that is.

@@ -127,7 +127,7 @@ impl<'a> Judge<'a> {
             Administer(_, ()) => self.expect(false, || "no end".to_owned()),
             WatchCredential(_, ()) => self.expect(false, || "no end".to_owned()),
             GetJwtIssuer(_, issuer) => self.get_jwt_issuer(issuer.as_ref()),
-            SetJwtIssuer(call, ()) => self.access_became(|access| access.jwt_issuer() == call.issuer.as_ref()),
+            SetJwtIssuer(call, ()) => self.set_jwt_issuer(call),
             EnableAccess(call, _) => {
                 self.access_became(|access| access.is_enabled() && access.token(&call.hash).is_some())
             },
