@@ -106,7 +106,7 @@ step_units() {
 
 step_tests() {
   if has cargo-nextest; then
-    nextest $((CORES + 2)) 'not binary(=units) and not binary(=real_faults)'
+    nextest $((CORES + 3)) 'not binary(=units) and not binary(=real_faults)'
   else
     # Cargo cannot leave out a test binary. A runner can.
     CHRONON_OMIT='units real_faults' with_runner without_long_tests cargo test -q --no-fail-fast "${PRODUCT[@]}" "${TESTS[@]}"
@@ -153,7 +153,10 @@ step_scenarios() {
 }
 
 step_seeds() {
-  printf '%s\0' seeds/*.toml | xargs -0 -n 1 -P "$CORES" "$SIMULATOR" replay ${CHRONON_FULL:+--check-determinism}
+  local omitted=.ci/long-seeds
+  [ -z "${CHRONON_FULL:-}" ] || omitted=/dev/null
+  printf '%s\n' seeds/*.toml | grep -vxFf "$omitted" \
+    | xargs -n 1 -P "$CORES" "$SIMULATOR" replay ${CHRONON_FULL:+--check-determinism}
 }
 
 step_smoke() {
@@ -225,6 +228,14 @@ step_http() {
 
 step_ingest() {
   suite tests/ingest/run.py "$NODE"
+}
+
+step_managed() {
+  PATH=$PATH:/usr/sbin
+  require ip nsenter unshare
+  unshare --map-root-user --net --mount true || skip "this system allows no user namespaces"
+  [ -z "${CHRONON_FULL:-}" ] || use_environment chart
+  suite tests/managed/run.py "$NODE"
 }
 
 step_kafka() {

@@ -12,6 +12,7 @@ step_system_tools() {
   fi
   if is_selected console || is_selected report; then browser || missing+=(chromium); fi
   if is_selected real-faults; then has mkfs.xfs strace || missing+=(xfsprogs strace); fi
+  if is_selected managed; then PATH=$PATH:/usr/sbin has ip || missing+=(iproute2); fi
   if is_selected stored-kafka; then has faketime || missing+=(faketime); fi
   if is_selected instructions; then has valgrind || missing+=(valgrind); fi
   # Debian starts these two as services, so only --full installs them.
@@ -27,6 +28,7 @@ step_python_tools() {
   environment_for kafka-clients tests/kafka/requirements.txt kafka stored-kafka kafka-kills
   environment_for browser tests/browser/requirements.txt console report
   environment_for gunicorn tests/gunicorn/requirements.txt gunicorn
+  [ -z "${CHRONON_FULL:-}" ] || environment_for chart tests/managed/requirements.txt managed
 }
 
 # environment_for NAME REQUIREMENTS STEP...: makes the virtual environment target/NAME if one of the

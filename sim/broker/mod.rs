@@ -22,6 +22,7 @@
 //! | `fields` | Readers of deliveries and posts |
 
 pub(crate) mod calm;
+mod enrolments;
 mod fields;
 pub(crate) mod generator;
 pub(crate) mod history;

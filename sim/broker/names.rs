@@ -147,6 +147,11 @@ pub(super) fn address(node: NodeId) -> String {
     format!("node-{node}:1")
 }
 
+/// Returns the address of a node that has moved.
+pub(super) fn later_address(node: NodeId) -> String {
+    format!("node-{node}:2")
+}
+
 /// Returns the zone that the operator of placement gives a node.
 pub(super) fn zone(setup: &PlacementSetup, node: NodeId) -> String {
     format!("zone-{}", setup.zone_of(node))

@@ -12,6 +12,7 @@ use chronon_core::types::{
     Entry, Epoch, GroupId, GroupInit, Membership, NODE_REPLICAS_MAX, NoMarks, NodeId, Protocol,
 };
 
+use super::enrolments::Enrolments;
 use super::history::Findings;
 use super::names;
 use crate::config::{NodeStep, PlacementSetup};
@@ -27,6 +28,7 @@ pub(crate) struct PlacementHistory {
     /// The memberships of each group that is not retired, by epoch.
     groups: SortedMap<GroupId, Vec<Membership>>,
     retired: SortedSet<GroupId>,
+    enrolments: Enrolments,
     replicas: SortedMap<(NodeId, GroupId), Replicas>,
     /// The new groups, until the world takes them.
     pub founded: Vec<(GroupInit, Protocol)>,
@@ -52,13 +54,18 @@ pub(crate) struct Stored {
 }
 
 impl PlacementHistory {
-    pub(crate) fn new<'a>(catalog: &GroupInit, groups: impl Iterator<Item = &'a GroupInit>) -> Self {
+    pub(crate) fn new<'a>(
+        setup: &PlacementSetup,
+        catalog: &GroupInit,
+        groups: impl Iterator<Item = &'a GroupInit>,
+    ) -> Self {
         Self {
             catalog: (catalog.group, Executor::new(Builtin, catalog.clone())),
             map: Arc::default(),
             active_max: 0,
             groups: groups.map(|init| (init.group, vec![Membership::founding(init)])).collect(),
             retired: SortedSet::new(),
+            enrolments: Enrolments::new(setup),
             replicas: SortedMap::new(),
             founded: Vec::new(),
         }
@@ -106,6 +113,7 @@ impl PlacementHistory {
             });
         }
         self.check_deaths(&map, findings);
+        self.enrolments.mapped(&self.map, &map, findings);
         self.map = Arc::new(map);
     }
 
@@ -168,6 +176,7 @@ impl PlacementHistory {
         findings: &mut Findings,
     ) {
         let map = &self.map;
+        self.enrolments.owed(map, findings);
         findings.check("PlacementSettles", map.is_enabled() && map.moves().next().is_none(), || {
             format!(
                 "expected placement to be on and without moves, but the moves are {:?}",

@@ -7,6 +7,7 @@ mod calm;
 mod changes;
 mod consensus;
 mod cron;
+mod enrolments;
 mod features;
 mod forks;
 mod generator;

@@ -47,6 +47,10 @@ pub enum PlacementStep {
     Destroy(NodeId),
     /// The operator changes the replication factor.
     Replicas(u32),
+    /// A node joins as a self-managed one does. It takes the address of a node that is decommissioned at the same time.
+    Enrol(NodeId),
+    /// A node gets another address.
+    Readdress(NodeId),
 }
 
 impl PlacementStep {
@@ -54,6 +58,8 @@ impl PlacementStep {
     pub fn node(self) -> Option<NodeId> {
         match self {
             Self::Add(node)
+            | Self::Enrol(node)
+            | Self::Readdress(node)
             | Self::Drain(node)
             | Self::Resume(node)
             | Self::Decommission(node)
@@ -66,6 +72,15 @@ impl PlacementStep {
 impl PlacementSetup {
     pub(crate) fn zone_of(&self, node: NodeId) -> u64 {
         node.get() % u64::from(self.zones)
+    }
+
+    /// Returns the node whose place `node` takes when it first enrols.
+    pub(crate) fn replaced_by(&self, node: NodeId) -> Option<NodeId> {
+        let (enrolled_at, _) = self.steps.iter().find(|(_, step)| *step == PlacementStep::Enrol(node))?;
+        self.steps.iter().find_map(|(at, step)| match step {
+            PlacementStep::Decommission(former) if at == enrolled_at && *former != node => Some(*former),
+            _ => None,
+        })
     }
 
     /// Returns the highest replication factor of the run.

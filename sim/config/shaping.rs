@@ -81,6 +81,7 @@ impl RunConfig {
         if features.has(Feature::NodeChanges) && !LARGE.contains(&run.seed) {
             run.draw_node_changes();
         }
+        run.draw_enrolments();
         run.draw_edge_events();
         run.draw_generator();
         run.draw_calm();

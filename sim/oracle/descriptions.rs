@@ -509,6 +509,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "LoansHold",
         "a payload that a chunk leaves in the journal is durable there for as long as the chunk is listed",
     ),
+    (
+        "EnrolmentHolds",
+        "an enrolled node has an unused id, dismisses the node that it replaces, and brings a small cluster towards three replicas",
+    ),
 ];
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "EffectCaused",
     "EndpointLimits",
     "EndpointRate",
+    "EnrolmentHolds",
     "ErrorCodeTrue",
     "ErrorKeepsState",
     "EventLimits",

@@ -680,6 +680,8 @@ const PLACEMENT: &[Description] = &[
 const STEP: &[Description] = &[
     ("at", "span", "", "time of the change"),
     ("add", "[1, 2]", "(none)", "nodes to add"),
+    ("enrol", "[1, 2]", "(none)", "nodes that join by themselves, in place of any that is decommissioned"),
+    ("readdress", "[1, 2]", "(none)", "nodes that get another address"),
     ("drain", "[1, 2]", "(none)", "nodes to drain"),
     ("resume", "[1, 2]", "(none)", "nodes whose drain to cancel"),
     ("decommission", "[1, 2]", "(none)", "nodes to drain and remove"),

@@ -39,6 +39,10 @@ pub(super) struct StepShape {
     #[serde(default)]
     add: Vec<Spanned<i64>>,
     #[serde(default)]
+    enrol: Vec<Spanned<i64>>,
+    #[serde(default)]
+    readdress: Vec<Spanned<i64>>,
+    #[serde(default)]
     drain: Vec<Spanned<i64>>,
     #[serde(default)]
     resume: Vec<Spanned<i64>>,
@@ -96,15 +100,23 @@ impl StepShape {
     fn read(&self, scope: &FaultScope) -> Result<Vec<(WorldTime, PlacementStep)>, Located> {
         let kinds = [
             PlacementStep::Add,
+            PlacementStep::Enrol,
+            PlacementStep::Readdress,
             PlacementStep::Drain,
             PlacementStep::Resume,
             PlacementStep::Destroy,
             PlacementStep::Decommission,
         ];
         let (at, mut steps) = (WorldTime::from_nanos(self.at.get_ref().0), Vec::new());
-        for (kind, nodes) in
-            kinds.iter().zip([&self.add, &self.drain, &self.resume, &self.destroy, &self.decommission])
-        {
+        for (kind, nodes) in kinds.iter().zip([
+            &self.add,
+            &self.enrol,
+            &self.readdress,
+            &self.drain,
+            &self.resume,
+            &self.destroy,
+            &self.decommission,
+        ]) {
             for node in nodes {
                 steps.push((at, kind(scope.node(node)?)));
             }
@@ -145,6 +157,8 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &PlacementSetup) -> fmt::
     for (at, step) in steps {
         let change = match step {
             PlacementStep::Add(node) => format!("add = [{node}]"),
+            PlacementStep::Enrol(node) => format!("enrol = [{node}]"),
+            PlacementStep::Readdress(node) => format!("readdress = [{node}]"),
             PlacementStep::Drain(node) => format!("drain = [{node}]"),
             PlacementStep::Resume(node) => format!("resume = [{node}]"),
             PlacementStep::Decommission(node) => format!("decommission = [{node}]"),

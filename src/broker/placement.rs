@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
+use chronon_core::model::Feature;
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::placement::{Change, MapQuery, MapView, PlacementCommand, PlacementError};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
@@ -77,6 +78,10 @@ pub(crate) fn change(cx: &mut Context<'_>, change: &Change) -> Step<PlacementRep
         (None, Change::Configure { .. }) => map_command(change, &answered(&cx.statuses()?)),
         (None, _) => return Err(Refused::invalid(PlacementError::Off.to_string()).into()),
     };
+    if change.feature() == Feature::Enrolment && !cx.once(|shared| shared.placed.has_newest_schema)? {
+        let reason = "this change waits for schema 3, which starts once every node runs this release";
+        return Err(Refused::Unavailable(reason.to_owned()).into());
+    }
     execute(cx, &command)?;
     describe(cx)
 }

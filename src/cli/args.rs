@@ -15,6 +15,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
+use crate::contexts::{Contexts, Profile};
 use crate::secret::{Secret, given_token};
 use crate::times::{fixed_span, up_to_an_hour};
 
@@ -22,8 +23,18 @@ use crate::times::{fixed_span, up_to_an_hour};
 pub(crate) type Groups = &'static [(u32, &'static str)];
 
 /// The options of a command that connects to the requests port.
-#[derive(Args, Clone, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct NodesArgs {
+    pub nodes: Vec<SocketAddr>,
+    pub timeout: Timeout,
+    pub tls: Tls,
+    /// The node that answered last. All requests of one command share it, and try it first.
+    pub last_answered: LastAnswered,
+}
+
+/// Those options as they were given, without a context.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct NodesFlags {
     /// The requests addresses of nodes (not their gRPC ports), as HOST:PORT, separated by commas.
     #[arg(
         long,
@@ -40,12 +51,82 @@ pub(crate) struct NodesArgs {
     pub timeout: Timeout,
     #[command(flatten)]
     pub tls: Tls,
-    /// The node that answered last. All requests of one command share it, and try it first.
-    #[arg(skip)]
-    pub last_answered: LastAnswered,
+}
+
+impl From<NodesFlags> for NodesArgs {
+    fn from(NodesFlags { nodes, timeout, tls }: NodesFlags) -> Self {
+        Self { nodes, timeout, tls, last_answered: LastAnswered::default() }
+    }
+}
+
+impl Args for NodesArgs {
+    fn augment_args(command: Command) -> Command {
+        let context = Arg::new("context").long("context").env("CHRONON_CONTEXT").value_name("NAME");
+        let help = "Take the options that are not given from this saved context; see `chronon context`";
+        NodesFlags::augment_args(command).arg(context.global(true).help_heading(CONNECTION).help(help))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for NodesArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Self::load(matches, Timeout::from_arg_matches(matches)?).map_err(|error| invalid_value(&error))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
 }
 
 impl NodesArgs {
+    /// Returns the options with which a node reaches others.
+    pub(crate) fn of(nodes: Vec<SocketAddr>, connector: Connector) -> Self {
+        let timeout =
+            Timeout { timeout_flag: None, wait_flag: None, wait_variable: None, fallback: TIMEOUT_DEFAULT };
+        NodesFlags { nodes, timeout, tls: Tls { connector, authorities: None, drops_token: false } }.into()
+    }
+
+    fn load(matches: &ArgMatches, timeout: Timeout) -> anyhow::Result<Self> {
+        let mut nodes: Vec<SocketAddr> = matches.get_many("nodes").into_iter().flatten().copied().collect();
+        let Some((name, profile)) = Self::context(matches)? else {
+            return Ok(NodesFlags { nodes, timeout, tls: Tls::load(matches)? }.into());
+        };
+        anyhow::ensure!(
+            matches.value_source("nodes") != Some(ValueSource::EnvVariable),
+            "CHRONON_NODES contradicts the context {name}; unset the variable"
+        );
+        if !is_flag_given(matches, "nodes") {
+            // The name of a node that is down may not resolve.
+            nodes = profile.nodes.iter().filter_map(|place| place.find().ok()).collect();
+            anyhow::ensure!(
+                !nodes.is_empty(),
+                "the context {name} has no requests address that resolves; give --nodes, here or to `chronon context set`"
+            );
+        }
+        Ok(NodesFlags { nodes, timeout, tls: Tls::load_with(matches, &profile)? }.into())
+    }
+
+    /// Returns the context that applies. Without --context, that takes one with requests addresses, and no given
+    /// address, so that a command never acts on another cluster by accident.
+    fn context(matches: &ArgMatches) -> anyhow::Result<Option<(String, Profile)>> {
+        let has_address = matches.value_source("nodes") != Some(ValueSource::DefaultValue)
+            || std::env::var_os("CHRONON_SERVER").is_some();
+        let is_demanded = is_flag_given(matches, "context");
+        if has_address && !is_demanded {
+            return Ok(None);
+        }
+        let contexts = Contexts::load()?;
+        let Some(name) = matches.get_one::<String>("context").or(contexts.current.as_ref()) else {
+            return Ok(None);
+        };
+        let profile = contexts.get(name)?;
+        Ok((is_demanded || !profile.nodes.is_empty()).then(|| (name.clone(), profile.clone())))
+    }
+
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout.for_requests()
     }
@@ -80,6 +161,7 @@ impl NodesArgs {
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
     connector: Connector,
+    pub authorities: Option<PathBuf>,
     /// True if `--token` or `--token-file` was given without TLS.
     drops_token: bool,
 }
@@ -92,13 +174,22 @@ impl Tls {
     ];
 
     pub(crate) fn load(matches: &ArgMatches) -> anyhow::Result<Self> {
-        let [ca, certificate, key] = Self::OPTIONS.map(|(id, _)| matches.get_one::<PathBuf>(id));
+        Self::load_with(matches, &Profile::default())
+    }
+
+    fn load_with(matches: &ArgMatches, saved: &Profile) -> anyhow::Result<Self> {
+        let ca = matches.get_one("tls_ca").or(saved.tls_ca.as_ref());
+        let certificate = matches.get_one("tls_certificate").or(saved.tls_certificate.as_ref());
+        let key = matches.get_one("tls_key").or(saved.tls_key.as_ref());
         let token_file = matches.get_one::<PathBuf>("token_file");
         let token = given_token(matches.get_one("token"), token_file)?;
+        let token_file = token_file.or(saved.token_file.as_ref().filter(|_| token.is_none()));
+        let token = token.or_else(|| saved.token.clone());
         let connector = match (ca, certificate, key) {
             (None, None, None) => {
                 return Ok(Self {
                     connector: Connector::default(),
+                    authorities: None,
                     drops_token: is_flag_given(matches, "token") || is_flag_given(matches, "token_file"),
                 });
             }
@@ -108,8 +199,13 @@ impl Tls {
         };
         let token = token_file.map(|file| Token::read(file)).transpose()?.or(token);
         let connector = connector.with_token(token.as_ref().map_or("", |token| token.expose()));
-        let is_demanded = Self::OPTIONS.iter().any(|(id, _)| is_flag_given(matches, id));
-        Ok(Self { connector: if is_demanded { connector } else { connector.or_plain() }, drops_token: false })
+        let is_demanded =
+            saved.tls_ca.is_some() || Self::OPTIONS.iter().any(|(id, _)| is_flag_given(matches, id));
+        Ok(Self {
+            connector: if is_demanded { connector } else { connector.or_plain() },
+            authorities: ca.cloned(),
+            drops_token: false,
+        })
     }
 }
 
@@ -138,7 +234,7 @@ impl Args for Tls {
 
 impl FromArgMatches for Tls {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Self::load(matches).map_err(|error| clap::Error::raw(ErrorKind::InvalidValue, format!("{error}\n")))
+        Self::load(matches).map_err(|error| invalid_value(&error))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -237,6 +333,10 @@ impl FromArgMatches for Timeout {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+fn invalid_value(error: &anyhow::Error) -> clap::Error {
+    clap::Error::raw(ErrorKind::InvalidValue, format!("{error:#}\n"))
 }
 
 /// Returns true if the argument was given on the command line, not by a variable or a default.

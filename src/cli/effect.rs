@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::events::{self, EndpointArgs, ServerArgs, effect};
 use super::work::{self, WorkArgs};
 use crate::args::is_flag_given;
-use crate::args::{FreshnessArgs, NodesArgs, Tls, parse_group};
+use crate::args::{FreshnessArgs, NodesArgs, NodesFlags, Tls, parse_group};
 use crate::output::{Answer, show};
 use crate::output::{counted, table, warn};
 
@@ -32,7 +32,7 @@ pub(super) struct EffectArgs {
     #[command(flatten)]
     server: ServerArgs,
     #[command(flatten)]
-    nodes: NodesArgs,
+    nodes: NodesFlags,
     /// The number of the consensus group that runs the application (side effects only).
     #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "2", value_parser = parse_group)]
     group: GroupId,
@@ -117,7 +117,7 @@ enum EffectVerb {
 pub(super) fn run(args: &EffectArgs, given: &clap::ArgMatches) -> anyhow::Result<Answer> {
     warn_of_unused_flags(&args.verb, given);
     // `args.server` has taken the TLS options that both ports share.
-    let nodes = || anyhow::Ok(NodesArgs { tls: Tls::load(given)?, ..args.nodes.clone() });
+    let nodes = || anyhow::Ok(NodesArgs { tls: Tls::load(given)?, ..args.nodes.clone().into() });
     match &args.verb {
         EffectVerb::Claim(claim) => effect::claim(claim, &args.server),
         EffectVerb::Renew(delivery) => effect::renew(delivery, &args.server),

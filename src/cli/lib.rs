@@ -6,6 +6,7 @@
 mod args;
 mod chronosdb;
 mod cluster;
+mod contexts;
 mod demos;
 mod effect;
 mod entry;

@@ -15,8 +15,8 @@ use super::connector::Connector;
 use super::link::{Link, LinkError, Refusals};
 use super::{ClientConfig, ClientError, PAUSE, check_length, describe_halt};
 use chronon_wire::protocol::{
-    ANSWERS, Answered, CLOCKS_DISAGREE, FOUND, GREETING, LOOK_UP, LookUp, ORDER, QUERIES, REPLIES,
-    STATUS_ANSWER, STATUS_QUESTION,
+    ANSWERS, AUTHORITY, Answered, AuthorityFiles, CLOCKS_DISAGREE, FOUND, GREETING, LOOK_UP, LookUp, ORDER,
+    QUERIES, REPLIES, STATUS_ANSWER, STATUS_QUESTION,
 };
 use chronon_wire::status::{ConsensusReport, StatusReport};
 
@@ -151,6 +151,23 @@ impl Connector {
         }
         let last = last.ok_or(ClientError::NoAddress)?;
         Err(ClientError::TimedOut { after: config.request_timeout, last })
+    }
+
+    /// Unstable: asks a node for the authority of its cluster. Only a self-managed cluster has one to give.
+    ///
+    /// # Errors
+    /// [`ClientError::Protocol`] if TLS fails, and [`ClientError::Declined`] if the node refuses the caller.
+    #[doc(hidden)]
+    pub fn authority(
+        &self,
+        address: SocketAddr,
+        timeout: Duration,
+    ) -> Result<Option<AuthorityFiles>, ClientError> {
+        self.ask(address, timeout, |link| link.ask(AUTHORITY), AUTHORITY).map_err(|error| match error {
+            LinkError::Tls(_) => ClientError::Protocol { what: error.to_string() },
+            LinkError::Refused(what) => ClientError::Declined { what },
+            _ => error.at(address),
+        })
     }
 
     /// Asks the node at `address` for the request address of `node`.

@@ -34,7 +34,8 @@ pub struct Connector {
 }
 
 struct Credentials {
-    authorities: PathBuf,
+    /// `None` if they come from no file.
+    authorities: Option<PathBuf>,
     own: Option<(PathBuf, PathBuf)>,
     /// The configuration, and the time at which the files were last read.
     current: Mutex<(Arc<rustls::ClientConfig>, Instant)>,
@@ -51,8 +52,15 @@ impl Connector {
     pub fn tls(authorities: &Path, own: Option<(&Path, &Path)>) -> Result<Self, TlsError> {
         let own = own.map(|(certificate, key)| (certificate.to_owned(), key.to_owned()));
         let current = Mutex::new((load(authorities, own.as_ref())?, Instant::now()));
-        let credentials = Credentials { authorities: authorities.to_owned(), own, current };
+        let credentials = Credentials { authorities: Some(authorities.to_owned()), own, current };
         Ok(Self { tls: Some(Arc::new(credentials)), fallback: None, token: None })
+    }
+
+    /// Unstable: like [`Self::tls`] without a certificate, for authorities in memory.
+    #[doc(hidden)]
+    pub fn trusting(roots: rustls::RootCertStore) -> Self {
+        let current = Mutex::new((anonymous(roots), Instant::now()));
+        Self { tls: Some(Arc::new(Credentials { authorities: None, own: None, current })), ..Self::default() }
     }
 
     /// Also accepts nodes that answer in plain TCP, and logs a warning the first time. Anyone on the
@@ -81,7 +89,9 @@ impl Connector {
     pub(crate) fn config(&self) -> Option<Arc<rustls::ClientConfig>> {
         let Credentials { authorities, own, current } = self.tls.as_deref()?;
         let (config, read_at) = &mut *current.lock().unwrap_or_else(PoisonError::into_inner);
-        if read_at.elapsed() >= RELOAD_INTERVAL {
+        if let Some(authorities) = authorities
+            && read_at.elapsed() >= RELOAD_INTERVAL
+        {
             *read_at = Instant::now();
             match load(authorities, own.as_ref()) {
                 Ok(loaded) => *config = loaded,
@@ -102,7 +112,7 @@ impl fmt::Debug for Connector {
 fn load(authorities: &Path, own: Option<&(PathBuf, PathBuf)>) -> Result<Arc<rustls::ClientConfig>, TlsError> {
     let roots = tls::authorities(authorities)?;
     let Some((certificate, key)) = own else {
-        return Ok(Arc::new(tls::node_client(roots, None).expect("only a key can be unusable")));
+        return Ok(anonymous(roots));
     };
     let config = tls::node_client(roots, Some((tls::certificates(certificate)?, tls::private_key(key)?)));
     config.map(Arc::new).map_err(|what| TlsError::Unusable {
@@ -110,6 +120,10 @@ fn load(authorities: &Path, own: Option<&(PathBuf, PathBuf)>) -> Result<Arc<rust
         key: key.clone(),
         what,
     })
+}
+
+fn anonymous(roots: rustls::RootCertStore) -> Arc<rustls::ClientConfig> {
+    Arc::new(tls::node_client(roots, None).expect("only a key can be unusable"))
 }
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(3);

@@ -88,6 +88,20 @@ pub const REFUSAL: u16 = 17;
 pub const CREDENTIAL: u16 = 18;
 /// Frame kind of an epoch and an admin request, which is declined unless its group is in that epoch.
 pub const ORDER_IN_EPOCH: u16 = 19;
+/// Frame kind of an empty request for the cluster's authority, and of the answer: an optional [`AuthorityFiles`].
+#[doc(hidden)]
+pub const AUTHORITY: u16 = 21;
+
+/// Unstable: the authority of a self-managed cluster, in PEM.
+#[doc(hidden)]
+#[derive(Clone, EncodeDerive, DecodeDerive)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct AuthorityFiles {
+    /// Its certificate.
+    pub certificate: String,
+    /// Its private key.
+    pub key: String,
+}
 
 pub use chronon_status::CLOCKS_DISAGREE;
 

@@ -89,6 +89,10 @@ impl NodeChanges {
             }
             Request::ChangePlacement(call) => match call.change {
                 Change::Add { node, .. } | Change::Resume(node) => self.allowed.push(Shift::Admission(node)),
+                Change::Enrol { node, replaces, .. } => {
+                    self.allowed.push(Shift::Admission(node));
+                    self.allowed.extend(replaces.map(Shift::Dismissal));
+                }
                 Change::Decommission(node) => self.allowed.push(Shift::Dismissal(node)),
                 _ => {}
             },

@@ -38,6 +38,14 @@ impl Placer {
                 PlacementStep::Add(node) => {
                     Change::Add { node, address: names::address(node), zone: Some(zone(node)) }
                 }
+                PlacementStep::Enrol(node) => {
+                    let replaces = setup.replaced_by(node);
+                    let address = names::address(replaces.unwrap_or(node));
+                    Change::Enrol { node, address, zone: Some(zone(node)), replaces }
+                }
+                PlacementStep::Readdress(node) => {
+                    Change::Readdress { node, address: names::later_address(node) }
+                }
                 PlacementStep::Drain(node) => Change::Drain(node),
                 PlacementStep::Resume(node) => Change::Resume(node),
                 PlacementStep::Decommission(node) => Change::Decommission(node),

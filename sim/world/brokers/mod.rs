@@ -101,7 +101,7 @@ impl Brokers {
             hosts: vec![None; nodes.len()],
             boots: vec![0; nodes.len()],
             are_tight: vec![false; nodes.len()],
-            placed: setup.placement.is_some().then(|| PlacementHistory::new(catalog, own)),
+            placed: setup.placement.as_ref().map(|placement| PlacementHistory::new(placement, catalog, own)),
             users,
             calm: None,
             commands: SortedSet::new(),

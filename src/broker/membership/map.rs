@@ -1,7 +1,7 @@
 //! Plans the changes of the placement map. The placement controller then moves the replicas.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::placement::{Change, Map, PlacementCommand, PlacementError};
+use chronon_core::placement::{Change, Map, NodeState, PlacementCommand, PlacementError};
 use chronon_core::types::GroupId;
 use chronon_status::StatusReport;
 use chronon_status::placement::extent;
@@ -22,6 +22,14 @@ pub fn plan_map(change: &NodeChange, zone: Option<String>, map: &Map) -> Result<
             // An earlier run may have removed the old node, but only after it had added the new one.
             if zone.is_none() && !map.nodes.contains_key(&by) {
                 return Err(PlacementError::UnknownNode(node).into());
+            }
+            let is_taken = map
+                .nodes
+                .get(&node)
+                .is_some_and(|entry| entry.address == address && entry.state == NodeState::Active);
+            if is_taken && !map.nodes.contains_key(&by) {
+                // The address is not free before the old node leaves, which it may not do without a successor.
+                return Ok(vec![Change::Enrol { node: by, address, zone, replaces: Some(node) }]);
             }
             Ok(vec![Change::Add { node: by, address, zone }, Change::Decommission(node)])
         }

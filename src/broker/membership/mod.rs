@@ -3,6 +3,7 @@
 //! They have two drivers: the broker's job, and the command line, which needs no broker and for a lost
 //! node no quorum. A plan leaves out the steps that are done, so an interrupted change can be repeated.
 
+mod enrolment;
 mod groups;
 mod map;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use chronon_core::placement::PlacementError;
 use chronon_core::types::NodeId;
 
 use crate::api::internal::Refused;
+pub use enrolment::{Applicant, founding_access, founding_placement, join_token_command};
 pub use groups::{GroupChange, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced};
 pub use map::{check_activation, map_command, plan_map};
 pub(crate) use map::{check_known, has_taken_effect};
@@ -39,6 +41,10 @@ pub enum PlanError {
     NoSurvivor(u32),
     #[error("placement can be turned on only while every group's primary answers; see `chronon status`")]
     SilentPrimary,
+    #[error(
+        "node {0} is running at that address; stop it first, or give this machine's own with --advertise"
+    )]
+    HolderIsUp(NodeId),
     #[error(transparent)]
     Placement(#[from] PlacementError),
 }

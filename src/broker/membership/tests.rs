@@ -1,11 +1,12 @@
 //! The plans for small clusters.
 
-use chronon_core::placement::{Change, Map, PlacementError};
+use chronon_core::placement::{Change, Map, NodeEntry, PlacementError};
 use chronon_core::types::{MembershipChange, NodeId};
 use chronon_status::{GroupReport, MemberReport};
 
 use super::{
-    GroupChange, PlanError, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced, plan_map,
+    Applicant, GroupChange, PlanError, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced,
+    plan_map,
 };
 use crate::api::internal::{NodeChange, Refused};
 
@@ -110,4 +111,22 @@ fn the_map_takes_no_learner_and_no_replacement_for_an_unknown_node() {
     assert_eq!(plan_map(&join(true), Some("west".to_owned()), &map), Ok(vec![addition]));
     assert_eq!(plan_map(&join(false), None, &map), Err(PlanError::LastingLearner));
     assert_eq!(plan_map(&replacement(), None, &map), Err(PlacementError::UnknownNode(OLD).into()));
+}
+
+#[test]
+fn an_applicant_keeps_an_unused_id_and_replaces_only_a_stopped_node() {
+    let mut map = Map::default();
+    let mut entry = NodeEntry::default();
+    entry.address = ADDRESS.to_owned();
+    map.nodes.insert(OLD, entry);
+    let mut applicant = Applicant { address: ADDRESS.to_owned(), zone: None, last_used: None };
+    let enrolment = |node, replaces| {
+        Ok((node, Change::Enrol { node, address: ADDRESS.to_owned(), zone: None, replaces }))
+    };
+    assert_eq!(applicant.plan(&map, |_| false), enrolment(OLD, None));
+    map.nodes.get_mut(&OLD).unwrap().confirmed = 1;
+    assert_eq!(applicant.plan(&map, |_| true), Err(PlanError::HolderIsUp(OLD)));
+    assert_eq!(applicant.plan(&map, |_| false), enrolment(NEW, Some(OLD)));
+    applicant.last_used = Some(NodeId::new(7));
+    assert_eq!(applicant.plan(&map, |_| false), enrolment(NodeId::new(8), Some(OLD)));
 }

@@ -74,8 +74,14 @@ fn serve(version: &str, plan: Plan) -> anyhow::Result<Answer> {
             );
         }
     }
-    let launch =
-        Launch { settings, dev: false, consensus: None, partitions: plan.partitions, topics: plan.topics };
+    let launch = Launch {
+        settings,
+        dev: false,
+        consensus: None,
+        partitions: plan.partitions,
+        topics: plan.topics,
+        upkeep: None,
+    };
     serve::launch(serve::builtin(version), launch, Format::Text)
 }
 

@@ -3,6 +3,7 @@
 //! A membership command drives a plan of `chronon_broker::membership` through the requests port, so it
 //! needs no running broker. With placement, it changes the placement map instead.
 
+mod invitation;
 mod placement;
 mod plan;
 
@@ -19,7 +20,8 @@ use chronon_core::types::{GroupId, NodeId};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use self::placement::{DecommissionArgs, DrainArgs, PlacementArgs, WaitArgs};
+use self::invitation::JoinTokenArgs;
+use self::placement::{DecommissionArgs, DrainArgs, PlacementArgs, ReaddressArgs, WaitArgs};
 use self::plan::PlanArgs;
 use super::events::{self, BackupArgs, RestoreArgs};
 use crate::args::parse_node_id;
@@ -45,6 +47,12 @@ pub(super) enum ClusterVerb {
     /// Show the cluster's health, and each group's members and their replication progress.
     #[command(after_help = "chronon cluster status --nodes 10.0.0.1:9100")]
     Status(StatusArgs),
+    /// Create a token for `chronon serve --join`, and print it on the last line.
+    ///
+    /// Its holder may do everything. `chronon token list` shows it under the identity `join`, and
+    /// `chronon token revoke` ends it early.
+    #[command(after_help = "chronon cluster join-token --expires 1h")]
+    JoinToken(JoinTokenArgs),
     /// Add a node to the cluster.
     ///
     /// First format the node with `chronon format --join` and the cluster's --consensus and groups,
@@ -81,6 +89,9 @@ pub(super) enum ClusterVerb {
     /// Move all replicas off a running or dead node, and remove it. Needs placement.
     #[command(after_help = "chronon cluster decommission 3")]
     Decommission(DecommissionArgs),
+    /// Record the new peer address of a node that has moved with its disk. Needs placement.
+    #[command(after_help = "chronon cluster readdress 3 --address 10.0.1.3:9200")]
+    Readdress(ReaddressArgs),
     /// Make a voter the primary of a consensus group, once it has caught up.
     #[command(after_help = "\
         # Make node 2 the primary of group 4\n\
@@ -92,6 +103,7 @@ pub(super) enum ClusterVerb {
     /// their delivery state.
     #[command(after_help = "\
         chronon cluster backup chronon.backup\n\
+        chronon cluster backup --verify chronon.backup\n\
         chronon cluster backup orders.backup --topic orders --server 10.0.0.1:9000")]
     Backup(BackupArgs),
     /// Restore a backup into a cluster that has none of its topics.
@@ -179,6 +191,8 @@ pub(super) struct TransferArgs {
 pub(super) fn run(verb: &ClusterVerb, output: Format) -> anyhow::Result<Answer> {
     match verb {
         ClusterVerb::Status(args) => status::members::run(&args.nodes, output),
+        ClusterVerb::JoinToken(args) => invitation::create(args),
+        ClusterVerb::Readdress(args) => placement::readdress(args),
         ClusterVerb::Add(args) => add(args),
         ClusterVerb::Remove(args) => remove(args),
         ClusterVerb::Replace(args) => replace(args),
@@ -211,7 +225,10 @@ fn add(args: &AddArgs) -> anyhow::Result<Answer> {
     let node = args.node;
     let change = NodeChange::Join { node, address: args.address.to_string(), votes: !args.learner };
     if let Some(map) = placement_map(&args.wait, args.zone.is_some())? {
-        let changes = membership::plan_map(&change, args.zone.clone(), &map)?;
+        let mut changes = membership::plan_map(&change, args.zone.clone(), &map)?;
+        if placement::has_moved(&map, node, &args.address) {
+            changes.insert(0, Change::Readdress { node, address: args.address.to_string() });
+        }
         return placement::add(&changes, node, None, &args.wait);
     }
     let done = change_groups(&args.wait, &|groups| membership::plan(&change, groups))?;

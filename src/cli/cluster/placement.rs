@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use chronon_broker::membership;
-use chronon_client::ClientError;
-use chronon_core::codec;
-use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
-use chronon_core::node::{AdminOp, AdminRequest, Freshness};
-use chronon_core::placement::{Change, PlacementError};
-use chronon_core::types::{Blob, Nanos, NodeId};
+use chronon_core::node::Freshness;
+use chronon_core::placement::{Change, Map, PlacementError};
+use chronon_core::types::{Nanos, NodeId};
 use chronon_server::config::parse_size;
+use chronon_server::net::peer_resolver::Place;
+use chronon_server::net::preflight;
 use chronon_wire::status::placement::{PlacedNode, PlacementReport};
 use clap::Args;
 use serde_json::json;
@@ -67,6 +66,18 @@ pub(crate) struct DecommissionArgs {
 }
 
 #[derive(Args, Debug)]
+pub(crate) struct ReaddressArgs {
+    /// The id of the node.
+    #[arg(value_parser = parse_node_id)]
+    node: NodeId,
+    /// The address on which it now listens for peers (its --peers-listen).
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Place,
+    #[command(flatten)]
+    nodes: NodesArgs,
+}
+
+#[derive(Args, Debug)]
 pub(super) struct WaitArgs {
     /// With placement, return once the change is recorded. `chronon cluster plan` shows its progress.
     #[arg(long, conflicts_with = "seconds")]
@@ -103,6 +114,25 @@ pub(super) fn drain(DrainArgs { node, cancel, wait }: &DrainArgs) -> anyhow::Res
         (find(report, *node)?.state == "drained")
             .then(|| format!("node {node} is drained: it holds no data, and can be stopped"))
     })
+}
+
+pub(super) fn readdress(ReaddressArgs { node, address, nodes }: &ReaddressArgs) -> anyhow::Result<Answer> {
+    let survey = Survey::of_connected(nodes).require_an_answer()?;
+    let change = Change::Readdress { node: *node, address: address.to_string() };
+    record(&survey, &Catalog::find(&survey, nodes)?, &change)?;
+    let json = json!({ "node": node.get(), "address": address.to_string() });
+    Ok(Answer::line(format!("node {node} has the address {address}"), json))
+}
+
+/// Returns true if a node of the map answers at another address than the map's. Its id is then no typing error.
+pub(super) fn has_moved(map: &Map, node: NodeId, address: &Place) -> bool {
+    let cluster = map.groups.values().next().map(|group| group.init.cluster);
+    map.nodes
+        .get(&node)
+        .is_some_and(|entry| !entry.address.is_empty() && entry.address != address.to_string())
+        && cluster.is_some_and(|cluster| {
+            preflight::identify(address).is_ok_and(|found| found == Some((cluster, node)))
+        })
 }
 
 pub(super) fn decommission(args: &DecommissionArgs) -> anyhow::Result<Answer> {
@@ -185,32 +215,14 @@ impl WaitArgs {
 }
 
 fn record(survey: &Survey, catalog: &Catalog, change: &Change) -> anyhow::Result<()> {
-    let Catalog { group, holders } = catalog;
     let reports = Vec::from_iter(survey.reports());
     if catalog.read(Freshness::Linearizable)?.map.settings.is_none() {
         membership::check_activation(change, &reports)?;
-        activate(catalog)?;
+        catalog
+            .activate(Feature::Placement)
+            .context("placement needs every node to be up and to run this release")?;
     }
-    let command = membership::map_command(change, &reports);
-    let (_, reply) = holders.session().ask(*group, Blob::from(command.body()))?;
-    Ok(codec::decode::<Result<(), PlacementError>>(reply.as_slice())??)
-}
-
-/// Activates the catalog's schema with placement. Its primary refuses that while any member is older.
-fn activate(Catalog { group, holders }: &Catalog) -> anyhow::Result<()> {
-    let is_active = || {
-        Survey::of_connected(holders)
-            .groups()
-            .iter()
-            .any(|(_, of)| of.group == group.get() && Schema(of.schema).has(Feature::Placement))
-    };
-    match holders
-        .connector()
-        .order(&holders.client(), AdminRequest { group: *group, deed: AdminOp::Activate(SCHEMA) })
-    {
-        Err(ClientError::Declined { .. }) if is_active() => Ok(()),
-        done => done.map(drop).context("placement needs every node to be up and to run this release"),
-    }
+    catalog.change(change, &reports)
 }
 
 fn parse_count(text: &str) -> Result<u32, String> {
@@ -230,5 +242,4 @@ fn parse_zone(text: &str) -> Result<(NodeId, String), String> {
 }
 
 const RECORDED: &str = "the change is recorded; `chronon cluster plan` shows its progress";
-const SCHEMA: Schema = Schema::introducing(Feature::Placement);
 const POLL: Duration = Duration::from_millis(500);

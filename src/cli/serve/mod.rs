@@ -4,6 +4,7 @@
 mod banner;
 pub(super) mod chronosdb_layout;
 mod kafka;
+mod managed;
 mod protection;
 mod raft;
 pub(super) mod shutdown;
@@ -47,6 +48,7 @@ use chronon_server::recorder::{Program, Recorder};
 use chronon_server::runtime::{Listeners, RuntimeError};
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::tls;
+use managed::{ManagedArgs, Upkeep};
 use protection::Protection;
 use temporary::Temporary;
 
@@ -56,6 +58,8 @@ use temporary::Temporary;
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon serve --dev\n\
+    chronon serve --init --data-dir /var/lib/chronon\n\
+    chronon serve --join TOKEN --data-dir /var/lib/chronon\n\
     chronon serve --config /etc/chronon/chronon.toml\n\
     chronon serve --data-dir /var/lib/chronon --cluster prod --node 1 \\\n\
     --peers 1=10.0.0.1:9200,2=10.0.0.2:9200,3=10.0.0.3:9200 \\\n\
@@ -68,6 +72,12 @@ pub(super) struct ServeArgs {
     /// unless you give --data-dir, which is formatted on first use.
     #[arg(long, conflicts_with_all = ["config", "cluster", "node", "peers", "peers_listen"])]
     dev: bool,
+    #[command(flatten)]
+    managed: ManagedArgs,
+    /// The host at which other machines reach a node from --init, --join or --seeds, and any further names for its
+    /// certificate. Its ports listen there by default [default: this machine's address].
+    #[arg(long, env = "CHRONON_ADVERTISE", value_name = "HOST,...")]
+    advertise: Option<String>,
     /// The consensus protocol of a node that formats itself, as with --dev: vsr or raft [default:
     /// vsr]. A directory that was formatted for another protocol is refused.
     #[arg(long, value_name = "PROTOCOL")]
@@ -86,7 +96,7 @@ pub(super) struct ServeArgs {
     /// [default: 1GiB].
     #[arg(long, env = "CHRONON_BUFFER_MEMORY", value_name = "SIZE")]
     buffer_memory: Option<String>,
-    /// The node's data directory, created by `chronon format`.
+    /// The node's data directory, created by --init, --join or `chronon format`.
     #[arg(long, env = "CHRONON_DATA_DIR", value_name = "DIR")]
     data_dir: Option<String>,
     /// The disk backend: io_uring or sync. io_uring falls back to sync if the kernel refuses it
@@ -154,6 +164,10 @@ pub(super) struct ServeArgs {
     /// and IP addresses.
     #[arg(long, env = "CHRONON_HTTP_HOSTS", value_name = "NAME,...")]
     http_hosts: Option<String>,
+    /// Serve /metrics and /status only to identities that may read all topics. Probes stay open
+    /// [default: false].
+    #[arg(long, env = "CHRONON_METRICS_AUTH", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    metrics_auth: Option<String>,
     /// The requests addresses of other nodes, as in 1=10.0.0.1:9100,2=10.0.0.2:9100. Needed only if
     /// they differ from the addresses that those nodes announce.
     #[arg(long, env = "CHRONON_PEERS_REQUESTS", value_name = "ID=ADDRESS,...")]
@@ -268,6 +282,8 @@ pub(super) struct Launch {
     pub partitions: Option<u32>,
     /// The limits of topics that are created on first use.
     pub topics: TopicConfig,
+    /// Set for a self-managed node.
+    pub upkeep: Option<Upkeep>,
 }
 
 /// Runs a node until it halts or receives a termination signal.
@@ -277,12 +293,25 @@ pub(super) fn run(
     given: &ArgMatches,
     output: Format,
 ) -> anyhow::Result<Answer> {
-    let settings = settings(args, given)?;
+    let mut settings = settings(args, given)?;
+    anyhow::ensure!(
+        served.program.custom_name.is_none() || !args.managed.sets_up(),
+        "--init, --join and --seeds need the event database, which this program lacks; use its `format` command"
+    );
+    let upkeep = args.managed.prepare(&mut settings, args.config.as_deref(), args.consensus, output)?;
+    anyhow::ensure!(
+        upkeep.is_none() || !args.dev,
+        "--data-dir holds a node of a cluster; start it without --dev"
+    );
     anyhow::ensure!(
         args.dev || args.config.is_some() || !settings.is_empty(),
-        "no configuration was given: use --dev to try things out, --config FILE, or flags (see `chronon serve --help`)"
+        "no configuration was given: use --dev to try things out, --init to found a cluster, --config FILE, or flags (see `chronon serve --help`)"
     );
-    launch(served, Launch { settings, dev: args.dev, consensus: args.consensus, ..Launch::default() }, output)
+    launch(
+        served,
+        Launch { settings, dev: args.dev, consensus: args.consensus, upkeep, ..Launch::default() },
+        output,
+    )
 }
 
 /// Like [`run`], after the command line has been read.
@@ -357,11 +386,16 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let requests = listeners.requests.local_addr().context("cannot listen for requests")?;
     let mut nodes = config.peers_requests.clone();
     nodes.insert(config.node, reachable(requests));
-    let nodes = AddressBook::new(nodes).with_tls(protection.node.clone());
+    let nodes = AddressBook::new(nodes).with_tls(protection.node.clone()).movable(launch.upkeep.is_some());
     let gateway = ClusterMap { local: config.node, nodes, groups };
     anyhow::ensure!(
         http_api.is_always_on != Some(true) || grpc::is_wanted(&gateway),
         "key `http_api`: the HTTP API needs groups of the kinds `catalog` and `events`, and this cluster lacks them"
+    );
+    anyhow::ensure!(
+        !http_api.metrics_auth || grpc::is_wanted(&gateway),
+        "key `metrics_auth`: tokens need groups of the kinds `catalog` and `events`, and this cluster lacks them; \
+         use `http_client_ca` instead"
     );
     let grpc = grpc::is_wanted(&gateway).then(|| bind("grpc", config.grpc)).transpose()?;
     let grpc_address = grpc.as_ref().map(TcpListener::local_addr).transpose().context("cannot serve gRPC")?;
@@ -405,6 +439,9 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
         tracing::warn!("{warning}");
         status.warn_without_access_control(warning.clone());
     }
+    if let Some((upkeep, tls)) = launch.upkeep.take().zip(protection.node.as_ref()) {
+        upkeep.start(tls)?;
+    }
     let node_tls = protection.mode().name();
     let https = protection.http.is_some();
     let serving =
@@ -415,6 +452,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     }
     let is_api_on = serving.is_some() && http_api.is_always_on.unwrap_or(launch.dev);
     let api = serving.as_ref().map(|serving| ApiOptions::new(serving, is_api_on, http_api.hosts));
+    let api = api.map(|api| api.with_metrics_auth(http_api.metrics_auth));
     http::start_with_api(http_listener, protection.http, status, metrics, room.http, api)
         .context("cannot serve HTTP")?;
     let shutdown = shutdown.map_or_else(Shutdown::new, Ok);

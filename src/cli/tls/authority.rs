@@ -8,12 +8,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Context as _;
 use chronon_text::format_time_seconds;
 use chronon_wire::tls::{self, Identity};
+use der::{AnyRef, Encode as _, Tag};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PublicKeyData as _, SanType, date_time_ymd,
+    KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData as _, SanType, date_time_ymd,
 };
+use rustls::pki_types::PrivateKeyDer;
 
-pub(super) struct Authority {
+pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// The subject of its certificate, in DER.
     subject: Vec<u8>,
@@ -21,14 +23,14 @@ pub(super) struct Authority {
 }
 
 /// A new certificate and its key, in PEM.
-pub(super) struct Signed {
+pub(crate) struct Signed {
     pub certificate: String,
     pub key: String,
     pub expires: SystemTime,
 }
 
 impl Authority {
-    pub(super) fn create() -> anyhow::Result<(Self, Signed)> {
+    pub(crate) fn create() -> anyhow::Result<(Self, Signed)> {
         // Distinct names let verifiers tell two authorities apart during a rotation.
         let number = getrandom::u64().map_err(|error| anyhow::anyhow!("cannot get random bytes: {error}"))?;
         let (key, expires) = (KeyPair::generate()?, SystemTime::now() + AUTHORITY_VALIDITY);
@@ -42,23 +44,28 @@ impl Authority {
     }
 
     /// Loads the authority that `key_file` belongs to. During a rotation, `file` has several.
-    pub(super) fn load(file: &Path, key_file: &Path) -> anyhow::Result<Self> {
-        let key = KeyPair::try_from(&tls::private_key(key_file)?)
+    pub(crate) fn load(file: &Path, key_file: &Path) -> anyhow::Result<Self> {
+        let key = KeyPair::try_from(&to_pkcs8(tls::private_key(key_file)?)?)
             .with_context(|| format!("{} is not a usable key", key_file.display()))?;
         let own = tls::certificates(file)?.into_iter().find_map(|certificate| {
             let fields =
                 tls::describe(&certificate).filter(|it| it.public_key == key.subject_public_key_info())?;
-            Some((fields.common_name?, tls::expiry(&certificate)?, fields.subject))
+            Some((fields.common_name?, tls::expiry(&certificate)?, fields.subject, fields.key_identifier))
         });
-        let (name, expires, subject) = own.with_context(|| {
+        let (name, expires, subject, key_identifier) = own.with_context(|| {
             format!("{} is not the key of any authority in {}", key_file.display(), file.display())
         })?;
-        let issuer = Issuer::new(params(&name, Vec::new(), expires)?, key);
+        let mut params = params(&name, Vec::new(), expires)?;
+        // OpenSSL finds an issuer by this, and other tools compute it differently.
+        if let Some(identifier) = key_identifier {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(identifier);
+        }
+        let issuer = Issuer::new(params, key);
         Ok(Self { issuer, subject, expires })
     }
 
     /// Signs a certificate for a new key. Only a node's is valid for servers.
-    pub(super) fn sign(
+    pub(crate) fn sign(
         &self,
         holder: &Identity,
         hosts: &[String],
@@ -95,6 +102,16 @@ impl Authority {
     }
 }
 
+/// Wraps a P-256 key in the form of SEC 1, as Helm writes it, in that of PKCS #8 (RFC 5208), which rcgen needs.
+fn to_pkcs8(key: PrivateKeyDer<'static>) -> anyhow::Result<PrivateKeyDer<'static>> {
+    let PrivateKeyDer::Sec1(sec1) = &key else { return Ok(key) };
+    let wrap = |tag, content: &[u8]| {
+        AnyRef::new(tag, content).and_then(|value| value.to_der()).map_err(anyhow::Error::msg)
+    };
+    let fields = [P256_HEADER, &wrap(Tag::OctetString, sec1.secret_sec1_der())?].concat();
+    Ok(PrivateKeyDer::Pkcs8(wrap(Tag::Sequence, &fields)?.into()))
+}
+
 fn params(common_name: &str, hosts: Vec<String>, expires: SystemTime) -> anyhow::Result<CertificateParams> {
     let time = |at: SystemTime| at.duration_since(UNIX_EPOCH).map(|since| date_time_ymd(1970, 1, 1) + since);
     let mut params = CertificateParams::new(hosts)?;
@@ -104,6 +121,9 @@ fn params(common_name: &str, hosts: Vec<String>, expires: SystemTime) -> anyhow:
     Ok(params)
 }
 
+/// Version 0, and the algorithm `id-ecPublicKey` with the curve `prime256v1`, in DER.
+const P256_HEADER: &[u8] =
+    b"\x02\x01\x00\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
 const UNREADABLE: &str = "the new certificate cannot be read back";
 const AUTHORITY_VALIDITY: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// A new certificate is also valid on a machine whose clock is this far behind.

@@ -4,10 +4,11 @@
 
 mod authority;
 mod files;
+pub(crate) mod hosts;
+pub(crate) mod join_token;
 mod summary;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,13 +17,14 @@ use chronon_core::types::NodeId;
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::tls::{self, Identity};
 use clap::{ArgGroup, Args, Subcommand};
-use rustls::pki_types::DnsName;
 
 use crate::args::parse_node_id;
 use crate::output::Answer;
 use crate::times::fixed_span;
-use authority::{Authority, Signed};
+pub(crate) use authority::Authority;
+use authority::Signed;
 use files::{AUTHORITY, Directory, FIRST_ADMIN, name_of};
+use hosts::parse_host;
 use summary::{Written, answer, instructions};
 
 /// Create and renew the certificates of a cluster.
@@ -230,15 +232,7 @@ fn node_and_host(text: &str) -> Result<(NodeId, Option<String>), String> {
         return Ok((parse_node_id(text).map_err(hint)?, None));
     };
     let place = address.trim().parse::<Place>().ok();
-    let host = place.as_ref().map_or(address.trim(), Place::host).trim_matches(['[', ']']);
-    let host = match host.parse::<IpAddr>() {
-        Ok(ip) if ip.is_unspecified() => {
-            return Err(format!("{ip} is a wildcard; give the address that clients use"));
-        }
-        Ok(ip) => ip.to_string(),
-        Err(_) if DnsName::try_from(host).is_ok() => host.trim_end_matches('.').to_ascii_lowercase(),
-        Err(_) => return Err(format!("{host:?} is neither a host name nor an IP address")),
-    };
+    let host = parse_host(place.as_ref().map_or(address, Place::host))?;
     Ok((parse_node_id(node)?, Some(host)))
 }
 
@@ -261,10 +255,10 @@ fn validity(text: &str) -> Result<Duration, String> {
     VALIDITY.contains(&span).then_some(span).ok_or_else(|| "the lifetime is from 1s to 1825d".to_owned())
 }
 
-const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+pub(crate) const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// Certificates that one command signs.
 const HOLDERS_MAX: usize = 256;
 /// Hosts of one node, beside loopback.
-const HOSTS_MAX: usize = 32;
+pub(crate) const HOSTS_MAX: usize = 32;
 const VALIDITY: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(1825 * 24 * 3600);

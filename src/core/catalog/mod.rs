@@ -16,6 +16,7 @@ mod endpoint;
 mod format;
 mod layout;
 mod model;
+mod node_ids;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -35,7 +36,7 @@ use crate::kernel::{
 };
 use crate::model::Feature;
 use crate::placement::{Map, MapQuery, MapView};
-use crate::types::{GroupInit, Timestamp, u64_of};
+use crate::types::{GroupInit, NodeId, Timestamp, u64_of};
 use access::{AccessPage, AccessQuery, AccessState};
 #[doc(hidden)]
 pub use change::{ChangeAnswer, TopicChange};
@@ -201,6 +202,8 @@ pub struct CatalogState {
     last_number: u32,
     access: AccessState,
     placement: Map,
+    /// The highest id of a node that has left the map under schema 3.
+    last_left: Option<NodeId>,
     coordinator: Box<Coordinator>,
     schema: Schema,
 }
@@ -221,6 +224,8 @@ enum Row {
         entry: Box<TopicEntry>,
         stores_layout: bool,
     },
+    /// The map, with [`CatalogState::last_left`].
+    PlacementAfter(Map, NodeId),
 }
 
 /// The position of a snapshot row.
@@ -313,7 +318,10 @@ impl ChrApplication for Catalog {
         let access =
             state.access.rows_after(access_after).map(|(key, row)| (Key::Access(key), Row::Access(row)));
         let placement = Some(&state.placement).into_iter().filter(|map| map.version > 0);
-        let placement = placement.map(|map| (Key::Placement, Row::Placement(map.clone())));
+        let placement = placement.map(|map| match state.last_left {
+            Some(node) => (Key::Placement, Row::PlacementAfter(map.clone(), node)),
+            None => (Key::Placement, Row::Placement(map.clone())),
+        });
         write(&mut first.into_iter().chain(topics).chain(access).chain(placement).chain(coordinator))
     }
 
@@ -351,6 +359,10 @@ impl ChrApplication for Catalog {
                 }
                 Row::Access(row) => state.access.insert(row),
                 Row::Placement(map) => state.placement = map,
+                Row::PlacementAfter(map, node) => {
+                    state.placement = map;
+                    state.last_left = Some(node);
+                }
                 Row::Coordinator(row) => state.coordinator.restore(row),
             }
         }
@@ -392,9 +404,7 @@ impl CatalogState {
             Command::Change(change) => codec::encode(&self.change_topic(change)?),
             Command::Access(command) => codec::encode(&self.access.execute(command, now)),
             Command::Layout(command) => codec::encode(&self.change_layout(command)),
-            Command::Placement(command) => {
-                codec::encode(&self.placement.execute(command, &self.partitions_by_group()))
-            }
+            Command::Placement(command) => codec::encode(&self.place(command)),
             Command::Coordinator(command) => return Ok(codec::encode(&self.coordinate(command, now))),
         };
         self.coordinator.note_catalog_change();

@@ -10,6 +10,7 @@ use super::layout::Layout;
 use super::map::{GROUPS_MAX, GroupEntry, Map, Members, Move, NodeEntry, NodeState, Settings, Usage};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::sorted::Order as _;
+use crate::model::Feature;
 use crate::types::{
     ADDRESS_BYTES_MAX, Epoch, GroupId, GroupInit, LEARNERS_MAX, NODE_REPLICAS_MAX, Nanos, NodeId,
     PLACED_NODES_MAX, Protocol, VOTERS_MAX, u64_of, usize_of,
@@ -48,6 +49,40 @@ pub enum Change {
     Resume(NodeId),
     /// Drains a node, and then removes it from the cluster.
     Decommission(NodeId),
+    /// Adds a node under an id that no node has had. While every node holds every group, it also raises the
+    /// replication factor, up to three.
+    Enrol {
+        /// The node.
+        node: NodeId,
+        /// Its peer address.
+        address: String,
+        /// Its zone. `None` takes that of the node that it replaces.
+        zone: Option<String>,
+        /// A node that leaves in the same step, and whose address the new one may have.
+        replaces: Option<NodeId>,
+    },
+    /// Gives a node another peer address.
+    Readdress {
+        /// The node.
+        node: NodeId,
+        /// Its new address.
+        address: String,
+    },
+}
+
+impl Change {
+    /// Unstable: returns the feature that the catalog needs for the change.
+    #[doc(hidden)]
+    pub fn feature(&self) -> Feature {
+        match self {
+            Self::Configure { .. }
+            | Self::Add { .. }
+            | Self::Drain(_)
+            | Self::Resume(_)
+            | Self::Decommission(_) => Feature::Placement,
+            Self::Enrol { .. } | Self::Readdress { .. } => Feature::Enrolment,
+        }
+    }
 }
 
 /// A broker's report about its node.
@@ -229,11 +264,7 @@ impl Map {
                 if is_same { Ok(()) } else { self.check_room(partitions) }
             }
             Change::Add { node, address, zone } => {
-                check_address(&address)?;
-                let has_it = |other: &NodeId| *other != node && self.nodes[other].address == address;
-                if let Some(other) = self.active_nodes().find(has_it).filter(|_| !address.is_empty()) {
-                    return Err(PlacementError::AddressInUse(other));
-                }
+                self.check_free(&address, node)?;
                 // A mistyped id would otherwise cut a working node off from its peers.
                 let entry = self.enter(node)?;
                 let is_in_use =
@@ -246,6 +277,54 @@ impl Map {
             Change::Resume(node) => self.activate(node),
             Change::Drain(node) => self.deactivate(node, NodeState::Draining, partitions),
             Change::Decommission(node) => self.deactivate(node, NodeState::Leaving, partitions),
+            Change::Enrol { node, address, zone, replaces } => self.enrol(node, address, zone, replaces),
+            Change::Readdress { node, address } => {
+                // The address need not be free, because two nodes may swap theirs.
+                check_address(&address)?;
+                self.node(node)?.address = address;
+                Ok(())
+            }
+        }
+    }
+
+    fn enrol(
+        &mut self,
+        node: NodeId,
+        address: String,
+        zone: Option<String>,
+        replaces: Option<NodeId>,
+    ) -> Done {
+        if let Some(known) = self.nodes.get(&node) {
+            // A late repetition must not undo a drain, or a later change of the replication factor.
+            return ensure(known.address == address, PlacementError::IdUsed { last: node });
+        }
+        let active_before = self.active_nodes().count();
+        let mut inherited_zone = String::new();
+        if let Some(former) = replaces {
+            let entry = self.node(former)?;
+            entry.state = NodeState::Leaving;
+            inherited_zone.clone_from(&entry.zone);
+        }
+        self.check_free(&address, node)?;
+        self.enter(node)?.address = address;
+        self.set_zone(node, &zone.unwrap_or(inherited_zone))?;
+        let is_on_all_nodes = replaces.is_none() && self.replicas() == active_before;
+        if let Some(settings) = &mut self.settings
+            && is_on_all_nodes
+            && settings.replicas < Settings::default().replicas
+        {
+            settings.replicas += 1;
+        }
+        Ok(())
+    }
+
+    /// Checks that an address is valid, and that no active node but `node` has it.
+    fn check_free(&self, address: &str, node: NodeId) -> Done {
+        check_address(address)?;
+        let has_it = |other: &NodeId| *other != node && self.nodes[other].address == address;
+        match self.active_nodes().find(has_it).filter(|_| !address.is_empty()) {
+            Some(other) => Err(PlacementError::AddressInUse(other)),
+            None => Ok(()),
         }
     }
 

@@ -26,7 +26,10 @@ pub enum PlacementError {
     BadAddress,
     #[error("node {0} already has that address")]
     AddressInUse(NodeId),
-    #[error("node {0} is in the cluster already, with another address; a new node needs a new id")]
+    #[error(
+        "node {0} is in the cluster already, with another address; a new node needs a new id, and one that \
+         has moved needs `chronon cluster readdress`"
+    )]
     OtherAddress(NodeId),
     #[error("node {0} is not in the cluster; `chronon cluster plan` lists the nodes")]
     UnknownNode(NodeId),
@@ -54,6 +57,8 @@ pub enum PlacementError {
     TooManyOriginals,
     #[error("the map has changed since the controller read it")]
     Outdated,
+    #[error("the cluster has used node ids up to {last}; give the new node a higher one")]
+    IdUsed { last: NodeId },
 }
 
 pub(super) const ZONE_BYTES_MAX: usize = 63;

@@ -113,7 +113,8 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 27] = [
+const OTHER_KEYS: [(&str, &str); 29] = [
+    ("advertise", "host names or IP addresses without ports, such as 10.0.0.1 or node-1.example.com"),
     (
         "webhook_networks",
         "a list of up to 256 of public, private, loopback, link-local and ranges such as 10.2.0.0/16",
@@ -132,6 +133,7 @@ const OTHER_KEYS: [(&str, &str); 27] = [
     ("http_client_ca", AUTHORITY),
     ("http_api", "true or false"),
     ("http_hosts", "a list of host names without ports, such as chronon,chronon.example.com"),
+    ("metrics_auth", "true or false"),
     ("raft_listen", "an IP address and a port, such as 10.0.0.1:9300"),
     ("raft_advertise", "a host and a port that other nodes can reach, such as node-1.example.com:9300"),
     ("raft_ca", "the path of the CA certificate (PEM) that signs the nodes' `grpc_certificate`"),

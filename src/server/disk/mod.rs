@@ -127,7 +127,10 @@ impl DataDirectory {
         own.recursive(true).mode(OWNER_ONLY);
         own.create(path).map_err(io("create it"))?;
         let mut lock = lock(path)?;
-        if let Some(entry) = contents(path).map_err(io("list it"))?.next() {
+        let is_foreign = |entry: &io::Result<fs::DirEntry>| {
+            !entry.as_ref().is_ok_and(|entry| entry.file_name() == MANAGED)
+        };
+        if let Some(entry) = contents(path).map_err(io("list it"))?.find(is_foreign) {
             let found = entry.map_err(io("list it"))?.file_name().to_string_lossy().into_owned();
             return Err(DirectoryError::NotEmpty { path: path.to_owned(), found });
         }
@@ -375,6 +378,10 @@ pub fn contents(path: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::D
     };
     Ok(fs::read_dir(path)?.filter(move |entry| !entry.as_ref().is_ok_and(is_the_file_systems)))
 }
+
+/// Unstable: the folder with the settings and keys of a self-managed node. It exists before the node formats itself.
+#[doc(hidden)]
+pub const MANAGED: &str = "managed";
 
 fn lock(path: &Path) -> Result<DirectoryLock, DirectoryError> {
     let path = path.to_owned();

@@ -17,12 +17,13 @@ pub struct AddressBook {
     told: Arc<BTreeMap<NodeId, SocketAddr>>,
     announced: Arc<Mutex<BTreeMap<NodeId, SocketAddr>>>,
     tls: Option<NodeTls>,
+    pub(super) may_have_moved: bool,
 }
 
 impl AddressBook {
     /// Creates an address book from the configured addresses, including this node's.
     pub fn new(told: BTreeMap<NodeId, SocketAddr>) -> Self {
-        Self { told: Arc::new(told), announced: Arc::default(), tls: None }
+        Self { told: Arc::new(told), announced: Arc::default(), tls: None, may_have_moved: false }
     }
 
     /// Sets the TLS of the runtime and the gateway that are given this book. It covers peer links,
@@ -30,6 +31,13 @@ impl AddressBook {
     #[must_use]
     pub fn with_tls(self, tls: Option<NodeTls>) -> Self {
         Self { tls, ..self }
+    }
+
+    /// Unstable: says whether the peers may lack this node's address. It then also dials those that should dial it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn movable(self, may_have_moved: bool) -> Self {
+        Self { may_have_moved, ..self }
     }
 
     pub(crate) fn tls(&self) -> Option<&NodeTls> {

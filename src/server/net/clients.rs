@@ -29,7 +29,7 @@ use super::log_limit::LogLimit;
 use super::rights::{Rights, Verdicts};
 use super::tls::{Layer, NodeTls, Port, TlsMode};
 use chronon_wire::protocol::{
-    ANSWERS, Answered, CLIENTS, CREDENTIAL, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER,
+    ANSWERS, AUTHORITY, Answered, CLIENTS, CREDENTIAL, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER,
     ORDER_IN_EPOCH, Packer, QUERIES, REPLIES, REQUESTS, STATUS_ANSWER, STATUS_QUESTION, WORK, WORKED, Worked,
     write_one,
 };
@@ -78,6 +78,8 @@ struct Client {
     is_overrun: bool,
     /// True once it has sent a query. `client::Reader` sends those, and does not reconnect.
     is_reader: bool,
+    /// True once it has asked for the authority, which a connection may do once.
+    has_authority: bool,
 }
 
 impl Clients {
@@ -171,9 +173,11 @@ impl Clients {
         for (connection, verdicts) in self.handshakes.advance(scratch) {
             self.admit(connection, verdicts);
         }
-        self.clients.retain(|token, client| match client.receive(*token, scratch, incoming) {
-            Ok(()) => true,
-            Err(error) => client.closed(&error, &mut self.failures),
+        self.clients.retain(|token, client| {
+            match client.receive(*token, self.tls.as_ref(), scratch, incoming) {
+                Ok(()) => true,
+                Err(error) => client.closed(&error, &mut self.failures),
+            }
         });
     }
 
@@ -277,6 +281,7 @@ impl Client {
             answered: 0,
             is_overrun: false,
             is_reader: false,
+            has_authority: false,
         }
     }
 
@@ -293,6 +298,7 @@ impl Client {
     fn receive(
         &mut self,
         token: Token,
+        tls: Option<&NodeTls>,
         scratch: &mut [u8],
         incoming: &mut Vec<ClientRequest>,
     ) -> Result<(), ConnectionError> {
@@ -315,6 +321,7 @@ impl Client {
                     "a command uses the requests port with the certificate of {holder}"
                 ),
                 (CREDENTIAL, _) => {}
+                (AUTHORITY, _) if !self.has_authority => self.send_authority(tls),
                 _ => take(&frame, route, incoming)?,
             }
         }
@@ -325,6 +332,18 @@ impl Client {
         self.has_frames = count >= ROUND_REQUESTS_MAX;
         // The next read finds the end of the connection again.
         if self.has_frames { Ok(()) } else { received }
+    }
+
+    fn send_authority(&mut self, tls: Option<&NodeTls>) {
+        // The port admits a certificate without a current verdict, so its holder's right may have ended.
+        let has_only_token = self.connection.layer().identity().is_none();
+        let authority = tls.filter(|_| has_only_token).and_then(NodeTls::offered_authority);
+        if authority.is_some() {
+            let client = self.connection.address();
+            tracing::info!(target: "audit", %client, "a joining node has fetched the authority's key");
+        }
+        self.has_authority = true;
+        write_one(CLIENTS, AUTHORITY, &authority, &mut self.connection.outgoing);
     }
 
     /// Logs why the connection is closed. Returns false, for use in `retain`.

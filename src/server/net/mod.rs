@@ -15,5 +15,6 @@ pub(super) mod peers;
 pub mod preflight;
 pub mod raft_carrier;
 pub(crate) mod rights;
-pub(crate) mod roster;
+#[doc(hidden)]
+pub mod roster;
 pub mod tls;

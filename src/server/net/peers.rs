@@ -237,6 +237,10 @@ impl Peers {
                 LinkState::Down { redial: Some(due) } if *due <= now => {
                     link.dial(&self.own, *peer, new_token(), registry, now);
                 }
+                // The pause lets the other side dial first, because two dials at once close each other.
+                LinkState::Down { redial: None } if self.own.book.may_have_moved => {
+                    link.state = LinkState::Down { redial: Some(now + 2 * PAUSE_MAX) };
+                }
                 LinkState::Handshake { deadline, .. } if *deadline <= now => {
                     link.lost(*peer, &self.own, &"the handshake timed out", now);
                 }

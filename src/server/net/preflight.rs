@@ -49,8 +49,28 @@ pub fn check_peers(
     })
 }
 
+/// Unstable: returns the cluster and the node that answer at a peer address in plain TCP.
+#[doc(hidden)]
+pub fn identify(place: &Place) -> io::Result<Option<(ClusterId, NodeId)>> {
+    // A node answers a hello that is meant for another, so that the dialler can name its mistake. No node has id 0.
+    let hello = Hello { cluster: ClusterId::new(0), from: NodeId::new(0), to: NodeId::new(0) };
+    let frame = read_timeless_frame(&mut exchange(hello, place)?).map_err(io::Error::other)?;
+    let answer =
+        frame.map(|frame| codec::decode::<Hello>(&frame.body)).transpose().map_err(io::Error::other)?;
+    Ok(answer.map(|answer| (answer.cluster, answer.from)))
+}
+
 /// Returns the protocol version of the expected peer, if it predates Raft.
 fn older_version(hello: Hello, place: &Place) -> io::Result<Option<ProtocolVersion>> {
+    let bytes = exchange(hello, place)?;
+    let frame = read_timeless_frame(&mut bytes.clone()).map_err(io::Error::other)?;
+    let expected = Hello { cluster: hello.cluster, from: hello.to, to: hello.from };
+    Ok(frame
+        .filter(|frame| !offers_profile(&bytes) && codec::decode(&frame.body) == Ok(expected))
+        .map(|frame| frame.version))
+}
+
+fn exchange(hello: Hello, place: &Place) -> io::Result<BytesMut> {
     let mut stream = TcpStream::connect_timeout(&place.find()?, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let mut bytes = Vec::new();
@@ -58,9 +78,5 @@ fn older_version(hello: Hello, place: &Place) -> io::Result<Option<ProtocolVersi
     stream.write_all(&bytes)?;
     // A hello has the same length in every version.
     stream.read_exact(&mut bytes)?;
-    let frame = read_timeless_frame(&mut BytesMut::from(&bytes[..])).map_err(io::Error::other)?;
-    let expected = Hello { cluster: hello.cluster, from: hello.to, to: hello.from };
-    Ok(frame
-        .filter(|frame| !offers_profile(&bytes) && codec::decode(&frame.body) == Ok(expected))
-        .map(|frame| frame.version))
+    Ok(BytesMut::from(&bytes[..]))
 }

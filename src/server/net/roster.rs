@@ -1,4 +1,4 @@
-//! The peer addresses from the placement map. A file keeps them, so that a restarted node finds the
+//! Unstable: the peer addresses from the placement map. A file keeps them, so that a restarted node finds the
 //! catalog even if all the nodes of its configuration have left.
 
 use std::collections::BTreeMap;
@@ -48,6 +48,12 @@ impl Roster {
         file.sync_all()?;
         fs::rename(&next, &self.file)
     }
+}
+
+/// Saves the addresses with which a node starts for the first time.
+pub fn seed(data_dir: &Path, nodes: BTreeMap<NodeId, String>) -> io::Result<()> {
+    Roster { file: data_dir.join(FILE), nodes }.save()?;
+    File::open(data_dir)?.sync_all()
 }
 
 const FILE: &str = "peers.json";

@@ -41,6 +41,8 @@ pub struct Description {
     pub subject: Vec<u8>,
     /// The subject of its issuer, in DER.
     pub issuer: Vec<u8>,
+    /// Its subject key identifier.
+    pub key_identifier: Option<Vec<u8>>,
 }
 
 /// Returns the holder of a DER certificate. The caller must have verified the certificate: its
@@ -76,6 +78,7 @@ pub fn describe(certificate: &CertificateDer<'_>) -> Option<Description> {
         public_key: parsed.subject_public_key_info().to_vec(),
         subject: parsed.subject().to_vec(),
         issuer: parsed.issuer().to_vec(),
+        key_identifier: names::key_identifier(certificate),
     })
 }
 

@@ -25,7 +25,7 @@ pub(super) fn common_name(subject: &[u8]) -> der::Result<Option<&str>> {
 
 /// Returns the IP addresses among a certificate's alternative names. A malformed one has none.
 pub(super) fn ip_addresses(certificate: &[u8]) -> Vec<IpAddr> {
-    let names = alternative_names(certificate).unwrap_or_default();
+    let names = extension(certificate, ALTERNATIVE_NAMES).and_then(sequence).unwrap_or_default();
     let parse = |name: &AnyRef<'_>| {
         let v4 = <[u8; 4]>::try_from(name.value()).map(IpAddr::from);
         v4.or_else(|_| <[u8; 16]>::try_from(name.value()).map(IpAddr::from)).ok()
@@ -33,11 +33,16 @@ pub(super) fn ip_addresses(certificate: &[u8]) -> Vec<IpAddr> {
     names.iter().filter(|name| name.tag() == IP_ADDRESS).filter_map(parse).collect()
 }
 
-fn alternative_names(certificate: &[u8]) -> Option<Vec<AnyRef<'_>>> {
+/// Returns the identifier of a certificate's own key, if it has one.
+pub(super) fn key_identifier(certificate: &[u8]) -> Option<Vec<u8>> {
+    Some(AnyRef::from_der(extension(certificate, KEY_IDENTIFIER)?).ok()?.value().to_vec())
+}
+
+fn extension<'a>(certificate: &'a [u8], wanted: &[u8]) -> Option<&'a [u8]> {
     let signed_fields = elements(sequence(certificate)?.first()?.value()).ok()?;
     let extensions = signed_fields.iter().find(|field| field.tag() == EXTENSIONS)?;
     sequence(extensions.value())?.iter().find_map(|extension| match elements(extension.value()).ok()?[..] {
-        [id, .., names] if id.value() == ALTERNATIVE_NAMES => sequence(names.value()),
+        [id, .., content] if id.value() == wanted => Some(content.value()),
         _ => None,
     })
 }
@@ -54,6 +59,7 @@ fn elements(contents: &[u8]) -> der::Result<Vec<AnyRef<'_>>> {
 
 /// Object identifiers.
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
+const KEY_IDENTIFIER: &[u8] = &[0x55, 29, 14];
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 29, 17];
 
 const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };

@@ -2,16 +2,19 @@
 
 use std::path::{self, PathBuf};
 
+use chronon_server::net::peer_resolver::Place;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::events::contexts::{Contexts, Profile};
+use crate::contexts::{Contexts, Profile};
 use crate::output::{Answer, table};
 use crate::secret::{Secret, given_token};
+use crate::tls::hosts::{parse_host, with_port};
 
 /// Save a cluster's addresses, certificates and token under a name.
 ///
 /// Commands that take --server use the current context, unless --server or CHRONON_SERVER is given.
+/// So do those that take --nodes, if the context has requests addresses.
 /// --context selects another one. Contexts are kept in ~/.config/chronon/contexts.toml, or in the
 /// file that CHRONON_CONTEXTS names.
 #[derive(Debug, Subcommand)]
@@ -52,8 +55,20 @@ pub(crate) struct SetArgs {
     /// The context's name.
     name: String,
     /// The gRPC addresses of nodes, as HOST:PORT or URLs, separated by commas.
-    #[arg(long, env = "CHRONON_SERVER", value_delimiter = ',', value_name = "ADDRESS", required = true)]
+    #[arg(
+        long,
+        env = "CHRONON_SERVER",
+        value_delimiter = ',',
+        value_name = "ADDRESS",
+        required_unless_present = "host"
+    )]
     server: Vec<String>,
+    /// The requests addresses of nodes, for the commands that take --nodes.
+    #[arg(long, value_delimiter = ',', value_name = "ADDRESS")]
+    nodes: Vec<Place>,
+    /// The hosts of nodes with the default ports, instead of --server and --nodes.
+    #[arg(long, value_delimiter = ',', value_name = "HOST", conflicts_with_all = ["server", "nodes"], value_parser = parse_host)]
+    host: Vec<String>,
     /// Connect over TLS, and trust this CA certificate (PEM).
     #[arg(long, env = "CHRONON_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
@@ -76,8 +91,15 @@ pub(crate) fn context(verb: &ContextVerb) -> anyhow::Result<Answer> {
     let (text, name) = match verb {
         ContextVerb::Set(args) => {
             let absolute = |file: &Option<PathBuf>| file.as_ref().map(path::absolute).transpose();
+            let mut server = args.server.clone();
+            let mut nodes = args.nodes.clone();
+            for host in &args.host {
+                server.push(with_port(host, 9000)?.to_string());
+                nodes.push(with_port(host, 9100)?);
+            }
             let profile = Profile {
-                server: args.server.clone(),
+                server,
+                nodes,
                 tls_ca: absolute(&args.tls_ca)?,
                 tls_certificate: absolute(&args.tls_certificate)?,
                 tls_key: absolute(&args.tls_key)?,
@@ -118,7 +140,7 @@ fn list(Contexts { current, profiles }: &Contexts) -> Answer {
         let has_tls = profile.has_tls_files() || server.iter().any(|address| address.starts_with("https://"));
         let has_token = token.is_some() || token_file.is_some();
         rows.push([name.clone(), word(is_current), server.join(","), word(has_tls), word(has_token)]);
-        json.push(json!({ "name": name, "current": is_current, "server": server, "tls": has_tls, "has_token": has_token }));
+        json.push(json!({ "name": name, "current": is_current, "server": server, "nodes": Vec::from_iter(profile.nodes.iter().map(Place::to_string)), "tls": has_tls, "has_token": has_token }));
     }
     Answer { text: table(["context", "current", "server", "tls", "token"], rows), json: json.into() }
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use chronon_core::types::NodeId;
 use chronon_text::format_time_seconds;
+use chronon_wire::protocol::AuthorityFiles;
 use chronon_wire::tls::{self, Identity, TlsError};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -72,6 +73,7 @@ struct Shared {
     current: Mutex<Arc<Loaded>>,
     /// The reason why the files on disk are not in use.
     reload_error: Mutex<Option<String>>,
+    authority: Mutex<Option<AuthorityFiles>>,
 }
 
 pub(super) struct Loaded {
@@ -99,7 +101,14 @@ impl NodeTls {
     /// [`NodeTlsError`] naming the file.
     pub fn start(files: NodeTlsFiles, mode: TlsMode, node: Option<NodeId>) -> Result<Self, NodeTlsError> {
         let current = Mutex::new(Arc::new(Loaded::of(Contents::read(&files)?, &files, node, 0)?));
-        let shared = Arc::new(Shared { mode, files, node, current, reload_error: Mutex::default() });
+        let shared = Arc::new(Shared {
+            mode,
+            files,
+            node,
+            current,
+            reload_error: Mutex::default(),
+            authority: Mutex::default(),
+        });
         let watched = Arc::downgrade(&shared);
         let thread = thread::Builder::new().name("tls".to_owned()).spawn(move || watch(&watched));
         thread.map(|_| Self(shared)).map_err(NodeTlsError::Thread)
@@ -135,6 +144,17 @@ impl NodeTls {
     /// Returns the problems that an operator must attend to.
     pub fn warnings(&self) -> Vec<String> {
         lock(&self.0.reload_error).clone().into_iter().chain(self.0.expiry_warning()).collect()
+    }
+
+    /// Unstable: hands the authority to the joining nodes that the requests port admits.
+    #[doc(hidden)]
+    pub fn offer_authority(&self, files: AuthorityFiles) {
+        assert!(self.mode() == TlsMode::Require, "in any other mode, the requests port admits strangers");
+        *lock(&self.0.authority) = Some(files);
+    }
+
+    pub(crate) fn offered_authority(&self) -> Option<AuthorityFiles> {
+        lock(&self.0.authority).clone()
     }
 
     /// Returns false if the certificate was not checked for the node's id, as on a node without peers.

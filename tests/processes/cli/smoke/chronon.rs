@@ -123,6 +123,7 @@ const WITH_A_NODE: &[Step] = &[
     run("cluster plan --groups", "/nodes/0/replicas", "catalog"),
     refused("cluster drain 1", 1, "last active node"),
     run("cluster drain 1 --cancel", "/settled", "holds 8 of 8"),
+    run("cluster readdress 1 --address localhost:9201", "/address", "localhost:9201"),
     run("cluster decommission 2", "/nodes/0", "no change was needed"),
     run("log entry --consensus-group 1 --op 1", "/hash", ""),
     // No build knows schema 3.
@@ -191,6 +192,7 @@ const ELSEWHERE: &[Elsewhere] = &[
     ("tls init", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
     ("tls issue", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
     ("tls renew", "tls::certificates::certificates_name_their_holders_and_keys_are_private"),
+    ("cluster join-token", "managed/test_machines.py::test_a_bad_token_is_refused_and_changes_nothing"),
     ("cluster add", "cluster::membership::nodes_join_are_replaced_and_leave"),
     ("cluster remove", "cluster::membership::nodes_join_are_replaced_and_leave"),
     ("cluster replace", "cluster::membership::nodes_join_are_replaced_and_leave"),

@@ -1,26 +1,30 @@
 //! The file of saved contexts: a TOML file that only its owner may read, because it holds tokens.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File};
-use std::io::{Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs::File;
+use std::io::Read as _;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
 use chronon_client::events::Token;
+use chronon_server::net::peer_resolver::Place;
 use toml::{Table, Value};
+
+use crate::secret::write_private;
 
 /// The content of the file.
 #[derive(Debug, Default)]
-pub(super) struct Contexts {
+pub(crate) struct Contexts {
     pub current: Option<String>,
     pub profiles: BTreeMap<String, Profile>,
 }
 
 /// The settings with which a command reaches one cluster.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Profile {
+pub(crate) struct Profile {
     pub server: Vec<String>,
+    /// The requests addresses. Without any, the context applies only to gRPC.
+    pub nodes: Vec<Place>,
     pub tls_ca: Option<PathBuf>,
     pub tls_certificate: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
@@ -30,7 +34,7 @@ pub(super) struct Profile {
 
 impl Contexts {
     /// Reads the file. A missing one has no contexts.
-    pub(super) fn load() -> anyhow::Result<Self> {
+    pub(crate) fn load() -> anyhow::Result<Self> {
         let (Some(path), mut text) = (path(), String::new()) else { return Ok(Self::default()) };
         match File::open(&path)
             .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text))
@@ -43,24 +47,21 @@ impl Contexts {
     }
 
     /// Replaces the file atomically.
-    pub(super) fn save(&self) -> anyhow::Result<()> {
-        let path = path()
-            .context("cannot save contexts without a home directory; set CHRONON_CONTEXTS to a file")?;
+    pub(crate) fn save(&self) -> anyhow::Result<()> {
+        let path = writable_path()?;
         let text = self.to_table()?.to_string();
         anyhow::ensure!(text.len() <= FILE_BYTES_MAX, "the contexts would exceed 1 MiB; delete one first");
-        let write = || {
-            path.parent()
-                .map_or(Ok(()), |folder| DirBuilder::new().recursive(true).mode(0o700).create(folder))?;
-            let unfinished = path.with_extension(format!("{}.new", std::process::id()));
-            let mut file = File::options().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&unfinished, &path)
-        };
-        write().with_context(|| format!("cannot write {}", path.display()))
+        write_private(&path, &text)
     }
 
-    pub(super) fn get(&self, name: &str) -> anyhow::Result<&Profile> {
+    /// Writes a private file beside the contexts, and returns its path.
+    pub(crate) fn keep_file(name: &str, text: &str) -> anyhow::Result<PathBuf> {
+        let path = writable_path()?.with_file_name(name);
+        write_private(&path, text)?;
+        Ok(path)
+    }
+
+    pub(crate) fn get(&self, name: &str) -> anyhow::Result<&Profile> {
         self.profiles
             .get(name)
             .with_context(|| format!("no such context: {name}; see `chronon context list`"))
@@ -97,7 +98,7 @@ impl Contexts {
 }
 
 impl Profile {
-    pub(super) fn has_tls_files(&self) -> bool {
+    pub(crate) fn has_tls_files(&self) -> bool {
         self.tls_ca.is_some() || self.tls_certificate.is_some()
     }
 
@@ -108,6 +109,10 @@ impl Profile {
         for (key, value) in table {
             match (key.as_str(), value.as_str()) {
                 ("server", Some(list)) => profile.server = list.split(',').map(str::to_owned).collect(),
+                ("nodes", Some(list)) => {
+                    profile.nodes =
+                        list.split(',').map(|address| address.trim().parse()).collect::<Result<_, _>>()?;
+                }
                 ("tls_ca", Some(file)) => profile.tls_ca = Some(file.into()),
                 ("tls_certificate", Some(file)) => profile.tls_certificate = Some(file.into()),
                 ("tls_key", Some(file)) => profile.tls_key = Some(file.into()),
@@ -122,6 +127,12 @@ impl Profile {
 
     fn to_table(&self) -> anyhow::Result<Table> {
         let mut table = Table::from_iter([("server".to_owned(), self.server.join(",").into())]);
+        if !self.nodes.is_empty() {
+            table.insert(
+                "nodes".to_owned(),
+                Vec::from_iter(self.nodes.iter().map(Place::to_string)).join(",").into(),
+            );
+        }
         for (key, file) in [
             ("tls_ca", &self.tls_ca),
             ("tls_certificate", &self.tls_certificate),
@@ -137,6 +148,13 @@ impl Profile {
         table.extend(self.token.as_ref().map(|token| ("token".to_owned(), token.expose().into())));
         Ok(table)
     }
+}
+
+/// Returns the absolute path of the file.
+fn writable_path() -> anyhow::Result<PathBuf> {
+    let path =
+        path().context("cannot save contexts without a home directory; set CHRONON_CONTEXTS to a file")?;
+    Ok(std::path::absolute(path)?)
 }
 
 fn path() -> Option<PathBuf> {
