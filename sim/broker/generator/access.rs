@@ -8,12 +8,15 @@ use chronon_broker::api::internal::{
     RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys, WatchCredential,
 };
 use chronon_core::catalog::access::{
-    Action, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota, Right, TokenId,
+    AccessCommand, AccessState, Action, Allotment, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota,
+    Right, SavedAccess, TokenId,
 };
 use chronon_core::types::{Hash, Nanos};
 
+use super::super::model::Window;
 use super::super::names::{MIX_PREFIX, admin_token};
 use super::scene::Scene;
+use crate::time::WorldTime;
 
 /// Draws the credential of a call. Most are the administrator's, so that the other calls get their turn.
 pub(super) fn credential(scene: &mut Scene<'_>) -> Credential {
@@ -86,7 +89,9 @@ pub(super) fn describe(_: &mut Scene<'_>) -> Option<DescribeAccess> {
 }
 
 pub(super) fn set_identity(scene: &mut Scene<'_>) -> Option<SetIdentity> {
-    Some(SetIdentity { name: name(scene), identity: identity(scene) })
+    let name = name(scene);
+    let identity = identity(scene);
+    Some(SetIdentity { name, allotment: allotment(scene, &identity), identity })
 }
 
 pub(super) fn list_identities(scene: &mut Scene<'_>) -> Option<ListIdentities> {
@@ -102,11 +107,13 @@ pub(super) fn create_token(scene: &mut Scene<'_>) -> Option<CreateToken> {
     scene.memory.tokens.push(serial);
     let name = name(scene);
     let is_known = scene.logs.catalog().access.identities().contains_key(&name);
+    let identity = (is_known == scene.one_in(8)).then(|| identity(scene));
     Some(CreateToken {
         hash: hash_of(serial),
         name,
-        identity: (is_known == scene.one_in(8)).then(|| identity(scene)),
         lifetime: scene.maybe_span(4, &[1000, 5000]),
+        allotment: identity.as_ref().map_or(Allotment::default(), |identity| allotment(scene, identity)),
+        identity,
     })
 }
 
@@ -126,7 +133,30 @@ pub(super) fn get_scram_keys(scene: &mut Scene<'_>) -> Option<GetScramKeys> {
     Some(GetScramKeys { user: name(scene) })
 }
 
-fn name(scene: &mut Scene<'_>) -> String {
+/// Draws the access state of a backup: an earlier state of this cluster, with a token that it has never had.
+pub(super) fn saved(scene: &mut Scene<'_>) -> Vec<SavedAccess> {
+    let catalogs = Window { logs: scene.logs, since: WorldTime::ZERO }.catalogs();
+    let states: Vec<_> =
+        catalogs.map(|catalog| &catalog.access).filter(|state| state.revision() > 0).collect();
+    if states.is_empty() {
+        return Vec::new();
+    }
+    let mut state = AccessState::clone(states[scene.draw.below(states.len() as u64) as usize]);
+    let serial = scene.serial();
+    scene.memory.tokens.push(serial);
+    let name = name(scene);
+    let identity = (!state.identities().contains_key(&name)).then(|| identity(scene));
+    let add = AccessCommand::AddToken { hash: hash_of(serial), name, identity, lifetime: None };
+    state.execute(add, scene.recent_time()).expect("the token is new, and its identity is valid");
+    let mut parts = state.saved();
+    parts.retain(|part| match part {
+        SavedAccess::Identity { name, .. } => name.starts_with(MIX_PREFIX),
+        SavedAccess::Issuer(..) | SavedAccess::Enabled => true,
+    });
+    parts
+}
+
+pub(super) fn name(scene: &mut Scene<'_>) -> String {
     format!("{MIX_PREFIX}user-{}", scene.draw.below(2))
 }
 
@@ -155,6 +185,14 @@ fn identity(scene: &mut Scene<'_>) -> Identity {
         accepts_certificate: !scene.one_in(3),
         accepts_jwt: !scene.one_in(3),
     }
+}
+
+fn allotment(scene: &mut Scene<'_>, identity: &Identity) -> Allotment {
+    if identity.is_admin {
+        return Allotment::default();
+    }
+    let partitions = scene.maybe(3, &[1, 4, 12]).unwrap_or(0);
+    Allotment::new(partitions, scene.maybe(3, &[1, 4]).unwrap_or(0))
 }
 
 fn right(scene: &mut Scene<'_>) -> Right {

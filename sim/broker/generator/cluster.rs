@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use chronon_broker::api::internal::{
     AdvanceClock, Backup, BackupRecord, ChangeNodes, ChangePlacement, ClusterStatus, DescribePlacement,
-    GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, TokenMark, TransferLeader,
+    GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, TokenMark, TransactionRecord,
+    TransferLeader,
 };
+use chronon_core::events::internal::EventData;
 use chronon_core::placement::Change;
-use chronon_core::types::NodeId;
+use chronon_core::types::{NodeId, Protocol};
 
-use super::super::names::{MIX_TOPICS, NEVER_MS};
+use super::super::names::{MIX_PREFIX, MIX_TOPICS, NEVER_MS};
+use super::access;
 use super::scene::Scene;
 
 pub(super) fn get_clock(_: &mut Scene<'_>) -> Option<GetClock> {
@@ -60,6 +63,11 @@ pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
     // The backup of a log that is about to fill a page of the time index.
     let skipped = *scene.draw.pick(&[0, 1022]);
     for record in &mut records {
+        if let BackupRecord::Topic { backup, dedicated, .. } = record {
+            // The changes below make it another backup. Only a retry of this call may resume it.
+            *backup = Some(scene.serial().into());
+            *dedicated = dedicated.or(scene.maybe(10, &[Protocol::Vsr, Protocol::Raft]));
+        }
         match record {
             // The backup of a cluster whose clock is an hour ahead.
             BackupRecord::Topic { tokens: tokens @ None, .. } if scene.one_in(3) => {
@@ -89,7 +97,25 @@ pub(super) fn restore(scene: &mut Scene<'_>) -> Option<Restore> {
             _ => {}
         }
     }
+    if scene.one_in(3) {
+        records.extend(prepared_transaction(scene).into_iter().map(BackupRecord::Transaction));
+    }
+    records.extend(access::saved(scene).into_iter().map(BackupRecord::Access));
     Some(Restore { progress: RestoreProgress::default(), records, is_last: true })
+}
+
+/// Draws a transaction that the cluster of a backup had prepared.
+fn prepared_transaction(scene: &mut Scene<'_>) -> Vec<TransactionRecord> {
+    let id = format!("{MIX_PREFIX}{}", scene.serial());
+    scene.memory.transaction = Some(id.clone());
+    let mut records = Vec::new();
+    for _ in 0..scene.draw.below(4) {
+        let event = EventData { expires: None, ..scene.event() };
+        records.push(TransactionRecord::Event { id: id.clone(), topic: scene.topic(), event });
+    }
+    let owner = scene.draw.coin().then(|| access::name(scene));
+    records.push(TransactionRecord::Prepared { id, owner });
+    records
 }
 
 const STRANGER: NodeId = NodeId::new(998);

@@ -32,6 +32,8 @@ pub(super) struct Vault {
     /// The times of the entries that were committed during the last restore.
     restore_times: SortedSet<i64>,
     is_restoring: bool,
+    /// True after a restore of a part of the backup, under schema 3.
+    can_resume: bool,
     is_restore_checked: bool,
     is_compacted: bool,
     /// True if all partitions had schema 2 when the last reschedule began.
@@ -93,7 +95,7 @@ impl Vault {
                 self.moves_expiries = logs.are_partitions_activated();
                 self.kept(&call.event.message_id).change = Some(Change::Move(call.due));
             }
-            Request::Restore(_) => (self.is_restoring, self.restore_times) = (true, SortedSet::new()),
+            Request::Restore(_) => self.is_restoring = true,
             Request::ListScheduled(call) if !call.page.is_empty() => {}
             Request::Backup(_) | Request::Replay(_) | Request::ListScheduled(_) => {
                 (self.start, self.listed) = (self.events.clone(), Vec::new());
@@ -127,6 +129,19 @@ impl Vault {
             }
             (Request::RescheduleEvents(call), Ok(_) | Err(Refused::Invalid(_))) => {
                 self.kept(&call.event.message_id).is_changed = true;
+            }
+            (Request::Restore(call), Ok(Response::Restore(progress))) if !call.is_last => {
+                self.can_resume = !progress.has_old_schema
+            }
+            (Request::Restore(_), Err(error)) => {
+                findings.check(
+                    "RestoreContinues",
+                    !self.can_resume || !matches!(error, Refused::Invalid(_)),
+                    || format!("expected an interrupted restore to resume, but got: {error}"),
+                );
+                // The reader deletes the topic, and starts again.
+                self.can_resume = false;
+                self.restore_times = SortedSet::new();
             }
             (Request::Restore(call), Ok(_)) => {
                 self.is_restoring = false;
@@ -292,7 +307,10 @@ fn without_progress(record: &BackupRecord) -> BackupRecord {
         BackupRecord::Event(record) => {
             record.event.take_field(|fields| &mut fields.origin);
         }
-        BackupRecord::Topic { tokens, .. } => *tokens = None,
+        BackupRecord::Topic { tokens, backup, .. } => {
+            *tokens = None;
+            *backup = None;
+        }
         BackupRecord::SchedulePosition { after_ms, .. } => *after_ms = 0,
         _ => {}
     }

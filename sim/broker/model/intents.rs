@@ -2,8 +2,9 @@
 
 use chronon_broker::api::internal::{
     BackupRecord, CallId, ConfigureLog, CreateTopic, KafkaRecord, Refused, Request, Response, Restore,
-    SplitTopic, TruncateLog, WebhookTiming,
+    SplitTopic, Stage, Transact, TransactionRecord, TruncateLog, WebhookTiming,
 };
+use chronon_core::catalog::access::SavedAccess;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{NewEvent, TopicConfig};
 use chronon_core::model::Form;
@@ -69,6 +70,12 @@ impl Intents {
 
     pub(super) fn any(&self, matches: impl Fn(&Request) -> bool) -> bool {
         self.requests().any(matches)
+    }
+
+    /// Returns true if a restore has such a part of an access state.
+    pub(super) fn restores_access(&self, matches: impl Fn(&SavedAccess) -> bool) -> bool {
+        let is_part = |record: &BackupRecord| matches!(record, BackupRecord::Access(part) if matches(part));
+        self.any(|request| matches!(request, Request::Restore(call) if call.records.iter().any(is_part)))
     }
 
     /// Returns true if a call has an event, whether or not a partition has accepted it.
@@ -165,7 +172,12 @@ fn request_of(record: &BackupRecord) -> Option<Request> {
         BackupRecord::Kafka(KafkaRecord::Bounds { partition, start, .. }) => {
             TruncateLog { partition, below: Some(start) }.into()
         }
+        BackupRecord::Transaction(TransactionRecord::Event { id, topic, event }) => {
+            Stage { id, work: Transact { acks: Vec::new(), events: vec![(topic, event)] } }.into()
+        }
         BackupRecord::SchedulePosition { .. }
+        | BackupRecord::Transaction(_)
+        | BackupRecord::Access(_)
         | BackupRecord::Event(_)
         | BackupRecord::Ids { .. }
         | BackupRecord::Kafka(KafkaRecord::Offsets { .. }) => return None,

@@ -5,7 +5,7 @@
 //! | `logs`, `window` | The truth: the states that the logs produce, and those during one call |
 //! | `replies` | A reply or item shows a state of its window, and a change that succeeded is in the logs. |
 //! | `settings`, `effects` | Each change in the logs has a cause among the `intents`. |
-//! | `rights`, `refusals` | A call succeeds only with its rights, and each final refusal has a cause. |
+//! | `rights`, `growth`, `refusals` | A call succeeds only with its rights, and each final refusal has a cause. |
 //! | `posts` | A post has the fields of its endpoint and its event. |
 //! | `chores` | After the faults, every change completes and every event finishes. |
 //!
@@ -14,6 +14,7 @@
 mod call;
 mod chores;
 mod effects;
+mod growth;
 mod intents;
 mod ledger;
 mod logs;
@@ -27,7 +28,9 @@ mod window;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use chronon_broker::api::internal::{CallId, Credential, Item, Refused, Request, Response, ScheduleWebhook};
+use chronon_broker::api::internal::{
+    BackupRecord, CallId, Credential, Item, Refused, Request, Response, ScheduleWebhook,
+};
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::catalog::access::Quota;
 use chronon_core::collections::sorted::SortedMap;
@@ -191,6 +194,11 @@ impl Model {
         match item {
             Item::Deliveries(deliveries) => call.delivery_count += deliveries.len() as u64,
             Item::Replayed(_) | Item::Synced { .. } | Item::Redriven(_) => call.items.push(item.clone()),
+            Item::Record(record)
+                if matches!(**record, BackupRecord::Access(_) | BackupRecord::Transaction(_)) =>
+            {
+                call.items.push(item.clone());
+            }
             Item::Opened | Item::Fate(_) | Item::MembershipStep(_) | Item::Record(_) => {}
         }
         self.calls.insert(id, call);
@@ -208,6 +216,12 @@ impl Model {
         self.listing = match result {
             Ok(response) => {
                 let viewers = self.viewers(now, &call, call.asked_at, findings);
+                let window = Window { logs: &self.logs, since: call.asked_at };
+                let is_permitted = matches!(response, Response::GrowLog(Err(_)))
+                    || growth::is_permitted(&call.request, &viewers, window);
+                findings.check("RightsHold", is_permitted, || {
+                    format!("expected {viewers:?} to found no group, but a broker served {:?}", call.request)
+                });
                 self.judge(now, &call, viewers, findings).reply(response)
             }
             Err(refusal) => {
@@ -302,7 +316,12 @@ impl Model {
         let request = &call.request;
         let window = Window { logs: &self.logs, since: call.asked_at };
         let verdicts = || self.verdicts(now, call, call.asked_at);
+        let viewers = || self.viewers(now, call, call.asked_at, &mut Findings::default());
         let is_caused = match refusal {
+            // No run fills the reserve of administrators. Only the text names the limit.
+            Refused::Overloaded(why) if why.contains("open calls") || why.contains("watchers") => !viewers()
+                .iter()
+                .all(|viewer| viewer.0.as_ref().is_some_and(|(_, identity)| identity.is_admin)),
             // This refusal says that nothing was stored.
             Refused::Overloaded(_)
                 if matches!(request, Request::Publish(_) | Request::PublishBatch(_))
@@ -315,7 +334,9 @@ impl Model {
             }
             Refused::Unauthenticated(_) => verdicts().contains(&Verdict::Unauthenticated),
             Refused::Denied(_) => {
-                verdicts().contains(&Verdict::Denied) || self.may_lack_further_right(now, call)
+                verdicts().contains(&Verdict::Denied)
+                    || self.may_lack_further_right(now, call)
+                    || growth::may_be_denied(request, &viewers(), window)
             }
             Refused::OverQuota { .. } => self.has_quota(now, call),
             Refused::NotFound(_) | Refused::Invalid(_) if call.has_rival => true,
@@ -332,6 +353,8 @@ impl Model {
                     || is_future
                     || is_going && refusals::lacks_its_topic(request, window)
                     || refusals::conflicts(request, window)
+                    || growth::has_quota(request, &viewers(), window)
+                    || matches!(request, Request::Backfill(_)) && self.has_quota(now, call)
             }
             Refused::NotAMember => match request {
                 Request::Settle(settle) => refusals::lacks_member(window, &settle.membership),

@@ -2,8 +2,10 @@
 //!
 //! A change that puts back an old value has no such call, so this also finds lost updates.
 
-use chronon_broker::api::internal::{AlterTopic, KeySource, Request, SetEndpoint, WEBHOOK_ENDPOINT};
-use chronon_core::catalog::access::AccessState;
+use chronon_broker::api::internal::{
+    AlterTopic, BackupRecord, KeySource, Request, SetEndpoint, WEBHOOK_ENDPOINT,
+};
+use chronon_core::catalog::access::{AccessState, SavedAccess};
 use chronon_core::catalog::{Endpoint, PARTITIONS_MAX, TopicEntry};
 use chronon_core::events::TopicConfig;
 use chronon_core::types::Nanos;
@@ -63,6 +65,10 @@ impl Change<'_> {
                 };
                 has_count(call.partitions.unwrap_or(0)) && call.settings.iter().all(is_stored)
             }
+            Request::Restore(call) => call.records.iter().any(|record| {
+                matches!(record, BackupRecord::Topic { topic, dedicated: dedicated @ Some(_), .. }
+                    if *topic == entry.name && *dedicated == entry.layout.dedicated)
+            }),
             Request::ScheduleWebhook(_) => entry.name == MIX_HOOK_TOPIC,
             _ => false,
         });
@@ -194,7 +200,13 @@ impl Change<'_> {
                 Request::DeleteIdentity(call) => call.name == *name && identity.is_none(),
                 _ => false,
             });
-            self.require(is_caused, || format!("identity {name} has become {identity:?}"));
+            // A restore only adds.
+            let is_restored = (!before.identities().contains_key(name) || self.after.is_batch)
+                && self.intents.restores_access(|part| {
+                    matches!(part, SavedAccess::Identity { name: saved_name, identity: saved, .. }
+                        if saved_name == name && Some(saved) == identity)
+                });
+            self.require(is_caused || is_restored, || format!("identity {name} has become {identity:?}"));
         }
         for (id, token) in before.tokens().iter().filter(|(id, _)| !after.tokens().contains_key(id)) {
             let is_caused = !token.identity.starts_with(MIX_PREFIX)
@@ -220,7 +232,14 @@ impl Change<'_> {
                 matches!(request, Request::SetJwtIssuer(call)
                     if call.issuer.as_ref() == after.jwt_issuer() && may_apply(&call.source))
             });
-            self.require(is_caused, || format!("the issuer of JWTs has become {:?}", after.jwt_issuer()));
+            let is_restored = (before.jwt_issuer().is_none() || self.after.is_batch)
+                && self.intents.restores_access(|part| {
+                    matches!(part, SavedAccess::Issuer(issuer, url)
+                        if Some(issuer) == after.jwt_issuer() && url.as_deref() == after.jwt_keys_url())
+                });
+            self.require(is_caused || is_restored, || {
+                format!("the issuer of JWTs has become {:?}", after.jwt_issuer())
+            });
         }
     }
 

@@ -30,7 +30,7 @@ impl<'a> Window<'a> {
         Self { logs, since: WorldTime::from_nanos(u64::MAX) }
     }
 
-    pub(super) fn catalogs(self) -> impl Iterator<Item = &'a Catalog> {
+    pub(crate) fn catalogs(self) -> impl Iterator<Item = &'a Catalog> {
         self.logs.catalogs.since(self.since).map(|catalog| &**catalog)
     }
 

@@ -131,13 +131,21 @@ impl Keeper {
                         });
                     }
                 };
+                duties.push_back(delete());
+                if turn.history.has_newest_schema() && turn.draw.coin() {
+                    // An attempt whose client stops after some records.
+                    let records = records[..=turn.draw.below(records.len() as u64) as usize].to_vec();
+                    duties.push_back(
+                        Restore { progress: RestoreProgress::default(), records, is_last: false }.into(),
+                    );
+                }
                 let restore = Restore { progress: RestoreProgress::default(), records, is_last: true };
-                duties.extend([delete(), restore.into(), claim()]);
+                duties.extend([restore.into(), claim()]);
                 duties.extend(self.cancelled.take().map(Request::from));
                 duties.push_back(backup());
                 (self.stage, self.reader.calls_at) = (Stage::Restoring, Some(turn.now));
             }
-            // A restore must create its topic, so it starts again from nothing.
+            // The failed attempt may have ended after all, or lack schema 3, so the next starts from nothing.
             (Request::Restore(_), Err(_)) => duties.push_front(delete()),
             _ => {}
         }

@@ -84,6 +84,9 @@ impl CoordinatorOracle {
                     CoordinatorCommand::Transaction { key, caller, step: request } => {
                         self.transactions.told(step, (key, caller), &request, &verdict, &mut self.groups)?;
                     }
+                    CoordinatorCommand::Adopt { number, id, owner } => {
+                        self.transactions.adopted(number, id, owner, &verdict)?;
+                    }
                     CoordinatorCommand::Resolved(groups) => {
                         self.transactions.resolved(step, &groups, &mut self.groups)
                     }

@@ -94,6 +94,29 @@ impl Transactions {
         Ok(())
     }
 
+    /// Checks that only an open, unnamed transaction gets a name, and only a free one.
+    pub(super) fn adopted(
+        &mut self,
+        number: u64,
+        id: String,
+        owner: Option<String>,
+        verdict: &Coordinated,
+    ) -> Result<(), Violation> {
+        let named = TransactionKey::Named(id);
+        let source = self.known.iter().find(|(key, model)| {
+            matches!(key, TransactionKey::Unnamed(_)) && model.number == number && model.phase == Phase::Open
+        });
+        let source = source.map(|(key, _)| key.clone()).filter(|_| !self.known.contains_key(&named));
+        expect(source.is_some() == verdict.is_ok(), || {
+            format!("{source:?} to become {named:?}, but got {verdict:?}")
+        })?;
+        if let Some(key) = source {
+            let model = self.known.remove(&key).expect("the model has the transaction");
+            self.known.insert(named, Transaction { owner, phase: Phase::Prepared, ..model });
+        }
+        Ok(())
+    }
+
     pub(super) fn resolved(&mut self, step: Step<'_>, resolved: &[(GroupId, Vec<u64>)], groups: &mut Groups) {
         for model in self.known.values_mut().filter(|model| model.is_decided()) {
             for (group, _) in resolved.iter().filter(|(_, numbers)| numbers.contains(&model.number)) {

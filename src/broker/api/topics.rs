@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{Layout, PARTITIONS_MAX, Topic};
+use chronon_core::catalog::{Layout, PARTITIONS_MAX, RestoreMark, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::events::{PartitionView, TopicConfig};
@@ -22,6 +22,8 @@ pub struct KnownTopic {
     pub layout: Layout,
     /// The number from which its fencing tokens count. It is 0 unless the topic was restored.
     pub(crate) token_base: u64,
+    /// The unfinished restore that fills it. A cached topic may lack it.
+    pub(crate) restore: Option<RestoreMark>,
     /// The `group` and `is_first_in_group` of each partition, and of each child of a pending split.
     pub(crate) routes: Vec<(GroupId, bool)>,
 }

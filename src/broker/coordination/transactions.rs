@@ -1,24 +1,25 @@
 //! Serves native transactions: those of one call, and named ones.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use chronon_core::coordinator::{
-    CoordinatorAnswer, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction, TransactionKey,
-    TransactionStep, TransactionView,
+    CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction,
+    TransactionKey, TransactionStep, TransactionView,
 };
-use chronon_core::events::{LogAnswer, LogCommand};
+use chronon_core::events::{LogAnswer, LogCommand, Published};
 use chronon_core::node::Freshness;
-use chronon_core::types::GroupId;
+use chronon_core::types::{GroupId, Hash};
 
-use super::client::{ask, may_use, take_step, transaction};
+use super::client::{ask, execute, may_use, take_step, transaction};
 use super::resolution::complete;
 use super::staging::{self, Share};
 use crate::access::Viewer;
 use crate::api::internal::{
-    BeginTransaction, EndTransaction, Refused, Stage, Staged, Transact, TransactionEnd,
+    BeginTransaction, EndTransaction, Refused, Stage, Staged, Transact, TransactionEnd, error_text,
 };
 use crate::task::{Catch, Context, Next, Step, refused};
-use crate::units::nanos;
+use crate::units::{nanos, u32_of};
 
 /// A transaction and its caller.
 struct Handle<'a>(&'a Viewer, TransactionKey);
@@ -95,6 +96,48 @@ pub(crate) fn list_prepared(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<P
     Ok(all.to_vec())
 }
 
+/// Prepares a transaction of a backup, whole or not at all. Returns the obstacle if it is left out.
+pub(crate) fn restore(
+    cx: &mut Context<'_>,
+    id: &str,
+    owner: Option<&String>,
+    parts: &[Transact],
+) -> Step<Option<String>> {
+    let viewer = Viewer::default();
+    if transaction(cx, &viewer, &TransactionKey::Named(id.to_owned()))?.is_ok() {
+        return Ok(Some("this cluster already has a transaction with its id".to_owned()));
+    }
+    // Each attempt uses the same key, because it must free the message ids that an interrupted one has staged.
+    let key =
+        u128::from_le_bytes(*Hash::of(id.as_bytes()).as_bytes().first_chunk().expect("a hash has 32 bytes"));
+    let handle = Handle(&viewer, TransactionKey::Unnamed(key));
+    if let Ok(interrupted) = transaction(cx, &viewer, &handle.1)? {
+        handle.step(cx, TransactionStep::Abort(interrupted.number))?;
+    }
+    let timeout = (cx.config().timeouts.request * u32_of(parts.len() + 1)).min(TIMEOUT_MAX);
+    let view = handle.step(cx, TransactionStep::Begin(nanos(timeout), BTreeSet::new()))?;
+    let refusals = cx.each(parts, |cx, work| {
+        let shares = staging::divide(cx, work)?;
+        let enrolled = handle.step(cx, TransactionStep::Enrol(staging::groups(&shares)))?;
+        if enrolled.number != view.number {
+            return Err(Refused::Unavailable("another restore has taken it over".to_owned()).into());
+        }
+        let staged = handle.stage(cx, &enrolled, work, &shares)?;
+        Ok(staged.events.iter().find_map(|receipt| match &receipt.published {
+            Published::Refused(refusal) => Some(error_text::of_refusal(refusal)),
+            Published::Accepted { .. } | Published::Duplicate { .. } => None,
+        }))
+    })?;
+    if let Some(refusal) = refusals.iter().flatten().next() {
+        handle.step(cx, TransactionStep::Abort(view.number))?;
+        return Ok(Some(format!("one of its events was refused ({refusal})")));
+    }
+    // Only this call has staged, and it has seen every result, so no group needs to be sealed.
+    let adopt = CoordinatorCommand::Adopt { number: view.number, id: id.to_owned(), owner: owner.cloned() };
+    execute(cx, &adopt)?.map_err(|error| for_client(&error))?;
+    Ok(None)
+}
+
 /// Stops all staging. Returns false if a group has refused something.
 fn seal(cx: &mut Context<'_>, number: u64, groups: &BTreeSet<GroupId>) -> Step<bool> {
     let answers = cx.execute_each(
@@ -156,3 +199,6 @@ fn not_committed(cause: &impl std::fmt::Display) -> Refused {
         "the transaction was not committed, and its deliveries will come again: {cause}"
     ))
 }
+
+/// The longest timeout that the coordinator accepts.
+const TIMEOUT_MAX: Duration = Duration::from_secs(900);

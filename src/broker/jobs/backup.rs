@@ -29,9 +29,10 @@ use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, Op};
 
 use super::cut::{self, States, Topics};
-use super::kafka_backup;
+use super::emit::{RECORD_BYTES, emit, item, write};
+use super::{access_backup, kafka_backup, transaction_backup};
 use crate::api::internal::{
-    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KafkaRecord,
+    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, KafkaRecord,
     KnownTopic, Partition, PauseGroup, PauseSchedule, PauseTopic, Refused, ScheduleOptions, SetEndpoint,
     SetSchedule, TokenMark, event_bytes,
 };
@@ -78,7 +79,10 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
     let states = &states;
     let committed = kafka_backup::committed_offsets(cx, states, &all)?;
     let numbered = cx.once(|_| Arc::new(kafka_backup::numbered_topics(&all, &committed)))?;
-    cx.each(&all, |cx, known| write_topic(cx, call, states, known))?;
+    let is_whole = request.topics.is_empty();
+    let access = if is_whole { access_backup::read(cx)? } else { Arc::default() };
+    let id = cx.once(|shared| shared.scheduler.random_id())?;
+    cx.each(&all, |cx, known| write_topic(cx, call, id, states, known))?;
     cx.each(&all, |cx, known| {
         let partitions = cx.placement().partitions(known);
         let groups = write_groups(cx, call, states, &partitions)?;
@@ -101,8 +105,10 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         Ok(())
     })?;
     cx.each(&committed, |cx, record| write(cx, call, BackupRecord::Kafka(record.clone())))?;
+    cx.scope(|cx| transaction_backup::write_all(cx, call, states, &all, is_whole))?;
     // A restored endpoint starts at once. Its target must have its events, offsets and ids by then.
     cx.each(&all, |cx, known| write_endpoints(cx, call, known, |endpoint| endpoint.topic().is_some()))?;
+    cx.each(&access, |cx, part| write(cx, call, BackupRecord::Access(part.clone())))?;
     Ok(())
 }
 
@@ -139,12 +145,26 @@ fn forwards_of(
     })
 }
 
-fn write_topic(cx: &mut Context<'_>, call: CallId, states: &States, known: &Arc<KnownTopic>) -> Step<()> {
+fn write_topic(
+    cx: &mut Context<'_>,
+    call: CallId,
+    backup: u128,
+    states: &States,
+    known: &Arc<KnownTopic>,
+) -> Step<()> {
     let KnownTopic { name, topic, layout, token_base, .. } = &**known;
     let tokens = (*token_base > 0).then(|| token_mark(cx, states, known)).transpose()?;
     let key_hash = cx.config().policy.key_hash;
     let partitions = layout.original_count(topic.partitions);
-    write(cx, call, BackupRecord::Topic { topic: name.clone(), partitions, key_hash, tokens })?;
+    let record = BackupRecord::Topic {
+        topic: name.clone(),
+        partitions,
+        key_hash,
+        tokens,
+        dedicated: layout.dedicated,
+        backup: Some(backup),
+    };
+    write(cx, call, record)?;
     cx.each(&layout.splits, |cx, split| {
         write(
             cx,
@@ -576,25 +596,6 @@ fn changed_events<'a>(entry: &'a Entry, topic: &'a str) -> impl Iterator<Item = 
     })
 }
 
-fn write(cx: &mut Context<'_>, call: CallId, record: BackupRecord) -> Step<()> {
-    emit(cx, call, |_| Ok((item(record.clone()), RECORD_BYTES)))
-}
-
-fn emit(
-    cx: &mut Context<'_>,
-    call: CallId,
-    make: impl FnMut(&mut Context<'_>) -> Step<(Item, usize)>,
-) -> Step<()> {
-    cx.emit(call, make)?;
-    cx.once(|shared| shared.router.note_progress(&shared.scheduler, call))
-}
-
-fn item(record: BackupRecord) -> Item {
-    Item::Record(Box::new(record))
-}
-
-/// The assumed size of a record or an ending, without its event.
-const RECORD_BYTES: usize = 256;
 /// The time after which a backup asks again for room for its names.
 const NAMES_PAUSE: Duration = Duration::from_millis(100);
 const NAMES_WAIT_MAX: Duration = Duration::from_secs(600);

@@ -12,6 +12,7 @@ use chronon_core::catalog::CatalogQuery;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery};
+use chronon_core::events::internal::StagedPage;
 use chronon_core::events::{EventsQuery, EventsView, FateQuery, FateView};
 use chronon_core::kernel::internal::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
 use chronon_core::model::Form;
@@ -167,6 +168,27 @@ impl Cut {
         let catalog = cx.placement().catalog;
         let (_, view) = self.read(cx, catalog, &BuiltinQuery::coordinator(query))?;
         Ok(view.coordinator().and_then(Result::ok).ok_or_else(|| Refused::unexpected(&view))?)
+    }
+
+    /// Reads a page of a transaction's work. Returns `None` for a group outside the cut.
+    pub(super) fn staged(
+        &self,
+        cx: &mut Context<'_>,
+        group: GroupId,
+        transaction: u64,
+        after: Option<(u32, u64)>,
+    ) -> Step<Option<Arc<StagedPage>>> {
+        if !self.nodes.contains_key(&group) {
+            return Ok(None);
+        }
+        cx.scope(|cx| {
+            let (_, view) =
+                self.read(cx, group, &BuiltinQuery::fates(&FateQuery::Staged { transaction, after }))?;
+            match view.fates() {
+                Some(FateView::Staged(page)) => Ok(Some(Arc::new(page))),
+                _ => Err(Refused::unexpected(&view).into()),
+            }
+        })
     }
 
     /// Lists the topics that a query selects, with those that are being deleted.

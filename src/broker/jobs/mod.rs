@@ -1,8 +1,10 @@
 //! Jobs: calls that run for long and report their progress. Each can be repeated after a failure.
 
+mod access_backup;
 mod backup;
 mod clock;
 mod cut;
+mod emit;
 mod kafka_backup;
 mod membership;
 mod redrive;
@@ -10,6 +12,9 @@ mod replay;
 mod restore;
 mod restored_limits;
 mod restored_schedules;
+mod restored_schema;
+mod resume;
+mod transaction_backup;
 
 pub(crate) use backup::back_up;
 pub(crate) use clock::{advance_clock, cluster_time};

@@ -10,11 +10,12 @@ use chronon_core::events::{
     LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal, RestoredEvent, TopicConfig,
 };
 use chronon_core::model::Form;
-use chronon_core::node::{Answer, Freshness};
-use chronon_core::types::GroupId;
+use chronon_core::node::Freshness;
+use chronon_core::types::Protocol;
 
 use super::restored_limits::{Demand, with_room};
-use super::{kafka_backup, restored_schedules};
+use super::restored_schema::with_newest_schema;
+use super::{access_backup, kafka_backup, restored_schedules, resume, transaction_backup};
 use crate::api::internal::{
     BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
     error_text, event_bytes, token_base,
@@ -25,6 +26,16 @@ use crate::operations::{self, endpoints, groups};
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 use crate::units::{u32_of, u64_of};
+
+/// A topic that is ready to be restored.
+#[derive(Clone, Copy)]
+struct SavedTopic<'a> {
+    topic: &'a str,
+    partitions: u32,
+    key_hash: KeyHash,
+    token_base: u64,
+    dedicated: Option<Protocol>,
+}
 
 /// An event that is ready to be restored.
 #[derive(Clone)]
@@ -48,9 +59,14 @@ pub(crate) fn restore(
         let Some(record) = rest.first() else { return Ok(Next::Done) };
         *done += 1;
         match record {
-            BackupRecord::Topic { topic, partitions, key_hash, tokens } => {
-                let base = token_base(*tokens, cx.wall_ms()?)?;
-                create_topic(cx, progress, topic, (*partitions, *key_hash), base)?
+            &BackupRecord::Topic { ref topic, partitions, key_hash, tokens, dedicated, backup } => {
+                let token_base = token_base(tokens, cx.wall_ms()?)?;
+                resume::begin(cx, progress, backup)?;
+                restore_topic(
+                    cx,
+                    progress,
+                    SavedTopic { topic, partitions, key_hash, token_base, dedicated },
+                )?;
             }
             BackupRecord::Split { topic, parent, moves_keys } => {
                 split(cx, progress, topic, (*parent, *moves_keys))?
@@ -77,6 +93,8 @@ pub(crate) fn restore(
                 remember(cx, progress, (topic, *partition_id), ids)?
             }
             BackupRecord::Kafka(record) => kafka_backup::restore(cx, progress, record)?,
+            BackupRecord::Transaction(record) => transaction_backup::restore(cx, progress, record)?,
+            BackupRecord::Access(_) => *done += access_backup::restore(cx, progress, rest)? - 1,
             BackupRecord::Event(first) => {
                 let events = batch(first, rest, cx.config().limits.bulk_bytes());
                 *done += events.len() - 1;
@@ -87,62 +105,60 @@ pub(crate) fn restore(
     })?;
     if *is_last {
         restored_schedules::start_all(cx, &mut progress)?;
+        access_backup::enable(cx, &mut progress)?;
+        resume::end(cx, &mut progress)?;
     }
     Ok(progress)
 }
 
-/// Creates a topic. Fails if it exists, so that a backup is never merged into live data.
-fn create_topic(
-    cx: &mut Context<'_>,
-    progress: &mut RestoreProgress,
-    topic: &str,
-    (partitions, key_hash): (u32, KeyHash),
-    token_base: u64,
-) -> Step<()> {
-    if topics::find(cx, topic)?.is_some() {
-        return Err(Refused::invalid(format!(
-            "topic {topic} already exists, and a restore must create its topics; delete it, or restore into another cluster"
-        ))
-        .into());
+/// Creates a topic, or takes it over from an earlier attempt.
+fn restore_topic(cx: &mut Context<'_>, progress: &mut RestoreProgress, saved: SavedTopic<'_>) -> Step<()> {
+    let SavedTopic { topic, partitions, key_hash, dedicated, .. } = saved;
+    match topics::find(cx, topic)? {
+        Some(known) => resume::take_over(cx, progress, &known)?,
+        None => create_topic(cx, progress, saved)?,
     }
+    let known = topics::get(cx, topic)?;
+    let count = known.layout.original_count(known.topic.partitions);
+    if count != partitions {
+        note_fewer_partitions(progress, topic);
+    }
+    if key_hash != cx.config().policy.key_hash {
+        progress.repartitioned.insert(topic.to_owned(), ());
+    }
+    if known.layout.dedicated != dedicated {
+        progress.notices.add(&format!(
+            "topic {topic} shares its consensus groups, because dedicated ones need placement and room for their \
+             replicas"
+        ));
+    }
+    progress.topics += 1;
+    Ok(())
+}
+
+fn note_fewer_partitions(progress: &mut RestoreProgress, topic: &str) {
+    progress.repartitioned.insert(topic.to_owned(), ());
+    progress
+        .notices
+        .add(&format!("topic {topic} has fewer partitions, because this cluster cannot hold all"));
+}
+
+fn create_topic(cx: &mut Context<'_>, progress: &mut RestoreProgress, saved: SavedTopic<'_>) -> Step<()> {
+    let SavedTopic { topic, partitions, token_base, dedicated, .. } = saved;
     // A cluster that cannot have all partitions gets one for each group.
     let count = match operations::topics::prepare_partitions(cx, topic, partitions).catch()? {
         Ok(()) => partitions,
         Err(Refused::Invalid(_)) => partitions.min(u32_of(cx.placement().groups.len())),
         Err(error) => return Err(error.into()),
     };
-    let create = |cx: &mut Context<'_>| topics::create_restored(cx, topic, count, token_base);
+    let mark = progress.mark;
+    let create =
+        |cx: &mut Context<'_>| topics::create_restored(cx, topic, count, token_base, dedicated, mark);
     if !with_newest_schema(cx, progress, cx.placement().catalog, &create)? {
+        progress.mark = None;
         topics::create(cx, topic, count, TopicConfig::default())?;
     }
-    if count != partitions || key_hash != cx.config().policy.key_hash {
-        progress.repartitioned.insert(topic.to_owned(), ());
-    }
-    progress.topics += 1;
     Ok(())
-}
-
-/// Repeats a step that returns false while a group lacks schema 3. A new cluster or group activates that
-/// within moments. One with an older node does not, so a restore waits only once.
-fn with_newest_schema(
-    cx: &mut Context<'_>,
-    progress: &mut RestoreProgress,
-    group: GroupId,
-    step: &dyn Fn(&mut Context<'_>) -> Step<bool>,
-) -> Step<bool> {
-    let mut is_done = step(cx)?;
-    if !is_done && !progress.has_old_schema {
-        let deadline = cx.now()? + cx.config().timeouts.reconcile * SCHEMA_ROUNDS_MAX;
-        is_done = cx.repeat(false, |cx, is_done| {
-            if !matches!(topics::request_activation(cx, group)?, Ok(Answer::Committed { .. })) {
-                cx.sleep(cx.config().timeouts.reconcile / 2)?;
-            }
-            *is_done = step(cx)?;
-            Ok(Next::again_if(!*is_done && cx.now()? < deadline))
-        })?;
-    }
-    progress.has_old_schema |= !is_done;
-    Ok(is_done)
 }
 
 /// Repeats a split, so that each event and id returns to its partition. If the cluster cannot have
@@ -160,13 +176,11 @@ fn split(
         topic: topic.clone(),
         partition_ids: vec![parent.cast_signed()],
         moves_keys,
-        from: None,
+        from: resume::count_split(progress, topic),
     };
     match operations::split::split(cx, &call).catch()? {
         Ok(_) => {}
-        Err(Refused::Invalid(_)) => {
-            progress.repartitioned.insert(topic.clone(), ());
-        }
+        Err(Refused::Invalid(_)) => note_fewer_partitions(progress, topic),
         Err(error) => return Err(error.into()),
     }
     Ok(())
@@ -199,10 +213,12 @@ fn restore_events(
     topic: &str,
     events: &[&BackedUpEvent],
 ) -> Step<()> {
-    let (known, now_ms) = (topics::get(cx, topic)?, cx.wall_ms()?);
+    let known = resume::own_topic(cx, progress, topic)?;
+    let now_ms = cx.wall_ms()?;
+    let missing = resume::missing_events(cx, progress, &known, events)?;
     let by_partition = cx.scope(|cx| {
         let mut by_partition: SortedMap<i32, (Partition, Vec<Prepared>)> = SortedMap::new();
-        for record in events.iter().filter(|record| !restored_schedules::is_planned_again(record, now_ms)) {
+        for record in missing.iter().filter(|record| !restored_schedules::is_planned_again(record, now_ms)) {
             let partition = if !progress.repartitioned.contains_key(&known.name) {
                 original_partition(cx, &known, record.partition_id)?
             } else {
@@ -222,7 +238,7 @@ fn restore_events(
     let partitions: Vec<Partition> = by_partition.iter().map(|(partition, _)| partition.clone()).collect();
     let demand = Demand {
         payload_bytes: events.iter().map(|record| record.event.payload.as_slice().len()).max().unwrap_or(0),
-        count: events.len(),
+        count: missing.len(),
         partitions: &partitions,
         restored: progress.events + progress.ids,
     };
@@ -246,7 +262,10 @@ fn fill_partitions(
             let ask = |cx: &mut Context<'_>| {
                 Ok(topics::ask_form(cx, partition.group, Freshness::Linearizable)? == Form::Tagged)
             };
-            with_newest_schema(cx, progress, partition.group, &ask)?;
+            if !with_newest_schema(cx, progress, partition.group, &ask)? {
+                // Without their origins, another attempt could not recognize the events.
+                resume::end(cx, progress)?;
+            }
         }
         let events = keep_ready(cx, &partition, events)?;
         (*progress, _) = cx.repeat((progress.clone(), events), |cx, (progress, events)| {
@@ -324,6 +343,10 @@ fn accept(
                 let mut duplicate = one.clone();
                 duplicate.event.allow_duplicate = true;
                 again.push(duplicate);
+            }
+            // It has finished since an earlier attempt, and a namesake may still be missing.
+            Published::Duplicate { offset } if progress.resumed.contains_key(&partition.topic.name) => {
+                progress.origins.insert((partition.id, offset), one.origin);
             }
             // The backup lists it twice, or its recurring schedule has planned it again.
             Published::Duplicate { .. } => {}
@@ -434,5 +457,3 @@ fn original_partition(
 const EVENT_BYTES: usize = 256;
 /// The bytes of an ending beside its texts.
 const ENDING_BYTES: usize = 48;
-/// The rounds of the schema controllers for which a restore waits.
-const SCHEMA_ROUNDS_MAX: u32 = 6;

@@ -60,4 +60,4 @@ pub fn join_token_command(hash: Hash, lifetime: Nanos) -> AccessCommand {
     AccessCommand::AddToken { hash, name, identity: Some(Identity::admin()), lifetime: Some(lifetime) }
 }
 
-const JOIN_IDENTITY: &str = "join";
+pub(crate) const JOIN_IDENTITY: &str = "join";

@@ -13,6 +13,7 @@ use chronon_core::placement::PlacementError;
 use chronon_core::types::NodeId;
 
 use crate::api::internal::Refused;
+pub(crate) use enrolment::JOIN_IDENTITY;
 pub use enrolment::{Applicant, founding_access, founding_placement, join_token_command};
 pub use groups::{GroupChange, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced};
 pub use map::{check_activation, map_command, plan_map};

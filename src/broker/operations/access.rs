@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use chronon_core::catalog::access::{
-    AccessAnswer, AccessCommand, AccessError, Identity, JwtIssuer, Token, TokenId,
+    AccessAnswer, AccessCommand, AccessError, Allotment, Identity, JwtIssuer, Token, TokenId,
 };
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::node::Answer;
@@ -20,9 +20,13 @@ use crate::task::{Catch, Context, Next, Step, refused};
 use crate::units::millis;
 use crate::{cluster, placement, topics};
 
+pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token> {
+    enable_by(cx, &AccessCommand::Enable { hash: request.hash }).and_then(added)
+}
+
 /// Turns checking on. Every member must first have applied an access command: from then on its broker
 /// refuses calls unless it can read the access state, so none can miss the change.
-pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token> {
+pub(crate) fn enable_by(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>> {
     activate(cx)?;
     // No identity has the empty name, so this changes only the revision.
     let first = AccessCommand::DeleteIdentity { name: String::new() };
@@ -48,7 +52,7 @@ pub(crate) fn enable(cx: &mut Context<'_>, request: &EnableAccess) -> Step<Token
             },
         ))
     })?;
-    added(execute(cx, &AccessCommand::Enable { hash: request.hash })?)
+    execute(cx, command)
 }
 
 pub(crate) fn disable(cx: &mut Context<'_>) -> Step<()> {
@@ -63,24 +67,33 @@ pub(crate) fn describe(cx: &mut Context<'_>, viewer: &Viewer) -> Step<AccessDesc
     Ok(AccessDescription {
         is_enabled: state.is_enabled(),
         caller: viewer.caller().cloned(),
+        allotment: viewer.caller().map(|(name, _)| state.allotment(name)).unwrap_or_default(),
         jwt_issuer: state.jwt_issuer().map(|trusted| trusted.issuer.clone()),
     })
 }
 
-pub(crate) fn set_identity(cx: &mut Context<'_>, SetIdentity { name, identity }: &SetIdentity) -> Step<()> {
+pub(crate) fn set_identity(cx: &mut Context<'_>, request: &SetIdentity) -> Step<()> {
+    let SetIdentity { name, identity, allotment } = request.clone();
+    let command = if allotment == Allotment::default() {
+        AccessCommand::SetIdentity { name, identity }
+    } else {
+        check_takes_allotment(&identity)?;
+        AccessCommand::SetAllottedIdentity { name, identity, allotment }
+    };
     activate(cx)?;
-    execute(cx, &AccessCommand::SetIdentity { name: name.clone(), identity: identity.clone() }).map(drop)
+    execute(cx, &command).map(drop)
 }
 
 pub(crate) fn list_identities(
     cx: &mut Context<'_>,
     request: &ListIdentities,
-) -> Step<Page<(String, Identity)>> {
+) -> Step<Page<(String, Identity, Allotment)>> {
     let state = refresh(cx)?.state;
     let mut rest = state.identities().range(Bound::Excluded(&request.page));
     let page = rest.by_ref().take(cx.config().limits.page_items(IDENTITIES_PER_PAGE));
-    let rows: Vec<_> = page.map(|(name, identity)| (name.clone(), identity.clone())).collect();
-    let next = rest.next().and(rows.last()).map(|(name, _)| name.clone()).unwrap_or_default();
+    let rows: Vec<_> =
+        page.map(|(name, identity)| (name.clone(), identity.clone(), state.allotment(name))).collect();
+    let next = rest.next().and(rows.last()).map(|(name, ..)| name.clone()).unwrap_or_default();
     Ok(Page { rows, next })
 }
 
@@ -92,9 +105,16 @@ pub(crate) fn delete_identity(cx: &mut Context<'_>, DeleteIdentity { name }: &De
 }
 
 pub(crate) fn create_token(cx: &mut Context<'_>, request: &CreateToken) -> Step<Token> {
+    let CreateToken { hash, name, identity, allotment, lifetime } = request.clone();
+    let command = match identity {
+        Some(identity) if allotment != Allotment::default() => {
+            check_takes_allotment(&identity)?;
+            AccessCommand::AddAllottedToken { hash, name, identity, allotment, lifetime }
+        }
+        identity => AccessCommand::AddToken { hash, name, identity, lifetime },
+    };
     activate(cx)?;
-    let CreateToken { hash, name, identity, lifetime } = request.clone();
-    added(execute(cx, &AccessCommand::AddToken { hash, name, identity, lifetime })?)
+    added(execute(cx, &command)?)
 }
 
 pub(crate) fn list_tokens(cx: &mut Context<'_>) -> Step<Vec<Token>> {
@@ -226,6 +246,10 @@ fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>>
         (AccessCommand::FollowJwtKeys { .. }, Refused::Invalid(_)) => {
             Refused::Unavailable(NO_KEYS_URL.to_owned())
         }
+        (
+            AccessCommand::SetAllottedIdentity { .. } | AccessCommand::AddAllottedToken { .. },
+            Refused::Invalid(_),
+        ) => Refused::Unavailable(NO_ALLOTMENTS.to_owned()),
         (_, error) => error,
     })?;
     let token = answer.map_err(|error| match error {
@@ -236,11 +260,20 @@ fn execute(cx: &mut Context<'_>, command: &AccessCommand) -> Step<Option<Token>>
     Ok(token)
 }
 
+fn check_takes_allotment(identity: &Identity) -> Result<(), Refused> {
+    if identity.is_admin {
+        let why = "an administrator has no quota of partitions or dedicated groups; leave them out";
+        return Err(Refused::invalid(why.to_owned()));
+    }
+    Ok(())
+}
+
 fn added(token: Option<Token>) -> Step<Token> {
     Ok(token.ok_or_else(|| Refused::Unavailable("the catalog answered without the new token".to_owned()))?)
 }
 
 const NO_KEYS_URL: &str = "keys from a URL need schema 3, which the cluster activates once every node has been upgraded and started";
+const NO_ALLOTMENTS: &str = "quotas of partitions and dedicated groups need schema 3, which the cluster activates once every node has been upgraded and started";
 const SETTING_UP: &str = "set up access control";
 /// The time that a member gets to report its schema, or to apply an entry.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(2);

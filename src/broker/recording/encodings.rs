@@ -129,6 +129,14 @@ impl Encode for RestoreProgress {
             schedules_from_now,
             has_old_schema,
             starts_schedules_at_once,
+            mark,
+            resumed,
+            present,
+            complete_below,
+            staged,
+            staged_bytes,
+            enables_access,
+            notices,
         } = self;
         let schedules = Vec::from_iter(schedules.iter());
         let (repartitioned, origins) = (Vec::from_iter(repartitioned.iter()), Vec::from_iter(origins.iter()));
@@ -144,7 +152,15 @@ impl Encode for RestoreProgress {
             has_old_schema,
             starts_schedules_at_once,
         )
-            .encode(encoder)
+            .encode(encoder)?;
+        (
+            mark,
+            Vec::from_iter(resumed.iter()),
+            Vec::from_iter(present.iter()),
+            Vec::from_iter(complete_below.iter()),
+        )
+            .encode(encoder)?;
+        (Vec::from_iter(staged.iter()), staged_bytes, enables_access, notices).encode(encoder)
     }
 }
 
@@ -162,6 +178,8 @@ impl<C> Decode<C> for RestoreProgress {
             has_old_schema,
             starts_schedules_at_once,
         ) = Decode::decode(decoder)?;
+        let (mark, resumed, present, complete_below) = Decode::decode(decoder)?;
+        let (staged, staged_bytes, enables_access, notices) = Decode::decode(decoder)?;
         let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
         Ok(Self {
             topics,
@@ -174,6 +192,14 @@ impl<C> Decode<C> for RestoreProgress {
             schedules_from_now,
             has_old_schema,
             starts_schedules_at_once,
+            mark,
+            resumed: map_of(resumed),
+            present: map_of(present),
+            complete_below: map_of(complete_below),
+            staged: map_of(staged),
+            staged_bytes,
+            enables_access,
+            notices,
         })
     }
 }

@@ -93,7 +93,7 @@ impl BackupRecord {
             Working::Event(event) => Self::Event(event.into()),
             Working::Ids { topic, partition_id, ids } => Self::Ids { topic, partition_id, ids },
             Working::Split { topic, parent, moves_keys } => Self::Split { topic, parent, moves_keys },
-            Working::SchedulePosition { .. } => return None,
+            Working::SchedulePosition { .. } | Working::Transaction(_) | Working::Access(_) => return None,
         })
     }
 }
@@ -102,7 +102,7 @@ impl From<BackupRecord> for internal::BackupRecord {
     fn from(record: BackupRecord) -> Self {
         match record {
             BackupRecord::Topic { topic, partitions, key_hash } => {
-                Self::Topic { topic, partitions, key_hash, tokens: None }
+                Self::Topic { topic, partitions, key_hash, tokens: None, dedicated: None, backup: None }
             }
             BackupRecord::Limits(record) => Self::Limits(record),
             BackupRecord::PausedTopic(record) => Self::PausedTopic(record),

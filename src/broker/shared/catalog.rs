@@ -109,13 +109,13 @@ impl Placement {
 
     /// Resolves the routes of a topic that the catalog has returned.
     pub(crate) fn resolve(&self, entry: TopicEntry) -> Arc<KnownTopic> {
-        let TopicEntry { name, topic, layout, token_base } = entry;
+        let TopicEntry { name, topic, layout, token_base, restore } = entry;
         let positions = 0..layout.planned_count(topic.partitions);
         let mut used = SortedSet::new();
         let group =
             |position| layout.group(topic.number, position, &self.groups).expect("a broker has a group");
         let routes = positions.map(group).map(|group| (group, used.insert(group))).collect();
-        Arc::new(KnownTopic { name, topic, layout, token_base, routes })
+        Arc::new(KnownTopic { name, topic, layout, token_base, restore, routes })
     }
 
     /// Resolves a topic that was never restored.
@@ -126,7 +126,7 @@ impl Placement {
         topic: Topic,
         layout: chronon_core::catalog::Layout,
     ) -> Arc<KnownTopic> {
-        self.resolve(TopicEntry { name, topic, layout, token_base: 0 })
+        self.resolve(TopicEntry { name, topic, layout, token_base: 0, restore: None })
     }
 
     /// Returns the partitions of a topic, in order.

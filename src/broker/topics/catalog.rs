@@ -172,25 +172,7 @@ pub(crate) fn change_layout(
         // The folded answer has no room for the base.
         _ => token_base_of(cx, name, topic.number)?,
     };
-    remember(cx, op, TopicEntry { name: name.to_owned(), topic, layout, token_base })
-}
-
-/// Creates a topic whose fencing tokens count from `token_base`. Returns false, and creates nothing, if the
-/// catalog lacks schema 3.
-pub(crate) fn create_restored(
-    cx: &mut Context<'_>,
-    name: &str,
-    partitions: u32,
-    token_base: u64,
-) -> Step<bool> {
-    let partitions = check_new(cx, name, partitions)?;
-    let create = TopicChange::create_restored(name.to_owned(), partitions, token_base);
-    let (op, answer) = match submit(cx, &create)? {
-        Err(failure) if is_malformed(&failure) => return Ok(false),
-        executed => executed.map_err(|failure| refused(&failure))?,
-    };
-    remember(cx, op, changed_entry(name, answer)?)?;
-    Ok(true)
+    remember(cx, op, TopicEntry { name: name.to_owned(), topic, layout, token_base, restore: None })
 }
 
 /// Returns true if the catalog's schema lacks the command.
@@ -248,7 +230,7 @@ fn token_base_of(cx: &mut Context<'_>, name: &str, number: u32) -> Step<u64> {
     Ok(known.ok_or_else(|| Refused::no_topic(name))?.token_base)
 }
 
-fn remember(cx: &mut Context<'_>, op: Op, entry: TopicEntry) -> Step<Arc<KnownTopic>> {
+pub(super) fn remember(cx: &mut Context<'_>, op: Op, entry: TopicEntry) -> Step<Arc<KnownTopic>> {
     cx.once(|shared| {
         let known = shared.placement.resolve(entry);
         shared.catalog.note(op, &known.name, Some(&known));
@@ -321,7 +303,7 @@ fn ask(cx: &mut Context<'_>, query: CatalogQuery, freshness: Freshness) -> Step<
     // The holder runs version 0.2.0, so the catalog lacks schema 3 and no topic has a base.
     let select = |view: BuiltinView| {
         let topics = view.layouts().ok_or_else(|| Refused::unexpected(&view))?;
-        let entry = |(name, topic, layout)| TopicEntry { name, topic, layout, token_base: 0 };
+        let entry = |(name, topic, layout)| TopicEntry { name, topic, layout, token_base: 0, restore: None };
         Ok(resolve(topics.into_iter().map(entry).collect()))
     };
     cx.query(replica, || BuiltinQuery::layouts(&query), select)
@@ -341,4 +323,4 @@ fn check_name(name: &str) -> Result<(), Refused> {
 }
 
 /// The partitions that the state of one group can hold.
-const GROUP_PARTITIONS_MAX: usize = 10_000;
+pub(crate) const GROUP_PARTITIONS_MAX: usize = 10_000;

@@ -7,6 +7,7 @@ mod logs;
 mod occurrence_ids;
 mod partition;
 mod publish;
+mod restores;
 mod routing;
 mod schedule_moves;
 mod schedule_records;
@@ -21,7 +22,7 @@ pub(crate) use activation::{
     request_schema,
 };
 pub(crate) use catalog::{
-    change, change_layout, check_new, check_partitions, create, create_restored, existing, find,
+    GROUP_PARTITIONS_MAX, change, change_layout, check_new, check_partitions, create, existing, find,
     finish_deletion, get, list, list_stale, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
@@ -34,6 +35,7 @@ pub(crate) use partition::{
     partition_view, partition_views, prompt_claim, prompt_views, read, try_commands, view, views,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
+pub(crate) use restores::{create_restored, end_restore, resume_restore};
 pub(crate) use routing::{Routed, may_know, partly_stored, route};
 pub(crate) use schedule_moves::{
     awaits_move, forget_schedule, gather_for_edit, gather_occurrences, require_tagged, reserve_for_schedule,

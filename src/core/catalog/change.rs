@@ -1,13 +1,14 @@
 //! The command by which schema 3 creates and changes topics. It grows by optional fields.
 
+use alloc::borrow::ToOwned as _;
 use alloc::boxed::Box;
 use alloc::string::String;
 
-use super::layout::{LayoutCommand, LayoutError, TopicEntry};
+use super::layout::{LayoutCommand, LayoutError, RestoreMark, TopicEntry};
 use super::{CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::Hash;
+use crate::types::{Hash, Protocol};
 
 /// Unstable: a change of one topic. Its answer is a [`ChangeAnswer`].
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -16,6 +17,7 @@ pub struct TopicChange {
     /// The hash of the topic that the sender has read.
     pub(super) expected: Option<Hash>,
     pub(super) token_base: Option<u64>,
+    pub(super) restore: Option<RestoreMark>,
 }
 
 /// The positional part of a change.
@@ -24,6 +26,8 @@ pub struct TopicChange {
 pub(super) enum Edit {
     Topic(CatalogCommand),
     Layout(LayoutCommand),
+    ResumeRestore(String, RestoreMark),
+    EndRestore(RestoreMark),
 }
 
 /// Unstable: the result of a [`TopicChange`].
@@ -37,31 +41,50 @@ pub enum ChangeAnswer {
     Stale,
     /// The catalog has refused a [`LayoutCommand`].
     Refused(LayoutError),
+    /// No topic has the restore's mark any more.
+    RestoreEnded,
 }
 
 impl From<CatalogCommand> for TopicChange {
     fn from(command: CatalogCommand) -> Self {
-        Self { edit: Edit::Topic(command), expected: None, token_base: None }
+        Self::of(Edit::Topic(command))
     }
 }
 
 impl From<LayoutCommand> for TopicChange {
     fn from(command: LayoutCommand) -> Self {
-        Self { edit: Edit::Layout(command), expected: None, token_base: None }
+        Self::of(Edit::Layout(command))
     }
 }
 
 impl TopicChange {
     /// Creates a topic for a restore, with the number from which its fencing tokens count. An existing
     /// topic is an error.
-    pub fn create_restored(name: String, partitions: u32, token_base: u64) -> Self {
-        let create = LayoutCommand::CreateWithSettings {
-            name,
-            partitions,
-            config: Default::default(),
-            settings: Default::default(),
+    pub fn create_restored(
+        name: String,
+        partitions: u32,
+        dedicated: Option<Protocol>,
+        token_base: u64,
+        restore: Option<RestoreMark>,
+    ) -> Self {
+        let config = Default::default();
+        let create = match dedicated {
+            Some(_) => LayoutCommand::CreateDedicated { name, partitions, config, protocol: dedicated },
+            None => {
+                LayoutCommand::CreateWithSettings { name, partitions, config, settings: Default::default() }
+            }
         };
-        Self { token_base: Some(token_base), ..create.into() }
+        Self { token_base: Some(token_base), restore, ..create.into() }
+    }
+
+    /// Hands a topic to a new attempt. The answer is `Stale` unless it has the mark of the same backup.
+    pub fn resume_restore(name: String, mark: RestoreMark) -> Self {
+        Self::of(Edit::ResumeRestore(name, mark))
+    }
+
+    /// Removes a mark from all topics at once, so that no interruption leaves it on only some.
+    pub fn end_restore(mark: RestoreMark) -> Self {
+        Self::of(Edit::EndRestore(mark))
     }
 
     /// Makes the change conditional on the topic being as it was read. A broker changes one setting by
@@ -74,11 +97,16 @@ impl TopicChange {
     pub fn endpoint_mut(&mut self) -> Option<&mut Endpoint> {
         match &mut self.edit {
             Edit::Topic(CatalogCommand::SetEndpoint { endpoint, .. }) => Some(endpoint),
-            Edit::Topic(_) | Edit::Layout(_) => None,
+            Edit::Topic(_) | Edit::Layout(_) | Edit::ResumeRestore(..) | Edit::EndRestore(_) => None,
         }
     }
 
-    fn name(&self) -> &String {
+    fn of(edit: Edit) -> Self {
+        Self { edit, expected: None, token_base: None, restore: None }
+    }
+
+    /// Returns the topic's name, which is empty for a change of several topics.
+    fn name(&self) -> &str {
         match &self.edit {
             Edit::Topic(
                 CatalogCommand::Create { name, .. }
@@ -95,18 +123,29 @@ impl TopicChange {
                 | LayoutCommand::EndSplit { name, .. }
                 | LayoutCommand::CreateWithSettings { name, .. }
                 | LayoutCommand::Configure { name, .. },
-            ) => name,
+            )
+            | Edit::ResumeRestore(name, _) => name,
+            Edit::EndRestore(_) => "",
         }
     }
 }
 
 impl CatalogState {
     pub(super) fn change_topic(&mut self, change: TopicChange) -> Result<ChangeAnswer, CatalogError> {
-        let name = change.name().clone();
-        let TopicChange { edit, expected, token_base } = change;
-        // A base never changes, so only a command that refuses an existing topic may have one.
-        if token_base.is_some() && !matches!(edit, Edit::Layout(LayoutCommand::CreateWithSettings { .. })) {
-            return Err(CatalogError::Malformed);
+        let name = change.name().to_owned();
+        let TopicChange { edit, expected, token_base, restore } = change;
+        // A base never changes, so only the creation of a new topic may have one.
+        if token_base.is_some() || restore.is_some() {
+            let Edit::Layout(
+                LayoutCommand::CreateWithSettings { partitions, .. }
+                | LayoutCommand::CreateDedicated { partitions, .. },
+            ) = edit
+            else {
+                return Err(CatalogError::Malformed);
+            };
+            if let Ok(Some(Topic { partitions, .. })) = self.check_new(&name, partitions) {
+                return Ok(ChangeAnswer::Refused(CatalogError::Exists { name, partitions }.into()));
+            }
         }
         if expected.is_some() && self.topics.get(&name).map(hash_of) != expected {
             return Ok(ChangeAnswer::Stale);
@@ -117,7 +156,24 @@ impl CatalogState {
                 Ok((topic, _)) => topic,
                 Err(error) => return Ok(ChangeAnswer::Refused(error)),
             },
+            Edit::ResumeRestore(_, mark) => {
+                let topic = self.topic(name.clone())?.clone();
+                match self.restores.get_mut(&topic.number) {
+                    Some(earlier) if earlier.backup == mark.backup => *earlier = mark,
+                    _ => return Ok(ChangeAnswer::Stale),
+                }
+                topic
+            }
+            Edit::EndRestore(mark) => {
+                for (number, _) in self.restores.clone().iter().filter(|(_, other)| **other == mark) {
+                    self.restores.remove(number);
+                }
+                return Ok(ChangeAnswer::RestoreEnded);
+            }
         };
+        if let Some(mark) = restore {
+            self.restores.insert(topic.number, mark);
+        }
         if let Some(token_base @ 1..) = token_base {
             self.token_bases.insert(topic.number, token_base);
         }

@@ -30,6 +30,17 @@ pub enum CoordinatorCommand {
     },
     /// Records the transactions that each group has resolved.
     Resolved(Vec<(GroupId, Vec<u64>)>),
+    /// Unstable: turns an open, unnamed transaction into a prepared, named one. A restore stages under no
+    /// name, so that no client can commit a part of the work. It needs schema 3.
+    #[doc(hidden)]
+    Adopt {
+        /// The transaction's number.
+        number: u64,
+        /// Its new name, which must be free.
+        id: String,
+        /// Its new owner.
+        owner: Option<String>,
+    },
 }
 
 /// An action on a Kafka group.

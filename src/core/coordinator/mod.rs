@@ -105,6 +105,7 @@ impl Coordinator {
                     .step_transaction(key, caller, step, cluster, now)
                     .map(CoordinatorAnswer::Transaction);
             }
+            CoordinatorCommand::Adopt { number, id, owner } => self.adopt(number, id, owner)?,
             CoordinatorCommand::Resolved(groups) => self.note_resolved(&groups, cluster, now),
         }
         Ok(CoordinatorAnswer::Done)

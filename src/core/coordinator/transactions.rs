@@ -54,6 +54,22 @@ impl Coordinator {
         Ok(self.describe_transaction(&known, cluster))
     }
 
+    pub(super) fn adopt(&mut self, number: u64, id: String, owner: Option<String>) -> Result<(), Error> {
+        check_id(&id)?;
+        owner.as_deref().map_or(Ok(()), check_id)?;
+        let named = TransactionKey::Named(id);
+        if self.transactions.contains_key(&named) {
+            return Err(Error::Concurrent);
+        }
+        let Some(key @ TransactionKey::Unnamed(_)) = self.unfinished.get(&number).cloned() else {
+            return Err(Error::UnknownTransaction);
+        };
+        self.transactions.get(&key).ok_or(Error::UnknownTransaction)?.check_open()?;
+        let open = self.take_transaction(&key).expect("the transaction was just read");
+        self.put_transaction(named, Transaction { owner, phase: Phase::Prepared, wakes_at: None, ..open });
+        Ok(())
+    }
+
     /// Aborts a transaction that has timed out, or forgets an idle one.
     pub(super) fn wake_transaction(&mut self, key: TransactionKey, now: Timestamp) {
         let Some(mut known) = self.take_transaction(&key).filter(Transaction::is_unfinished) else { return };

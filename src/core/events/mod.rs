@@ -117,6 +117,7 @@ pub mod internal {
         Transfer, UnplannedPage,
     };
     pub use super::event::{EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts};
+    pub use super::fates::{StagedPage, StagedRow};
     pub use super::format::{Carriers, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer};
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
 }

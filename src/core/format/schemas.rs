@@ -27,6 +27,8 @@ impl Feature {
             | Self::TaggedForm
             | Self::AnnouncedAccess
             | Self::JwtKeysUrl
+            | Self::WholeRestores
+            | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,
         }

@@ -34,6 +34,8 @@ pub enum Feature {
     AnnouncedAccess,
     /// The keys for JWTs may come from a URL.
     JwtKeysUrl,
+    /// Identities have quotas of partitions and of dedicated groups.
+    Allotments,
     /// The catalog coordinates Kafka groups and transactions.
     Coordinator,
     /// Producer ids follow the clock.
@@ -46,4 +48,6 @@ pub enum Feature {
     Placement,
     /// Nodes enrol under ids that are never reused, and change their addresses.
     Enrolment,
+    /// The catalog marks unfinished restores, and takes identities and prepared transactions from a backup.
+    WholeRestores,
 }

@@ -7,8 +7,11 @@ use serde::Serialize;
 
 use super::file::Decoder;
 use super::records::read_into;
-use chronon_broker::api::internal::{BackupRecord, KafkaRecord, RestoreBatch, RestoreProgress};
+use chronon_broker::api::internal::{
+    BackupRecord, KafkaRecord, RestoreBatch, RestoreProgress, TransactionRecord,
+};
 use chronon_broker::format::backup::{FileError, Format};
+use chronon_core::catalog::access::SavedAccess;
 use chronon_wire::internal::ext::backup_record::What;
 
 /// The contents of a whole backup.
@@ -18,8 +21,22 @@ pub struct Contents {
     pub format: u32,
     pub topics: BTreeMap<String, TopicContents>,
     pub kafka_groups: BTreeSet<String>,
+    pub access: AccessContents,
+    pub prepared_transactions: BTreeSet<String>,
+    /// The reason for each prepared transaction that the backup only names.
+    pub transactions_left_out: BTreeMap<String, String>,
     /// The partitions and offsets so far, in format 1, which may record an event twice.
     seen_events: BTreeSet<(i32, u64)>,
+}
+
+/// The access state of a backup.
+#[derive(Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct AccessContents {
+    pub enabled: bool,
+    pub identities: BTreeSet<String>,
+    pub tokens: u64,
+    pub jwt_issuer: Option<String>,
 }
 
 /// The counts of one topic.
@@ -33,6 +50,7 @@ pub struct TopicContents {
     pub consumer_groups: u64,
     pub endpoints: u64,
     pub schedules: u64,
+    pub dedicated: bool,
 }
 
 impl Contents {
@@ -64,8 +82,27 @@ impl Contents {
 
     fn count(&mut self, record: BackupRecord) -> Result<(), &'static str> {
         match record {
-            BackupRecord::Topic { topic, partitions, .. } => {
-                self.topics.entry(topic).or_default().partitions = partitions.into();
+            BackupRecord::Topic { topic, partitions, dedicated, .. } => {
+                let counts = self.topics.entry(topic).or_default();
+                counts.partitions = partitions.into();
+                counts.dedicated = dedicated.is_some();
+            }
+            BackupRecord::Access(SavedAccess::Enabled) => self.access.enabled = true,
+            BackupRecord::Access(SavedAccess::Issuer(issuer, _)) => {
+                self.access.jwt_issuer = Some(issuer.issuer)
+            }
+            BackupRecord::Access(SavedAccess::Identity { name, tokens, .. }) => {
+                self.access.identities.insert(name);
+                self.access.tokens += tokens.len() as u64;
+            }
+            BackupRecord::Transaction(TransactionRecord::Event { topic, .. }) => {
+                self.topic(&topic)?;
+            }
+            BackupRecord::Transaction(TransactionRecord::Prepared { id, .. }) => {
+                self.prepared_transactions.insert(id);
+            }
+            BackupRecord::Transaction(TransactionRecord::LeftOut { id, reason }) => {
+                self.transactions_left_out.insert(id, reason);
             }
             BackupRecord::Split { topic, .. } => self.topic(&topic)?.partitions += 1,
             BackupRecord::Group(group) => self.topic(&group.topic)?.consumer_groups += 1,

@@ -36,7 +36,7 @@ pub(super) fn read_topic_or_split(record: CreateTopicRequest) -> BackupRecord {
         FNV_MARK => KeyHash::Fnv1a,
         _ => KeyHash::Blake3,
     };
-    BackupRecord::Topic { topic, partitions, key_hash, tokens: None }
+    BackupRecord::Topic { topic, partitions, key_hash, tokens: None, dedicated: None, backup: None }
 }
 
 /// Version 0.1.0 refuses the headers as invalid secrets.

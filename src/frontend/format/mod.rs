@@ -16,7 +16,7 @@ mod tests;
 
 pub use chronon_broker::format::backup::FileError;
 pub(crate) use chronon_broker::format::backup::Format;
-pub use contents::{Contents, TopicContents};
+pub use contents::{AccessContents, Contents, TopicContents};
 pub use file::{Decoder, Encoder};
 pub(crate) use records::{read_encoded, read_into};
 pub use restoring::{Latest, Restoring, is_event};

@@ -40,7 +40,9 @@ pub(super) fn write_first(record: BackupRecord) -> Option<What> {
         BackupRecord::PausedSchedule(PauseSchedule { topic, name, .. }) => {
             What::PausedRecurring(RecurringRequest { topic, name })
         }
-        BackupRecord::SchedulePosition { .. } => return None,
+        BackupRecord::SchedulePosition { .. } | BackupRecord::Transaction(_) | BackupRecord::Access(_) => {
+            return None;
+        }
         BackupRecord::Event(event) => What::Event(write_event(event)),
         BackupRecord::Kafka(record) => first::write_kafka(&record),
         BackupRecord::Ids { topic, partition_id, ids } => {

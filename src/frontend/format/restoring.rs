@@ -32,6 +32,11 @@ impl Restoring {
         Self(latest.0.select(pauses_topics))
     }
 
+    /// Leaves out the records of access control.
+    pub fn leave_out_access(&mut self) {
+        self.0.leave_out_access();
+    }
+
     /// Returns the records to restore in place of the file's next one.
     pub fn records(&mut self, record: BackupRecord) -> Vec<BackupRecord> {
         match self.0.choose(outline(&record)) {
@@ -45,7 +50,7 @@ impl Restoring {
                 };
                 vec![record, pause.into()]
             }
-            RecordChoice::SupersededBy(_) => Vec::new(),
+            RecordChoice::SupersededBy(_) | RecordChoice::Unwanted => Vec::new(),
             RecordChoice::End { records } => vec![What::End(BackupEnd { records }).into()],
         }
     }

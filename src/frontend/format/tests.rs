@@ -9,10 +9,12 @@ use super::{Decoder, Encoder, Latest, Restoring, read_into, records};
 use crate::shared::convert::at_ms;
 use chronon_broker::api::internal::{
     BackedUpEvent, BackupRecord, Header, KafkaRecord, PauseTopic, Refused, RestoreBatch, RestoreProgress,
-    ScheduleOptions, SetEndpoint, SetSchedule, TokenMark,
+    ScheduleOptions, SetEndpoint, SetSchedule, TokenMark, TransactionRecord,
 };
 use chronon_broker::config::KeyHash;
 use chronon_broker::format::backup;
+use chronon_core::catalog::access::SavedAccess;
+use chronon_core::types::Protocol;
 use chronon_wire::internal::ext::backup_record::What;
 use chronon_wire::internal::ext::{self, BackupEnd, BackupHeader};
 use chronon_wire::proto;
@@ -70,7 +72,14 @@ fn disguised() -> Vec<BackupRecord> {
     template.fields_mut().schedule_terms = Some(ScheduleTerms { to_ms: Some(9), ..ScheduleTerms::default() });
     let committed = CommittedOffset { offset: 4, leader_epoch: 2, metadata: "m".to_owned() };
     vec![
-        BackupRecord::Topic { topic: topic(), partitions: 2, key_hash: KeyHash::Fnv1a, tokens: None },
+        BackupRecord::Topic {
+            topic: topic(),
+            partitions: 2,
+            key_hash: KeyHash::Fnv1a,
+            tokens: None,
+            dedicated: None,
+            backup: None,
+        },
         BackupRecord::Split { topic: topic(), parent: 1, moves_keys: true },
         BackupRecord::Endpoint(SetEndpoint {
             topic: topic(),
@@ -140,7 +149,25 @@ fn format_2_has_every_record() {
     let mut all = disguised();
     all.extend([
         backed_up(restored),
-        BackupRecord::Topic { topic: "u".to_owned(), partitions: 1, key_hash: KeyHash::Blake3, tokens },
+        BackupRecord::Topic {
+            topic: "u".to_owned(),
+            partitions: 1,
+            key_hash: KeyHash::Blake3,
+            tokens,
+            dedicated: Some(Protocol::Raft),
+            backup: Some(7),
+        },
+        BackupRecord::Transaction(TransactionRecord::Event {
+            id: "a".to_owned(),
+            topic: "t".to_owned(),
+            event: event(),
+        }),
+        BackupRecord::Transaction(TransactionRecord::Prepared {
+            id: "a".to_owned(),
+            owner: Some("b".to_owned()),
+        }),
+        BackupRecord::Transaction(TransactionRecord::LeftOut { id: "c".to_owned(), reason: "d".to_owned() }),
+        BackupRecord::Access(SavedAccess::Enabled),
         BackupRecord::SchedulePosition { topic: "t".to_owned(), name: "a".to_owned(), after_ms: 6 },
     ]);
     assert_eq!(read(write_second(&all)).unwrap(), all);

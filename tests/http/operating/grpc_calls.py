@@ -47,19 +47,23 @@ def frame(kind: int, flags: int, payload: bytes) -> bytes:
 
 
 @contextlib.contextmanager
-def call(node: Node, token: str, method: str, fields: dict[int, int | bytes]) -> Iterator[bytes | None]:
+def call(
+    node: Node, token: str, method: str, *messages: dict[int, int | bytes], transaction: str = ""
+) -> Iterator[bytes | None]:
     """Yields the first short message of a call on a new connection, or None if the call is refused."""
     texts = [":method", "POST", ":scheme", "http", ":path", f"/cronos_db.{method}", ":authority", "node"]
     texts += ["content-type", "application/grpc", "authorization", f"Bearer {token}"]
+    if transaction:
+        texts += ["chronon-transaction-id", transaction]
     headers = "".join(("" if n % 2 else "\0") + chr(len(text)) + text for n, text in enumerate(texts))
-    request = encode(fields)
+    body = b"".join(struct.pack(">BI", 0, len(request)) + request for request in map(encode, messages))
     host, port = node.grpc.split(":")
     with socket.create_connection((host, int(port)), WAIT_SECONDS_MAX) as link, link.makefile("rb") as answer:
         link.sendall(
             b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
             + frame(SETTINGS, 0, b"")
             + frame(HEADERS, END_HEADERS, headers.encode())
-            + frame(DATA, END_STREAM, struct.pack(">BI", 0, len(request)) + request)
+            + frame(DATA, END_STREAM, body)
         )
         while True:
             length, kind, flags, _ = struct.unpack(">IBBI", b"\0" + answer.read(9))

@@ -3,7 +3,7 @@
 use chronon_broker::api::internal::{
     BackedUpEvent, BackupRecord, CancelEvents, DescribeEvents, Described, Fate, FindEvents, GetScheduled,
     InspectEvent, Inspected, Obstacle, Page, PublishBatch, Receipt, Refused, ReplaceEvent, Replaced, Request,
-    RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent,
+    RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent, TransactionRecord,
 };
 use chronon_core::catalog::access::Action;
 use chronon_core::events::internal::EventData;
@@ -172,6 +172,7 @@ impl Judge<'_> {
     }
 
     pub(super) fn restore(&mut self, call: &Restore, progress: &RestoreProgress) {
+        self.restored_or_named(call, progress);
         let mut event_count = 0;
         for record in &call.records {
             if let BackupRecord::Limits(limits) = record
@@ -190,6 +191,9 @@ impl Judge<'_> {
                     format!("tokens above {mark:?}, not from {base:?}")
                 });
             }
+            // A staged event may count as expired.
+            event_count +=
+                u64::from(matches!(record, BackupRecord::Transaction(TransactionRecord::Event { .. })));
             let BackupRecord::Event(saved) = record else { continue };
             event_count += 1;
             // A schedule plans its future occurrences again.

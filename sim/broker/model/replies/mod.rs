@@ -1,6 +1,7 @@
 //! Judges each reply and item by the states that the cluster has had during its call.
 
 mod access;
+mod backups;
 mod consumers;
 mod events;
 mod listings;
@@ -114,12 +115,12 @@ impl<'a> Judge<'a> {
             GetClock(_, time) => self.get_clock(*time),
             AdvanceClock(_, _) => {},
             ClusterStatus(_, state) => self.cluster_status(state),
-            // The oracles of consensus, placement and backups judge these.
+            // The oracles of consensus and placement judge these.
             TransferLeader(_, ()) => {},
             ChangeNodes(_, ()) => {},
             DescribePlacement(_, _) => {},
             ChangePlacement(_, _) => {},
-            Backup(_, ()) => {},
+            Backup(call, ()) => self.backup(call),
             Restore(call, progress) => self.restore(call, progress),
 
             // Their whole result is the verdict of `rights`.
@@ -134,7 +135,10 @@ impl<'a> Judge<'a> {
             DisableAccess(_, ()) => self.access_became(|access| !access.is_enabled()),
             DescribeAccess(_, description) => self.describe_access(description),
             SetIdentity(call, ()) => {
-                self.access_became(|access| access.identities().get(&call.name) == Some(&call.identity))
+                self.access_became(|access| {
+                    access.identities().get(&call.name) == Some(&call.identity)
+                        && access.allotment(&call.name) == call.allotment
+                })
             },
             DeleteIdentity(call, ()) => self.access_became(|access| !access.identities().contains_key(&call.name)),
             ListIdentities(call, page) => self.list_identities(call, page),

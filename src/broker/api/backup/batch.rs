@@ -16,8 +16,8 @@ pub struct RestoreBatch {
 #[non_exhaustive]
 pub enum DamagedBackup {
     #[error(
-        "the backup is truncated after {0} records, so the restore is incomplete; delete the restored topics, \
-         and restore a complete backup"
+        "the backup is truncated after {0} records, so the restore is incomplete; restore the complete backup, or \
+         delete the restored topics"
     )]
     Truncated(u64),
     #[error("the backup is damaged: it should have {claimed} records, but has {found}")]

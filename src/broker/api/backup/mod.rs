@@ -1,16 +1,20 @@
 //! Backups and restores. A backup is the sequence of calls that recreates its topics.
 
 mod batch;
+mod notices;
 mod selection;
 #[cfg(test)]
 mod tests;
 mod tokens;
 
+use chronon_core::catalog::RestoreMark;
+use chronon_core::catalog::access::SavedAccess;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
 use chronon_core::coordinator::{CommittedOffset, TopicPartition};
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Ending, EventStatus, PastName};
+use chronon_core::types::{Protocol, Timestamp};
 
 use super::consumers::{CreateGroup, PauseGroup};
 use super::endpoints::SetEndpoint;
@@ -19,6 +23,7 @@ use super::topics::{AlterTopic, PauseTopic};
 use crate::config::KeyHash;
 #[doc(hidden)]
 pub use batch::{DamagedBackup, RestoreBatch};
+use notices::Notices;
 #[doc(hidden)]
 pub use selection::{LatestRecords, RecordChoice, RecordOutline, RecordSelection};
 pub use tokens::TokenMark;
@@ -43,6 +48,10 @@ pub enum BackupRecord {
         key_hash: KeyHash,
         /// `None` unless the topic was itself restored.
         tokens: Option<TokenMark>,
+        /// The protocol of its dedicated consensus groups.
+        dedicated: Option<Protocol>,
+        /// The backup's random id, without which a restore cannot resume.
+        backup: Option<u128>,
     },
     Limits(AlterTopic),
     PausedTopic(PauseTopic),
@@ -71,6 +80,20 @@ pub enum BackupRecord {
         moves_keys: bool,
     },
     Kafka(KafkaRecord),
+    Transaction(TransactionRecord),
+    Access(SavedAccess),
+}
+
+/// A prepared transaction in a backup.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum TransactionRecord {
+    /// An event that the transaction has staged.
+    Event { id: String, topic: String, event: EventData },
+    /// It follows the transaction's events.
+    Prepared { id: String, owner: Option<String> },
+    /// The backup has none of the transaction's work.
+    LeftOut { id: String, reason: String },
 }
 
 /// The state of Kafka clients in a backup. Backup format 1 holds its encoding, so variants are only appended.
@@ -148,6 +171,30 @@ pub struct RestoreProgress {
     pub(crate) repartitioned: PersistentMap<String, ()>,
     /// The partition and offset in the backup of each restored event, by its new ones.
     pub(crate) origins: PersistentMap<(i32, u64), (i32, u64)>,
+    /// The mark of its topics in the catalog, while another attempt could resume it.
+    pub(crate) mark: Option<RestoreMark>,
+    /// The topics that it has taken over from an earlier attempt.
+    pub(crate) resumed: PersistentMap<String, ResumedTopic>,
+    /// The new partition and offset of each event that an earlier attempt has restored, by delivery key.
+    pub(crate) present: PersistentMap<(i32, u64, Timestamp), (i32, u64)>,
+    /// For each partition, the Kafka offset below which an earlier attempt has restored everything.
+    pub(crate) complete_below: PersistentMap<i32, u64>,
+    /// The events of the next prepared transaction with their topics, in order, and their size.
+    pub(crate) staged: PersistentMap<u64, (String, EventData)>,
+    pub(crate) staged_bytes: u64,
+    /// True if the restore ends by turning access control on.
+    pub(crate) enables_access: bool,
+    pub(crate) notices: Notices,
+}
+
+/// A topic that an earlier attempt has created.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub(crate) struct ResumedTopic {
+    /// Its partition count before the next split of the backup.
+    pub partitions: u32,
+    /// True once its events are in [`RestoreProgress::present`].
+    pub is_scanned: bool,
 }
 
 /// A schedule of a backup, with all that later records have told about it.
@@ -167,7 +214,7 @@ pub(crate) struct HeldSchedule {
 impl RestoreProgress {
     /// Returns a message for the operator, if the restore has left something undone.
     pub fn warning(&self) -> Option<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.notices.texts();
         if self.schedules_from_now > 0 {
             warnings.push(format!(
                 "{} of the recurring schedules could not catch up with their occurrences since the backup; the \

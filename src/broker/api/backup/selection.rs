@@ -20,6 +20,8 @@ pub enum RecordOutline<'a> {
     End {
         records: u64,
     },
+    /// A part of the access state.
+    Access,
     Other,
 }
 
@@ -31,6 +33,8 @@ pub enum RecordChoice {
     KeepAndPause(String),
     /// Leave it out for the record at this index.
     SupersededBy(usize),
+    /// Leave it out, as the operator has asked.
+    Unwanted,
     /// Replace it with an end that has this count.
     End {
         records: u64,
@@ -50,6 +54,7 @@ pub struct LatestRecords {
 pub struct RecordSelection {
     latest: LatestRecords,
     pauses_topics: bool,
+    keeps_access: bool,
     next_index: usize,
     /// The records added, less those left out.
     added: i64,
@@ -70,11 +75,16 @@ impl LatestRecords {
 
     /// Starts the second pass, once every record is noted.
     pub fn select(self, pauses_topics: bool) -> RecordSelection {
-        RecordSelection { latest: self, pauses_topics, next_index: 0, added: 0 }
+        RecordSelection { latest: self, pauses_topics, keeps_access: true, next_index: 0, added: 0 }
     }
 }
 
 impl RecordSelection {
+    /// Leaves out identities, tokens and the issuer, and so does not turn access control on.
+    pub fn leave_out_access(&mut self) {
+        self.keeps_access = false;
+    }
+
     /// Decides about the next record.
     pub fn choose(&mut self, record: RecordOutline<'_>) -> RecordChoice {
         let index = self.next_index;
@@ -97,7 +107,11 @@ impl RecordSelection {
             RecordOutline::End { records } => {
                 RecordChoice::End { records: records.saturating_add_signed(self.added) }
             }
-            RecordOutline::Topic(_) | RecordOutline::Other => RecordChoice::Keep,
+            RecordOutline::Access if !self.keeps_access => {
+                self.added -= 1;
+                RecordChoice::Unwanted
+            }
+            RecordOutline::Topic(_) | RecordOutline::Access | RecordOutline::Other => RecordChoice::Keep,
         }
     }
 }

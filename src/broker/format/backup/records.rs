@@ -3,16 +3,17 @@
 //! A kind or a tag never changes its meaning. All tags so far are even, so a reader that lacks one refuses
 //! the record. A new field gets an odd tag if an older reader may skip it, and must have an absent value.
 
-use chronon_core::codec::CodecError;
 use chronon_core::codec::fields::Fields;
+use chronon_core::codec::{self, CodecError};
 use chronon_core::coordinator::CommittedOffset;
 use chronon_core::events::internal::{EventData, OptionalFields};
 use chronon_core::events::{DeadLetter, Ending, EventName};
+use chronon_core::types::Blob;
 
 use super::values::{Value, put_fields, tagged, take, text_of};
 use crate::api::internal::{
     AlterTopic, BackedUpEvent, BackupRecord, CreateGroup, GroupRequest, Header, KafkaRecord, PauseGroup,
-    PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule, TokenMark,
+    PauseSchedule, PauseTopic, RecordOutline, SetEndpoint, SetSchedule, TokenMark, TransactionRecord,
 };
 use crate::validate::{Draft, InvalidEvent, Origin};
 
@@ -37,9 +38,10 @@ pub enum RecordError {
 
 pub fn encode(record: &BackupRecord) -> Vec<u8> {
     match record {
-        BackupRecord::Topic { topic, partitions, key_hash, tokens } => {
-            of_fields(TOPIC, &[(2, topic), (4, partitions), (6, key_hash), (8, tokens)])
-        }
+        BackupRecord::Topic { topic, partitions, key_hash, tokens, dedicated, backup } => of_fields(
+            TOPIC,
+            &[(2, topic), (4, partitions), (6, key_hash), (8, tokens), (10, dedicated), (12, backup)],
+        ),
         BackupRecord::Split { topic, parent, moves_keys } => {
             of_fields(SPLIT, &[(2, topic), (4, parent), (6, moves_keys)])
         }
@@ -66,6 +68,17 @@ pub fn encode(record: &BackupRecord) -> Vec<u8> {
         BackupRecord::Kafka(KafkaRecord::Offsets { group, offsets }) => {
             of_fields(KAFKA_OFFSETS, &[(2, group), (4, offsets)])
         }
+        BackupRecord::Transaction(TransactionRecord::Event { id, topic, event }) => {
+            of_fields(STAGED_EVENT, &[(2, id), (4, topic), (6, event)])
+        }
+        BackupRecord::Transaction(TransactionRecord::Prepared { id, owner }) => {
+            of_fields(PREPARED, &[(2, id), (4, owner)])
+        }
+        BackupRecord::Transaction(TransactionRecord::LeftOut { id, reason }) => {
+            of_fields(TRANSACTION_LEFT_OUT, &[(2, id), (4, reason)])
+        }
+        // It has the same form as in the log.
+        BackupRecord::Access(part) => of_fields(ACCESS, &[(2, &Blob::from(codec::encode(part)))]),
     }
 }
 
@@ -84,7 +97,8 @@ pub fn decode(bytes: &[u8]) -> Result<BackupRecord, RecordError> {
         other => read_variant(other, Fields::new(body))?,
     };
     match &mut record {
-        BackupRecord::Event(BackedUpEvent { event, .. }) => {
+        BackupRecord::Event(BackedUpEvent { event, .. })
+        | BackupRecord::Transaction(TransactionRecord::Event { event, .. }) => {
             forget_empty_fields(event);
             Draft::of(event).check(Origin::Backup)?;
         }
@@ -115,6 +129,7 @@ pub fn outline(bytes: &[u8]) -> Result<RecordOutline<'_>, RecordError> {
             let mut fields = Fields::new(body);
             Ok(RecordOutline::Event { partition_id: take(&mut fields, 2)?, offset: take(&mut fields, 4)? })
         }
+        Some((&ACCESS, _)) => Ok(RecordOutline::Access),
         _ => Ok(RecordOutline::Other),
     }
 }
@@ -128,6 +143,8 @@ fn read_variant(kind: u8, mut all: Fields<'_>) -> Result<BackupRecord, RecordErr
             partitions: take(fields, 4)?,
             key_hash: take(fields, 6)?,
             tokens: take(fields, 8)?,
+            dedicated: take(fields, 10)?,
+            backup: take(fields, 12)?,
         },
         SPLIT => BackupRecord::Split {
             topic: take(fields, 2)?,
@@ -155,6 +172,20 @@ fn read_variant(kind: u8, mut all: Fields<'_>) -> Result<BackupRecord, RecordErr
         KAFKA_OFFSETS => {
             BackupRecord::Kafka(KafkaRecord::Offsets { group: take(fields, 2)?, offsets: take(fields, 4)? })
         }
+        STAGED_EVENT => BackupRecord::Transaction(TransactionRecord::Event {
+            id: take(fields, 2)?,
+            topic: take(fields, 4)?,
+            event: take(fields, 6)?,
+        }),
+        PREPARED => BackupRecord::Transaction(TransactionRecord::Prepared {
+            id: take(fields, 2)?,
+            owner: take(fields, 4)?,
+        }),
+        TRANSACTION_LEFT_OUT => BackupRecord::Transaction(TransactionRecord::LeftOut {
+            id: take(fields, 2)?,
+            reason: take(fields, 4)?,
+        }),
+        ACCESS => BackupRecord::Access(codec::decode(fields.take_bytes(2)?.unwrap_or_default())?),
         _ => return Err(RecordError::UnknownKind(kind)),
     };
     all.finish()?;
@@ -265,5 +296,9 @@ const IDS: u8 = 12;
 const KAFKA_SETTINGS: u8 = 13;
 const KAFKA_BOUNDS: u8 = 14;
 const KAFKA_OFFSETS: u8 = 15;
+const STAGED_EVENT: u8 = 16;
+const PREPARED: u8 = 17;
+const TRANSACTION_LEFT_OUT: u8 = 18;
+const ACCESS: u8 = 19;
 
 const DEDUP_WINDOW_NS_MIN: u64 = 1_000_000;

@@ -138,6 +138,8 @@ impl Draw {
                 partitions: self.small(),
                 key_hash: self.pick(&[KeyHash::Blake3, KeyHash::Fnv1a]),
                 tokens: self.maybe(|draw| TokenMark { highest: draw.number(), at_ms: draw.signed() }),
+                dedicated: None,
+                backup: None,
             },
             BackupRecord::Split { topic: self.text(), parent: self.small(), moves_keys: self.coin() },
             BackupRecord::Limits(AlterTopic {

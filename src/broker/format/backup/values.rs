@@ -14,7 +14,7 @@ use chronon_core::codec::fields::Fields;
 use chronon_core::codec::{self, CodecError};
 use chronon_core::events::internal::OptionalFields;
 use chronon_core::events::{Due, EventStatus, Expires, Mode, PastName, Start};
-use chronon_core::types::{Blob, Nanos, Timestamp};
+use chronon_core::types::{Blob, Nanos, Protocol, Timestamp};
 
 use crate::config::KeyHash;
 use crate::units::{u32_of, usize_of};
@@ -100,8 +100,8 @@ macro_rules! fixed_size {
         }
     )+};
 }
-fixed_size!(bool, u32, i32, u64, i64, Nanos, Timestamp);
-fixed_size!(Due, EventStatus, Expires, KeyHash, Mode, PastName, Start);
+fixed_size!(bool, u32, i32, u64, i64, u128, Nanos, Timestamp);
+fixed_size!(Due, EventStatus, Expires, KeyHash, Mode, PastName, Protocol, Start);
 
 impl Value for String {
     fn write(&self, out: &mut Vec<u8>) {

@@ -31,11 +31,11 @@ pub(crate) struct BackupArgs {
     /// Write nothing: check the existing file without a cluster, and show what it holds.
     #[arg(long, conflicts_with_all = ["topics", "backup_format"])]
     verify: bool,
-    /// Back up only this topic; may be repeated [default: all topics].
+    /// Back up only this topic; may be repeated [default: all topics, and access control].
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
     /// The backup format. Versions before 0.3.0 write and restore only format 1, which lacks
-    /// delivery keys and the positions of schedules.
+    /// access control, prepared transactions, dedicated groups, delivery keys and the positions of schedules.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=2))]
     backup_format: u32,
     /// Encrypt the backup with the key in this file, which `openssl rand -hex 32` makes. With --verify,
@@ -48,12 +48,15 @@ pub(crate) struct BackupArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// A file written by `chronon cluster backup`.
+    /// A file written by `chronon cluster backup`. After an interruption, give the same file again.
     file: PathBuf,
     /// Pause the restored topics until `chronon topic resume`. Use this while the original cluster
     /// may still deliver the same events.
     #[arg(long)]
     paused: bool,
+    /// Leave out identities, tokens and the issuer of JWTs, and do not turn access control on.
+    #[arg(long)]
+    without_access: bool,
     /// The key of an encrypted backup.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
@@ -136,13 +139,16 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
     let mut latest = Latest::default();
     let key = args.key_file.as_deref().map(Key::read).transpose()?;
     read(&args.file, key.as_ref(), |record| latest.note(&record)).with_context(cannot)?;
-    let (path, paused) = (args.file.clone(), args.paused);
+    let path = args.file.clone();
+    let mut restoring = Restoring::new(latest, args.paused);
+    if args.without_access {
+        restoring.leave_out_access();
+    }
     let RestoreResponse { topics, events, expired, names } = run_job(&args.server, async |cluster| {
         let channel = cluster.channel().await?;
         let (sender, records) = mpsc::channel(RECORDS_AHEAD);
         let reading = tokio::task::spawn_blocking(move || {
             let progress = progress("events restored");
-            let mut restoring = Restoring::new(latest, paused);
             read(&path, key.as_ref(), |record| {
                 for record in restoring.records(record) {
                     progress.inc(is_event(&record).into());
@@ -155,7 +161,9 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
         let answer = answer.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
         reading.await??;
         if let Some(warning) = answer.metadata().get("warning") {
-            eprintln!("warning: {}", warning.to_str()?);
+            for line in warning.to_str()?.split("; also, ") {
+                warn(format_args!("{line}"));
+            }
         }
         Ok(answer.into_inner())
     })

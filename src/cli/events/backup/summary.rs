@@ -9,7 +9,9 @@ use serde_json::json;
 use crate::output::{Answer, counted, table};
 
 pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> Answer {
-    let Contents { format, topics, kafka_groups, .. } = contents;
+    let Contents {
+        format, topics, kafka_groups, access, prepared_transactions, transactions_left_out, ..
+    } = contents;
     let file = path.to_string_lossy();
     let events: u64 = topics.values().map(|topic| topic.events).sum();
     let mut text = format!(
@@ -20,6 +22,21 @@ pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> An
         counted(events, "event"),
         counted(kafka_groups.len() as u64, "Kafka group"),
     );
+    text += &format!(
+        "\naccess control: {}; identities: {}; tokens: {}; issuer of JWTs: {}; prepared transactions: {}",
+        if access.enabled { "on" } else { "off or not included" },
+        access.identities.len(),
+        access.tokens,
+        escape_line(access.jwt_issuer.as_deref().unwrap_or("none")),
+        prepared_transactions.len(),
+    );
+    for (id, reason) in transactions_left_out {
+        text += &format!(
+            "\nthe prepared transaction {} is left out, because {}",
+            escape_line(id),
+            escape_line(reason)
+        );
+    }
     let mut lines = Vec::new();
     let mut rows = Vec::new();
     for (name, topic) in topics {
@@ -46,6 +63,9 @@ pub(super) fn answer(path: &Path, is_encrypted: bool, contents: &Contents) -> An
         "events": events,
         "topics": rows,
         "kafka_groups": kafka_groups,
+        "access": access,
+        "prepared_transactions": prepared_transactions,
+        "transactions_left_out": transactions_left_out,
     });
     Answer { text, json }
 }

@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use super::error::{AccessError, IDENTITIES_MAX, TOKENS_MAX};
 use super::jwt::check_url;
-use super::{AccessState, Identity, JwtIssuer, Token, TokenId};
+use super::{AccessState, Allotment, Identity, JwtIssuer, SavedAccess, Token, TokenId};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, Hash, Nanos, Timestamp, u64_of};
 
@@ -68,6 +68,31 @@ pub enum AccessCommand {
         /// the URL has changed since, so a slow fetch cannot undo an administrator's decision.
         replaces: Option<JwtIssuer>,
     },
+    /// Like [`Self::SetIdentity`], which gives the default allotment. It needs schema 3.
+    SetAllottedIdentity {
+        /// Its name.
+        name: String,
+        /// Its new state.
+        identity: Identity,
+        /// Its new allotment.
+        allotment: Allotment,
+    },
+    /// Like [`Self::AddToken`], for an identity with an allotment. It needs schema 3.
+    AddAllottedToken {
+        /// The hash of the token.
+        hash: Hash,
+        /// The name of its identity.
+        name: String,
+        /// The identity to create, which must equal an existing one.
+        identity: Identity,
+        /// Its allotment, which must equal that of an existing identity.
+        allotment: Allotment,
+        /// The time until the token expires.
+        lifetime: Option<Nanos>,
+    },
+    /// Unstable: adds what the state lacks of a part of a backup. It needs schema 3.
+    #[doc(hidden)]
+    Restore(SavedAccess),
 }
 
 /// The answer to an [`AccessCommand`]: the token that it has added or revoked, if any. An error is
@@ -109,21 +134,39 @@ impl AccessState {
                 let exists = self.identities.get(&String::from(ADMIN)).is_some_and(|known| known.is_admin);
                 return self.add_token(token(hash, ADMIN.into(), None), (!exists).then(Identity::admin));
             }
+            AccessCommand::Restore(part) => self.restore(part, now)?,
             AccessCommand::Disable => self.settings.is_enabled = false,
             AccessCommand::Recover { hash } => {
                 let token = token(hash, ADMIN.into(), None);
                 self.revoke_where(|other| other.identity == ADMIN);
                 self.identities.insert(ADMIN.into(), Identity::admin());
+                self.allot(ADMIN.into(), Allotment::default());
                 self.tokens.insert(TokenId::of(&hash), token.clone());
                 return Ok(Some(token));
             }
-            AccessCommand::SetIdentity { name, identity } => self.set_identity(name, identity)?,
+            AccessCommand::SetIdentity { name, identity } => {
+                self.set_identity(name.clone(), identity)?;
+                self.allot(name, Allotment::default());
+            }
+            AccessCommand::SetAllottedIdentity { name, identity, allotment } => {
+                self.set_identity(name.clone(), identity)?;
+                self.allot(name, allotment);
+            }
             AccessCommand::DeleteIdentity { name } => {
                 self.identities.remove(&name);
+                self.allotments.remove(&name);
                 self.revoke_where(|token| token.identity == name);
             }
             AccessCommand::AddToken { hash, name, identity, lifetime } => {
                 return self.add_token(token(hash, name, lifetime), identity);
+            }
+            AccessCommand::AddAllottedToken { hash, name, identity, allotment, lifetime } => {
+                if self.identities.contains_key(&name) && self.allotment(&name) != allotment {
+                    return Err(AccessError::IdentityDiffers(name));
+                }
+                let added = self.add_token(token(hash, name.clone(), lifetime), Some(identity))?;
+                self.allot(name, allotment);
+                return Ok(added);
             }
             AccessCommand::RevokeToken(id) => return Ok(self.revoke(id)),
             AccessCommand::SetScramKeys(_, keys) if keys.0.len() > 512 => {
@@ -151,6 +194,57 @@ impl AccessState {
             }
         }
         Ok(None)
+    }
+
+    pub(super) fn allot(&mut self, name: String, allotment: Allotment) {
+        if allotment == Allotment::default() {
+            self.allotments.remove(&name);
+        } else {
+            self.allotments.insert(name, allotment);
+        }
+    }
+
+    /// Never changes or removes what exists, so a restore cannot lock the cluster's operator out.
+    fn restore(&mut self, part: SavedAccess, now: Timestamp) -> Result<(), AccessError> {
+        match part {
+            SavedAccess::Identity { name, identity, allotment, tokens } => {
+                match self.identities.get(&name) {
+                    Some(known) if known.is_admin == identity.is_admin && known.rights == identity.rights => {
+                    }
+                    // The tokens would gain the rights of a namesake.
+                    Some(_) => return Ok(()),
+                    None => {
+                        self.set_identity(name.clone(), identity)?;
+                        self.allot(name.clone(), allotment);
+                    }
+                }
+                for token in tokens {
+                    let id = TokenId::of(&token.hash);
+                    let has_room = self.tokens.len() < TOKENS_MAX && !self.tokens.contains_key(&id);
+                    if has_room && !self.may_have_revoked(id) {
+                        let keys = AccessCommand::SetScramKeys(id, token.scram.clone());
+                        self.tokens.insert(id, Token { identity: name.clone(), ..token });
+                        // This checks the size of the keys.
+                        self.change(keys, now)?;
+                    }
+                }
+            }
+            SavedAccess::Issuer(..) if self.settings.jwt.is_some() => {}
+            SavedAccess::Issuer(issuer, url) => {
+                issuer.check()?;
+                url.as_deref().map_or(Ok(()), check_url)?;
+                self.settings.jwt = Some(issuer);
+                self.jwt_keys_url = url;
+            }
+            SavedAccess::Enabled => {
+                let is_admin = |name: &String| self.identities.get(name).is_some_and(|known| known.is_admin);
+                if !self.tokens.values().any(|token| is_admin(&token.identity) && !token.has_expired(now)) {
+                    return Err(AccessError::Invalid("no administrator has a valid token".into()));
+                }
+                self.settings.is_enabled = true;
+            }
+        }
+        Ok(())
     }
 
     fn set_identity(&mut self, name: String, identity: Identity) -> Result<(), AccessError> {

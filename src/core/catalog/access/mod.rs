@@ -13,6 +13,7 @@ mod error;
 mod identity;
 mod jwt;
 mod released;
+mod saved;
 #[cfg(test)]
 mod tests;
 
@@ -27,9 +28,11 @@ use crate::collections::PersistentMap;
 use crate::types::{Blob, Hash, Timestamp};
 pub use commands::{ADMIN, AccessAnswer, AccessCommand};
 pub use error::AccessError;
-pub use identity::{Action, Identity, Pattern, Quota, Right};
+pub use identity::{Action, Allotment, Identity, Pattern, Quota, Right};
 pub use jwt::{JwtAlgorithm, JwtIssuer, JwtKey};
 pub use released::ACCESS_SCHEMA;
+#[doc(hidden)]
+pub use saved::SavedAccess;
 
 /// The access state of a cluster. A clone is cheap.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -38,6 +41,8 @@ pub struct AccessState {
     /// The source of the issuer's keys, unless an administrator has given them.
     jwt_keys_url: Option<String>,
     identities: PersistentMap<String, Identity>,
+    /// The allotments other than the default. Each belongs to an existing identity.
+    allotments: PersistentMap<String, Allotment>,
     tokens: PersistentMap<TokenId, Token>,
     /// The most recently revoked tokens, each with the number of its revocation.
     revoked: PersistentMap<TokenId, u64>,
@@ -108,7 +113,7 @@ impl AccessPage {
         self.rows.truncate(count);
         let after = self.rows.last().map(|Row(content)| match content {
             Content::Settings(_) | Content::SettingsWithKeysUrl(..) => Key::Settings,
-            Content::Identity(name, _) => Key::Identity(name.clone()),
+            Content::Identity(name, _) | Content::AllottedIdentity(name, ..) => Key::Identity(name.clone()),
             Content::Token(token) => Key::Token(TokenId::of(&token.hash)),
             Content::Revoked(id, _) => Key::Revoked(*id),
         });
@@ -130,6 +135,7 @@ enum Content {
     Token(Token),
     Revoked(TokenId, u64),
     SettingsWithKeysUrl(Settings, String),
+    AllottedIdentity(String, Identity, Allotment),
 }
 
 /// The position of a [`Row`].
@@ -166,6 +172,11 @@ impl AccessState {
     /// Returns the identities by name.
     pub fn identities(&self) -> &PersistentMap<String, Identity> {
         &self.identities
+    }
+
+    /// Returns the allotment of an identity, or the default for an unknown one.
+    pub fn allotment(&self, name: &String) -> Allotment {
+        self.allotments.get(name).copied().unwrap_or_default()
     }
 
     /// Returns the tokens by id, including expired ones.
@@ -215,7 +226,11 @@ impl AccessState {
         });
         let identities = identities_from.into_iter().flat_map(|from| self.identities.range(from));
         let identities = identities.map(|(name, identity)| {
-            (Key::Identity(name.clone()), Content::Identity(name.clone(), identity.clone()))
+            let content = match self.allotments.get(name) {
+                None => Content::Identity(name.clone(), identity.clone()),
+                Some(allotment) => Content::AllottedIdentity(name.clone(), identity.clone(), *allotment),
+            };
+            (Key::Identity(name.clone()), content)
         });
         let tokens = tokens_from.into_iter().flat_map(|from| self.tokens.range(from));
         let tokens = tokens.map(|(id, token)| (Key::Token(*id), Content::Token(token.clone())));
@@ -235,6 +250,10 @@ impl AccessState {
                 self.jwt_keys_url = Some(url);
             }
             Content::Identity(name, identity) => drop(self.identities.insert(name, identity)),
+            Content::AllottedIdentity(name, identity, allotment) => {
+                self.allotments.insert(name.clone(), allotment);
+                self.identities.insert(name, identity);
+            }
             Content::Token(token) => drop(self.tokens.insert(TokenId::of(&token.hash), token)),
             Content::Revoked(id, number) => _ = self.revoked.insert(id, number),
         }

@@ -27,6 +27,7 @@ const LOG_RETENTION: u8 = 2;
 const HEADERS: u8 = 4;
 const TOKEN_BASE: u8 = 6;
 const EXPECTED: u8 = 8;
+const RESTORE: u8 = 10;
 
 /// The custom headers of each endpoint.
 type Headers = Vec<Vec<(String, String)>>;
@@ -87,9 +88,9 @@ fn carriers_of_edit(edit: &mut Edit) -> Carriers<'_> {
             | CatalogCommand::Delete { .. }
             | CatalogCommand::Remove { .. },
         )
-        | Edit::Layout(LayoutCommand::BeginSplit { .. } | LayoutCommand::EndSplit { .. }) => {
-            Carriers::default()
-        }
+        | Edit::Layout(LayoutCommand::BeginSplit { .. } | LayoutCommand::EndSplit { .. })
+        | Edit::ResumeRestore(..)
+        | Edit::EndRestore(_) => Carriers::default(),
     }
 }
 
@@ -100,13 +101,16 @@ fn carriers_of_topic(topic: &mut Topic) -> Carriers<'_> {
 impl TopicChange {
     /// Encodes the command for the log.
     pub fn body(&self) -> Vec<u8> {
-        let Self { mut edit, expected, token_base } = self.clone();
+        let Self { mut edit, expected, token_base, restore } = self.clone();
         let mut fields = carriers_of_edit(&mut edit).lift();
         if let Some(token_base) = token_base {
             put(&mut fields, TOKEN_BASE, &token_base);
         }
         if let Some(expected) = expected {
             put(&mut fields, EXPECTED, &expected);
+        }
+        if let Some(mark) = restore {
+            put(&mut fields, RESTORE, &mark);
         }
         codec::encode(&(tags::TOPIC_CHANGE, fields.as_slice(), edit))
     }
@@ -122,8 +126,9 @@ impl TopicChange {
         carriers_of_edit(&mut edit).fold(&mut fields)?;
         let token_base = fields.take(TOKEN_BASE)?;
         let expected = fields.take(EXPECTED)?;
+        let restore = fields.take(RESTORE)?;
         fields.finish()?;
-        Ok(Self { edit, expected, token_base })
+        Ok(Self { edit, expected, token_base, restore })
     }
 }
 
@@ -132,17 +137,21 @@ impl TopicEntry {
         let mut fields = Fields::new(bytes);
         carriers_of_topic(&mut self.topic).fold(&mut fields)?;
         self.token_base = fields.take(TOKEN_BASE)?.unwrap_or(0);
+        self.restore = fields.take(RESTORE)?;
         fields.finish()
     }
 }
 
 impl Encode for TopicEntry {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let Self { name, topic, layout, token_base } = self;
+        let Self { name, topic, layout, token_base, restore } = self;
         let mut topic = topic.clone();
         let mut fields = carriers_of_topic(&mut topic).lift();
         if *token_base != 0 {
             put(&mut fields, TOKEN_BASE, token_base);
+        }
+        if let Some(mark) = restore {
+            put(&mut fields, RESTORE, mark);
         }
         (fields.as_slice(), name, topic, layout).encode(encoder)
     }
@@ -152,7 +161,7 @@ impl<C> Decode<C> for TopicEntry {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let fields = Blob::decode(decoder)?;
         let (name, topic, layout) = Decode::decode(decoder)?;
-        let mut entry = Self { name, topic, layout, token_base: 0 };
+        let mut entry = Self { name, topic, layout, token_base: 0, restore: None };
         entry.take_fields(fields.as_slice()).map_err(|error| DecodeError::OtherString(error.to_string()))?;
         Ok(entry)
     }

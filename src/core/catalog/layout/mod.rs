@@ -20,7 +20,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{KeyHalf, SplitKey};
 use crate::types::{GroupId, Protocol, usize_of};
 pub use commands::{LayoutCommand, LayoutError};
-pub use query::TopicEntry;
+pub use query::{RestoreMark, TopicEntry};
 
 /// The layout of a topic. The default is that of a topic which was created without placement and
 /// never split.

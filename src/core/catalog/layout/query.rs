@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::Layout;
 use crate::catalog::{CatalogState, Topic};
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 /// Unstable: all that the catalog holds about a topic. It is encoded with tagged fields, so it can grow.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -18,13 +19,26 @@ pub struct TopicEntry {
     /// A delivery's fencing token is this number plus the op of its grant. It is 0 unless the topic was
     /// restored, and it never changes.
     pub token_base: u64,
+    /// The restore that has created the topic, until that restore ends.
+    pub restore: Option<RestoreMark>,
+}
+
+/// Unstable: names an unfinished restore. Only a restore of the same backup may take its topics over.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct RestoreMark {
+    /// The backup's random id.
+    pub backup: u128,
+    /// The random id of the latest attempt. An earlier attempt stops when it sees another id.
+    pub attempt: u128,
 }
 
 impl CatalogState {
     pub(in crate::catalog) fn entry(&self, name: String, topic: Topic) -> TopicEntry {
         let layout = self.layout(topic.number);
         let token_base = self.token_bases.get(&topic.number).copied().unwrap_or(0);
-        TopicEntry { name, topic, layout, token_base }
+        let restore = self.restores.get(&topic.number).copied();
+        TopicEntry { name, topic, layout, token_base, restore }
     }
 
     /// Returns the entries of as many topics of a page as one answer holds.

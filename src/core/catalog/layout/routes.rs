@@ -48,6 +48,7 @@ impl CatalogState {
     /// Drops the layout of a removed topic, and retires its dedicated groups.
     pub(in crate::catalog) fn remove_layout(&mut self, number: u32) {
         self.token_bases.remove(&number);
+        self.restores.remove(&number);
         let groups = self.layouts.remove(&number).unwrap_or_default().groups;
         groups.into_values().for_each(|group| self.placement.retire(group));
     }

@@ -176,7 +176,7 @@ fn dedicated_groups_are_founded_with_their_partitions_and_retired_with_their_top
 #[test]
 fn a_token_base_needs_schema_3_and_lasts_as_long_as_its_topic() {
     let name = || "t".to_string();
-    let create = TopicChange::create_restored(name(), 1, 77);
+    let create = TopicChange::create_restored(name(), 1, None, 77, None);
     let mut state = CatalogState { schema: Schema(2), ..CatalogState::default() };
     assert_eq!(state.apply(&create.body(), Timestamp::default()), Err(CatalogError::Malformed));
     state.schema = Schema(3);

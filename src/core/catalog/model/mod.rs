@@ -25,6 +25,12 @@ impl Command {
             Self::Topic(_) => None,
             Self::Change(_) => Some(Feature::TaggedForm),
             Self::Access(AccessCommand::FollowJwtKeys { .. }) => Some(Feature::JwtKeysUrl),
+            Self::Access(
+                AccessCommand::SetAllottedIdentity { .. } | AccessCommand::AddAllottedToken { .. },
+            ) => Some(Feature::Allotments),
+            Self::Access(AccessCommand::Restore(_)) | Self::Coordinator(CoordinatorCommand::Adopt { .. }) => {
+                Some(Feature::WholeRestores)
+            }
             Self::Access(_) => Some(Feature::AccessControl),
             Self::Coordinator(_) => Some(Feature::Coordinator),
             Self::Layout(_) => Some(Feature::Layouts),
@@ -43,6 +49,7 @@ impl Command {
             Self::Layout(command) | Self::Change(TopicChange { edit: Edit::Layout(command), .. }) => {
                 matches!(command, LayoutCommand::Configure { .. })
             }
+            Self::Change(TopicChange { edit: Edit::ResumeRestore(..) | Edit::EndRestore(_), .. }) => false,
             Self::Coordinator(_) | Self::Placement(_) => true,
         }
     }

@@ -23,6 +23,6 @@ mod tests;
 
 pub use activity::{Activity, GroupActivity};
 pub use commands::{ExtendedAnswer, ExtendedCommand};
-pub use queries::{FateQuery, FateReport, FateView, NamedEvents, Statuses};
+pub use queries::{FateQuery, FateReport, FateView, NamedEvents, StagedPage, StagedRow, Statuses};
 
 use crate::events::status::EventStatus;

@@ -7,6 +7,7 @@ use super::EventStatus;
 use super::activity::Activity;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::command::{Source, Stored};
+use crate::events::api::log_command::LogId;
 use crate::events::api::log_view::{LogPage, LogRead};
 use crate::events::api::planning::{PlanCursor, UnplannedPage};
 use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView};
@@ -112,6 +113,14 @@ pub enum FateQuery {
     },
     /// The partitions that have forgotten message ids within their window. Schema 3 counts them.
     ForgottenIds,
+    /// Lists the work of a transaction. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    Staged {
+        /// The transaction's number.
+        transaction: u64,
+        /// The `partition_number` and `offset` of the last row of the previous page.
+        after: Option<(u32, u64)>,
+    },
 }
 
 /// The answer to a [`FateQuery`].
@@ -159,6 +168,39 @@ pub enum FateView {
     Arrived(Vec<u64>),
     /// The name of each such partition, and the number of ids.
     ForgottenIds(Vec<(String, u64)>),
+    /// The work of a transaction.
+    #[doc(hidden)]
+    Staged(StagedPage),
+}
+
+/// The work that a transaction has staged in one consensus group.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct StagedPage {
+    /// The topic id of each partition with work.
+    pub topic_ids: Vec<u32>,
+    /// True if the work includes acknowledgements.
+    pub has_acks: bool,
+    /// Some of the events. An empty page is the last.
+    pub rows: Vec<StagedRow>,
+}
+
+/// A staged event.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct StagedRow {
+    /// Its partition.
+    pub log: LogId,
+    /// The consensus group's number for that partition.
+    pub partition_number: u32,
+    /// Its offset.
+    pub offset: u64,
+    /// Its due time.
+    pub due_ms: i64,
+    /// Its expiry time.
+    pub expires_ms: Option<i64>,
+    /// Its position in the log.
+    pub stored: Stored,
 }
 
 /// The events that one partition knows under a name.

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::status::delivery_status;
-use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, Statuses};
+use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, StagedPage, StagedRow, Statuses};
 use crate::collections::sorted::Order as _;
 use crate::events::api::view::{EventsQuery, EventsView};
 use crate::events::ids::{Fate, Named};
@@ -18,6 +18,9 @@ impl EventsState {
         let view = match query {
             FateQuery::Schema => Some(FateView::Schema(self.schema.0)),
             FateQuery::ForgottenIds => Some(self.forgotten_ids()),
+            FateQuery::Staged { transaction, after } => {
+                Some(FateView::Staged(self.staged(*transaction, *after)))
+            }
             FateQuery::IsTracking => Some(FateView::IsTracking(self.schema.has(Feature::Fates))),
             FateQuery::Named { topic, event } => {
                 self.partition_of(topic).map(|partition| FateView::Named(partition.named(event)))
@@ -83,6 +86,35 @@ impl EventsState {
             }
             _ => None,
         }
+    }
+
+    fn staged(&self, transaction: u64, after: Option<(u32, u64)>) -> StagedPage {
+        let mut page = StagedPage::default();
+        let partitions =
+            self.transactions.partitions(transaction).filter_map(|number| self.partitions.get(number));
+        for partition in partitions.filter(|known| known.closes.is_none()) {
+            let first_ack = partition.log.acks.ceiling(&(transaction, 0, 0));
+            let has_acks = first_ack.is_some_and(|(key, ())| key.0 == transaction);
+            page.has_acks |= has_acks;
+            if has_acks || partition.log.staged_from(transaction, 0).next().is_some() {
+                page.topic_ids.push(partition.id);
+            }
+            let from = match after {
+                Some((number, _)) if number > partition.number => continue,
+                Some((number, offset)) if number == partition.number => offset.saturating_add(1),
+                _ => 0,
+            };
+            let events = partition.log.staged_from(transaction, from).take(STAGED_ROWS_MAX - page.rows.len());
+            page.rows.extend(events.map(|event| StagedRow {
+                log: LogId { topic: partition.name.clone(), id: partition.id },
+                partition_number: partition.number,
+                offset: event.record.offset,
+                due_ms: event.record.due_ms,
+                expires_ms: event.expires_ms,
+                stored: event.record.stored,
+            }));
+        }
+        page
     }
 
     fn forgotten_ids(&self) -> FateView {
@@ -183,3 +215,6 @@ const EVENTS_MAX: usize = 16;
 const OTHER_KEYS_MAX: usize = 8;
 /// The attempts in the report of one event, which its consumer groups share equally.
 const ATTEMPTS_MAX: usize = 512;
+
+/// The events in one [`StagedPage`].
+const STAGED_ROWS_MAX: usize = 256;

@@ -87,6 +87,16 @@ impl LogState {
         (found == name).then_some(key)
     }
 
+    /// Returns the staged events of a transaction from an offset on.
+    pub(in crate::events) fn staged_from(
+        &self,
+        transaction: u64,
+        offset: u64,
+    ) -> impl Iterator<Item = &Incoming> {
+        let later = self.staged.range(Bound::Included(&(transaction, offset)));
+        later.take_while(move |(key, _)| key.0 == transaction).map(|(_, event)| event)
+    }
+
     pub(in crate::events) fn stage(&mut self, transaction: u64, event: Incoming) {
         let key = (transaction, event.record.offset);
         let replaced = self.staged.insert(key, event);

@@ -50,6 +50,11 @@ impl Participants {
         self.open.get_mut(&transaction)
     }
 
+    /// Returns the partitions that may hold a transaction's work, in ascending order.
+    pub(in crate::events) fn partitions(&self, transaction: u64) -> impl Iterator<Item = &u32> {
+        self.open.get(&transaction).into_iter().flat_map(|participant| &participant.partitions)
+    }
+
     /// Marks a transaction as resolved. Returns the partitions that may hold its work.
     pub(in crate::events) fn resolve(&mut self, transaction: u64) -> BTreeSet<u32> {
         if (self.floor..u64::MAX).contains(&transaction) {

@@ -40,6 +40,8 @@ struct BackupQuery {
 struct RestoreQuery {
     /// True to pause the restored topics.
     paused: Option<bool>,
+    /// True to leave out identities, tokens and the issuer of JWTs, and not to turn access control on.
+    without_access: Option<bool>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -79,6 +81,9 @@ async fn restore(cx: Context, query: RestoreQuery, file: Vec<u8>) -> Result<Json
     // An empty call checks the caller's right before the file is read.
     let mut progress = cx.call(batch.take(RestoreProgress::default(), false)).await?;
     let mut restoring = Restoring::new(verify(&cx, &file)?, query.paused.unwrap_or(false));
+    if query.without_access == Some(true) {
+        restoring.leave_out_access();
+    }
     let mut decoder = Decoder::open(&file[..])?;
     while let Some(message) = decoder.next_message()? {
         for what in restoring.records(message).into_iter().filter_map(|record| record.what) {

@@ -1,0 +1,121 @@
+//! The part of backups and restores that concerns access control.
+//!
+//! The catalog adds only what it lacks. The restore then reads the result, and reports each difference.
+
+use std::sync::Arc;
+
+use chronon_core::catalog::access::{AccessAnswer, AccessCommand, AccessState, SavedAccess, TokenId};
+
+use super::restored_schema::await_catalog;
+use crate::access::refresh;
+use crate::api::internal::{BackupRecord, Refused, RestoreProgress};
+use crate::membership::JOIN_IDENTITY;
+use crate::operations::access::enable_by;
+use crate::task::{Catch, Context, Step, refused};
+
+pub(super) fn read(cx: &mut Context<'_>) -> Step<Arc<Vec<SavedAccess>>> {
+    cx.scope(|cx| Ok(Arc::new(refresh(cx)?.state.saved())))
+}
+
+/// Restores the leading records that hold access state, and returns their number.
+pub(super) fn restore(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    records: &[BackupRecord],
+) -> Step<usize> {
+    let parts = records.iter().map_while(|record| match record {
+        BackupRecord::Access(part) => Some(part),
+        _ => None,
+    });
+    let parts: Vec<&SavedAccess> = parts.collect();
+    progress.enables_access |= parts.contains(&&SavedAccess::Enabled);
+    if !await_catalog(cx, progress)? {
+        progress
+            .notices
+            .add("identities, tokens and the issuer of JWTs are left out, because they need schema 3");
+        return Ok(parts.len());
+    }
+    let errors = cx.each(&parts, |cx, &part| {
+        if *part == SavedAccess::Enabled || is_for_joining(part) {
+            return Ok(None);
+        }
+        let executed =
+            cx.execute_in_catalog::<AccessAnswer>(|| AccessCommand::Restore(part.clone()).body())?;
+        let (_, answer) = executed.map_err(|failure| refused(&failure))?;
+        Ok(answer.err().map(|error| error.to_string()))
+    })?;
+    let state = refresh(cx)?.state;
+    for (part, error) in parts.iter().zip(errors.iter()) {
+        if let Some(notice) = difference(part, error.as_deref(), &state) {
+            progress.notices.add(&notice);
+        }
+    }
+    Ok(parts.len())
+}
+
+/// Turns checking on if the backup had it. This comes last, because the caller may have no credential.
+pub(super) fn enable(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> Step<()> {
+    if !progress.enables_access || refresh(cx)?.state.is_enabled() {
+        return Ok(());
+    }
+    let outcome = if await_catalog(cx, progress)? {
+        enable_by(cx, &AccessCommand::Restore(SavedAccess::Enabled)).catch()?
+    } else {
+        Err(Refused::invalid("the cluster lacks schema 3".to_owned()))
+    };
+    match outcome {
+        Ok(_) => progress
+            .notices
+            .add_first("access control is now on, as in the backup; use the old cluster's tokens"),
+        Err(Refused::Invalid(fault)) => progress.notices.add_first(&format!(
+            "access control is off, so anybody can read the restored topics ({}); run `chronon auth enable`",
+            fault.why
+        )),
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
+/// A join token was given out to add machines to the old cluster, and must not administer the new one.
+fn is_for_joining(part: &SavedAccess) -> bool {
+    matches!(part, SavedAccess::Identity { name, identity, .. } if name == JOIN_IDENTITY && identity.is_admin)
+}
+
+/// Describes what the state lacks of a part. `error` is the catalog's reason to refuse that part.
+fn difference(part: &SavedAccess, error: Option<&str>, state: &AccessState) -> Option<String> {
+    match (part, error) {
+        (SavedAccess::Enabled, _) => None,
+        (SavedAccess::Issuer(..), Some(error)) => Some(format!("the issuer of JWTs is left out: {error}")),
+        (SavedAccess::Issuer(issuer, url), None) => {
+            // Keys from a URL may have rotated already.
+            let is_same = state.jwt_keys_url() == url.as_deref()
+                && state.jwt_issuer().is_some_and(|known| {
+                    known.issuer == issuer.issuer
+                        && known.audience == issuer.audience
+                        && (url.is_some() || known.keys == issuer.keys)
+                });
+            (!is_same)
+                .then(|| "this cluster keeps its own issuer of JWTs, also for restored identities".to_owned())
+        }
+        (SavedAccess::Identity { name, .. }, Some(error)) => {
+            Some(format!("identity {name} is left out: {error}"))
+        }
+        (SavedAccess::Identity { name, identity, allotment, tokens }, None) => {
+            let missing = tokens.iter().filter(|token| state.token(&token.hash).is_none());
+            let ids: Vec<String> = missing.map(|token| TokenId::of(&token.hash).to_string()).collect();
+            let is_same =
+                state.identities().get(name) == Some(identity) && state.allotment(name) == *allotment;
+            let cause = match (is_same, ids.is_empty()) {
+                _ if is_for_joining(part) => {
+                    return (!ids.is_empty())
+                        .then(|| "the old cluster's join tokens are left out".to_owned());
+                }
+                (true, true) => return None,
+                (false, true) => return Some(format!("identity {name} keeps its settings in this cluster")),
+                (false, false) => "it has other settings in this cluster",
+                (true, false) => "this cluster has revoked them or is at a limit",
+            };
+            Some(format!("tokens of identity {name} are left out, because {cause}: {}", ids.join(", ")))
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The part of backups and restores that concerns prepared transactions.
+//!
+//! A transaction returns with all its work, or the restore names it as left out. Open deliveries are in no backup, so
+//! neither is a transaction that acknowledges one: its inputs are delivered again, and its outputs do not exist.
+
+use std::sync::Arc;
+
+use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, PreparedTransaction, TransactionKey};
+use chronon_core::events::internal::{EventData, StagedRow};
+use chronon_core::events::{Due, Expires};
+use chronon_core::types::GroupId;
+
+use super::cut::{Cut, States, Topics};
+use super::emit::{RECORD_BYTES, emit, item, write};
+use super::restored_schema::await_catalog;
+use crate::access::Viewer;
+use crate::api::internal::{
+    BackupRecord, CallId, KnownTopic, Refused, RestoreProgress, Transact, TransactionRecord, event_bytes,
+};
+use crate::coordination::transactions;
+use crate::task::{Catch, Context, Next, Step};
+use crate::units::u64_of;
+
+/// The backup of one transaction.
+struct Reading<'a> {
+    call: CallId,
+    cut: &'a Cut,
+    topics: &'a Topics,
+    transaction: &'a PreparedTransaction,
+}
+
+/// Writes the prepared transactions that concern some topics. `is_whole` is true if those are all.
+pub(super) fn write_all(
+    cx: &mut Context<'_>,
+    call: CallId,
+    states: &States,
+    topics: &Topics,
+    is_whole: bool,
+) -> Step<()> {
+    let States::Frozen(cut) = states else {
+        // The old builds cannot tell which topics a transaction concerns.
+        if is_whole {
+            let prepared = transactions::list_prepared(cx, &Viewer::default())?;
+            cx.each(&prepared, |cx, transaction| {
+                leave_out(cx, call, transaction, "the old cluster lacked schema 3")
+            })?;
+        }
+        return Ok(());
+    };
+    cx.repeat(0, |cx, after| {
+        let page = match cut.ask_coordinator(cx, &CoordinatorQuery::PreparedAfter(*after))? {
+            CoordinatorAnswer::Prepared(page) => page,
+            other => return Err(Refused::unexpected(&other).into()),
+        };
+        let Some(last) = page.last() else { return Ok(Next::Done) };
+        cx.each(&page, |cx, transaction| Reading { call, cut, topics, transaction }.write(cx, is_whole))?;
+        *after = last.number;
+        Ok(Next::Again)
+    })?;
+    Ok(())
+}
+
+pub(super) fn restore(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    record: &TransactionRecord,
+) -> Step<()> {
+    let (id, obstacle) = match record {
+        TransactionRecord::Event { topic, event, .. } => {
+            progress.staged_bytes += u64_of(event_bytes(event) + RECORD_BYTES);
+            if progress.staged_bytes <= STAGED_MIB_MAX << 20 {
+                progress.staged.insert(u64_of(progress.staged.len()), (topic.clone(), event.clone()));
+            }
+            return Ok(());
+        }
+        TransactionRecord::Prepared { id, owner } => (id, prepare(cx, progress, id, owner.as_ref())?),
+        TransactionRecord::LeftOut { id, reason } => (id, Some(reason.clone())),
+    };
+    if let Some(obstacle) = obstacle {
+        progress.notices.add(&format!("the prepared transaction {id} is left out, because {obstacle}"));
+    }
+    Ok(())
+}
+
+impl Reading<'_> {
+    fn write(&self, cx: &mut Context<'_>, is_whole: bool) -> Step<()> {
+        let PreparedTransaction { number, id, owner, .. } = self.transaction;
+        let query = CoordinatorQuery::Transaction(TransactionKey::Named(id.clone()));
+        let groups = match self.cut.ask_coordinator(cx, &query)? {
+            CoordinatorAnswer::Transaction(view) => Vec::from_iter(view.groups),
+            other => return Err(Refused::unexpected(&other).into()),
+        };
+        let pages = cx.each(&groups, |cx, group| self.cut.staged(cx, *group, *number, None))?;
+        // A backup of all topics lacks only deleted ones, whose work is void.
+        if !is_whole {
+            let topic_ids = || pages.iter().flatten().flat_map(|page| &page.topic_ids);
+            if topic_ids().all(|id| self.topic(*id).is_none()) {
+                return Ok(());
+            }
+            if pages.contains(&None) || topic_ids().any(|id| self.topic(*id).is_none()) {
+                return leave_out(
+                    cx,
+                    self.call,
+                    self.transaction,
+                    "it has work in topics outside the backup",
+                );
+            }
+        }
+        if pages.iter().flatten().any(|page| page.has_acks) {
+            return leave_out(
+                cx,
+                self.call,
+                self.transaction,
+                "it acknowledges deliveries, which come again",
+            );
+        }
+        cx.each(&groups, |cx, group| self.write_events(cx, *group))?;
+        let record = TransactionRecord::Prepared { id: id.clone(), owner: owner.clone() };
+        write(cx, self.call, BackupRecord::Transaction(record))
+    }
+
+    fn write_events(&self, cx: &mut Context<'_>, group: GroupId) -> Step<()> {
+        cx.repeat(None, |cx, after| {
+            let page = self.cut.staged(cx, group, self.transaction.number, *after)?.unwrap_or_default();
+            cx.each(&page.rows, |cx, row| self.write_event(cx, group, row))?;
+            *after = page.rows.last().map(|last| (last.partition_number, last.offset));
+            Ok(Next::again_if(after.is_some()))
+        })?;
+        Ok(())
+    }
+
+    fn write_event(&self, cx: &mut Context<'_>, group: GroupId, row: &StagedRow) -> Step<()> {
+        let Some(known) = self.topic(row.log.id) else { return Ok(()) };
+        let partition = cx.placement().partition_in(known, group, &row.log.topic);
+        let partition = partition.ok_or_else(|| Refused::unexpected(row))?;
+        emit(cx, self.call, |cx| {
+            let (accepted_at, mut event) = cx.next_event(group, row.stored, [])?;
+            let origin = partition.origin_of(row.offset, accepted_at, &event);
+            event.fields_mut().origin = Some(origin);
+            event.due = Due::At(row.due_ms);
+            event.expires = row.expires_ms.map(Expires::At);
+            let bytes = event_bytes(&event) + RECORD_BYTES;
+            let record = TransactionRecord::Event {
+                id: self.transaction.id.clone(),
+                topic: known.name.clone(),
+                event,
+            };
+            Ok((item(BackupRecord::Transaction(record)), bytes))
+        })
+    }
+
+    fn topic(&self, number: u32) -> Option<&Arc<KnownTopic>> {
+        self.topics.iter().find(|known| known.topic.number == number)
+    }
+}
+
+fn leave_out(
+    cx: &mut Context<'_>,
+    call: CallId,
+    transaction: &PreparedTransaction,
+    reason: &str,
+) -> Step<()> {
+    let record = TransactionRecord::LeftOut { id: transaction.id.clone(), reason: reason.to_owned() };
+    write(cx, call, BackupRecord::Transaction(record))
+}
+
+/// Prepares a transaction with the events that precede its record. Returns the obstacle if it is left out.
+fn prepare(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    id: &str,
+    owner: Option<&String>,
+) -> Step<Option<String>> {
+    let events = std::mem::take(&mut progress.staged);
+    if std::mem::take(&mut progress.staged_bytes) > STAGED_MIB_MAX << 20 {
+        return Ok(Some(format!("its events exceed {STAGED_MIB_MAX} MiB")));
+    }
+    if !await_catalog(cx, progress)? {
+        return Ok(Some("it needs schema 3".to_owned()));
+    }
+    let now_ms = cx.wall_ms()?;
+    let bytes_max = cx.config().limits.bulk_bytes();
+    let live =
+        events.values().filter(|(_, event)| !matches!(event.expires, Some(Expires::At(ms)) if ms <= now_ms));
+    let parts = cx.once(|_| Arc::new(divide(live, bytes_max)))?;
+    progress.expired += u64_of(events.len() - parts.iter().map(|part| part.events.len()).sum::<usize>());
+    // Its staging may time out, which another attempt can overcome.
+    let restored = transactions::restore(cx, id, owner, &parts).catch()?;
+    Ok(restored.map_err(|error| {
+        Refused::Unavailable(format!("cannot prepare transaction {id} ({error}); run the restore again"))
+    })?)
+}
+
+/// Divides events into the work of commands. The overhead of each also bounds their number.
+fn divide<'a>(events: impl Iterator<Item = &'a (String, EventData)>, bytes_max: usize) -> Vec<Transact> {
+    let mut parts: Vec<Transact> = Vec::new();
+    let mut part_bytes = 0;
+    for staged in events {
+        let bytes = event_bytes(&staged.1) + RECORD_BYTES;
+        part_bytes += bytes;
+        match parts.last_mut() {
+            Some(part) if part_bytes <= bytes_max => part.events.push(staged.clone()),
+            _ => {
+                parts.push(Transact { acks: Vec::new(), events: vec![staged.clone()] });
+                part_bytes = bytes;
+            }
+        }
+    }
+    parts
+}
+
+/// The size of the events that a restore holds in memory for one transaction.
+const STAGED_MIB_MAX: u64 = 64;

@@ -1,0 +1,149 @@
+"""A restore brings access control and prepared transactions back, resumes, and says what it leaves out."""
+
+import io
+import json
+
+import ed25519
+import kafka_requests
+import test_issuers
+from api_client import Client
+from nodes import Node
+
+from operating import grpc_calls
+
+Fields = dict[int, int | bytes]
+
+
+def succeeds(node: Node, method: str, fields: Fields, transaction: str = "") -> bool:
+    with grpc_calls.call(node, "none", method, fields, transaction=transaction) as answer:
+        return answer is not None and answer.startswith(grpc_calls.encode({1: True}))
+
+
+def step(node: Node, name: str, transaction: str) -> bool:
+    return succeeds(node, f"TransactionService/{name}Transaction", {1: transaction.encode()})
+
+
+def download(api: Client, query: str = "") -> bytes:
+    return bytes(api.exchange("GET", f"/v1/backup{query}").body)
+
+
+def messages_of(file: bytes) -> list[Fields]:
+    """Returns the records of a file as the messages of gRPC's `Restore`, without the end."""
+    stream = io.BytesIO(file)
+    stream.readline()
+    messages: list[Fields] = []
+    while length := int.from_bytes(stream.read(4), "little"):
+        messages.append({201: stream.read(length)})
+    return messages
+
+
+def protect(node: Node) -> Client:
+    return node.api.using(node.api.post("/v1/auth/enable", None, 201)["token"])
+
+
+class Restore(test_issuers.CommandTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.source = Node(self.addCleanup, *kafka_requests.FLAGS)
+        self.target = Node(self.addCleanup, *kafka_requests.FLAGS)
+
+    def test_access_control_returns_but_undoes_nothing_in_the_target(self) -> None:
+        admin = protect(self.source)
+        rights = [{"action": "read", "topics": "t"}]
+        admin.put(
+            "/v1/identities/ada", {"rights": rights, "quota": {"partitions": 3}, "accepts_jwt": True}, 204
+        )
+        admin.put("/v1/identities/bob", {"rights": rights}, 204)
+        admin.put("/v1/identities/join", {"admin": True}, 204)
+        tokens = {name: admin.post("/v1/tokens", {"identity": name}, 201) for name in ("ada", "bob", "join")}
+        (self.folder / "keys").write_text(json.dumps(ed25519.key_set(ed25519.SECRET)))
+        source = f"--server {self.source.grpc} --token {admin.token}"
+        self.command(f"auth jwt --issuer i --audience a --keys keys {source}")
+        self.command(f"cluster backup file {source}")
+        self.assertIn(
+            "on; identities: 4; tokens: 4; issuer of JWTs: i", self.command("cluster backup --verify file")
+        )
+
+        api = self.target.api
+        restore = f"cluster restore file --server {self.target.grpc}"
+        self.command(f"{restore} --without-access")
+        self.assertEqual(api.get("/v1/tokens")["tokens"], [])
+        api.put("/v1/identities/bob", {"admin": True}, 204)
+        operator = api.using(api.post("/v1/tokens", {"identity": "bob"}, 201)["token"])
+        said = self.command(restore)
+        for warning in "access control is now on", "tokens of identity bob are left out", "join tokens":
+            self.assertIn(warning, said)
+        api.get("/v1/topics", 401)
+        for name in "bob", "join":
+            api.using(tokens[name]["token"]).get("/v1/topics", 401)
+        for token in admin.token, tokens["ada"]["token"], test_issuers.jwt():
+            self.assertEqual(
+                api.using(token).get("/v1/me")["identity"], admin.using(token).get("/v1/me")["identity"]
+            )
+
+        self.command(
+            f"token revoke {tokens['ada']['id']} --server {self.target.grpc} --token {operator.token}"
+        )
+        self.assertIn(tokens["ada"]["id"], operator.post("/v1/restore", download(admin))["warning"])
+        api.using(tokens["ada"]["token"]).get("/v1/topics", 401)
+
+    def test_a_prepared_transaction_returns_whole_or_is_named(self) -> None:
+        source = self.source
+        source.api.post("/v1/topics/a/events", {"id": "input"}, 201)
+        [delivery] = source.api.post("/v1/topics/a/groups/g/claim", {"wait": "15s"})["deliveries"]
+        for name in "acks", "commits", "aborts":
+            self.assertTrue(step(source, "Begin", name))
+            if name == "acks":
+                ack: Fields = {2: delivery["delivery_id"].encode(), 3: True}
+                self.assertTrue(succeeds(source, "EventService/Ack", ack, name))
+            for topic in b"a", b"b":
+                event = grpc_calls.encode({1: name.encode(), 2: 1, 3: b"x", 4: topic})
+                self.assertTrue(succeeds(source, "EventService/Publish", {1: event}, name))
+            self.assertTrue(step(source, "Prepare", name))
+        (self.folder / "part").write_bytes(download(source.api, "?topic=b"))
+        self.assertIn(
+            "commits is left out, because it has work in", self.command("cluster backup --verify part")
+        )
+
+        api = self.target.api
+        self.assertEqual(
+            api.post("/v1/restore", download(source.api))["warning"],
+            "the prepared transaction acks is left out, because it acknowledges deliveries, which come again",
+        )
+        api.get("/v1/topics/b/events/commits", 404)
+        self.assertTrue(step(self.target, "Commit", "commits"))
+        self.assertTrue(step(self.target, "Abort", "aborts"))
+        self.assertFalse(step(self.target, "Commit", "acks"))
+        for path, status in ("commits", 200), ("aborts", 404), ("acks", 404):
+            api.get(f"/v1/topics/a/events/{path}", status)
+            api.get(f"/v1/topics/b/events/{path}", status)
+        self.assertEqual(api.get("/v1/topics/a/events/input")["state"], "ready")
+
+    def test_a_restore_resumes_after_any_record_and_keeps_what_clients_have_published(self) -> None:
+        source = self.source.api
+        kafka_requests.create_log(self.source, "log")
+        source.put("/v1/topics/t", {"partitions": 1})
+        source.post("/v1/topics/t/split", {})
+        source.put("/v1/topics/t/groups/g", {}, 204)
+        for delay_ms in 0, 3_600_000, 3_600_000:
+            self.assertEqual(kafka_requests.produce(self.source, "log", 0), 0)
+            event = grpc_calls.encode({1: b"same", 3: b"x", 4: b"t", 100: delay_ms})
+            self.assertTrue(succeeds(self.source, "EventService/Publish", {1: event, 2: True}))
+        file = download(source)
+        messages = messages_of(file)
+        for count in range(1, len(messages) + 1):
+            with grpc_calls.call(
+                self.target, "none", "ext.v1.ClusterService/Restore", *messages[:count]
+            ) as answer:
+                self.assertIsNone(answer)
+
+        api = self.target.api
+        self.assertIn("already exists", api.post("/v1/restore", download(source), 400)["detail"])
+        for client in source, api:
+            client.post("/v1/topics/t/events", {"id": "new", "in": "1h"}, 201)
+        self.assertEqual(api.post("/v1/restore", file), {"topics": 2, "events": 6, "expired": 0, "ids": 0})
+        for path in "/v1/topics/log", "/v1/topics/t":
+            for counter in "scheduled", "due_total":
+                self.assertEqual(api.get(path)["counters"][counter], source.get(path)["counters"][counter])
+        self.assertEqual(len(api.get("/v1/topics/t/layout")["partitions"]), 2)
+        self.assertIn("already exists", api.post("/v1/restore", file, 400)["detail"])
