@@ -26,7 +26,7 @@ jobs:
           - { name: lints, steps: format python-lints console-lints clippy rustdoc }
           - { name: simulator, steps: units doctests scenarios smoke seeds report }
           - { name: processes, steps: tests real-faults }
-          - { name: protocols, steps: launcher grpc http ingest kafka stored-kafka }
+          - { name: protocols, steps: launcher grpc http ingest managed kafka stored-kafka }
           - { name: clients, steps: client-lints clients packages console manual }
     steps:
       - uses: actions/checkout@v4
