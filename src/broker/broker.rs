@@ -7,7 +7,7 @@ use chronon_core::catalog::access::AccessState;
 use chronon_core::placement::Map;
 use chronon_core::types::{Monotonic, Now};
 
-use crate::access::{Guard, Lapsed, Viewer, check_monitor};
+use crate::access::{Guard, Lapsed, Reserve, Viewer, check_monitor};
 use crate::api::internal::{CallId, Credential, Item, Refused, Request, Response};
 use crate::calls::Calls;
 use crate::config::Config;
@@ -27,6 +27,7 @@ pub struct Broker {
     drain: Drain,
     is_drained: bool,
     guard: Guard,
+    reserve: Reserve,
     calls: Calls,
     publisher: Publisher,
     subscriptions: Subscriptions,
@@ -52,6 +53,7 @@ impl Broker {
             drain: Drain::default(),
             is_drained: false,
             guard: Guard::new(),
+            reserve: Reserve::default(),
             calls: Calls::new(),
             publisher: Publisher::new(),
             subscriptions: Subscriptions::new(),
@@ -154,7 +156,11 @@ impl Broker {
                 self.calls.cancel(shared, call);
                 self.guard.cancel(shared, call);
             }
-            Input::Disconnected(connection) => self.guard.disconnected(connection),
+            Input::Disconnected(connection) => {
+                for usage in shared.usages.values_mut() {
+                    usage.connections.remove(&connection);
+                }
+            }
             Input::Consumed { call, bytes } => {
                 shared.responses.on_consumed(&mut shared.scheduler, call, bytes)
             }
@@ -186,9 +192,15 @@ impl Broker {
     fn serve(&mut self, call: CallId, viewer: Viewer, request: Request) {
         let shared = &mut self.shared;
         let max = shared.config.limits.calls;
-        // These have limits of their own, and settlements must get through to free memory.
-        let is_counted =
-            !matches!(request, Request::Publish(_) | Request::PublishBatch(_) | Request::Settle(_));
+        let has_room = match request {
+            // These have limits of their own, and settlements must get through to free memory.
+            Request::Publish(_) | Request::PublishBatch(_) | Request::Settle(_) => true,
+            // It ends within this step, and an administrator's JWT cannot be verified without it.
+            Request::GetJwtIssuer(_) if shared.access.current_at.is_some() => true,
+            _ if shared.responses.len() < max => true,
+            _ if viewer.is_admin() => self.reserve.enter(shared, call),
+            _ => false,
+        };
         let result = match (self.drain.state().rejection(request.class()), request) {
             (Some(why), _) => Err(Refused::Unavailable(why)),
             (None, request) if let Err(error) = request.check_meta() => {
@@ -201,9 +213,7 @@ impl Broker {
                 shared.responses.open(call);
                 return shared.responses.send(&mut shared.scheduler, call, Item::Opened);
             }
-            (None, _) if is_counted && shared.responses.len() >= max => {
-                Err(Refused::at_limit(max, "open calls"))
-            }
+            (None, _) if !has_room => Err(Refused::at_limit(max, "open calls")),
             (None, Request::Publish(request)) => return self.publisher.publish(shared, call, request),
             (None, Request::PublishBatch(request)) => {
                 return self.publisher.publish_batch(shared, call, request);

@@ -2,7 +2,7 @@
 
 use chronon_core::collections::sorted::SortedMap;
 
-use crate::access::Viewer;
+use crate::access::{ADMIN_RESERVE, Viewer};
 use crate::api::internal::{CallId, Refused, Request, Response, Span};
 use crate::report::Holdings;
 
@@ -42,7 +42,7 @@ impl Calls {
         let span = request.span();
         let bytes = request.budget().memory();
         shared.responses.open(call);
-        if let Err(error) = self.acquire(shared, span, bytes) {
+        if let Err(error) = self.acquire(shared, &viewer, span, bytes) {
             return shared.responses.respond(&mut shared.scheduler, call, Err(error));
         }
         let task = self.tasks.spawn(
@@ -79,8 +79,15 @@ impl Calls {
         ]
     }
 
-    fn acquire(&mut self, shared: &mut Shared, span: Span, bytes: Option<usize>) -> Result<(), Refused> {
-        let watchers_max = shared.config.limits.event_watchers;
+    fn acquire(
+        &mut self,
+        shared: &mut Shared,
+        viewer: &Viewer,
+        span: Span,
+        bytes: Option<usize>,
+    ) -> Result<(), Refused> {
+        let reserve = if viewer.is_admin() { ADMIN_RESERVE } else { 0 };
+        let watchers_max = shared.config.limits.event_watchers.saturating_add(reserve);
         if let Some(bytes) = bytes {
             assert_eq!(span, Span::Unary, "a refusal below would not free the memory");
             shared.admit_publish(bytes)?;
@@ -146,13 +153,13 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         };
     }
     dispatch! {
-        CreateTopic(request) => topics::create(cx, request),
+        CreateTopic(request) => topics::create(cx, viewer, request),
         ListTopics(_) => topics::list(cx, viewer),
         DescribeTopics(request) => topics::describe(cx, viewer, request),
         AlterTopic(request) => topics::alter(cx, request),
         PauseTopic(request) => topics::pause(cx, request),
         DeleteTopic(request) => topics::delete(cx, request),
-        SplitTopic(request) => split::split(cx, request),
+        SplitTopic(request) => split::split_as(cx, viewer, request),
         SelectPartition(request) => partitions::select(cx, viewer, request),
         DescribePartitions(request) => partitions::describe(cx, viewer, request),
         RunRetention(request) => partitions::run_retention(cx, request),
@@ -184,19 +191,19 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
         ResolveDead(request) => dead_letters::resolve(cx, request),
         RedriveMatching(request) => jobs::redrive(cx, call, request),
 
-        SetSchedule(request) => schedules::set(cx, request),
-        UpdateSchedule(request) => schedules::update(cx, request),
+        SetSchedule(request) => schedules::set(cx, viewer, request),
+        UpdateSchedule(request) => schedules::update(cx, viewer, request),
         GetSchedule(request) => schedules::get(cx, request),
         ListSchedules(request) => schedules::list(cx, request),
         PauseSchedule(request) => schedules::pause(cx, request),
         DeleteSchedule(request) => schedules::delete(cx, request),
-        TriggerSchedule(request) => schedules::trigger(cx, request),
-        Backfill(request) => schedules::backfill(cx, request),
+        TriggerSchedule(request) => schedules::trigger(cx, viewer, request),
+        Backfill(request) => schedules::backfill(cx, viewer, request),
 
         SetEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::set(cx, request)),
         RemoveEndpoint(request) => endpoints::in_turn(cx, &request.topic, &request.name, |cx| endpoints::remove(cx, request)),
         ListEndpoints(request) => endpoints::list(cx, viewer, request),
-        ScheduleWebhook(request) => webhooks::schedule(cx, request),
+        ScheduleWebhook(request) => webhooks::schedule(cx, viewer, request),
         GetClock(_) => jobs::cluster_time(cx),
         AdvanceClock(request) => jobs::advance_clock(cx, request),
 
@@ -224,9 +231,9 @@ fn serve(cx: &mut Context<'_>, call: CallId, viewer: &Viewer, request: &Request)
 
         AdvertiseKafka(at) => cx.once(|shared| shared.kafka_address = Some((at.host.clone(), at.port))),
         DescribeLogs(request) => logs::describe(cx, viewer, request),
-        CreateLog(request) => logs::admin::create(cx, request),
+        CreateLog(request) => logs::admin::create(cx, viewer, request),
         ConfigureLog(request) => logs::admin::configure(cx, request),
-        GrowLog(request) => logs::admin::grow(cx, request),
+        GrowLog(request) => logs::admin::grow(cx, viewer, request),
         TruncateLog(request) => logs::admin::truncate(cx, request),
         Produce(request) => logs::produce(cx, viewer, request),
         Fetch(request) => logs::fetch(cx, call, viewer, request),

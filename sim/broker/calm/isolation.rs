@@ -10,7 +10,7 @@ use chronon_core::types::GroupId;
 use super::super::history::Findings;
 use super::label::Label;
 use super::line::{Aim, Lane, OpenCall};
-use super::plan::{CREDITS, Failure, Habits, ID_WINDOW_S, Intake, Outlet, RETRY_AFTER_NS, Trouble};
+use super::plan::{CREDITS, Failure, Habits, ID_WINDOW_S, Intake, Outlet, RETRY_AFTER_NS, Resource, Trouble};
 use super::posts::OUTAGE_NS;
 use crate::config::CalmTrial;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -247,8 +247,8 @@ impl Isolation {
         let wait_ns = match &open.request {
             Request::Subscribe(_) => return,
             Request::RedriveMatching(_) => self.habits.trouble.ballast().0 * SECOND,
-            // A schedule that changes its partition twice takes a dozen commands.
-            Request::SetSchedule(_) => SLACK_NS,
+            // A schedule that changes its partition twice takes a dozen commands, and so does a split.
+            Request::SetSchedule(_) | Request::SplitTopic(_) => SLACK_NS,
             request => wait_ns(request),
         };
         let mut allowed_ns = wait_ns + SLACK_NS;
@@ -285,7 +285,8 @@ impl Isolation {
             (None, _) => true,
             (Some(Refused::Unauthenticated(_)), Trouble::ExpiringJwts) => open.aim == Aim::Receive,
             (Some(Refused::NotAMember), Trouble::SlowConsumer { resubscribes }) => resubscribes,
-            (Some(Refused::OverQuota { .. }), _) => open.aim == Aim::Spend,
+            (Some(Refused::OverQuota { .. }), _)
+            | (Some(Refused::Invalid(_)), Trouble::Greedy(Resource::Partitions)) => open.aim == Aim::Spend,
             (Some(Refused::Unavailable(_) | Refused::Overloaded(_) | Refused::NotAMember), _) => {
                 self.excuse(open).is_some()
             }

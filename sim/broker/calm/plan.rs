@@ -119,6 +119,9 @@ pub(super) enum Failure {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Resource {
+    Partitions,
+    /// The bytes that a schedule publishes.
+    Occurrences,
     Requests,
     Bytes,
     Connections,
@@ -248,7 +251,7 @@ impl Plan {
 impl Trouble {
     fn draw(draw: &mut Draw) -> Self {
         use Recall::{Expiry, MoveEndpoint, PauseGroup, PauseTopic, RemoveEndpoint, Seek};
-        use Resource::{Bytes, Connections, PendingEvents, Requests};
+        use Resource::{Bytes, Connections, Occurrences, Partitions, PendingEvents, Requests};
         match draw.below(29) {
             0..=2 => Self::BadEvents(Failure::Status(*draw.pick(&[401, 410, 422, 500, 500, 500]))),
             3 | 22 => Self::BadEvents(Failure::RetryAfter),
@@ -259,7 +262,14 @@ impl Trouble {
             11 => Self::BlockedKey(30),
             12 => Self::FullTopic,
             13 => Self::FullOfIds,
-            14..=16 => Self::Greedy(*draw.pick(&[Requests, Bytes, Connections, PendingEvents])),
+            14..=16 => Self::Greedy(*draw.pick(&[
+                Requests,
+                Bytes,
+                Connections,
+                PendingEvents,
+                Partitions,
+                Occurrences,
+            ])),
             17 | 18 => Self::SlowConsumer { resubscribes: draw.coin() },
             19 => Self::ExpiringJwts,
             20 => Self::ReceiverDown,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_core::catalog::access::Quota;
+use chronon_core::catalog::access::{Allotment, Quota};
 
 use super::super::history::Findings;
 use super::plan::{Resource, Trouble};
@@ -26,7 +26,9 @@ impl QuotaOracle {
     pub(super) fn accepted(&mut self, asked_at: WorldTime, now: WorldTime, findings: &mut Findings) {
         let has_room = match self.resource {
             Resource::Requests | Resource::Bytes => self.paid_earliest <= now.after(BURST_NS + DRIFT_NS),
-            Resource::Connections => self.accepted.len() < COUNT,
+            Resource::Connections | Resource::Partitions => self.accepted.len() < COUNT,
+            // The one call declares the schedule.
+            Resource::Occurrences => true,
             Resource::PendingEvents => {
                 self.accepted.iter().filter(|at| at.after(SURVEY_NS) < asked_at).count() < COUNT
             }
@@ -58,7 +60,10 @@ impl QuotaOracle {
                 asked_at.after(BURST_NS + wait_ns) <= self.paid_latest.after(DRIFT_NS)
                     && self.paid_earliest <= now.after(BURST_NS + wait_ns + DRIFT_NS)
             }
-            Resource::Connections | Resource::PendingEvents => self.accepted.len() >= COUNT,
+            Resource::Connections | Resource::PendingEvents | Resource::Partitions => {
+                self.accepted.len() >= COUNT
+            }
+            Resource::Occurrences => false,
         };
         findings.check("QuotaExact", is_right, || {
             format!(
@@ -66,6 +71,21 @@ impl QuotaOracle {
                 self.resource,
                 self.accepted.len()
             )
+        });
+    }
+
+    pub(super) fn is_unused(&self) -> bool {
+        self.accepted.is_empty()
+    }
+
+    /// Checks the number of events that the client's schedule has published: they keep to the rate, and none is left out.
+    pub(super) fn occurred(&self, asked_at: WorldTime, now: WorldTime, count: u64, findings: &mut Findings) {
+        let declared_at = self.accepted[0];
+        // The group may get a new primary, whose node allows a burst of its own.
+        let most = 2 * (COUNT as u64 + 1) + now.since(declared_at) * COUNT as u64 / SECOND;
+        let least = if asked_at.since(declared_at) > CATCH_UP_NS { OCCURRENCES.into() } else { 0 };
+        findings.check("QuotaExact", (least..=most).contains(&count), || {
+            format!("expected {least} to {most} occurrences under a quota of bytes, but there are {count}")
         });
     }
 
@@ -81,13 +101,23 @@ pub(super) fn quota_of(resource: Resource) -> Quota {
     let mut quota = Quota::default();
     match resource {
         Resource::Requests => quota.requests_per_s = count,
-        Resource::Bytes => quota.bytes_per_s = count * bytes as u64,
+        Resource::Partitions => {}
+        Resource::Bytes | Resource::Occurrences => quota.bytes_per_s = count * bytes as u64,
         Resource::Connections => quota.connections = count,
         Resource::PendingEvents => quota.pending_events = count,
     }
     quota
 }
 
+/// Returns the allotment that allows [`COUNT`] partitions beside those that the client has.
+pub(super) fn allotment_of(resource: Resource, held: u64) -> Allotment {
+    Allotment::new(if resource == Resource::Partitions { held + COUNT as u64 } else { 0 }, 0)
+}
+
+/// The count of the greedy client's schedule.
+pub(super) const OCCURRENCES: u32 = 16;
+/// The time in which its quota pays for them all, and the planner gets to them.
+const CATCH_UP_NS: u64 = 8 * SECOND;
 const COUNT: usize = 3;
 const BURST_NS: u64 = SECOND;
 /// Allows for the drift of the node's clock.

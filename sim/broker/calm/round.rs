@@ -61,11 +61,13 @@ impl Round {
         is_over
     }
 
-    /// Takes a line of the brokers' logs. Only a full topic is a cause for a controller's final refusal.
+    /// Takes a line of the brokers' logs. Only a full topic, or the quota of a schedule's owner, is a cause for
+    /// a controller's final refusal.
     pub(super) fn reported(&mut self, report: &Report, findings: &mut Findings) {
         self.tenants.iter_mut().for_each(|tenant| tenant.reported(report));
         if let Report::Retrying { action, error: error @ Refused::Invalid(_) } = report {
-            let has_cause = self.plan.tenants.iter().any(|habits| habits.trouble == Trouble::FullOfIds);
+            let has_cause = self.plan.tenants.iter().any(|habits| habits.trouble == Trouble::FullOfIds)
+                || self.tenants.iter().any(|tenant| tenant.outruns_quota_in(error));
             findings.check("RefusalCaused", has_cause, || {
                 format!("expected a broker to {action} in a calm cluster, but it failed: {error}")
             });

@@ -1,7 +1,7 @@
 //! The causes for which a call may be refused as invalid, or because something does not exist.
 
 use chronon_broker::api::internal::{GroupRequest, Membership, Request, SetEndpoint, WebhookTiming};
-use chronon_core::catalog::access::{Action, TokenId};
+use chronon_core::catalog::access::{Action, Allotment, TokenId};
 use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOPIC_SCHEME};
 use chronon_core::coordinator::{Phase, TopicPartition, TransactionKey};
 use chronon_core::events::internal::{CatchUp, ScheduleOptions};
@@ -284,7 +284,13 @@ pub(super) fn conflicts(request: &Request, window: Window<'_>) -> bool {
                 .catalogs
                 .since(WorldTime::ZERO)
                 .any(|catalog| catalog.access.token(&call.hash).is_some());
+            let has_other_allotment = call.allotment != Allotment::default()
+                && window.catalogs().any(|catalog| {
+                    catalog.access.identities().contains_key(&call.name)
+                        && catalog.access.allotment(&call.name) != call.allotment
+                });
             was_revoked
+                || has_other_allotment
                 || call.identity.is_some()
                     && identities.any(|identity| Some(identity) != call.identity.as_ref())
         }

@@ -154,7 +154,6 @@ fn authenticate(credential: &Credential, access: &AccessState, now: Timestamp) -
 pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
     use Request as R;
     let need = match request {
-        R::CreateTopic(call) if call.dedicated.is_some() => Need::Admin,
         R::CreateTopic(call) => topic(Manage, &call.topic),
         R::AlterTopic(call) => topic(Manage, &call.topic),
         R::PauseTopic(call) => topic(Manage, &call.topic),

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use chronon_broker::api::internal::{
     CreateToken, DeleteIdentity, EnableAccess, Refused, Request, Response, RevokeToken, SetIdentity,
 };
-use chronon_core::catalog::access::{Action, Identity, Pattern, Right, TokenId};
+use chronon_core::catalog::access::{Action, Allotment, Identity, Pattern, Right, TokenId};
 use chronon_core::types::Nanos;
 
 use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};
@@ -63,8 +63,14 @@ impl Officer {
         let lifetime = expires(self.tokens).then(|| Nanos::from_millis(draw.between(500, 3000)));
         self.tokens += 1;
         let rights = (0..draw.between(1, 3)).map(|_| right(draw)).collect();
-        CreateToken { hash, name, identity: Some(Identity { rights, ..Identity::default() }), lifetime }
-            .into()
+        CreateToken {
+            hash,
+            name,
+            identity: Some(Identity { rights, ..Identity::default() }),
+            allotment: Allotment::default(),
+            lifetime,
+        }
+        .into()
     }
 
     fn take_away(&mut self, draw: &mut Draw) -> Option<Request> {
@@ -73,7 +79,12 @@ impl Officer {
         (!expires(number)).then(|| match draw.below(3) {
             0 => RevokeToken { id: TokenId::of(&names::tenant_token(number)) }.into(),
             1 => DeleteIdentity { name: names::tenant(number) }.into(),
-            _ => SetIdentity { name: names::tenant(number), identity: Identity::default() }.into(),
+            _ => SetIdentity {
+                name: names::tenant(number),
+                identity: Identity::default(),
+                allotment: Allotment::default(),
+            }
+            .into(),
         })
     }
 }

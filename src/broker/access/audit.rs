@@ -3,13 +3,12 @@
 use chronon_core::catalog::access::{Action, TokenId};
 use chronon_core::collections::sorted::SortedMap;
 
-use super::bucket::Bucket;
 use super::check::{Principal, authenticate};
 use crate::api::internal::{CallId, Credential, Need, Refused, Request};
 use crate::io::Effect;
 use crate::report::{AuditOutcome, AuditRecord, Holdings, Report};
 use crate::scheduler::Scheduler;
-use crate::shared::Shared;
+use crate::shared::{Bucket, Shared};
 
 /// The rate limits of the trail, and the calls whose failure it would record.
 #[derive(Clone, Debug, Default)]
@@ -131,11 +130,16 @@ fn access_change(request: &Request) -> Option<String> {
     Some(match request {
         Request::EnableAccess(call) => format!("token {}", TokenId::of(&call.hash)),
         Request::DisableAccess(_) => String::new(),
-        Request::SetIdentity(call) => format!("identity {}: {:?}", call.name, call.identity),
+        Request::SetIdentity(call) => {
+            format!("identity {}: {:?}, {:?}", call.name, call.identity, call.allotment)
+        }
         Request::DeleteIdentity(call) => format!("identity {}", call.name),
         Request::CreateToken(call) => {
-            let created =
-                call.identity.as_ref().map(|identity| format!(": {identity:?}")).unwrap_or_default();
+            let created = call
+                .identity
+                .as_ref()
+                .map(|identity| format!(": {identity:?}, {:?}", call.allotment))
+                .unwrap_or_default();
             format!("token {} of identity {}{created}", TokenId::of(&call.hash), call.name)
         }
         Request::RevokeToken(call) => format!("token {}", call.id),
@@ -147,7 +151,6 @@ fn access_change(request: &Request) -> Option<String> {
 /// Names the thing that a call concerns. It quotes no payload, URL or signing secret.
 fn subject(request: &Request) -> String {
     match (request, request.find_need(|_| true)) {
-        (Request::CreateTopic(call), _) => format!("topic {:.255}", call.topic),
         (Request::Authorize(call), _) => call.method.clone(),
         (Request::Administer(call), _) => format!("the requests port, from {}", call.client),
         (Request::TransferLeader(call), _) => format!("group {} to node {}", call.group, call.to),

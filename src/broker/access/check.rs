@@ -188,6 +188,16 @@ impl Viewer {
         self.0.as_deref()
     }
 
+    /// Like [`Self::caller`], unless that is an administrator.
+    pub(crate) fn tenant(&self) -> Option<&(String, Identity)> {
+        self.caller().filter(|(_, identity)| !identity.is_admin)
+    }
+
+    /// Returns true if the caller has proved to be an administrator.
+    pub(crate) fn is_admin(&self) -> bool {
+        self.caller().is_some_and(|(_, identity)| identity.is_admin)
+    }
+
     pub(crate) fn sees_topic(&self, topic: &str) -> bool {
         self.caller().is_none_or(|(_, identity)| identity.sees_topic(topic))
     }

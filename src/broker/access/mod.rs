@@ -9,8 +9,8 @@
 //! * A call that can stay open is judged again whenever the copy or the time moves on.
 
 mod audit;
-mod bucket;
 mod check;
+mod growth;
 mod monitor;
 mod quotas;
 mod refresh;
@@ -22,21 +22,23 @@ mod tests;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::api::internal::{CallId, ConnectionId, Credential, Refused, Request};
+use crate::api::internal::{CallId, Credential, Refused, Request};
 use crate::io::Effect;
 use crate::report::Holdings;
 use crate::scheduler::{Outcome, Owner, Waiter};
-use crate::shared::{AccessUse, Shared};
+use crate::shared::{AccessUse, Shared, Usages};
 use crate::task::{Context, Tasks};
 use crate::topics;
 use audit::Audit;
 pub(crate) use check::Viewer;
-use check::{check, names_unknown_partition, stale, wall_time};
+use check::{authenticate, check, names_unknown_partition, stale, wall_time};
 use chronon_core::collections::sorted::{Order as _, SortedMap};
+pub(crate) use growth::{check_growth, reserve_growth};
 pub(crate) use monitor::check_monitor;
-use quotas::Quotas;
+pub(crate) use quotas::{Allowance, allowance, burst_max, charge_burst, charge_plan};
 pub(crate) use refresh::refresh;
 use shares::Shares;
+pub(crate) use shares::{ADMIN_RESERVE, Reserve};
 use successors::Successors;
 
 /// The state of a broker's access control.
@@ -61,7 +63,6 @@ pub(crate) struct Guard {
     /// The revision by which the open calls were last judged.
     reviewed_revision: u64,
     review_due: Duration,
-    quotas: Quotas,
     shares: Shares,
     successors: Successors,
     audit: Audit,
@@ -109,7 +110,6 @@ impl Guard {
             open_max: 0,
             reviewed_revision: 0,
             review_due: Duration::ZERO,
-            quotas: Quotas::default(),
             shares: Shares::default(),
             successors: Successors::default(),
             audit: Audit::default(),
@@ -130,7 +130,9 @@ impl Guard {
         }
         let max = shared.config.limits.calls;
         let bytes = request.budget().memory().unwrap_or_default();
-        if self.waiting.len() >= max {
+        let is_admin = authenticate(shared, &credential).is_ok_and(|caller| caller.identity.is_admin);
+        let reserve = if is_admin { ADMIN_RESERVE } else { 0 };
+        if self.waiting.len() >= max.saturating_add(reserve) {
             respond(shared, call, Refused::at_limit(max, "calls that wait for the access rules"));
         } else if let Some(Err(full)) = (bytes > 0).then(|| shared.admit_publish(bytes)) {
             respond(shared, call, full);
@@ -179,7 +181,7 @@ impl Guard {
         }
         self.reviewed_revision = revision;
         self.review_due = shared.now() + shared.config.timeouts.access_refresh;
-        self.quotas.prune(&shared.access.state);
+        quotas::prune(shared);
         self.open.retain(|call, _| shared.responses.is_open(*call));
         self.shares.clear();
         for (call, (credential, request)) in &self.open {
@@ -216,6 +218,7 @@ impl Guard {
         {
             self.tasks.spawn(shared, refresh::check_replica, Read::Local);
         }
+        growth::prune(shared);
         let late: Vec<_> = self.waiting.remove_where(|_, waiting| now >= waiting.since + timeout).collect();
         late.into_iter().for_each(|(call, waiting)| self.refuse(shared, call, &waiting, stale()));
         let is_due = shared.access.needs_quorum() && now >= self.read_due;
@@ -253,10 +256,6 @@ impl Guard {
         }
     }
 
-    pub(crate) fn disconnected(&mut self, connection: ConnectionId) {
-        self.quotas.disconnected(connection);
-    }
-
     /// Completes the audit trail with the responses of this step, and forgets ended calls in
     /// amortized constant time.
     pub(crate) fn end_step(&mut self, shared: &mut Shared) {
@@ -281,6 +280,17 @@ impl Guard {
         credential: &Credential,
         request: &Request,
     ) -> Result<Option<Viewer>, Refused> {
+        shared.with_usages(|shared, usages| self.judge(shared, usages, call, credential, request))
+    }
+
+    fn judge(
+        &mut self,
+        shared: &mut Shared,
+        usages: &mut Usages,
+        call: CallId,
+        credential: &Credential,
+        request: &Request,
+    ) -> Result<Option<Viewer>, Refused> {
         // A restore is a series of calls. Its progress comes from the front end, never from the client.
         let has_begun = matches!(request, Request::Restore(restore) if restore.progress.topics > 0);
         let extended = if has_begun { self.successors.extend(credential) } else { Cow::Borrowed(credential) };
@@ -290,12 +300,17 @@ impl Guard {
         {
             self.successors.note(wall_time(shared), claims);
         }
+        let mut new_topics = growth::Growth::new();
+        if let Some(tenant) = caller.filter(|caller| !caller.identity.is_admin) {
+            new_topics = growth::first_uses(shared, request);
+            growth::judge(shared, tenant, &new_topics)?;
+        }
         let can_stay_open = request.span().can_stay_open();
         let charge = |caller| {
             if can_stay_open {
                 self.shares.check(shared, caller)?;
             }
-            self.quotas.charge(shared, caller, request)
+            quotas::charge(shared, usages, caller, request)
         };
         if let Some(Err(error)) = caller.map(charge) {
             self.audit.refused(shared, credential, request, &error);
@@ -309,6 +324,7 @@ impl Guard {
         if can_stay_open {
             self.open.insert(call, (credential.clone(), request.clone()));
         }
+        growth::reserve(shared, &new_topics);
         Ok(Some(viewer))
     }
 
@@ -324,8 +340,11 @@ impl Guard {
             return;
         }
         self.read_due = shared.now() + shared.config.timeouts.access_refresh;
-        let needs_topics =
-            self.waiting.values().any(|waiting| names_unknown_partition(shared, &waiting.request));
+        let needs_topics = self.waiting.values().any(|waiting| {
+            names_unknown_partition(shared, &waiting.request)
+                || (shared.access.state.is_enabled()
+                    && !growth::first_uses(shared, &waiting.request).is_empty())
+        });
         let read = move |cx: &mut Context<'_>| {
             if needs_topics {
                 topics::list(cx)?;

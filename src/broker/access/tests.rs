@@ -8,14 +8,13 @@ use chronon_core::catalog::access::{AccessCommand, AccessState, Action, Identity
 use chronon_core::types::{ClusterId, GroupId, GroupInit, Hash, NodeId, Timestamp};
 
 use super::Guard;
-use super::bucket::Bucket;
 use super::check::{Principal, authorize};
 use crate::api::internal::{
     Administer, CallId, Credential, ListTopics, Need, Refused, Target, WatchCredential,
 };
 use crate::config::{Config, TopicPolicy};
 use crate::io::Effect;
-use crate::shared::Shared;
+use crate::shared::{Bucket, Shared};
 
 fn shared(policy: TopicPolicy) -> Shared {
     let node = NodeId::new(1);

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::access::{Identity, JwtIssuer, JwtKey, TokenId};
+use chronon_core::catalog::access::{Allotment, Identity, JwtIssuer, JwtKey, TokenId};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Blob, Hash, Nanos, Timestamp};
 
@@ -121,6 +121,8 @@ pub struct AccessDescription {
     pub is_enabled: bool,
     /// `None` if the call was not checked.
     pub caller: Option<(String, Identity)>,
+    /// The caller's allotment.
+    pub allotment: Allotment,
     pub jwt_issuer: Option<String>,
 }
 
@@ -130,6 +132,7 @@ pub struct AccessDescription {
 pub struct SetIdentity {
     pub name: String,
     pub identity: Identity,
+    pub allotment: Allotment,
 }
 
 /// Lists identities by name.
@@ -154,6 +157,8 @@ pub struct CreateToken {
     pub name: String,
     /// The identity to create, which must equal an existing one. With `None`, it must exist.
     pub identity: Option<Identity>,
+    /// The allotment of `identity`, if that is given.
+    pub allotment: Allotment,
     pub lifetime: Option<Nanos>,
 }
 

@@ -3,16 +3,22 @@
 use chronon_core::catalog::{LayoutCommand, PARTITIONS_MAX};
 use chronon_core::events::{LogAnswer, LogCommand};
 
+use crate::access::{Viewer, check_growth, reserve_growth};
 use crate::api::internal::{
     ConfigureLog, CreateLog, CreatedLog, GrowLog, LogError, LogSettings, Refused, SplitTopic, TruncateLog,
 };
-use crate::operations::split::split;
+use crate::operations::split::split_as;
 use crate::operations::topics::prepare_partitions;
+use crate::shared::Footprint;
 use crate::task::{Catch, Context, Next, Step};
 use crate::units::usize_of;
 use crate::{coordination, topics};
 
-pub(crate) fn create(cx: &mut Context<'_>, call: &CreateLog) -> Step<Result<CreatedLog, LogError>> {
+pub(crate) fn create(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    call: &CreateLog,
+) -> Step<Result<CreatedLog, LogError>> {
     let name = &call.topic;
     if !is_kafka_name(name) {
         return Ok(Err(LogError::BadName));
@@ -29,6 +35,8 @@ pub(crate) fn create(cx: &mut Context<'_>, call: &CreateLog) -> Step<Result<Crea
         Ok(count) => count,
         Err(error) => return Ok(Err(error)),
     };
+    let admit = if call.validates_only { check_growth } else { reserve_growth };
+    admit(cx, viewer, name, Footprint::new(partitions, false))?;
     let created = CreatedLog { partitions, settings: wanted.described() };
     let create = LayoutCommand::CreateWithSettings {
         name: name.clone(),
@@ -66,7 +74,7 @@ pub(crate) fn configure(cx: &mut Context<'_>, call: &ConfigureLog) -> Step<Resul
     Ok(Ok(()))
 }
 
-pub(crate) fn grow(cx: &mut Context<'_>, call: &GrowLog) -> Step<Result<(), LogError>> {
+pub(crate) fn grow(cx: &mut Context<'_>, viewer: &Viewer, call: &GrowLog) -> Step<Result<(), LogError>> {
     let known = topics::existing(cx, &call.topic)?;
     if call.partitions <= known.topic.partitions {
         return Ok(Err(LogError::BadPartitions(format!(
@@ -76,6 +84,11 @@ pub(crate) fn grow(cx: &mut Context<'_>, call: &GrowLog) -> Step<Result<(), LogE
     }
     coordination::activate(cx)?;
     let checked = check_count(cx, &call.topic, Some(call.partitions))?;
+    if checked.is_ok() {
+        // The first of several splits must not begin if the last would be refused.
+        let size = Footprint::new(call.partitions, known.layout.dedicated.is_some());
+        check_growth(cx, viewer, &call.topic, size)?;
+    }
     if checked.is_ok() && !call.validates_only {
         cx.repeat(known, |cx, known| {
             let from = known.topic.partitions;
@@ -83,8 +96,9 @@ pub(crate) fn grow(cx: &mut Context<'_>, call: &GrowLog) -> Step<Result<(), LogE
             parents.sort_by_cached_key(|position| known.layout.depth(*position));
             let partition_ids =
                 parents.into_iter().take(usize_of(call.partitions - from)).map(u32::cast_signed).collect();
-            *known = split(
+            *known = split_as(
                 cx,
+                viewer,
                 &SplitTopic { topic: call.topic.clone(), partition_ids, moves_keys: false, from: Some(from) },
             )?
             .topic;

@@ -90,7 +90,7 @@ fn look_up(
             settings: Vec::new(),
             validates_only: false,
         };
-        match create(cx, &call).catch()?.map_err(LogError::from).flatten() {
+        match create(cx, viewer, &call).catch()?.map_err(LogError::from).flatten() {
             Ok(_) | Err(LogError::Exists) => found = topics::find(cx, name)?,
             Err(error) => return Ok(Err(error)),
         }

@@ -7,12 +7,19 @@ use chronon_core::collections::sorted::SortedSet;
 
 use super::access;
 use super::topics::prepare_partitions;
+use crate::access::{Viewer, reserve_growth};
 use crate::api::internal::{KnownTopic, Refused, SplitTopic, TopicSplit};
+use crate::shared::Footprint;
 use crate::task::{Catch, Context, Step};
 use crate::topics;
 use crate::units::u32_of;
 
+/// Splits for an administrator.
 pub(crate) fn split(cx: &mut Context<'_>, request: &SplitTopic) -> Step<TopicSplit> {
+    split_as(cx, &Viewer::default(), request)
+}
+
+pub(crate) fn split_as(cx: &mut Context<'_>, viewer: &Viewer, request: &SplitTopic) -> Step<TopicSplit> {
     let SplitTopic { topic: name, partition_ids, moves_keys, from } = request;
     let known = cx.scope(|cx| {
         let known = topics::existing(cx, name)?;
@@ -28,6 +35,8 @@ pub(crate) fn split(cx: &mut Context<'_>, request: &SplitTopic) -> Step<TopicSpl
     // With a lower count, the catalog tells a repeated call from an outdated one.
     if from == actual {
         cx.scope(|cx| check_possible(cx, &known, &parents))?;
+        let size = Footprint::new(actual + u32_of(parents.len()), known.layout.dedicated.is_some());
+        reserve_growth(cx, viewer, name, size)?;
     }
     let begin = LayoutCommand::BeginSplit {
         name: name.clone(),

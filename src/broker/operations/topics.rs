@@ -4,21 +4,23 @@ use std::sync::Arc;
 
 use chronon_core::catalog::{CatalogCommand, LayoutCommand};
 
-use crate::access::Viewer;
+use crate::access::{Viewer, reserve_growth};
 use crate::api::internal::{
     AlterTopic, CreateTopic, Dedicated, DeleteTopic, DeletedCounts, DescribeTopics, Field, KnownTopic,
     PartitionState, PauseTopic, Refused, TopicState,
 };
+use crate::shared::Footprint;
 use crate::task::{Context, Step};
 use crate::topics;
 
-pub(crate) fn create(cx: &mut Context<'_>, request: &CreateTopic) -> Step<Arc<KnownTopic>> {
+pub(crate) fn create(cx: &mut Context<'_>, viewer: &Viewer, request: &CreateTopic) -> Step<Arc<KnownTopic>> {
     let CreateTopic { topic: name, partitions, config, dedicated } = request.clone();
     prepare_partitions(cx, &name, partitions)?;
+    let partitions = topics::check_new(cx, &name, partitions)?;
+    reserve_growth(cx, viewer, &name, Footprint::new(partitions, dedicated.is_some()))?;
     let Some(Dedicated { protocol }) = dedicated else {
         return topics::create(cx, &name, partitions, config);
     };
-    let partitions = topics::check_new(cx, &name, partitions)?;
     super::access::activate_for(cx, "create a topic with dedicated groups")?;
     let create = LayoutCommand::CreateDedicated { name, partitions, config, protocol };
     let known = topics::change_layout(cx, &request.topic, &create)?;
@@ -90,6 +92,7 @@ pub(crate) fn pause(
 /// Deletes a topic. Lookups stop finding it as soon as the catalog has committed that.
 pub(crate) fn delete(cx: &mut Context<'_>, DeleteTopic { topic }: &DeleteTopic) -> Step<DeletedCounts> {
     let deleted = topics::change(cx, topic, &CatalogCommand::Delete { name: topic.clone() })?;
+    cx.once(|shared| shared.reservations.remove(topic))?;
     topics::finish_deletion(cx, &deleted)
 }
 

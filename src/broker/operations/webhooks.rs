@@ -10,6 +10,7 @@ use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventName, MESSAGE_ID_BYTES_MAX};
 
 use super::{access, endpoints, ids, schedules};
+use crate::access::Viewer;
 use crate::api::internal::{
     Field, Header, IfKnown, KnownTopic, Refused, Replaced, ScheduleWebhook, ScheduledWebhook, SetEndpoint,
     SetSchedule, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, WEBHOOK_URL_KEY, WebhookOutcome, WebhookTiming,
@@ -20,7 +21,11 @@ use crate::topics;
 use crate::trace_context::{self, TRACEPARENT, TRACESTATE};
 use crate::units::usize_of;
 
-pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<ScheduledWebhook> {
+pub(crate) fn schedule(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    request: &ScheduleWebhook,
+) -> Step<ScheduledWebhook> {
     let url = WebhookUrl::read(&request.url)?;
     let mut headers = request.headers.clone();
     let trace = take_trace_context(&mut headers)?;
@@ -64,6 +69,7 @@ pub(crate) fn schedule(cx: &mut Context<'_>, request: &ScheduleWebhook) -> Step<
             prepare(cx, &url)?;
             WebhookOutcome::Recurring(schedules::set_in_any_topic(
                 cx,
+                viewer,
                 &SetSchedule { topic, name, cron, zone, every_ms, event, options },
             )?)
         }

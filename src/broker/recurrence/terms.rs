@@ -191,9 +191,10 @@ impl Series<'_> {
     }
 }
 
-/// Removes the terms from a template.
+/// Removes the terms and the owner from a template.
 pub(crate) fn without_terms(mut template: EventData) -> EventData {
     template.take_field(|fields| &mut fields.schedule_terms);
+    template.take_field(|fields| &mut fields.schedule_owner);
     crate::format::remove_unreadable_terms(&mut template);
     template
 }

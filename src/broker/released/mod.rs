@@ -9,7 +9,7 @@ mod errors;
 mod events;
 mod table;
 
-pub use access::SetJwtIssuer;
+pub use access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
 pub use backup::{BackedUpEvent, BackupRecord, Restore};
 pub use errors::{LogDirectory, LogError, Refused};
 pub use events::{

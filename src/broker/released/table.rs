@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::Endpoint;
-use chronon_core::catalog::access::{Identity, JwtIssuer, Token};
+use chronon_core::catalog::access::{Allotment, Identity, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::coordinator::{Assigned, Generation, KafkaGroup, Link, PreparedTransaction, ProducerEpoch};
 
-use super::access::SetJwtIssuer;
+use super::access::{AccessDescription, CreateToken, SetIdentity, SetJwtIssuer};
 use super::backup::{BackupRecord, Restore};
 use super::errors::{LogDirectory, LogError, log_result};
 use super::events::{
@@ -200,9 +200,9 @@ calls! {
     SetJwtIssuer -> ();
     EnableAccess -> Token;
     DisableAccess -> ();
-    DescribeAccess -> AccessDescription;
+    DescribeAccess -> AccessDescription = AccessDescription::from;
     SetIdentity -> ();
-    ListIdentities -> Page<(String, Identity)>;
+    ListIdentities -> Page<(String, Identity)> = identities;
     DeleteIdentity -> ();
     CreateToken -> Token;
     ListTokens -> Vec<Token>;
@@ -290,6 +290,13 @@ fn converted<T, U: From<T>>(rows: Vec<T>) -> Vec<U> {
 
 fn page<T, U: From<T>>(page: Page<T>) -> Page<U> {
     Page { rows: converted(page.rows), next: page.next }
+}
+
+fn identities(page: Page<(String, Identity, Allotment)>) -> Page<(String, Identity)> {
+    Page {
+        rows: page.rows.into_iter().map(|(name, identity, _)| (name, identity)).collect(),
+        next: page.next,
+    }
 }
 
 fn claimed(claimed: Claimed) -> Vec<Delivered> {

@@ -2,11 +2,13 @@
 
 mod access;
 mod backup_names;
+mod bucket;
 mod catalog;
 mod map;
 mod payloads;
 mod prompt_claims;
 mod responses;
+mod usage;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,11 +30,13 @@ use crate::scheduler::{Outcome, Scheduler, Waiter};
 use crate::trace_context::Traced;
 pub(crate) use access::{AccessCopy, AccessUse};
 use backup_names::BackupNames;
+pub(crate) use bucket::Bucket;
 pub(crate) use catalog::{Catalog, Placement};
 use map::MapCopy;
 pub(crate) use payloads::{CachedEntry, PayloadCache, UPCOMING_MAX};
 use prompt_claims::PromptClaims;
 pub(crate) use responses::Responses;
+pub(crate) use usage::{Footprint, Reservation, Usage, Usages};
 
 /// The state that all parts of the broker use.
 #[derive(Clone, Debug)]
@@ -45,6 +49,9 @@ pub(crate) struct Shared {
     pub status: LocalStatus,
     pub catalog: Catalog,
     pub access: AccessCopy,
+    pub usages: Usages,
+    /// The growth of tenants' topics that is under way, by topic. The cluster's room for topics bounds it.
+    pub reservations: SortedMap<String, Reservation>,
     /// The number of surveys of the local partitions so far, and the last one.
     pub survey: (u64, Arc<Vec<GroupSurvey>>),
     pub payloads: PayloadCache,
@@ -108,6 +115,8 @@ impl Shared {
             status: LocalStatus::default(),
             catalog: Catalog::default(),
             access: AccessCopy::default(),
+            usages: Usages::new(),
+            reservations: SortedMap::new(),
             survey: Default::default(),
             payloads: PayloadCache::new(config.buffers.cache),
             responses: Responses::new(&config),
@@ -131,6 +140,15 @@ impl Shared {
 
     pub(crate) fn now(&self) -> Duration {
         self.scheduler.now
+    }
+
+    /// Lends out the usages, so that `action` can charge them while it borrows the access state.
+    pub(crate) fn with_usages<T>(&mut self, action: impl FnOnce(&mut Self, &mut Usages) -> T) -> T {
+        let mut usages = std::mem::take(&mut self.usages);
+        let result = action(self, &mut usages);
+        assert!(self.usages.is_empty(), "only the borrower charges the usages");
+        self.usages = usages;
+        result
     }
 
     /// Returns the newest form that a group is known to accept. It never falls.

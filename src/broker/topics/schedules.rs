@@ -69,6 +69,11 @@ impl Definition {
         })
     }
 
+    /// Returns the identity whose quotas pay for the occurrences.
+    pub(crate) fn owner(&self) -> Option<&String> {
+        self.template.fields.as_ref()?.schedule_owner.as_ref()
+    }
+
     pub(crate) fn series(&self) -> Series<'_> {
         let RecurringView { topic, name, rule, .. } = &self.view;
         Series { topic: topic_of(topic), name, rule, zone: &self.zone, terms: self.terms }

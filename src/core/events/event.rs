@@ -53,6 +53,8 @@ pub struct OptionalFields {
     /// The latest log time at which the schedule whose template this is has left a partition. Occurrences and
     /// backups have none.
     pub schedule_left_ms: Option<i64>,
+    /// The identity whose quotas pay for the schedule whose template this is. Occurrences have none.
+    pub schedule_owner: Option<String>,
 }
 
 /// The place and time at which a cluster first accepted an event. Its text is the event's delivery key.

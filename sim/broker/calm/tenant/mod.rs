@@ -16,7 +16,7 @@ use super::super::names::{CALM_PREFIX, CALM_URLS};
 use super::isolation::{Conditions, Isolation};
 use super::label::Label;
 use super::line::{Aim, Lane, OpenCall, Turn};
-use super::plan::{Habits, Intake, Plan, Trouble};
+use super::plan::{Habits, Intake, Plan, Resource, Trouble};
 use super::posts::Posts;
 use super::quota::QuotaOracle;
 use crate::time::WorldTime;
@@ -174,7 +174,7 @@ impl Tenant {
         match (open.aim, result) {
             (Aim::Send { .. }, Ok(_)) => self.sent(open, turn),
             (Aim::Send { .. }, Err(_)) => self.oracle().abandon(turn.now, open),
-            (Aim::Spend, result) => self.spent(open, result.err(), turn),
+            (Aim::Spend, result) => self.spent(open, result, turn),
             (Aim::Receive, result) => self.answered_with_events(open, result.ok(), turn),
             (Aim::Settle(_), Ok(Response::Settle(answer))) => {
                 self.settled(turn.now, &open.request, &answer.results)
@@ -192,6 +192,12 @@ impl Tenant {
             let first: jiff::Timestamp = skipped.from.parse().expect("a warning names its period");
             self.oracle().skipped(first.as_second() as u64, skipped.count);
         }
+    }
+
+    /// Returns true if its schedule is faster than its quota, and the refusal names that quota.
+    pub(super) fn outruns_quota_in(&self, refusal: &Refused) -> bool {
+        self.habits.trouble == Trouble::Greedy(Resource::Occurrences)
+            && refusal.to_string().starts_with(&format!("identity {} has reached its quota", self.name))
     }
 
     fn oracle(&mut self) -> &mut Isolation {

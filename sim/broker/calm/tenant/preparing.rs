@@ -8,7 +8,7 @@ use chronon_broker::api::internal::{
 };
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::catalog::access::{
-    Action, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota, Right,
+    Action, Allotment, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota, Right,
 };
 use chronon_core::events::{Mode, TopicConfig};
 use chronon_core::types::{Nanos, Timestamp};
@@ -17,7 +17,7 @@ use super::super::super::names::{admin_token, wall_ms};
 use super::super::label::Label;
 use super::super::line::{Aim, Lane, Turn};
 use super::super::plan::{CONCURRENCY, HANGING_ENDPOINTS, ID_WINDOW_S, Intake, Outlet, Trouble};
-use super::super::quota::quota_of;
+use super::super::quota::{allotment_of, quota_of};
 use super::{GROUP, KEYS, Tenant, WANTED};
 use crate::time::{MILLISECOND, WorldTime};
 
@@ -82,12 +82,10 @@ impl Tenant {
         }
         match self.habits.trouble {
             Trouble::Greedy(resource) => {
-                calls.push(create(
-                    self.side_topic("greed"),
-                    turn.draw.between(1, 4) as u32,
-                    TopicConfig::default(),
-                ));
-                calls.push(self.identity(&self.side_topic("greed"), quota_of(resource)).into());
+                let partitions = turn.draw.between(1, 4);
+                calls.push(create(self.side_topic("greed"), partitions as u32, TopicConfig::default()));
+                let identity = self.identity(&self.side_topic("greed*"), quota_of(resource));
+                calls.push(SetIdentity { allotment: allotment_of(resource, partitions), ..identity }.into());
             }
             Trouble::Loop => {
                 let back = self.endpoint(format!("topic:{}", self.topic));
@@ -200,11 +198,11 @@ impl Tenant {
         rights.push(Right { topics: Pattern("*".to_owned()), ..right(Action::Read) });
         let identity =
             Identity { is_admin: false, rights, quota, accepts_certificate: true, accepts_jwt: true };
-        SetIdentity { name: self.name.clone(), identity }
+        SetIdentity { name: self.name.clone(), identity, allotment: Allotment::default() }
     }
 }
 
-fn create(topic: String, partitions: u32, config: TopicConfig) -> Request {
+pub(super) fn create(topic: String, partitions: u32, config: TopicConfig) -> Request {
     CreateTopic { topic, partitions, config, dedicated: None }.into()
 }
 

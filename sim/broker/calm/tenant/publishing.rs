@@ -1,23 +1,26 @@
 //! A tenant's probes, its ballast, and the other calls that make its trouble.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_broker::api::internal::{
-    Authorize, CatchUp, ConnectionId, Credential, DescribeAccess, IfKnown, PauseGroup, PauseTopic, Produce,
-    Publish, PublishBatch, RedriveMatching, Refused, RemoveEndpoint, ReplaceEvent, Request, Response,
-    ScheduleOptions, ScheduleWebhook, SeekGroup, SetSchedule, Transact, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY,
-    WebhookTiming, WhenFull,
+    Authorize, CatchUp, ConnectionId, CreateLog, Credential, DescribeAccess, DescribeTopics, IfKnown,
+    PauseGroup, PauseTopic, Produce, Publish, PublishBatch, RedriveMatching, Refused, RemoveEndpoint,
+    ReplaceEvent, Request, Response, ScheduleOptions, ScheduleWebhook, SeekGroup, SetSchedule, SplitTopic,
+    Transact, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
 };
 use chronon_broker::io::Input;
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::internal::EventData;
-use chronon_core::events::{Due, EventName, Expires, Start};
+use chronon_core::events::{Due, EventName, Expires, Start, TopicConfig};
 
 use super::super::super::names::{HOUR_MS, START_MS, wall_ms};
 use super::super::label::Label;
 use super::super::line::{Aim, Lane, OpenCall, Turn};
 use super::super::plan::{Failure, INTERVENTION_NS, Intake, Outlet, Recall, Resource, Trouble};
+use super::super::quota::OCCURRENCES;
+use super::preparing::create;
 use super::{Act, GROUP, KEYS, Tenant, WANTED};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -67,7 +70,9 @@ impl Tenant {
             }
         }
         self.agenda.insert(Act::Probe, turn.now.after(self.habits.probes_after_ns));
-        self.agenda.insert(Act::Pester, turn.now);
+        // The planner's node must have read the new identity.
+        let lead_ns = if trouble == Trouble::Greedy(Resource::Occurrences) { 3 * SECOND / 2 } else { 0 };
+        self.agenda.insert(Act::Pester, turn.now.after(lead_ns));
         // A consumer resubscribes while it has a whole window to work on.
         let delay_ns =
             if matches!(trouble, Trouble::SlowConsumer { .. }) { SECOND / 2 } else { INTERVENTION_NS };
@@ -159,9 +164,14 @@ impl Tenant {
     }
 
     /// Takes the end of a greedy client's call, and plans the next.
-    pub(super) fn spent(&mut self, open: &OpenCall, refusal: Option<Refused>, turn: &mut Turn<'_>) {
+    pub(super) fn spent(&mut self, open: &OpenCall, result: Result<Response, Refused>, turn: &mut Turn<'_>) {
         let quota = self.quota.as_mut().expect("a greedy client has a quota");
-        if let Some(Refused::OverQuota { retry_after, .. }) = refusal {
+        if let Ok(Response::DescribeTopics(states)) = &result {
+            let views = states[0].partitions.iter().flat_map(|state| &state.view);
+            quota.occurred(open.asked_at, turn.now, views.map(|view| view.next_offset).sum(), turn.findings);
+        } else if let Err(Refused::Invalid(_)) = result {
+            quota.refused(open.asked_at, turn.now, Duration::ZERO, turn.findings);
+        } else if let Err(Refused::OverQuota { retry_after, .. }) = result {
             quota.refused(open.asked_at, turn.now, retry_after, turn.findings);
             if let Some(connection) = self.connections.pop_if(|_| turn.draw.coin()) {
                 turn.line.outbox.push((open.machine, Input::Disconnected(connection)));
@@ -175,7 +185,10 @@ impl Tenant {
         }
         // A long pause must save up no more than a burst.
         let pause_ms = if turn.draw.below(30) == 0 { 2500 } else { 50 };
-        let pause_ms = if quota.resource == Resource::PendingEvents { 800 } else { pause_ms };
+        let pause_ms = match quota.resource {
+            Resource::PendingEvents | Resource::Partitions | Resource::Occurrences => 800,
+            Resource::Requests | Resource::Bytes | Resource::Connections => pause_ms,
+        };
         self.agenda.insert(Act::Pester, turn.now.after(pause_ms * MILLISECOND));
     }
 
@@ -304,6 +317,8 @@ impl Tenant {
                 let connection = ConnectionId((self.index as u64) << 32 | serial);
                 Authorize { method: "Greedy".to_owned(), connection, shows_cluster: false }.into()
             }
+            _ if resource == Resource::Occurrences => self.declare_or_count(topic),
+            choice if resource == Resource::Partitions => add_partition(topic, serial, choice),
             0 => Publish { topic, event, when_full: WhenFull::Refuse }.into(),
             1 => Publish { topic, event, when_full: WhenFull::Wait }.into(),
             2 => PublishBatch { events: vec![(topic, event)] }.into(),
@@ -314,8 +329,29 @@ impl Tenant {
         turn.call_with(credential, self.index, self.publishes_at, Aim::Spend, request);
     }
 
+    /// Returns the call that declares a schedule which outruns its quota, and later those that count its events.
+    fn declare_or_count(&self, topic: String) -> Request {
+        if !self.quota.as_ref().expect("a greedy client has a quota").is_unused() {
+            return DescribeTopics { topic: Some(topic) }.into();
+        }
+        let mut call = SetSchedule { topic, ..self.schedule(Label::Ballast(0), CatchUp::All, 100) };
+        call.options.count = Some(OCCURRENCES);
+        call.into()
+    }
+
     pub(super) fn is_settling(&self, turn: &Turn<'_>) -> bool {
         turn.line.find(self.index, |open| matches!(open.aim, Aim::Settle(_))).is_some()
+    }
+}
+
+/// Returns one of the calls that add a single partition.
+fn add_partition(topic: String, serial: u64, choice: u64) -> Request {
+    let new_topic = format!("{topic}-{serial}");
+    match choice {
+        0 | 1 => SplitTopic { topic, partition_ids: vec![0], moves_keys: true, from: None }.into(),
+        2 => CreateLog { topic: new_topic, partitions: Some(1), settings: Vec::new(), validates_only: false }
+            .into(),
+        _ => create(new_topic, 1, TopicConfig::default()),
     }
 }
 

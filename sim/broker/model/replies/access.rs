@@ -4,7 +4,7 @@ use chronon_broker::api::internal::{
     AccessDescription, ClusterState, ClusterTime, CreateToken, GetScramKeys, KeySource, ListIdentities, Page,
     SetJwtIssuer, SetScramKeys,
 };
-use chronon_core::catalog::access::{AccessState, Identity, JwtIssuer, Token};
+use chronon_core::catalog::access::{AccessState, Allotment, Identity, JwtIssuer, Token};
 
 use super::super::rights::Viewer;
 use super::Judge;
@@ -44,16 +44,22 @@ impl Judge<'_> {
         self.access_became(|access| {
             access.is_enabled() == description.is_enabled
                 && access.jwt_issuer().map(|issuer| &issuer.issuer) == description.jwt_issuer.as_ref()
+                && description.caller.iter().all(|(name, _)| access.allotment(name) == description.allotment)
         });
         let is_caller = self.some_viewer(|viewer| *viewer == Viewer(description.caller.clone()));
         self.expect(is_caller, || format!("the caller, not {description:?}"));
     }
 
-    pub(super) fn list_identities(&mut self, call: &ListIdentities, page: &Page<(String, Identity)>) {
+    pub(super) fn list_identities(
+        &mut self,
+        call: &ListIdentities,
+        page: &Page<(String, Identity, Allotment)>,
+    ) {
         self.access_became(|access| {
             let later = access.identities().iter().filter(|(name, _)| **name > call.page);
             let count = if page.next.is_empty() { usize::MAX } else { page.rows.len() };
-            later.take(count).eq(page.rows.iter().map(|(name, identity)| (name, identity)))
+            later.take(count).eq(page.rows.iter().map(|(name, identity, _)| (name, identity)))
+                && page.rows.iter().all(|(name, _, allotment)| access.allotment(name) == *allotment)
         });
     }
 

@@ -44,7 +44,8 @@ pub trait Call: Into<Request> {
 
 // The position of a row is its tag in recordings, so a new row goes last.
 define::calls! { |call|
-    CreateTopic -> Arc<KnownTopic>: Other, Unary, Counted, Plain, call.needs();
+    // A call that adds partitions or consensus groups also needs room for them; see `access::growth`.
+    CreateTopic -> Arc<KnownTopic>: Other, Unary, Counted, Plain, [topic(Manage, &call.topic)];
     ListTopics -> Vec<Arc<KnownTopic>>: Other, Unary, Counted, Plain, [Identity];
     DescribeTopics -> Vec<TopicState>: Other, Unary, Counted, Plain, [listing(call.topic.as_deref())];
     AlterTopic -> Arc<KnownTopic>: Other, Unary, Counted, Plain, [topic(Manage, &call.topic)];
@@ -121,7 +122,7 @@ define::calls! { |call|
     DisableAccess -> (): Other, Unary, Counted, Plain, [Admin];
     DescribeAccess -> AccessDescription: Other, Unary, Counted, Plain, [Identity];
     SetIdentity -> (): Other, Unary, Counted, Plain, [Admin];
-    ListIdentities -> Page<(String, rules::Identity)>: Other, Unary, Counted, Plain, [Admin];
+    ListIdentities -> Page<(String, rules::Identity, rules::Allotment)>: Other, Unary, Counted, Plain, [Admin];
     DeleteIdentity -> (): Other, Unary, Counted, Plain, [Admin];
     CreateToken -> Token: Other, Unary, Counted, Plain, [Admin];
     ListTokens -> Vec<Token>: Other, Unary, Counted, Plain, [Admin];

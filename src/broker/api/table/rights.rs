@@ -7,9 +7,9 @@ use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_core::events::EventStatus;
 
 use crate::api::internal::{
-    AddToTransaction, Authorize, CommitOffsets, CreateTopic, DescribePartitions, JoinKafkaGroup, KeySource,
-    ListEvents, Membership, PublishBatch, ScheduleWebhook, SetEndpoint, SetJwtIssuer, Transact,
-    WebhookTiming, WebhookUrl,
+    AddToTransaction, Authorize, CommitOffsets, DescribePartitions, JoinKafkaGroup, KeySource, ListEvents,
+    Membership, PublishBatch, ScheduleWebhook, SetEndpoint, SetJwtIssuer, Transact, WebhookTiming,
+    WebhookUrl,
 };
 
 /// One condition on the caller.
@@ -75,13 +75,6 @@ fn member<'a>(target: Target<'a>, group: &'a str) -> Need<'a> {
     // A member of an endpoint's group would take the events that the endpoint should post.
     let action = if group.starts_with(ENDPOINT_GROUP_PREFIX) { Manage } else { Consume };
     Need::Right(action, target, Some(group))
-}
-
-impl CreateTopic {
-    pub(super) fn needs(&self) -> impl IntoIterator<Item = Need<'_>> {
-        // Consensus groups are a scarce resource of the whole cluster.
-        [if self.dedicated.is_some() { Need::Admin } else { topic(Manage, &self.topic) }]
-    }
 }
 
 impl DescribePartitions {

@@ -1,4 +1,4 @@
-//! Computes the next plan of one schedule, within the room that its partition has.
+//! Computes the next plan of one schedule, within its partition's room and its owner's quotas.
 //!
 //! All times are milliseconds since the Unix epoch.
 
@@ -9,7 +9,8 @@ use chronon_core::types::Blob;
 use super::attendance::Attendance;
 use super::catch_up::{self, Plan};
 use super::drift::AT_ONCE;
-use crate::api::internal::{CatchUp, topic_of};
+use crate::access::{self, Allowance};
+use crate::api::internal::{CatchUp, event_bytes, topic_of};
 use crate::format::packed;
 use crate::recurrence::occurrence;
 use crate::report::{Report, ScheduleNotice};
@@ -17,12 +18,33 @@ use crate::task::{Context, Step};
 use crate::topics::Definition;
 use crate::units::{u64_of, usize_of};
 
-/// Continues a schedule's plan where it ends, and deducts it from `room`. Returns `None` if the next
-/// occurrence has to wait for a moment.
-pub(super) fn next(
+/// Like [`next`], and charges the plan to the schedule's owner. A plan never passes an occurrence that the
+/// owner cannot pay for, so a quota only delays it.
+pub(super) fn next_paid(
+    cx: &mut Context<'_>,
     schedule: &Definition,
     attendance: &Attendance,
     room: &mut Room,
+) -> Step<Result<Option<Plan>, String>> {
+    let Some(owner) = schedule.owner() else {
+        return Ok(next(schedule, attendance, room, Allowance::Ahead(AT_ONCE)));
+    };
+    let bytes = event_bytes(&occurrence(&schedule.view, &schedule.template, attendance.now_ms()));
+    let allowance = cx.once(|shared| access::allowance(shared, owner, AT_ONCE, bytes))?;
+    let planned = next(schedule, attendance, room, allowance);
+    if let Ok(Some(plan)) = &planned {
+        cx.once(|shared| access::charge_plan(shared, owner, plan.dues.len() * bytes))?;
+    }
+    Ok(planned)
+}
+
+/// Continues a schedule's plan where it ends, and deducts it from `room`. Returns `None` if the next
+/// occurrence has to wait for a moment.
+fn next(
+    schedule: &Definition,
+    attendance: &Attendance,
+    room: &mut Room,
+    allowance: Allowance,
 ) -> Result<Option<Plan>, String> {
     let planned_to_ms = schedule.view.until_ms;
     let mut plan = match schedule.terms.options.catch_up {
@@ -31,7 +53,13 @@ pub(super) fn next(
     };
     // An occurrence that is due is never pending, so a full topic still takes it.
     let due_count = plan.dues.partition_point(|(_, due_ms)| *due_ms <= attendance.now_ms());
-    let fitting = due_count.saturating_add(usize_of(room.pending)).min(usize_of(room.ids));
+    let affordable = match allowance {
+        Allowance::Ahead(count) => count,
+        Allowance::Due(count) => count.min(due_count),
+        Allowance::Spent(why) if due_count > 0 => return Err(why),
+        Allowance::Spent(_) => 0,
+    };
+    let fitting = due_count.saturating_add(usize_of(room.pending)).min(usize_of(room.ids)).min(affordable);
     if fitting == 0 && due_count > 0 {
         return Err(
             "the topic has reached its limit of message ids; raise it with `chronon topic alter`".to_owned()

@@ -84,11 +84,14 @@ impl Sweep {
                 *room = *partition_room;
             }
             *index += 1;
-            let planned = plannable(cx, group, view).catch()?.and_then(|schedule| {
-                let Some(schedule) = schedule else { return Ok(None) };
-                let plan = plan::next(&schedule, &self.attendance, room).map_err(Refused::invalid)?;
-                Ok(plan.map(|plan| (schedule, plan)))
-            });
+            let planned = match plannable(cx, group, view).catch()? {
+                Ok(Some(schedule)) => {
+                    let plan = plan::next_paid(cx, &schedule, &self.attendance, room)?;
+                    plan.map(|plan| Some(schedule).zip(plan)).map_err(Refused::invalid)
+                }
+                Ok(None) => Ok(None),
+                Err(error) => Err(error),
+            };
             let now = cx.now()?;
             match planned {
                 Ok(planned) => plans.extend(planned),

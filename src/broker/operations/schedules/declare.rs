@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use chronon_core::events::internal::{Declaration, EventData, FieldTable};
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Published, Rule};
+use chronon_core::node::Freshness;
 
 use super::stored::{await_planner, describe, settled};
+use crate::access::Viewer;
 use crate::api::internal::{Partition, Refused, Schedule, ScheduleOptions, SetSchedule, error_text};
 use crate::format::Packer;
 use crate::recurrence::{self, Series, Terms, occurrence};
@@ -26,6 +28,7 @@ pub(crate) enum Declared {
 /// catches up with the occurrences since that time.
 pub(super) fn declare(
     cx: &mut Context<'_>,
+    viewer: &Viewer,
     topic: &str,
     name: &str,
     after_ms: Option<i64>,
@@ -42,7 +45,8 @@ pub(super) fn declare(
         let before =
             record.as_ref().map(|record| Definition::read(cx, partition.group, &record.view)).transpose()?;
         let (request, rule) = wanted(cx, before.as_deref())?;
-        *outcome = Edit { partition, before, record: record.as_ref(), request, rule }.store(cx, after_ms)?;
+        *outcome =
+            Edit { viewer, partition, before, record: record.as_ref(), request, rule }.store(cx, after_ms)?;
         Ok(Next::again_if(*outcome == Declared::Overtaken))
     })?;
     let record = settled(cx, topic, name)?;
@@ -50,6 +54,7 @@ pub(super) fn declare(
 }
 
 struct Edit<'a> {
+    viewer: &'a Viewer,
     partition: &'a Partition,
     before: Option<Arc<Definition>>,
     record: Option<&'a ScheduleRecord>,
@@ -60,6 +65,11 @@ struct Edit<'a> {
 impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, after_ms: Option<i64>) -> Step<Declared> {
         let Some(mut event) = self.template(cx)? else { return Ok(Declared::Stored) };
+        if let Some((name, _)) = self.viewer.tenant() {
+            // The folded form drops the owner, so a stale answer must not choose it.
+            topics::ask_form(cx, self.partition.group, Freshness::Linearizable)?;
+            event.fields_mut().schedule_owner = Some(name.clone());
+        }
         topics::reserve_for_schedule(cx, self.partition, &self.request.name, &self.rule, &event)?;
         cx.scope(|cx| self.gather_ids(cx, &event))?;
         if let Some(left_ms) = self.record.and_then(|record| record.left_ms) {
@@ -100,6 +110,10 @@ impl Edit<'_> {
         // A backup is input, and may have any field.
         event.take_field(|fields| &mut fields.schedule_role);
         event.take_field(|fields| &mut fields.schedule_left_ms);
+        // An administrator's edit keeps the owner, and so does a declaration that changes nothing.
+        if let Some(owner) = self.before.as_ref().and_then(|before| before.owner()) {
+            event.fields_mut().schedule_owner = Some(owner.clone());
+        }
         let mut counted_after = None;
         if let Some(before) =
             self.before.as_ref().filter(|before| recurrence::is_same(&before.view.rule, &self.rule))

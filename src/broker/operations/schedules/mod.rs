@@ -4,13 +4,16 @@ mod declare;
 mod merge;
 mod stored;
 
+use std::sync::Arc;
+
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::events::internal::EventData;
 use chronon_core::events::{Due, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, Published, Refusal, Rule};
 
+use crate::access::{self, Viewer};
 use crate::api::internal::{
     Backfill, Backfilled, DeleteSchedule, Field, GetSchedule, ListSchedules, PauseSchedule, Receipt, Refused,
-    Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
+    Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text, event_bytes,
 };
 use crate::recurrence::{self, Series, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
@@ -21,22 +24,27 @@ pub(crate) use declare::Declared;
 use declare::declare;
 use stored::{await_planner, describe, existing, settled, unknown};
 
-pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
+pub(crate) fn set(cx: &mut Context<'_>, viewer: &Viewer, request: &SetSchedule) -> Step<Schedule> {
     if request.topic.starts_with(WEBHOOK_TOPIC_PREFIX) {
         topics::get(cx, &request.topic)?.check_holds_no_webhooks()?;
     }
-    set_in_any_topic(cx, request)
+    set_in_any_topic(cx, viewer, request)
 }
 
-pub(super) fn set_in_any_topic(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
+pub(super) fn set_in_any_topic(
+    cx: &mut Context<'_>,
+    viewer: &Viewer,
+    request: &SetSchedule,
+) -> Step<Schedule> {
     let rule = check(cx, request)?;
-    Ok(declare(cx, &request.topic, &request.name, None, |_, _| Ok((request.clone(), rule.clone())))?.0)
+    Ok(declare(cx, viewer, &request.topic, &request.name, None, |_, _| Ok((request.clone(), rule.clone())))?
+        .0)
 }
 
-pub(crate) fn update(cx: &mut Context<'_>, change: &UpdateSchedule) -> Step<Schedule> {
+pub(crate) fn update(cx: &mut Context<'_>, viewer: &Viewer, change: &UpdateSchedule) -> Step<Schedule> {
     let UpdateSchedule { topic, name, .. } = change;
     topics::existing(cx, topic)?.check_holds_no_webhooks()?;
-    let (schedule, _) = declare(cx, topic, name, None, |cx, stored| {
+    let (schedule, _) = declare(cx, viewer, topic, name, None, |cx, stored| {
         let stored = stored.ok_or_else(|| unknown(topic, name))?;
         let request = merge::merged(stored, change);
         let rule = check(cx, &request)?;
@@ -93,7 +101,9 @@ pub(crate) fn restore(
     let home = cx.placement().partition_of(&known, &request.name);
     let series = Series { topic: &request.topic, name: &request.name, rule: &rule, zone: &zone, terms };
     cx.scope(|cx| topics::gather_occurrences(cx, &home, series, &request.event, after_ms))?;
-    declare(cx, &request.topic, &request.name, after_ms, |_, _| Ok((request.clone(), rule.clone())))
+    declare(cx, &Viewer::default(), &request.topic, &request.name, after_ms, |_, _| {
+        Ok((request.clone(), rule.clone()))
+    })
 }
 
 pub(crate) fn list(cx: &mut Context<'_>, ListSchedules { topic }: &ListSchedules) -> Step<Vec<Schedule>> {
@@ -166,15 +176,17 @@ fn stop(
 
 pub(crate) fn trigger(
     cx: &mut Context<'_>,
+    viewer: &Viewer,
     TriggerSchedule { topic, name }: &TriggerSchedule,
 ) -> Step<Receipt> {
     let record = settled(cx, topic, name)?;
     let template = record.template(cx)?;
     let event = EventData { due: Due::In(0), ..occurrence(&record.view, &template, cx.wall_ms()?) };
+    cx.once(|shared| access::charge_burst(shared, viewer, 1, event_bytes(&event)))??;
     Ok(topics::publish_occurrences(cx, &record.partition, None, vec![event])?.swap_remove(0))
 }
 
-pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfilled> {
+pub(crate) fn backfill(cx: &mut Context<'_>, viewer: &Viewer, request: &Backfill) -> Step<Backfilled> {
     let Backfill { topic, name, from_ms, to_ms } = request;
     if *from_ms < 1 || to_ms < from_ms || *to_ms > cx.wall_ms()? {
         return Err(Refused::invalid(format!(
@@ -188,24 +200,17 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
     // Under an earlier key, the schedule has published elsewhere.
     let mut others = cx.placement().partitions(&partition.topic);
     others.retain(|other| other.id != partition.id);
-    let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
+    let bytes = event_bytes(&occurrence(schedule, &template, *to_ms));
+    let all = backfilled_instants(cx, request, &schedule.rule, access::burst_max(viewer, bytes))?;
+    cx.once(|shared| access::charge_burst(shared, viewer, all.len(), bytes))??;
     let at_once = cx.config().limits.page_items(BACKFILLED_AT_ONCE);
-    let (_, total) = cx.repeat((from_ms - 1, Backfilled::default()), |cx, (after_ms, total)| {
-        let instants = cx.once(|_| recurrence::instants(&schedule.rule, &zone, *after_ms, at_once))?;
-        let instants: Vec<i64> = instants.map_err(Refused::invalid)?.into_iter().filter(|at| at <= to_ms).collect();
-        let Some(last) = instants.last() else { return Ok(Next::Done) };
-        if total.published + total.duplicates >= BACKFILLED_MAX {
-            return Err(Refused::invalid(format!(
-                "the backfill stopped at {}, after the limit of {BACKFILLED_MAX} occurrences per request; send another request for the rest",
-                recurrence::label(*after_ms)
-            ))
-            .into());
-        }
-        let known = topics::known_occurrences(cx, &others, name, &instants)?;
+    let (_, total) = cx.repeat((0, Backfilled::default()), |cx, (index, total)| {
+        let Some(instants) = all.chunks(at_once).nth(*index) else { return Ok(Next::Done) };
+        *index += 1;
+        let known = topics::known_occurrences(cx, &others, name, instants)?;
         let missing = instants.iter().zip(known).filter(|(_, is_known)| !is_known);
         let events: Vec<_> = missing.map(|(at, _)| occurrence(schedule, &template, *at)).collect();
         total.duplicates += u32_of(instants.len() - events.len());
-        *after_ms = *last;
         if events.is_empty() {
             return Ok(Next::Again);
         }
@@ -219,6 +224,33 @@ pub(crate) fn backfill(cx: &mut Context<'_>, request: &Backfill) -> Step<Backfil
         Ok(Next::Again)
     })?;
     Ok(total)
+}
+
+/// Returns the instants of a backfill, unless there are more than one call may publish.
+fn backfilled_instants(
+    cx: &mut Context<'_>,
+    request: &Backfill,
+    rule: &Rule,
+    quota_max: Option<usize>,
+) -> Step<Arc<Vec<i64>>> {
+    let (max, limit) = match quota_max {
+        Some(max) if max < BACKFILLED_MAX => (max, "the caller's quotas allow"),
+        _ => (BACKFILLED_MAX, "are allowed"),
+    };
+    let zone = cx.zone(recurrence::zone_name(rule))?;
+    let found = cx.once(|_| {
+let mut instants = Vec::new();
+while instants.len() <= max {
+let after_ms = instants.last().copied().unwrap_or(request.from_ms - 1);
+let mut next = recurrence::instants(rule, &zone, after_ms, BACKFILLED_AT_ONCE)?;
+next.retain(|at| *at <= request.to_ms);
+if next.is_empty() { return Ok(Arc::new(instants)); }
+instants.append(&mut next);
+}
+let last = recurrence::label(instants[max - 1]);
+Err(format!("the period has more occurrences than the {max} that {limit} in one backfill, so none was published; end it at {last}, and send another request for the rest"))
+})?;
+    Ok(found.map_err(Refused::invalid)?)
 }
 
 /// Refuses an event whose occurrences the topic would refuse.
@@ -247,4 +279,4 @@ fn rule_of(SetSchedule { name, cron, zone, every_ms, .. }: &SetSchedule) -> Resu
 }
 
 const BACKFILLED_AT_ONCE: usize = 64;
-const BACKFILLED_MAX: u32 = 10_000;
+const BACKFILLED_MAX: usize = 10_000;

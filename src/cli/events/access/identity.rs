@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::ask;
 use crate::events::ServerArgs;
 use crate::output::{Answer, table};
-use chronon_wire::proto::ext;
-use chronon_wire::proto::ext::right::Action;
+use chronon_wire::internal::ext;
+use chronon_wire::internal::ext::right::Action;
 
 /// Manage identities: the users and programs that have rights and quotas.
 #[derive(Args, Debug)]
@@ -74,7 +74,7 @@ pub(super) struct RightsArgs {
     /// Calls a second.
     #[arg(long, value_name = "N", value_parser = positive(), help_heading = QUOTAS)]
     requests: Option<u64>,
-    /// Bytes of published events a second.
+    /// Bytes of published events a second, including those of its schedules.
     #[arg(long, value_name = "N", value_parser = positive(), help_heading = QUOTAS)]
     bytes: Option<u64>,
     /// Open connections.
@@ -83,6 +83,12 @@ pub(super) struct RightsArgs {
     /// Scheduled and unsettled events in its topics, at which it can publish no more.
     #[arg(long, value_name = "N", value_parser = positive(), help_heading = QUOTAS)]
     pending: Option<u64>,
+    /// Partitions [default: a quarter of the cluster's room].
+    #[arg(long, value_name = "N", value_parser = positive(), conflicts_with = "admin", help_heading = ALLOTMENT)]
+    partitions: Option<u64>,
+    /// Dedicated consensus groups [default: none].
+    #[arg(long, value_name = "N", value_parser = positive(), conflicts_with = "admin", help_heading = ALLOTMENT)]
+    dedicated_groups: Option<u64>,
 }
 
 impl RightsArgs {
@@ -113,6 +119,8 @@ impl RightsArgs {
             bytes_per_s: self.bytes.unwrap_or_default(),
             connections: self.connections.unwrap_or_default(),
             pending_events: self.pending.unwrap_or_default(),
+            partitions: self.partitions.unwrap_or_default(),
+            dedicated_groups: self.dedicated_groups.unwrap_or_default(),
         };
         Ok(ext::Identity {
             name: name.to_owned(),
@@ -177,6 +185,8 @@ pub(super) fn json(identity: &ext::Identity) -> Value {
             "bytes_per_s": quota.bytes_per_s,
             "connections": quota.connections,
             "pending_events": quota.pending_events,
+            "partitions": quota.partitions,
+            "dedicated_groups": quota.dedicated_groups,
         },
         "accepts_certificate": identity.accepts_certificate,
         "accepts_jwt": identity.accepts_jwt,
@@ -192,13 +202,15 @@ fn rights(identity: &ext::Identity) -> String {
 }
 
 fn quotas(identity: &ext::Identity) -> String {
-    let ext::Quota { requests_per_s, bytes_per_s, connections, pending_events } =
+    let ext::Quota { requests_per_s, bytes_per_s, connections, pending_events, partitions, dedicated_groups } =
         identity.quota.unwrap_or_default();
     let all = [
         (requests_per_s, "requests/s"),
         (bytes_per_s, "bytes/s"),
         (connections, "connections"),
         (pending_events, "pending"),
+        (partitions, "partitions"),
+        (dedicated_groups, "dedicated groups"),
     ];
     listed(all.into_iter().filter(|(max, _)| *max > 0).map(|(max, what)| format!("{max} {what}")))
 }
@@ -222,3 +234,4 @@ fn positive() -> clap::builder::RangedU64ValueParser {
 
 const RIGHTS: &str = "Rights (TOPICS and GROUPS are a name, or a prefix and *; repeat a flag for more)";
 const QUOTAS: &str = "Quotas, on each node (default: no limit)";
+const ALLOTMENT: &str = "Quotas of the topics that it may create, in the whole cluster";

@@ -70,6 +70,24 @@ pub struct Quota {
     pub pending_events: u64,
 }
 
+/// The quotas of an identity that count in the whole cluster, over the topics that it may create.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct Allotment {
+    /// Partitions. With 0, the identity has the default share.
+    pub partitions: u64,
+    /// Dedicated consensus groups. With 0, the identity may found none.
+    pub groups: u64,
+}
+
+impl Allotment {
+    /// Returns the allotment with these quotas.
+    pub fn new(partitions: u64, groups: u64) -> Self {
+        Self { partitions, groups }
+    }
+}
+
 impl Identity {
     /// Returns an administrator without limits.
     pub fn admin() -> Self {

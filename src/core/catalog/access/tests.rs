@@ -6,7 +6,7 @@ use alloc::{format, vec};
 
 use super::error::{IDENTITIES_MAX, TOKENS_MAX};
 use super::{
-    ADMIN, AccessAnswer, AccessCommand, AccessError, AccessQuery, AccessState, Action, Identity,
+    ADMIN, AccessAnswer, AccessCommand, AccessError, AccessQuery, AccessState, Action, Allotment, Identity,
     JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Right, TokenId,
 };
 use crate::catalog::{Catalog, CatalogError, CatalogState};
@@ -115,6 +115,33 @@ fn a_token_ends_with_its_revocation_or_its_identity() {
     let mut same_id = *hash(4).as_bytes();
     same_id[31] ^= 1;
     assert_eq!(state.token(&Hash::from_bytes(same_id)), None);
+}
+
+#[test]
+fn an_allotment_is_copied_and_ends_with_the_next_version_of_its_identity() {
+    let name = String::from("a");
+    let allotment = Allotment::new(5, 1);
+    let add_with = |allotment| AccessCommand::AddAllottedToken {
+        hash: hash(1),
+        name: name.clone(),
+        identity: Identity::default(),
+        allotment,
+        lifetime: None,
+    };
+    let replace = AccessCommand::SetIdentity { name: name.clone(), identity: Identity::default() };
+    for change in [replace, AccessCommand::DeleteIdentity { name: name.clone() }] {
+        let mut state = AccessState::default();
+        run(&mut state, add_with(allotment)).expect("the identity is new");
+        assert_eq!(
+            run(&mut state, add_with(Allotment::new(6, 1))),
+            Err(AccessError::IdentityDiffers(name.clone()))
+        );
+        let mut copy = AccessState::default();
+        copy.load(&state.page(&AccessQuery::default(), true));
+        assert_eq!(copy.allotment(&name), allotment);
+        run(&mut state, change).expect("the change is valid");
+        assert_eq!(state.allotment(&name), Allotment::default());
+    }
 }
 
 #[test]

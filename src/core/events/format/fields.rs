@@ -23,12 +23,20 @@ const KAFKA_RECORD: u8 = 6;
 const ORIGIN: u8 = 8;
 const SCHEDULE_ROLE: u8 = 10;
 const SCHEDULE_LEFT: u8 = 12;
+const SCHEDULE_OWNER: u8 = 14;
 
 impl OptionalFields {
     /// Returns the stored form.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Self { webhook_headers, schedule_terms, kafka_record, origin, schedule_role, schedule_left_ms } =
-            self;
+        let Self {
+            webhook_headers,
+            schedule_terms,
+            kafka_record,
+            origin,
+            schedule_role,
+            schedule_left_ms,
+            schedule_owner,
+        } = self;
         let mut bytes = Vec::new();
         if let Some(headers) = webhook_headers {
             put(&mut bytes, WEBHOOK_HEADERS, headers);
@@ -48,6 +56,9 @@ impl OptionalFields {
         if let Some(left_ms) = schedule_left_ms {
             put(&mut bytes, SCHEDULE_LEFT, left_ms);
         }
+        if let Some(owner) = schedule_owner {
+            put(&mut bytes, SCHEDULE_OWNER, owner);
+        }
         bytes
     }
 
@@ -64,6 +75,7 @@ impl OptionalFields {
             origin: reader.take(ORIGIN)?,
             schedule_role: reader.take(SCHEDULE_ROLE)?,
             schedule_left_ms: reader.take(SCHEDULE_LEFT)?,
+            schedule_owner: reader.take(SCHEDULE_OWNER)?,
         };
         reader.finish()?;
         Ok(fields)

@@ -1,6 +1,8 @@
 //! `AccessService`: enables access control, and manages identities, tokens and the JWT issuer.
 
-use chronon_core::catalog::access::{Action, Identity, JwtIssuer, Pattern, Quota, Right, Token, TokenId};
+use chronon_core::catalog::access::{
+    Action, Allotment, Identity, JwtIssuer, Pattern, Quota, Right, Token, TokenId,
+};
 use chronon_core::types::{Hash, Timestamp};
 use tonic::{Request, Response, Status};
 
@@ -43,14 +45,16 @@ impl AccessService for Api {
         Ok(Response::new(ext::AccessDescription {
             jwt_keys_url: self.0.keys.url_for(&described).unwrap_or_default(),
             enabled: described.is_enabled,
-            caller: described.caller.map(write_identity),
+            caller: described
+                .caller
+                .map(|(name, identity)| write_identity((name, identity, described.allotment))),
             jwt_issuer: described.jwt_issuer.unwrap_or_default(),
         }))
     }
 
     async fn set_identity(&self, request: Request<ext::Identity>) -> Result<Response<AccessChanged>, Status> {
-        let (name, identity) = read_identity(request.into_inner())?;
-        respond(self.call(SetIdentity { name, identity }).await.map(|()| AccessChanged {}))
+        let call = read_identity(request.into_inner())?;
+        respond(self.call(call).await.map(|()| AccessChanged {}))
     }
 
     async fn list_identities(
@@ -76,11 +80,13 @@ impl AccessService for Api {
         request: Request<ext::CreateTokenRequest>,
     ) -> Result<Response<TokenInfo>, Status> {
         let ext::CreateTokenRequest { secret, identity, lifetime_ms } = request.into_inner();
-        let (name, identity) =
+        let SetIdentity { name, identity, allotment } =
             read_identity(identity.ok_or_else(|| Status::invalid_argument("identity is required"))?)?;
-        let identity = Some(identity).filter(|identity| *identity != Identity::default());
+        let identity = Some(identity)
+            .filter(|identity| *identity != Identity::default() || allotment != Allotment::default());
         let lifetime = (lifetime_ms > 0).then(|| span(lifetime_ms));
-        let token = self.ask(CreateToken { hash: hash_of(&secret)?, name, identity, lifetime }).await?;
+        let token =
+            self.ask(CreateToken { hash: hash_of(&secret)?, name, identity, allotment, lifetime }).await?;
         scram::add_keys(&token, &secret, |call| self.call(call)).await;
         Ok(Response::new(token_info(token)))
     }
@@ -150,12 +156,14 @@ fn token_info(token: Token) -> TokenInfo {
     }
 }
 
-fn read_identity(wanted: ext::Identity) -> Result<(String, Identity), Status> {
+fn read_identity(wanted: ext::Identity) -> Result<SetIdentity, Status> {
     let ext::Identity { name, admin, rights, quota, accepts_certificate, accepts_jwt } = wanted;
-    let ext::Quota { requests_per_s, bytes_per_s, connections, pending_events } = quota.unwrap_or_default();
+    let ext::Quota { requests_per_s, bytes_per_s, connections, pending_events, partitions, dedicated_groups } =
+        quota.unwrap_or_default();
     let quota = Quota { requests_per_s, bytes_per_s, connections, pending_events };
     let rights = rights.into_iter().map(read_right).collect::<Result<_, _>>()?;
-    Ok((name, Identity { is_admin: admin, rights, quota, accepts_certificate, accepts_jwt }))
+    let identity = Identity { is_admin: admin, rights, quota, accepts_certificate, accepts_jwt };
+    Ok(SetIdentity { name, identity, allotment: Allotment::new(partitions, dedicated_groups) })
 }
 
 fn read_right(right: ext::Right) -> Result<Right, Status> {
@@ -174,10 +182,17 @@ fn read_right(right: ext::Right) -> Result<Right, Status> {
     Ok(Right { action, topics: Pattern(right.topics), groups })
 }
 
-fn write_identity((name, identity): (String, Identity)) -> ext::Identity {
+fn write_identity((name, identity, allotment): (String, Identity, Allotment)) -> ext::Identity {
     let Identity { is_admin, rights, quota, accepts_certificate, accepts_jwt } = identity;
     let Quota { requests_per_s, bytes_per_s, connections, pending_events } = quota;
-    let quota = Some(ext::Quota { requests_per_s, bytes_per_s, connections, pending_events });
+    let quota = Some(ext::Quota {
+        requests_per_s,
+        bytes_per_s,
+        connections,
+        pending_events,
+        partitions: allotment.partitions,
+        dedicated_groups: allotment.groups,
+    });
     let rights = rights.into_iter().map(write_right).collect();
     ext::Identity { name, admin: is_admin, rights, quota, accepts_certificate, accepts_jwt }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use chronon_core::catalog::access::{self, JwtIssuer, Pattern, TokenId};
+use chronon_core::catalog::access::{self, Allotment, JwtIssuer, Pattern, TokenId};
 use chronon_core::types::Hash;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -134,6 +134,10 @@ struct Quota {
     connections: Count,
     /// Scheduled and unsettled events in the topics that it may publish to.
     pending: Count,
+    /// Partitions of the topics that it may create, in the whole cluster. 0 means the default share.
+    partitions: Count,
+    /// Dedicated consensus groups of those topics. With 0, it may found none.
+    dedicated_groups: Count,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -194,7 +198,7 @@ async fn me(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Me>, Problem> {
     Ok(Json(Me {
         jwt_keys_url: cx.gateway().keys.url_for(&access),
         auth_enabled: access.is_enabled,
-        identity: access.caller.map(Identity::of),
+        identity: access.caller.map(|(name, identity)| Identity::of((name, identity, access.allotment))),
         jwt_issuer: access.jwt_issuer,
         dev: config.clock_ahead.is_some(),
         creates_topics: config.policy.creates_topics,
@@ -250,7 +254,8 @@ async fn list_identities(
 }
 
 async fn set_identity(cx: Context, _: Nothing, input: IdentityInput) -> Result<(), Problem> {
-    Ok(cx.call(SetIdentity { name: cx.path("name"), identity: input.into_identity() }).await?)
+    let allotment = Allotment::new(input.quota.partitions.0, input.quota.dedicated_groups.0);
+    Ok(cx.call(SetIdentity { name: cx.path("name"), identity: input.into_identity(), allotment }).await?)
 }
 
 async fn delete_identity(cx: Context, _: Nothing, _: Nothing) -> Result<(), Problem> {
@@ -267,7 +272,8 @@ async fn create_token(cx: Context, _: Nothing, input: TokenInput) -> Result<Crea
     let ((secret, hash), lifetime) = (draw_secret()?, long("expires_in", input.expires_in)?);
     let identity =
         input.rights.map(|rights| IdentityInput { rights, ..IdentityInput::default() }.into_identity());
-    let token = cx.call(CreateToken { hash, name: input.identity, identity, lifetime }).await?;
+    let allotment = Allotment::default();
+    let token = cx.call(CreateToken { hash, name: input.identity, identity, allotment, lifetime }).await?;
     scram::add_keys(&token, &secret, |call| cx.call(call)).await;
     Ok(Created(Token { token: Some(secret), ..Token::of(token) }))
 }
@@ -303,7 +309,7 @@ impl Token {
 }
 
 impl Identity {
-    fn of((name, identity): (String, access::Identity)) -> Self {
+    fn of((name, identity, allotment): (String, access::Identity, Allotment)) -> Self {
         let access::Identity { is_admin, rights, quota, accepts_certificate, accepts_jwt } = identity;
         let right = |access::Right { action, topics, groups }| {
             let action = match action {
@@ -319,6 +325,8 @@ impl Identity {
             bytes: Count(quota.bytes_per_s),
             connections: Count(quota.connections),
             pending: Count(quota.pending_events),
+            partitions: Count(allotment.partitions),
+            dedicated_groups: Count(allotment.groups),
         };
         Self {
             name,
