@@ -10,7 +10,7 @@ use super::super::history::Findings;
 use super::cost::Meter;
 use super::isolation::{Conditions, Silence};
 use super::line::Turn;
-use super::plan::{HANGING_ENDPOINTS, Plan, Trouble};
+use super::plan::{HANGING_ENDPOINTS, Intake, Plan, Trouble};
 use super::tenant::Tenant;
 use crate::config::CalmTrial;
 use crate::oracle::decode::freezes::asks_for_excerpts;
@@ -95,12 +95,16 @@ impl Round {
             CalmTrial::SilentCatalog => Some(self.catalog),
             _ => None,
         };
+        // A declaration needs the catalog and two partitions for a dozen commands, and must end before the silence.
+        let has_schedule =
+            self.plan.tenants.iter().any(|habits| matches!(habits.intake, Intake::Schedule(_)));
+        let lead_ns = if has_schedule { 2 * SECOND } else { SECOND };
         let silence = silent_group.map(|group| Silence {
             group,
-            start: start.after(SECOND),
-            end: start.after(SECOND + self.plan.silence_ns),
+            start: start.after(lead_ns),
+            end: start.after(lead_ns + self.plan.silence_ns),
         });
-        let end = start.after(self.plan.length_ns + if silence.is_some() { 3 * SECOND } else { 0 });
+        let end = start.after(self.plan.length_ns + if silence.is_some() { lead_ns + 2 * SECOND } else { 0 });
         let hanging_ns = HANGING_ENDPOINTS * self.plan.tenants[0].trouble.post_timeout_ns();
         let conditions = Conditions {
             trial: self.plan.trial,
