@@ -137,6 +137,11 @@ impl Router {
                 Err(Failure::Unavailable(why))
             }
             _ if scheduler.now < job.until => {
+                let asks_quorum = job.freshness == Freshness::Linearizable && job.node.is_none();
+                if asks_quorum && matches!(reply, Err(Silence::TimedOut)) {
+                    let began = job.until.saturating_sub(self.config.timeouts.request);
+                    self.stalls.note_lost_attempt(scheduler.now, job.group, began);
+                }
                 if self.holders.is_some() && job.node.is_none() {
                     self.try_next_node(job.group, node);
                 }

@@ -63,13 +63,22 @@ impl Stalls {
     /// Records that no replica has answered another kind of query for a whole request timeout.
     pub(super) fn note_timeout(&mut self, now: Duration, group: GroupId) {
         let began = now.saturating_sub(self.timeouts.request);
-        let Unanswered { first, last } =
-            self.current(now, group).copied().unwrap_or(Unanswered { first: began, last: began });
-        self.unanswered.insert(group, Unanswered { first: first.min(began), last: last.max(began) });
+        self.widen(now, group, Unanswered { first: began, last: began });
+    }
+
+    /// Records that an attempt of a request that started at `began` has timed out. The late answer to an earlier
+    /// request may have erased that request, and its caller would then wait for the group a second time.
+    pub(super) fn note_lost_attempt(&mut self, now: Duration, group: GroupId, began: Duration) {
+        self.widen(now, group, Unanswered { first: now.saturating_sub(self.timeouts.attempt), last: began });
     }
 
     pub(super) fn note_answer(&mut self, group: GroupId) {
         self.unanswered.remove(&group);
+    }
+
+    fn widen(&mut self, now: Duration, group: GroupId, seen: Unanswered) {
+        let Unanswered { first, last } = self.current(now, group).copied().unwrap_or(seen);
+        self.unanswered.insert(group, Unanswered { first: first.min(seen.first), last: last.max(seen.last) });
     }
 
     fn current(&self, now: Duration, group: GroupId) -> Option<&Unanswered> {
@@ -108,5 +117,18 @@ mod tests {
         assert!(!stalls.is_stalled(at(6), second));
         stalls.note_request(at(60), first);
         assert!(!stalls.is_stalled(at(61), first));
+    }
+
+    #[test]
+    fn a_late_answer_does_not_postpone_a_stall() {
+        let group = GroupId::new(4);
+        let timeouts = Timeouts::default();
+        let mut stalls = Stalls::new(timeouts);
+        stalls.note_request(Duration::ZERO, group);
+        stalls.note_answer(group);
+        stalls.note_request(timeouts.attempt / 2, group);
+        stalls.note_lost_attempt(timeouts.attempt, group, Duration::ZERO);
+        assert!(!stalls.is_stalled(timeouts.attempt, group));
+        assert!(stalls.is_stalled(stalls.threshold(), group));
     }
 }
