@@ -21,6 +21,8 @@ fn subscription() -> ext::SubscribeTopicsRequest {
         topic: "t".to_owned(),
         consumer_group: "g".to_owned(),
         ack_timeout_ms: 600_000,
+        // Each of eight partitions gets an equal share, which must hold all of its events.
+        max_buffer_size: 800,
         ..Default::default()
     };
     ext::SubscribeTopicsRequest { topics: Vec::new(), subscription: Some(subscription) }
