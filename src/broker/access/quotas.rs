@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use chronon_core::catalog::access::{Action, Identity, Quota};
+use chronon_core::collections::sorted::SortedSet;
+use chronon_core::events::RecurringView;
 use chronon_core::model::Retention;
 
 use super::check::{Principal, Viewer};
@@ -16,7 +18,7 @@ use crate::units::{u64_of, usize_of};
 pub(crate) enum Allowance {
     /// This many, whether they are due or not.
     Ahead(usize),
-    /// This many that are due. Under a quota, those of the distant future would crowd out the present ones.
+    /// This many that are due. Under a tight quota, those of the distant future would crowd out the present ones.
     Due(usize),
     /// None, for this reason.
     Spent(String),
@@ -49,9 +51,15 @@ pub(super) fn charge(
 }
 
 /// Returns up to `wanted` occurrences of `bytes` each that a schedule may publish now.
-pub(crate) fn allowance(shared: &mut Shared, owner: &String, wanted: usize, bytes: usize) -> Allowance {
+pub(crate) fn allowance(
+    shared: &mut Shared,
+    owner: &String,
+    schedule: &RecurringView,
+    wanted: usize,
+    bytes: usize,
+) -> Allowance {
     let allowance = with_account(shared, owner, |mut account| {
-        if let Err(shortage) = account.check_occurrences(1) {
+        if let Err(shortage) = account.check_pending(1).and_then(|()| account.take_turn(schedule)) {
             return Allowance::Spent(shortage.why);
         }
         let quota = account.usage.quota;
@@ -62,11 +70,15 @@ pub(crate) fn allowance(shared: &mut Shared, owner: &String, wanted: usize, byte
             bucket.charge(now, u64_of(bytes), occurrence_rate(quota));
             count += 1;
         }
-        if quota.bytes_per_s > 0 || quota.pending_events > 0 {
-            Allowance::Due(count)
-        } else {
-            Allowance::Ahead(count)
+        let has_bytes = quota.bytes_per_s == 0 || u64_of(wanted * bytes) <= quota.bytes_per_s / 2;
+        let has_room = quota.pending_events == 0
+            || account.pending_events() + u64_of(wanted) <= quota.pending_events / 2;
+        if !has_bytes || !has_room {
+            return Allowance::Due(count);
         }
+        // Many schedules may be planned before the next survey.
+        account.usage.pending.1 += u64_of(count);
+        Allowance::Ahead(count)
     });
     allowance.unwrap_or(Allowance::Ahead(wanted))
 }
@@ -168,6 +180,27 @@ impl<'a> Account<'a> {
         Ok(())
     }
 
+    /// Lets each of the holder's schedules plan once before any plans again, while they compete for its bytes.
+    fn take_turn(&mut self, schedule: &RecurringView) -> Result<(), Shortage> {
+        let now = self.shared.now();
+        let rate = occurrence_rate(self.usage.quota);
+        let key = (schedule.topic.clone(), schedule.name.clone());
+        let was_served = self.usage.served_schedules.contains(&key);
+        if let Err(shortage) = self.check_bytes(rate) {
+            if !was_served {
+                self.usage.yield_until = now + TURN_WAIT;
+            }
+            return Err(shortage);
+        }
+        if now >= self.usage.yield_until {
+            self.usage.served_schedules = SortedSet::new();
+        } else if was_served {
+            return Err(self.shortage(rate, "bytes a second", TURN_WAIT));
+        }
+        self.usage.served_schedules.insert(key);
+        Ok(())
+    }
+
     fn check_occurrences(&mut self, count: u64) -> Result<(), Shortage> {
         self.check_bytes(occurrence_rate(self.usage.quota))?;
         self.check_pending(count)
@@ -226,5 +259,7 @@ impl From<Shortage> for Refused {
 const CONNECTION_RETRY: Duration = Duration::from_secs(1);
 /// The default share of the schedules and backfills of an identity without a quota of bytes.
 const OCCURRENCE_BYTES_PER_S: u64 = 8 << 20;
+/// A waiting schedule asks again within this time. The bucket keeps the bytes that it earns meanwhile.
+const TURN_WAIT: Duration = Duration::from_secs(1);
 /// One backfill may spend the bytes of this many seconds.
 const BURST_SECONDS: u64 = 10;

@@ -14,6 +14,10 @@ pub(crate) type Usages = SortedMap<String, Usage>;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Usage {
+    /// The schedules that have had their turn at the bytes, by partition and name.
+    pub served_schedules: SortedSet<(String, String)>,
+    /// The time until which those wait, because another has found no bytes left.
+    pub yield_until: Duration,
     /// The limits under which the buckets were charged.
     pub quota: Quota,
     pub requests: Bucket,

@@ -97,3 +97,18 @@ class Quotas(unittest.TestCase):
         self.tenant("a", bytes=1)
         backfill(tenant, "2020-01-01T00", 200)
         backfill(tenant, "2020-01-01T00", 429)
+
+    def test_the_schedules_of_one_owner_take_turns(self) -> None:
+        self.start()
+        tenant = self.tenant("a", bytes=2000)
+        tenant.put("/v1/topics/a.t", {"partitions": 1})
+        for name in ("first", "second"):
+            tenant.put(f"/v1/topics/a.t/schedules/{name}", {"every": "100ms", "payload": "x" * 1000})
+            until(lambda: self.fired("a.t") > 2)
+        until(lambda: "second@" in str(tenant.get("/v1/topics/a.t/events?state=ready")))
+
+    def test_a_generous_quota_leaves_occurrences_planned_ahead(self) -> None:
+        self.start()
+        tenant = self.tenant("a", bytes=1_000_000, pending=1000)
+        tenant.put("/v1/topics/a.t/schedules/s", {"every": "1h"})
+        until(lambda: "s@" in str(tenant.get("/v1/topics/a.t/events?state=scheduled")))

@@ -30,7 +30,7 @@ pub(super) fn next_paid(
         return Ok(next(schedule, attendance, room, Allowance::Ahead(AT_ONCE)));
     };
     let bytes = event_bytes(&occurrence(&schedule.view, &schedule.template, attendance.now_ms()));
-    let allowance = cx.once(|shared| access::allowance(shared, owner, AT_ONCE, bytes))?;
+    let allowance = cx.once(|shared| access::allowance(shared, owner, &schedule.view, AT_ONCE, bytes))?;
     let planned = next(schedule, attendance, room, allowance);
     if let Ok(Some(plan)) = &planned {
         cx.once(|shared| access::charge_plan(shared, owner, plan.dues.len() * bytes))?;

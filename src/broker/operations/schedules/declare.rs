@@ -66,7 +66,8 @@ impl Edit<'_> {
     fn store(&self, cx: &mut Context<'_>, after_ms: Option<i64>) -> Step<Declared> {
         let Some(mut event) = self.template(cx)? else { return Ok(Declared::Stored) };
         if let Some((name, _)) = self.viewer.tenant() {
-            // The folded form drops the owner, so a stale answer must not choose it.
+            // The folded form drops the owner, so neither a group that is new nor a stale answer may choose it.
+            topics::decide_schema(cx, self.partition.group)?;
             topics::ask_form(cx, self.partition.group, Freshness::Linearizable)?;
             event.fields_mut().schedule_owner = Some(name.clone());
         }

@@ -239,17 +239,22 @@ fn backfilled_instants(
     };
     let zone = cx.zone(recurrence::zone_name(rule))?;
     let found = cx.once(|_| {
-let mut instants = Vec::new();
-while instants.len() <= max {
-let after_ms = instants.last().copied().unwrap_or(request.from_ms - 1);
-let mut next = recurrence::instants(rule, &zone, after_ms, BACKFILLED_AT_ONCE)?;
-next.retain(|at| *at <= request.to_ms);
-if next.is_empty() { return Ok(Arc::new(instants)); }
-instants.append(&mut next);
-}
-let last = recurrence::label(instants[max - 1]);
-Err(format!("the period has more occurrences than the {max} that {limit} in one backfill, so none was published; end it at {last}, and send another request for the rest"))
-})?;
+        let mut instants = Vec::new();
+        while instants.len() <= max {
+            let after_ms = instants.last().copied().unwrap_or(request.from_ms - 1);
+            let mut next = recurrence::instants(rule, &zone, after_ms, BACKFILLED_AT_ONCE)?;
+            next.retain(|at| *at <= request.to_ms);
+            if next.is_empty() {
+                return Ok(Arc::new(instants));
+            }
+            instants.append(&mut next);
+        }
+        let last = recurrence::label(instants[max - 1]);
+        Err(format!(
+            "the period has more occurrences than the {max} that {limit} in one backfill, so none was \
+             published; end it at {last}, and send another request for the rest"
+        ))
+    })?;
     Ok(found.map_err(Refused::invalid)?)
 }
 

@@ -50,7 +50,8 @@ pub(crate) enum AuthVerb {
     /// Accept the JWTs of an issuer, for identities that have --jwt.
     #[command(after_help = "\
         chronon auth jwt --issuer https://login.example.com --audience chronon --keys jwks.json\n\
-        chronon auth jwt --issuer https://login.example.com --audience chronon --keys-url https://login.example.com/keys\n\
+        chronon auth jwt --issuer https://login.example.com --audience chronon \\\n\
+        --keys-url https://login.example.com/keys\n\
         chronon auth jwt --off")]
     Jwt(JwtArgs),
     /// Replace the tokens of the identity `admin` with a new one, through the requests port.
