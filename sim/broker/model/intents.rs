@@ -172,7 +172,8 @@ fn request_of(record: &BackupRecord) -> Option<Request> {
         BackupRecord::Kafka(KafkaRecord::Bounds { partition, start, .. }) => {
             TruncateLog { partition, below: Some(start) }.into()
         }
-        BackupRecord::Transaction(TransactionRecord::Event { id, topic, event }) => {
+        BackupRecord::Transaction(TransactionRecord::Event { id, topic, mut event }) => {
+            event.allow_duplicate = true;
             Stage { id, work: Transact { acks: Vec::new(), events: vec![(topic, event)] } }.into()
         }
         BackupRecord::SchedulePosition { .. }

@@ -96,6 +96,11 @@ pub(crate) fn list_prepared(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<P
     Ok(all.to_vec())
 }
 
+/// Returns true if the coordinator knows a transaction with this id, finished or not.
+pub(crate) fn exists(cx: &mut Context<'_>, id: &str) -> Step<bool> {
+    Ok(transaction(cx, &Viewer::default(), &TransactionKey::Named(id.to_owned()))?.is_ok())
+}
+
 /// Prepares a transaction of a backup, whole or not at all. Returns the obstacle if it is left out.
 pub(crate) fn restore(
     cx: &mut Context<'_>,
@@ -104,9 +109,6 @@ pub(crate) fn restore(
     parts: &[Transact],
 ) -> Step<Option<String>> {
     let viewer = Viewer::default();
-    if transaction(cx, &viewer, &TransactionKey::Named(id.to_owned()))?.is_ok() {
-        return Ok(Some("this cluster already has a transaction with its id".to_owned()));
-    }
     // Each attempt uses the same key, because it must free the message ids that an interrupted one has staged.
     let key =
         u128::from_le_bytes(*Hash::of(id.as_bytes()).as_bytes().first_chunk().expect("a hash has 32 bytes"));
@@ -125,7 +127,8 @@ pub(crate) fn restore(
         let staged = handle.stage(cx, &enrolled, work, &shares)?;
         Ok(staged.events.iter().find_map(|receipt| match &receipt.published {
             Published::Refused(refusal) => Some(error_text::of_refusal(refusal)),
-            Published::Accepted { .. } | Published::Duplicate { .. } => None,
+            Published::Duplicate { .. } => Some("its message id is taken".to_owned()),
+            Published::Accepted { .. } => None,
         }))
     })?;
     if let Some(refusal) = refusals.iter().flatten().next() {

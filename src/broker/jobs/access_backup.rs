@@ -49,6 +49,15 @@ pub(super) fn restore(
         if let Some(notice) = difference(part, error.as_deref(), &state) {
             progress.notices.add(&notice);
         }
+        if state.is_enabled() && has_admitted(part, &state) {
+            progress.notices.add_first(ADMITTED);
+        }
+        if let SavedAccess::Identity { name, identity, .. } = part
+            && let Some(known) = state.identities().get(name)
+            && (known.is_admin != identity.is_admin || known.rights != identity.rights)
+        {
+            progress.namesakes.insert(name.clone(), ());
+        }
     }
     Ok(parts.len())
 }
@@ -79,6 +88,17 @@ pub(super) fn enable(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> St
 /// A join token was given out to add machines to the old cluster, and must not administer the new one.
 fn is_for_joining(part: &SavedAccess) -> bool {
     matches!(part, SavedAccess::Identity { name, identity, .. } if name == JOIN_IDENTITY && identity.is_admin)
+}
+
+/// Returns true if the cluster accepts a credential of this part, whichever attempt has added it.
+fn has_admitted(part: &SavedAccess, state: &AccessState) -> bool {
+    match part {
+        SavedAccess::Enabled => false,
+        SavedAccess::Issuer(issuer, _) => {
+            state.jwt_issuer().is_some_and(|known| known.issuer == issuer.issuer)
+        }
+        SavedAccess::Identity { tokens, .. } => tokens.iter().any(|token| state.token(&token.hash).is_some()),
+    }
 }
 
 /// Describes what the state lacks of a part. `error` is the catalog's reason to refuse that part.
@@ -119,3 +139,6 @@ fn difference(part: &SavedAccess, error: Option<&str>, state: &AccessState) -> O
         }
     }
 }
+
+const ADMITTED: &str = "this cluster now accepts the old cluster's tokens or JWTs, which may include those of its \
+    administrators; review them with `chronon token list` and `chronon auth status`";

@@ -105,10 +105,11 @@ pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> S
         Ok(())
     })?;
     cx.each(&committed, |cx, record| write(cx, call, BackupRecord::Kafka(record.clone())))?;
+    // A restore must know the rights of the owners of transactions.
+    cx.each(&access, |cx, part| write(cx, call, BackupRecord::Access(part.clone())))?;
     cx.scope(|cx| transaction_backup::write_all(cx, call, states, &all, is_whole))?;
     // A restored endpoint starts at once. Its target must have its events, offsets and ids by then.
     cx.each(&all, |cx, known| write_endpoints(cx, call, known, |endpoint| endpoint.topic().is_some()))?;
-    cx.each(&access, |cx, part| write(cx, call, BackupRecord::Access(part.clone())))?;
     Ok(())
 }
 

@@ -17,8 +17,8 @@ use super::restored_limits::{Demand, with_room};
 use super::restored_schema::with_newest_schema;
 use super::{access_backup, kafka_backup, restored_schedules, resume, transaction_backup};
 use crate::api::internal::{
-    BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, SplitTopic,
-    error_text, event_bytes, token_base,
+    BackedUpEvent, BackupRecord, CreateGroup, KnownTopic, Partition, Refused, Restore, RestoreProgress,
+    SplitTopic, error_text, event_bytes, token_base,
 };
 use crate::config::KeyHash;
 use crate::format::{Packer, packed};
@@ -73,7 +73,7 @@ pub(crate) fn restore(
             }
             BackupRecord::Limits(limits) => drop(operations::topics::alter(cx, limits)?),
             BackupRecord::PausedTopic(pause) => drop(operations::topics::pause(cx, pause)?),
-            BackupRecord::Group(group) => groups::create(cx, group)?,
+            BackupRecord::Group(group) => restore_group(cx, progress, group)?,
             BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
             BackupRecord::Endpoint(endpoint) => drop(endpoints::store(cx, endpoint)?),
             BackupRecord::Schedule(schedule) if progress.starts_schedules_at_once => {
@@ -104,6 +104,7 @@ pub(crate) fn restore(
         Ok(Next::Again)
     })?;
     if *is_last {
+        resume::check_no_doubles(cx, &progress)?;
         restored_schedules::start_all(cx, &mut progress)?;
         access_backup::enable(cx, &mut progress)?;
         resume::end(cx, &mut progress)?;
@@ -186,6 +187,24 @@ fn split(
     Ok(())
 }
 
+/// Creates a consumer group. One that was altered since an earlier attempt keeps its options.
+fn restore_group(cx: &mut Context<'_>, progress: &mut RestoreProgress, call: &CreateGroup) -> Step<()> {
+    let CreateGroup { topic, group, .. } = call;
+    let Err(error) = groups::create(cx, call).catch()? else { return Ok(()) };
+    if !matches!(error, Refused::Invalid(_)) || !progress.resumed.contains_key(topic) {
+        return Err(error.into());
+    }
+    let known = topics::existing(cx, topic)?;
+    match groups::everywhere(cx, &known, group).catch()? {
+        Ok(_) => progress
+            .notices
+            .add(&format!("consumer group {group} of topic {topic} keeps its options in this cluster")),
+        Err(Refused::NotFound(_)) => return Err(error.into()),
+        Err(other) => return Err(other.into()),
+    }
+    Ok(())
+}
+
 /// Returns the leading events of `records` that belong to one topic and fit into one command.
 fn batch<'a>(
     first: &'a BackedUpEvent,
@@ -224,6 +243,7 @@ fn restore_events(
             } else {
                 cx.placement().partition_for(&known, &record.event)
             };
+            resume::check_never_restored(progress, &partition, record, now_ms)?;
             by_partition
                 .entry(partition.id)
                 .or_insert_with(|| (partition, Vec::new()))
@@ -344,7 +364,7 @@ fn accept(
                 duplicate.event.allow_duplicate = true;
                 again.push(duplicate);
             }
-            // It has finished since an earlier attempt, and a namesake may still be missing.
+            // A client has published it since an earlier attempt, and a namesake may still be missing.
             Published::Duplicate { offset } if progress.resumed.contains_key(&partition.topic.name) => {
                 progress.origins.insert((partition.id, offset), one.origin);
             }

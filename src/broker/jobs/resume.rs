@@ -2,11 +2,13 @@
 //!
 //! Until a restore ends, its topics have a mark in the catalog. A later attempt takes such topics over, and goes
 //! through all records again. It deletes nothing, because clients may have used the topics meanwhile. Only events are
-//! not safe to repeat, so it first reads the delivery keys of those that a topic has.
+//! not safe to repeat, so it first reads the delivery keys of those that a topic has. If an event is absent from
+//! a partition that has removed some, nothing shows whether it was restored, so the attempt fails.
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{PARTITIONS_MAX, RestoreMark};
+use chronon_core::catalog::RestoreMark;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::{EventData, EventOrigin};
 use chronon_core::events::{EventsQuery, EventsView, Stored};
 use chronon_core::types::Timestamp;
@@ -14,7 +16,6 @@ use chronon_core::types::Timestamp;
 use crate::api::internal::{BackedUpEvent, KnownTopic, Partition, Refused, RestoreProgress, ResumedTopic};
 use crate::task::{Context, Next, Step};
 use crate::topics;
-use crate::units::usize_of;
 
 /// Chooses the attempt's mark at the first topic.
 pub(super) fn begin(cx: &mut Context<'_>, progress: &mut RestoreProgress, backup: Option<u128>) -> Step<()> {
@@ -89,32 +90,113 @@ pub(super) fn missing_events<'a>(
     known: &Arc<KnownTopic>,
     events: &[&'a BackedUpEvent],
 ) -> Step<Vec<&'a BackedUpEvent>> {
-    let Some(resumed) = progress.resumed.get_mut(&known.name) else { return Ok(events.to_vec()) };
-    let partitions = cx.placement().partitions(known);
-    if !std::mem::replace(&mut resumed.is_scanned, true) {
-        (*progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, index)| {
-            // In this order, the scan misses no event that falls due meanwhile.
-            scan_scheduled(cx, progress, &partitions[*index])?;
-            scan_ready(cx, progress, &partitions[*index])?;
-            *index += 1;
-            Ok(Next::again_if(*index < partitions.len()))
-        })?;
+    if !progress.resumed.contains_key(&known.name) {
+        return Ok(events.to_vec());
     }
+    scan_once(cx, progress, known)?;
     let mut missing = Vec::new();
     for &record in events {
-        let partition = partitions.get(usize_of(record.partition_id.unsigned_abs() % PARTITIONS_MAX));
-        let complete_below = partition.and_then(|partition| progress.complete_below.get(&partition.id));
-        // Key compaction may have removed a record since. It must not return after its successor.
-        let was_removed = record.kafka_offset.zip(complete_below).is_some_and(|(offset, end)| offset < *end);
         if let Some(place) = key_of(&record.event).and_then(|key| progress.present.get(&key)) {
             progress.origins.insert(*place, (record.partition_id, record.offset));
-        } else if !was_removed {
+            progress.events += 1;
+        } else {
             missing.push(record);
-            continue;
         }
-        progress.events += 1;
     }
     Ok(missing)
+}
+
+/// Fails if an earlier attempt may have restored an event that its partition lacks now.
+pub(super) fn check_never_restored(
+    progress: &RestoreProgress,
+    partition: &Partition,
+    record: &BackedUpEvent,
+    now_ms: i64,
+) -> Result<(), Refused> {
+    let Some(&has_removed_ready) = progress.removals.get(&partition.id) else { return Ok(()) };
+    let has_expired = record.expires_ms.is_some_and(|at_ms| at_ms <= now_ms);
+    // An occurrence is restored only once it is due.
+    if has_expired || (!record.planned_by.is_empty() && !has_removed_ready) {
+        return Ok(());
+    }
+    Err(inexact(&record.topic, REMOVED))
+}
+
+/// Returns true if a transaction with these events has committed since an earlier attempt. Fails if the topics
+/// cannot tell.
+pub(super) fn has_committed(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    events: &[&(String, EventData)],
+) -> Step<bool> {
+    let names: SortedSet<&String> =
+        events.iter().map(|(topic, _)| topic).filter(|topic| progress.resumed.contains_key(*topic)).collect();
+    let mut doubtful = None;
+    for name in names {
+        let known = own_topic(cx, progress, name)?;
+        scan_once(cx, progress, &known)?;
+        let partitions = cx.placement().partitions(&known);
+        if partitions.iter().any(|partition| progress.removals.get(&partition.id) == Some(&true)) {
+            doubtful = Some(name);
+        }
+    }
+    if events.iter().filter_map(|(_, event)| key_of(event)).any(|key| progress.present.contains_key(&key)) {
+        return Ok(true);
+    }
+    match doubtful {
+        Some(topic) => Err(inexact(topic, REMOVED).into()),
+        None => Ok(false),
+    }
+}
+
+/// Fails if a resumed topic has an event twice. An earlier attempt's last batch may have arrived after the first scan.
+pub(super) fn check_no_doubles(cx: &mut Context<'_>, progress: &RestoreProgress) -> Step<()> {
+    let names: Vec<&String> =
+        progress.resumed.iter().filter(|(_, resumed)| resumed.is_scanned).map(|(name, _)| name).collect();
+    cx.each(&names, |cx, name| {
+        let known = own_topic(cx, progress, name)?;
+        scan(cx, &mut RestoreProgress::default(), &known)
+    })?;
+    Ok(())
+}
+
+fn inexact(topic: &str, cause: &str) -> Refused {
+    Refused::invalid(format!(
+        "cannot resume the restore of topic {topic}, because {cause}; delete the topic, and run the restore again"
+    ))
+}
+
+fn scan_once(cx: &mut Context<'_>, progress: &mut RestoreProgress, known: &Arc<KnownTopic>) -> Step<()> {
+    let Some(resumed) = progress.resumed.get_mut(&known.name) else { return Ok(()) };
+    if !std::mem::replace(&mut resumed.is_scanned, true) {
+        scan(cx, progress, known)?;
+    }
+    Ok(())
+}
+
+fn scan(cx: &mut Context<'_>, progress: &mut RestoreProgress, known: &Arc<KnownTopic>) -> Step<()> {
+    let partitions = cx.placement().partitions(known);
+    (*progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, index)| {
+        // In this order, the scan misses no event that falls due or is removed meanwhile.
+        scan_scheduled(cx, progress, &partitions[*index])?;
+        scan_ready(cx, progress, &partitions[*index])?;
+        note_removals(cx, progress, &partitions[*index])?;
+        *index += 1;
+        Ok(Next::again_if(*index < partitions.len()))
+    })?;
+    Ok(())
+}
+
+/// Notes a partition that has fewer events than it has assigned offsets. Restored ids take offsets too, but they
+/// follow all events.
+fn note_removals(cx: &mut Context<'_>, progress: &mut RestoreProgress, partition: &Partition) -> Step<()> {
+    let view = topics::view(cx, partition, EventsQuery::Partition { topic: partition.state_name() })?;
+    if let EventsView::Partition(counts) = &*view
+        && counts.next_offset > counts.scheduled + counts.kept
+    {
+        progress.removals.insert(partition.id, counts.next_seq > counts.kept);
+    }
+    Ok(())
 }
 
 fn scan_scheduled(cx: &mut Context<'_>, progress: &mut RestoreProgress, partition: &Partition) -> Step<()> {
@@ -131,31 +213,25 @@ fn scan_scheduled(cx: &mut Context<'_>, progress: &mut RestoreProgress, partitio
 }
 
 fn scan_ready(cx: &mut Context<'_>, progress: &mut RestoreProgress, partition: &Partition) -> Step<()> {
-    (*progress, _, _) = cx.repeat((progress.clone(), 0, true), |cx, (progress, from, is_in_place)| {
+    (*progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, from)| {
         let query = EventsQuery::Endings { topic: partition.state_name(), from: *from };
         let view = topics::view(cx, partition, query)?;
         let EventsView::Endings { rows, is_end } = &*view else { return Ok(Next::Done) };
         let events: Vec<_> = rows.iter().map(|(row, _)| (row.offset, row.stored)).collect();
-        for ((row, _), is_restored) in rows.iter().zip(note_present(cx, progress, partition, &events)?) {
-            *from = row.seq + 1;
-            // A client's event moves the later restored ones to other offsets.
-            *is_in_place &= is_restored;
-            if *is_in_place {
-                progress.complete_below.insert(partition.id, *from);
-            }
-        }
+        note_present(cx, progress, partition, &events)?;
+        *from = rows.last().map_or(*from, |(last, _)| last.seq + 1);
         Ok(Next::again_if(!is_end))
     })?;
     Ok(())
 }
 
-/// Notes the restored ones among the events at these offsets. Returns true for each of them.
+/// Notes the restored ones among the events at these offsets. Fails if the partition has one twice.
 fn note_present(
     cx: &mut Context<'_>,
     progress: &mut RestoreProgress,
     partition: &Partition,
     events: &[(u64, Stored)],
-) -> Step<Vec<bool>> {
+) -> Step<()> {
     let (_, keys) = cx.collect(0, |cx, index: &mut usize, keys| {
         let Some((_, stored)) = events.get(*index) else { return Ok(Next::Done) };
         *index += 1;
@@ -166,10 +242,15 @@ fn note_present(
     })?;
     for ((offset, _), key) in events.iter().zip(keys.iter()) {
         if let Some(key) = key {
+            if progress.present.get(key).is_some_and(|(id, other)| *id == partition.id && other != offset) {
+                return Err(
+                    inexact(&partition.topic.name, "two attempts at once have doubled an event").into()
+                );
+            }
             progress.present.insert(*key, (partition.id, *offset));
         }
     }
-    Ok(keys.iter().map(Option::is_some).collect())
+    Ok(())
 }
 
 /// Returns the delivery key of an event that comes from a backup.
@@ -177,3 +258,5 @@ fn key_of(event: &EventData) -> Option<(i32, u64, Timestamp)> {
     let EventOrigin { partition_id, offset, accepted_at } = event.fields.as_ref()?.origin?;
     Some((partition_id, offset, accepted_at))
 }
+
+const REMOVED: &str = "events have left it since the earlier attempt, and could be restored twice";

@@ -13,6 +13,7 @@ use chronon_core::types::GroupId;
 use super::cut::{Cut, States, Topics};
 use super::emit::{RECORD_BYTES, emit, item, write};
 use super::restored_schema::await_catalog;
+use super::resume;
 use crate::access::Viewer;
 use crate::api::internal::{
     BackupRecord, CallId, KnownTopic, Refused, RestoreProgress, Transact, TransactionRecord, event_bytes,
@@ -69,7 +70,9 @@ pub(super) fn restore(
         TransactionRecord::Event { topic, event, .. } => {
             progress.staged_bytes += u64_of(event_bytes(event) + RECORD_BYTES);
             if progress.staged_bytes <= STAGED_MIB_MAX << 20 {
-                progress.staged.insert(u64_of(progress.staged.len()), (topic.clone(), event.clone()));
+                // The old cluster has accepted it, but a restored older event may hold its id again.
+                let event = EventData { allow_duplicate: true, ..event.clone() };
+                progress.staged.insert(u64_of(progress.staged.len()), (topic.clone(), event));
             }
             return Ok(());
         }
@@ -178,6 +181,33 @@ fn prepare(
     if !await_catalog(cx, progress)? {
         return Ok(Some("it needs schema 3".to_owned()));
     }
+    let all: Vec<&(String, EventData)> = events.values().collect();
+    if transactions::exists(cx, id)? || resume::has_committed(cx, progress, &all)? {
+        if progress.resumed.is_empty() {
+            return Ok(Some("this cluster already has a transaction with its id".to_owned()));
+        }
+        let advice = if all.iter().all(|(topic, _)| progress.resumed.contains_key(topic)) {
+            "do not repeat its work"
+        } else {
+            "it lacks only its events in the topics that were deleted since"
+        };
+        progress.notices.add(&format!(
+            "transaction {id} is already in this cluster, and stays as it is: unless a client has reused its id, an \
+             earlier attempt has restored it, so {advice}"
+        ));
+        return Ok(None);
+    }
+    let nobody = NOBODY.to_owned();
+    let owner = match owner {
+        Some(name) if progress.namesakes.contains_key(name) => {
+            progress.notices.add(&format!(
+                "only an administrator can end transaction {id} now, because its owner {name} has other rights in \
+                 this cluster"
+            ));
+            Some(&nobody)
+        }
+        other => other,
+    };
     let now_ms = cx.wall_ms()?;
     let bytes_max = cx.config().limits.bulk_bytes();
     let live =
@@ -211,3 +241,5 @@ fn divide<'a>(events: impl Iterator<Item = &'a (String, EventData)>, bytes_max: 
 
 /// The size of the events that a restore holds in memory for one transaction.
 const STAGED_MIB_MAX: u64 = 64;
+/// An owner that no identity can be, because of the tab. Any caller could end a transaction without an owner.
+const NOBODY: &str = "administrators\tonly";

@@ -158,7 +158,7 @@ fn having(views: &Views, has_group: bool) -> Vec<Partition> {
 
 /// Returns a topic's partitions after creating the group in those that lack it, so that a call
 /// applies to all of them.
-fn everywhere(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Vec<Partition>> {
+pub(crate) fn everywhere(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Vec<Partition>> {
     let views = views(cx, topic, group)?;
     let first =
         views.iter().find_map(|(_, view)| view.as_ref()).ok_or_else(|| unknown(&topic.name, group))?;

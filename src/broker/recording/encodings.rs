@@ -132,7 +132,8 @@ impl Encode for RestoreProgress {
             mark,
             resumed,
             present,
-            complete_below,
+            removals,
+            namesakes,
             staged,
             staged_bytes,
             enables_access,
@@ -157,7 +158,8 @@ impl Encode for RestoreProgress {
             mark,
             Vec::from_iter(resumed.iter()),
             Vec::from_iter(present.iter()),
-            Vec::from_iter(complete_below.iter()),
+            Vec::from_iter(removals.iter()),
+            Vec::from_iter(namesakes.iter()),
         )
             .encode(encoder)?;
         (Vec::from_iter(staged.iter()), staged_bytes, enables_access, notices).encode(encoder)
@@ -178,7 +180,7 @@ impl<C> Decode<C> for RestoreProgress {
             has_old_schema,
             starts_schedules_at_once,
         ) = Decode::decode(decoder)?;
-        let (mark, resumed, present, complete_below) = Decode::decode(decoder)?;
+        let (mark, resumed, present, removals, namesakes) = Decode::decode(decoder)?;
         let (staged, staged_bytes, enables_access, notices) = Decode::decode(decoder)?;
         let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
         Ok(Self {
@@ -195,7 +197,8 @@ impl<C> Decode<C> for RestoreProgress {
             mark,
             resumed: map_of(resumed),
             present: map_of(present),
-            complete_below: map_of(complete_below),
+            removals: map_of(removals),
+            namesakes: map_of(namesakes),
             staged: map_of(staged),
             staged_bytes,
             enables_access,

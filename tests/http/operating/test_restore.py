@@ -147,3 +147,38 @@ class Restore(test_issuers.CommandTest):
                 self.assertEqual(api.get(path)["counters"][counter], source.get(path)["counters"][counter])
         self.assertEqual(len(api.get("/v1/topics/t/layout")["partitions"]), 2)
         self.assertIn("already exists", api.post("/v1/restore", file, 400)["detail"])
+
+    def interrupt(self, file: bytes) -> None:
+        """Restores all records of a file without ending the restore."""
+        with grpc_calls.call(
+            self.target, "none", "ext.v1.ClusterService/Restore", *messages_of(file)
+        ) as answer:
+            self.assertIsNone(answer)
+
+    def test_a_resume_keeps_groups_and_transactions_and_refuses_to_repeat_a_removed_event(self) -> None:
+        source = self.source.api
+        source.post("/v1/topics/t/events", {"id": "gone", "in": "1h"}, 201)
+        source.post("/v1/topics/u/events", {"id": "kept"}, 201)
+        source.put("/v1/topics/u/groups/g", {}, 204)
+        self.assertTrue(step(self.source, "Begin", "x"))
+        event = grpc_calls.encode({1: b"staged", 2: 1, 3: b"x", 4: b"u"})
+        self.assertTrue(succeeds(self.source, "EventService/Publish", {1: event}, "x"))
+        self.assertTrue(step(self.source, "Prepare", "x"))
+        file = download(source)
+        self.interrupt(file)
+
+        api = self.target.api
+        api.patch("/v1/topics/u/groups/g", {"lease": "77s"}, 204)
+        api.delete("/v1/topics/t/events/gone")
+        self.assertIn("delete the topic", api.post("/v1/restore", file, 400)["detail"])
+        api.delete("/v1/topics/t?confirm=t")
+        warning = api.post("/v1/restore", file)["warning"]
+        self.assertIn("group g of topic u keeps its options", warning)
+        self.assertIn("do not repeat its work", warning)
+        self.assertTrue(step(self.target, "Commit", "x"))
+        self.assertEqual(api.get("/v1/topics/u")["counters"]["due_total"], 2)
+
+    def test_a_protected_cluster_warns_of_the_old_credentials(self) -> None:
+        file = download(protect(self.source))
+        warning = protect(self.target).post("/v1/restore", file)["warning"]
+        self.assertIn("accepts the old cluster's tokens", warning)

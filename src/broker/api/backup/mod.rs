@@ -177,8 +177,10 @@ pub struct RestoreProgress {
     pub(crate) resumed: PersistentMap<String, ResumedTopic>,
     /// The new partition and offset of each event that an earlier attempt has restored, by delivery key.
     pub(crate) present: PersistentMap<(i32, u64, Timestamp), (i32, u64)>,
-    /// For each partition, the Kafka offset below which an earlier attempt has restored everything.
-    pub(crate) complete_below: PersistentMap<i32, u64>,
+    /// The resumed partitions that may have removed events, each with true if ready ones may be among those.
+    pub(crate) removals: PersistentMap<i32, bool>,
+    /// The identities of the backup that have other rights in this cluster.
+    pub(crate) namesakes: PersistentMap<String, ()>,
     /// The events of the next prepared transaction with their topics, in order, and their size.
     pub(crate) staged: PersistentMap<u64, (String, EventData)>,
     pub(crate) staged_bytes: u64,

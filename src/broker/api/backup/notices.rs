@@ -23,9 +23,12 @@ impl Notices {
         }
     }
 
-    /// Adds the one notice that others must not crowd out.
+    /// Adds a notice that others must not crowd out.
     pub(crate) fn add_first(&mut self, text: &str) {
-        self.texts.insert(0, printable(text));
+        let text = printable(text);
+        if !self.texts.contains(&text) {
+            self.texts.insert(0, text);
+        }
     }
 
     pub(super) fn texts(&self) -> Vec<String> {
