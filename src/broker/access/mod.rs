@@ -33,6 +33,7 @@ use audit::Audit;
 pub(crate) use check::Viewer;
 use check::{authenticate, check, names_unknown_partition, stale, wall_time};
 use chronon_core::collections::sorted::{Order as _, SortedMap};
+use chronon_core::node::Role;
 pub(crate) use growth::{check_growth, reserve_growth};
 pub(crate) use monitor::check_monitor;
 pub(crate) use quotas::{Allowance, allowance, burst_max, charge_burst, charge_plan};
@@ -208,7 +209,12 @@ impl Guard {
     pub(crate) fn on_status(&mut self, shared: &mut Shared) {
         let (now, timeout) = (shared.now(), shared.config.timeouts.request);
         if let Some(catalog) = shared.status.group(shared.placement.catalog) {
-            shared.access.note_replica(now, catalog.schema, catalog.applied);
+            let has_left = catalog.is(Role::Outside) && shared.access.current_at.is_some();
+            if has_left && !shared.is_placed() && !shared.is_outside() {
+                shared.access.note_departure();
+            } else {
+                shared.access.note_replica(now, catalog.schema, catalog.applied);
+            }
         }
         // Under placement a node may have no replica. The map then says whether the copy ages.
         if shared.is_placed() && shared.access.is_active {

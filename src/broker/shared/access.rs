@@ -38,6 +38,8 @@ pub(crate) enum AccessUse {
     Unchecked,
     /// The catalog has schema 2, so a broker of version 0.2.0 may enable it without an earlier command.
     Unannounced,
+    /// The node has left the catalog, so its replica gets no further command.
+    Departed,
     /// This is final.
     Used,
 }
@@ -71,6 +73,13 @@ impl AccessCopy {
         }
     }
 
+    /// Records that the node serves other groups, but has left the catalog, as in an unfinished replacement.
+    pub(crate) fn note_departure(&mut self) {
+        if self.usage != AccessUse::Used {
+            self.usage = AccessUse::Departed;
+        }
+    }
+
     /// Records a read of the local replica that began at `started`, and found `revision` at `op`.
     pub(crate) fn note_local_read(&mut self, started: Duration, op: u64, revision: u64) {
         if revision > 0 {
@@ -84,7 +93,7 @@ impl AccessCopy {
 
     /// Returns true if only linearizable reads keep the copy current.
     pub(crate) fn needs_quorum(&self) -> bool {
-        matches!(self.usage, AccessUse::Unannounced | AccessUse::Used)
+        matches!(self.usage, AccessUse::Unannounced | AccessUse::Departed | AccessUse::Used)
     }
 
     /// Returns true if the local replica has shown no sign of access control.
