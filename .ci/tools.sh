@@ -13,7 +13,7 @@ step_system_tools() {
   if is_selected console || is_selected report; then browser || missing+=(chromium); fi
   if is_selected real-faults; then has mkfs.xfs strace || missing+=(xfsprogs strace); fi
   if is_selected managed; then PATH=$PATH:/usr/sbin has ip || missing+=(iproute2); fi
-  if is_selected stored-kafka; then has faketime || missing+=(faketime); fi
+  if is_selected stored-kafka || is_selected http; then has faketime || missing+=(faketime); fi
   if is_selected instructions; then has valgrind || missing+=(valgrind); fi
   # Debian starts these two as services, so only --full installs them.
   if is_selected ingest && [ -n "${CHRONON_FULL:-}" ]; then

@@ -46,6 +46,7 @@ tests:
       - {series: 'chronon_disk_full{job="chronon",instance="a"}', values: 0x4 1x5}
       - {series: 'chronon_disk_faults_found_total{job="chronon",instance="a"}', values: 3x4 4x5}
       - {series: 'chronon_clock_outvoted{job="chronon",instance="a"}', values: 0x10}
+      - {series: 'chronon_clock_jump_seconds{job="chronon",instance="a"}', values: 0x4 3600x5}
       - {series: 'chronon_clocks_disagree{job="chronon",instance="a"}', values: 0x4 1x5}
       - {series: 'chronon_tls_expiry_timestamp_seconds{key="node_certificate",job="chronon",instance="a"}', values: 1209870x10}
       - {series: 'chronon_groups_diverged{job="chronon",instance="a"}', values: 0x4 1x5}
@@ -63,6 +64,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chronon, instance: a}
             exp_annotations: {summary: "a has found corrupt data on its disk."}
+      - {alertname: ChrononClockJumped, eval_time: 5m, exp_alerts: []}
+      - alertname: ChrononClockJumped
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: chronon, instance: a}
+            exp_annotations: {summary: "A jump of the clock of a waits for an operator."}
       - {alertname: ChrononClockWrong, eval_time: 6m, exp_alerts: []}
       - alertname: ChrononClockWrong
         eval_time: 7m

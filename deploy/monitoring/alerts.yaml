@@ -41,6 +41,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} does not agree with a majority."
+      - alert: ChrononClockJumped
+        expr: chronon_clock_jump_seconds > 0 or chronon_time_ahead_seconds > 300
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A jump of the clock of {{ $labels.instance }} waits for an operator."
       - alert: ChrononCertificateExpiring
         expr: chronon_tls_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

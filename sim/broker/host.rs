@@ -193,7 +193,9 @@ impl Host {
                 });
                 self.buffer(*call, *bytes, deliveries.len() > 1, findings);
             }
-            Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. } => {
+            Effect::Item { call, bytes, .. }
+            | Effect::Respond { call, bytes, .. }
+            | Effect::RespondInPart { call, bytes, .. } => {
                 self.buffer(*call, *bytes, false, findings);
             }
             // These endpoints have limits and rests of their own.

@@ -62,6 +62,7 @@ impl Reports {
                 } => {
                     self.delivered(claimed.deliveries.len(), findings);
                 }
+                Effect::RespondInPart { call, .. } => self.answered(*call, None, effects, findings),
                 Effect::Respond { call, result, .. } => {
                     self.answered(*call, result.as_ref().err(), effects, findings)
                 }

@@ -193,6 +193,7 @@ impl RunConfig {
         kinds.iter().for_each(|kind| config.forget_unused(kind));
         config.plan = config.plan_of_branch(0);
         config.plan.extend(loss);
+        config.plan.extend(draw_wrong_boot(&mut randomness.draw(Purpose::Config, 0, &[WRONG_BOOT]), &config));
         sort_plan(&mut config.plan);
         config.protocol = draw_protocol(&config.plan);
         config
@@ -212,6 +213,19 @@ fn draw_corruption_and_crash(draw: &mut Draw, node: NodeId, at: WorldTime) -> [F
     let rot = FaultKind::Rot { node, how: Damage::Block, nth: draw.between(1, 4) };
     let crash = FaultKind::Crash { node, down_ns: draw.tailed(400 * MILLISECOND) };
     [rot, crash].map(|what| Fault { at, what })
+}
+
+/// In some runs, all machines boot with clocks that are far ahead. That looks like a long outage, so the logs follow.
+fn draw_wrong_boot(draw: &mut Draw, config: &RunConfig) -> Vec<Fault> {
+    if draw.below(16) > 0 {
+        return Vec::new();
+    }
+    let at = WorldTime::from_nanos(draw.below(config.faults_ns));
+    let by_ns = draw.between(60 * SECOND, 900 * SECOND) as i64;
+    let faults = |&node: &NodeId| {
+        [FaultKind::ClockJump { node, by_ns }, FaultKind::Crash { node, down_ns: 100 * MILLISECOND }]
+    };
+    config.nodes.iter().flat_map(faults).map(|what| Fault { at, what }).collect()
 }
 
 /// Starts on the older protocol version if the plan installs another build.
@@ -461,6 +475,8 @@ const SCRUB: u64 = 12;
 const LENGTH: u64 = 18;
 /// Draw key for the group of the rare kind.
 const RARE_KIND: u64 = 16;
+/// Draw key for a boot of all machines with wrong clocks.
+const WRONG_BOOT: u64 = 40;
 /// Draw key for the habits. Keys below 100 belong to [`RunConfig::base_of_seed`].
 const HABITS: u64 = 100;
 /// Draw key for the configuration of topics.

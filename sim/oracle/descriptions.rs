@@ -231,7 +231,18 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("StateSafety", "replicas that applied the same op are in the same state"),
     ("TerminalStays", "a delivery stays in its final state, unless an operator redrives or discards it"),
     ("TimeBounded", "a log entry's timestamp agrees with the clocks of a majority of its group's voters"),
-    ("TimeMonotone", "each log entry has a later timestamp than the previous one, even across views"),
+    (
+        "TimeMonotone",
+        "each log entry has a later timestamp than the previous one, even across views, unless an operator sets the time back",
+    ),
+    (
+        "JumpWaits",
+        "a large jump of the clocks moves no log's time until an operator accepts it, and an outage needs none",
+    ),
+    (
+        "RebuildKeeps",
+        "a group that is rebuilt keeps every commit that a survivor holds, and its survivors agree and go on",
+    ),
     (
         "LateAckHolds",
         "under schema 2, an acknowledgement that comes after its timeout is accepted exactly if no later \

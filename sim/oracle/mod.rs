@@ -13,6 +13,7 @@ mod consensus;
 pub(crate) mod coordinator;
 pub(crate) mod decode;
 mod descriptions;
+pub(crate) mod drills;
 pub(crate) mod event_fates;
 mod kernel;
 mod linearizability;
@@ -23,6 +24,7 @@ mod storage;
 pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
+mod time_step;
 mod world_invariants;
 
 use std::borrow::Cow;

@@ -14,7 +14,7 @@ use chronon_core::kernel::{
     SideEffectId,
 };
 use chronon_core::types::slices::{ExcerptRequest, Slicer};
-use chronon_core::types::{Blob, GroupInit, Op, Timestamp};
+use chronon_core::types::{Blob, GroupInit, Op, TimeReset, Timestamp};
 
 use crate::config::{Setup, WorldConfig};
 use crate::random::Draw;
@@ -46,6 +46,7 @@ pub enum StandardState {
 
 impl ChrApplication for Standard {
     const SCHEMA: Schema = fragile::SCHEMA;
+    const TIME_RESET: Option<Schema> = Builtin::TIME_RESET;
     type State = StandardState;
     type QueryRequest = BuiltinQuery;
     type QueryResponse = BuiltinView;
@@ -122,6 +123,13 @@ impl ChrApplication for Standard {
                 *state = codec::decode(chunk).map_err(|_| BuiltinError::UnknownKind)?;
                 Ok(())
             }
+        }
+    }
+
+    fn reset_time(&self, state: &mut StandardState, reset: TimeReset) {
+        match state {
+            StandardState::Builtin(state) => Builtin.reset_time(state, reset),
+            StandardState::Fragile(state) => state.alarm = state.alarm.map(|at| at.min(reset.to)),
         }
     }
 

@@ -55,11 +55,17 @@ impl Scripted {
         entry
     }
 
-    /// Fires the timers that are due `at_ns` after the start.
+    /// Fires the timers that are due `at_ns` after the start, or sets the time back if that has passed.
     pub(crate) fn wake(&mut self, at_ns: u64) -> Entry {
-        let entry = self.next(at_ns, EntryKind::Wakeup, Bytes::new());
+        let payload =
+            if self.is_past(at_ns) { codec::encode(&self.head.timestamp()).into() } else { Bytes::new() };
+        let entry = self.next(at_ns, EntryKind::Wakeup, payload);
         self.apply(&entry);
         entry
+    }
+
+    pub(crate) fn is_past(&self, at_ns: u64) -> bool {
+        START_NS + at_ns < self.head.timestamp().as_nanos()
     }
 
     fn next(&self, at_ns: u64, kind: EntryKind, payload: Bytes) -> Entry {

@@ -27,7 +27,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::node::GroupStatus;
 use chronon_core::types::{
-    Entry, EntryKind, GroupId, GroupInit, Hash, Membership, NoMarks, NodeId, Op, Timestamp,
+    Entry, EntryKind, GroupId, GroupInit, Hash, Membership, NoMarks, NodeId, Op, TimeReset, Timestamp,
 };
 
 use crate::oracle::{Counts, Violation};
@@ -607,6 +607,14 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
         state.restored = None;
         self.application.restore(&mut state.one, from, chunk)?;
         self.application.restore(&mut state.other, from, chunk)
+    }
+
+    fn reset_time(&self, state: &mut Self::State, reset: TimeReset) {
+        self.application.reset_time(&mut state.one, reset);
+        self.application.reset_time(&mut state.other, reset);
+        if let Some(restored) = &mut state.restored {
+            self.application.reset_time(&mut restored.state, reset);
+        }
     }
 
     fn migrate(&self, state: &mut Self::State, from: Schema, to: Schema) {

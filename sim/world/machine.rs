@@ -4,6 +4,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId, Zeroing};
 use chronon_core::kernel::ChrApplication;
+use chronon_core::node::internal::RepairRequest;
 use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
 use chronon_core::types::{GroupId, Nanos, NodeId, Op};
 
@@ -300,6 +301,7 @@ pub(super) fn concerned(input: &Input) -> Option<GroupId> {
     match input {
         Input::Message { message: Message::Group { group, .. }, .. } => Some(*group),
         Input::Client { request, .. } => Some(request.group),
+        Input::Query { query, .. } if RepairRequest::from_query(query).is_some() => None,
         Input::Query { query, .. } => Some(query.group),
         Input::Order { order, .. } => Some(order.group),
         Input::Work { work, .. } => Some(work.group),
@@ -339,6 +341,8 @@ impl<A: ChrApplication> Process<A> {
         found_no_space: bool,
         changed: &mut Vec<GroupStatus>,
     ) {
+        self.status.clock_leaps =
+            self.node.held_jump().is_some() || self.status.clock_leaps && self.node.status().clock_leaps;
         if let Some(group) = concerned
             && self.status.phase == Phase::Running
         {

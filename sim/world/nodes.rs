@@ -194,6 +194,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             Effect::Reply { route: OPERATOR, reply } => self.check_admin_reply(index, &reply),
             Effect::Reply { route, reply } => self.reply(index, route, reply),
+            // The operator watches the status instead.
+            Effect::Answer { route: OPERATOR, .. } => {}
             Effect::Answer { route, answer, .. } => self.told(self.machines[index].node, route, answer),
             Effect::Execute { group, attempt } => self.execute(index, group, attempt),
             Effect::Worked { number, answer, .. } => self.worked(index, number, answer),

@@ -1,10 +1,11 @@
-//! Simulates an operator who handles dead-lettered side effects.
+//! Simulates an operator who handles dead-lettered side effects and wrong clocks.
 //!
-//! The operator lists them on a random replica, then redrives some and discards others. The list
+//! The operator lists dead letters on a random replica, then redrives some and discards others. The list
 //! may be stale, so a request may arrive after its dead letter is gone.
 
 use chronon_core::codec;
 use chronon_core::kernel::{ChrApplication, DeadPage, DeadView};
+use chronon_core::node::internal::RepairRequest;
 use chronon_core::node::{AdminOp, AdminRequest, Freshness, Input, Role};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
@@ -80,6 +81,30 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
+    /// Accepts the healed clocks, if a node waits for that or a log is too far ahead to wait for.
+    pub(super) fn accept_clocks(&mut self) {
+        let mut processes = self
+            .machines
+            .iter()
+            .filter(|machine| !self.is_lost(machine.node))
+            .filter_map(|machine| machine.process.as_ref());
+        let is_needed = processes.any(|process| {
+            process.node.held_jump().is_some()
+                || process.status.groups.iter().any(|group| group.ahead.as_nanos() > LEAD_NS_MAX)
+        });
+        if A::TIME_RESET.is_none() || !is_needed {
+            return;
+        }
+        for index in 0..self.machines.len() {
+            if self.machines[index].process.is_some() && !self.is_lost(self.machines[index].node) {
+                self.step_node(
+                    index,
+                    Input::Query { route: OPERATOR, query: RepairRequest::AcceptClock.to_query(0) },
+                );
+            }
+        }
+    }
+
     /// Returns true if the machine's node considers itself the group's primary.
     pub(super) fn leads(&self, index: usize, group: GroupId) -> bool {
         let Machine { process, node, .. } = &self.machines[index];
@@ -100,3 +125,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 }
+
+/// The operator waits for a log that is ahead of the clocks by less.
+const LEAD_NS_MAX: u64 = 50_000 * MILLISECOND;

@@ -71,6 +71,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     pub(super) fn check(&mut self) {
+        if (self.now.as_nanos() - self.config.faults_ns).is_multiple_of(SECOND / 2) {
+            self.accept_clocks();
+        }
         let idle = self.sessions.iter().all(|session| session.is_stopped());
         let brokers_are_done = self.finish_brokers();
         match self.stage {

@@ -58,6 +58,9 @@ pub enum Effect {
     Item { call: CallId, item: Item, bytes: usize },
     /// End a call. `bytes` are as in [`Effect::Item`].
     Respond { call: CallId, result: Result<Response, Refused>, bytes: usize },
+    /// End a call with a reply that does not cover these partitions, because they are down. A driver that cannot
+    /// tell its client so must answer [`Refused::partitions_down`].
+    RespondInPart { call: CallId, response: Response, bytes: usize, left_out: Vec<i32> },
     /// Close the connection of a call whose client reads nothing while others wait for memory.
     Disconnect { call: CallId },
     /// Send a request to a node, which may be the local one. It may be lost. The broker ignores an

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Once;
 use std::time::Duration;
 
 use chronon_client::events::Token;
@@ -87,7 +86,7 @@ impl NodesArgs {
     pub(crate) fn of(nodes: Vec<SocketAddr>, connector: Connector) -> Self {
         let timeout =
             Timeout { timeout_flag: None, wait_flag: None, wait_variable: None, fallback: TIMEOUT_DEFAULT };
-        NodesFlags { nodes, timeout, tls: Tls { connector, authorities: None, drops_token: false } }.into()
+        NodesFlags { nodes, timeout, tls: Tls { connector, authorities: None } }.into()
     }
 
     fn load(matches: &ArgMatches, timeout: Timeout) -> anyhow::Result<Self> {
@@ -140,10 +139,6 @@ impl NodesArgs {
     }
 
     pub(crate) fn connector(&self) -> &Connector {
-        static WARNING: Once = Once::new();
-        if self.tls.drops_token {
-            WARNING.call_once(|| tracing::warn!("--token is not sent to the requests port without --tls-ca"));
-        }
         &self.tls.connector
     }
 
@@ -162,8 +157,6 @@ impl NodesArgs {
 pub(crate) struct Tls {
     connector: Connector,
     pub authorities: Option<PathBuf>,
-    /// True if `--token` or `--token-file` was given without TLS.
-    drops_token: bool,
 }
 
 impl Tls {
@@ -186,25 +179,25 @@ impl Tls {
         let token_file = token_file.or(saved.token_file.as_ref().filter(|_| token.is_none()));
         let token = token.or_else(|| saved.token.clone());
         let connector = match (ca, certificate, key) {
-            (None, None, None) => {
-                return Ok(Self {
-                    connector: Connector::default(),
-                    authorities: None,
-                    drops_token: is_flag_given(matches, "token") || is_flag_given(matches, "token_file"),
-                });
-            }
+            (None, None, None) => Connector::default(),
             (Some(ca), None, None) => Connector::tls(ca, None)?,
             (Some(ca), Some(certificate), Some(key)) => Connector::tls(ca, Some((certificate, key)))?,
             _ => anyhow::bail!("--tls-certificate and --tls-key must be given together, and need --tls-ca"),
         };
         let token = token_file.map(|file| Token::read(file)).transpose()?.or(token);
-        let connector = connector.with_token(token.as_ref().map_or("", |token| token.expose()));
+        let token = token.as_ref().map_or("", |token| token.expose());
+        // A token that is set beside an authority is meant for TLS, unless this command names it.
+        let connector =
+            if ca.is_none() || is_flag_given(matches, "token") || is_flag_given(matches, "token_file") {
+                connector.with_plain_token(token)
+            } else {
+                connector.with_token(token)
+            };
         let is_demanded =
             saved.tls_ca.is_some() || Self::OPTIONS.iter().any(|(id, _)| is_flag_given(matches, id));
         Ok(Self {
             connector: if is_demanded { connector } else { connector.or_plain() },
             authorities: ca.cloned(),
-            drops_token: false,
         })
     }
 }

@@ -8,6 +8,7 @@ use chronon_core::codec;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::engine::LookupResult;
 use chronon_core::kernel::{DeadQuery, DeadView};
+use chronon_core::node::internal::{NodeFacts, RepairRequest};
 use chronon_core::node::{About, AdminRequest, Answer, Freshness, Query, QueryAnswer, Reply, Role};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
@@ -215,6 +216,24 @@ impl Connector {
             }
         }
         if is_certain { Err(ClientError::UnknownGroup { group: group.get() }) } else { Ok(None) }
+    }
+
+    /// Unstable: sends a repair request to one node, once.
+    ///
+    /// # Errors
+    /// The node does not answer, or refuses the request.
+    #[doc(hidden)]
+    pub fn repair(
+        &self,
+        address: SocketAddr,
+        timeout: Duration,
+        request: &RepairRequest,
+    ) -> Result<NodeFacts, ClientError> {
+        let answer =
+            self.ask_for_state(address, timeout, &request.to_query(0)).map_err(|error| error.at(address))?;
+        let answer = answer.ok_or_else(|| LinkError::Silent(timeout).at(address))?.to_repair();
+        let answer = answer.unwrap_or_else(|| Err("it runs an earlier release; upgrade it".to_owned()));
+        answer.map_err(|what| ClientError::Declined { what })
     }
 
     fn query_about<A: Decode<()>>(

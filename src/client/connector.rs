@@ -31,6 +31,7 @@ pub struct Connector {
     /// Set if a node without TLS is accepted. It logs the warning about that.
     fallback: Option<Arc<Once>>,
     token: Option<Arc<str>>,
+    sends_token_in_plain: bool,
 }
 
 struct Credentials {
@@ -53,7 +54,7 @@ impl Connector {
         let own = own.map(|(certificate, key)| (certificate.to_owned(), key.to_owned()));
         let current = Mutex::new((load(authorities, own.as_ref())?, Instant::now()));
         let credentials = Credentials { authorities: Some(authorities.to_owned()), own, current };
-        Ok(Self { tls: Some(Arc::new(credentials)), fallback: None, token: None })
+        Ok(Self { tls: Some(Arc::new(credentials)), ..Self::default() })
     }
 
     /// Unstable: like [`Self::tls`] without a certificate, for authorities in memory.
@@ -75,6 +76,16 @@ impl Connector {
     #[must_use]
     pub fn with_token(self, token: &str) -> Self {
         Self { token: Some(token.into()), ..self }
+    }
+
+    /// Like [`Self::with_token`], but it also sends the token without TLS, where anyone on the network can read it.
+    #[must_use]
+    pub fn with_plain_token(self, token: &str) -> Self {
+        Self { sends_token_in_plain: !token.is_empty(), ..self.with_token(token) }
+    }
+
+    pub(crate) fn plain_token(&self) -> Option<&str> {
+        self.sends_token_in_plain.then(|| self.token())
     }
 
     pub(crate) fn token(&self) -> &str {

@@ -77,7 +77,7 @@ impl Link {
         timeout: Duration,
     ) -> Result<Self, LinkError> {
         let mut link = Self::plain(address, timeout)?;
-        let Some(config) = connector.config() else { return Ok(link) };
+        let Some(config) = connector.config() else { return Ok(link.presenting(connector)) };
         link.tls = Some(Box::new(ClientConnection::new(config, address.ip().into())?.into()));
         let has_shaken_hands = |link: &Self| link.tls.as_ref().is_none_or(|tls| !tls.is_handshaking());
         match (link.exchange_until(timeout, has_shaken_hands), connector.fallback()) {
@@ -85,7 +85,7 @@ impl Link {
                 warning.call_once(|| {
                     tracing::warn!("{address} does not use TLS, so it is reached in plain TCP")
                 });
-                Self::plain(address, timeout)
+                Ok(Self::plain(address, timeout)?.presenting(connector))
             }
             (Err(error), _) => Err(error),
             (Ok(()), _) => {
@@ -100,6 +100,14 @@ impl Link {
                 }
             }
         }
+    }
+
+    /// Puts the token before the first request of a connection without TLS.
+    fn presenting(mut self, connector: &Connector) -> Self {
+        if let Some(token) = connector.plain_token() {
+            write_frame(CLIENTS, CREDENTIAL, token.as_bytes(), &mut self.outgoing);
+        }
+        self
     }
 
     fn exchange_until(&mut self, timeout: Duration, is_done: fn(&Self) -> bool) -> Result<(), LinkError> {

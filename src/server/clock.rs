@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chronon_core::types::{Monotonic, Now, Wall};
+use chronon_core::types::{CLOCK_JUMP_MAX, Monotonic, Now, Wall};
 use rustix::time::clock_gettime;
 
 use crate::dev_clock::DevClock;
@@ -28,6 +28,21 @@ impl Clock {
         Now { monotonic: self.monotonic(ahead), wall: Wall::from_nanos(nanos(wall + ahead)) }
     }
 
+    /// Returns the time since 1970 at which the system booted, according to a reading.
+    pub(crate) fn booted_at(&self, now: Now) -> Duration {
+        let since_boot = self.origin + Duration::from_nanos(now.monotonic.as_nanos());
+        Duration::from_nanos(now.wall.as_nanos()).saturating_sub(since_boot)
+    }
+
+    /// Returns a node's first reading. If the wall clock has jumped far ahead since the node last ran, that has the
+    /// earlier time, and the node sees the jump at its second step.
+    pub(crate) fn first_reading(&self, booted_at: Option<Duration>) -> Now {
+        let now = self.now();
+        let jump = booted_at.map_or(0, |earlier| nanos(self.booted_at(now).saturating_sub(earlier)));
+        let hidden = if jump > CLOCK_JUMP_MAX.as_nanos() { jump } else { 0 };
+        Now { wall: Wall::from_nanos(now.wall.as_nanos() - hidden), ..now }
+    }
+
     pub(crate) fn until(&self, deadline: Monotonic) -> Duration {
         Duration::from_nanos(deadline.since(self.monotonic(self.advanced.ahead())).as_nanos())
     }
@@ -39,7 +54,7 @@ impl Clock {
 
 /// Reads the monotonic clock. Like the wall clock it advances during suspend, so a resume does not
 /// look like a clock jump.
-fn since_boot() -> Duration {
+pub(crate) fn since_boot() -> Duration {
     let time = clock_gettime(BOOT_CLOCK);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
 }

@@ -10,6 +10,7 @@ pub mod any_runtime;
 pub mod bootstrap;
 pub mod broker;
 mod clock;
+mod clock_anchor;
 pub mod config;
 pub mod dev_clock;
 pub mod disk;

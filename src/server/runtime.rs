@@ -24,7 +24,7 @@ use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, VirtualDisk};
 use chronon_core::kernel::{AttemptDone, ChrApplication};
 use chronon_core::node::internal::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
 use chronon_core::node::{AdminRequest, HaltReason, Node, NodeConfig, Reply, Role, Route};
-use chronon_core::types::{Epoch, GroupId, NodeId, Protocol};
+use chronon_core::types::{Epoch, GroupId, NodeId, Now, Protocol};
 use mio::net::TcpListener;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
@@ -37,10 +37,12 @@ use super::stop::Stop;
 use super::wake::Wake;
 use super::webhooks::Webhooks;
 use crate::clock::Clock;
+use crate::clock_anchor::ClockAnchor;
 use crate::disk::backend::Backend;
 use crate::net::address_book::AddressBook;
 use crate::net::clients::{ClientRequest, Clients};
 use crate::net::connection::SCRATCH_BYTES;
+use crate::net::gate::Gate;
 use crate::net::local::{self, LocalQueue};
 use crate::net::peer_resolver::Place;
 use crate::net::peers::{LocalNode, Peers};
@@ -139,6 +141,8 @@ pub struct Runtime<A: ChrApplication> {
     webhooks: Webhooks,
     next_token: usize,
     clock: Clock,
+    anchor: ClockAnchor,
+    gate: Gate,
     identity: Greeting,
     status: StatusCell,
     /// Time at which the status must be published again; `None` if nothing has changed.
@@ -196,6 +200,10 @@ impl<A: ChrApplication> Runtime<A> {
         let webhooks = Webhooks::new(config.node.cluster, config.webhooks, timeout, wake.clone())
             .map_err(io("start webhooks"))?;
         let (profile, roster) = (profile_of(&directory), Roster::load(directory.path()));
+        let anchor = ClockAnchor::load(directory.path());
+        let tokens = config.nodes.tokens().clone();
+        let gate = Gate::load(directory.path(), config.node.node, tokens, status.rights().clone())
+            .map_err(io("load the node token"))?;
         let disk = config.disk.start_with_fallback(directory, wake.clone()).map_err(io("start the disk"))?;
         let requests = listeners.requests.local_addr().map_err(io("read the listen address"))?;
         let peer_listener = listen(listeners.peers, PEER_LISTENER, &poll)?;
@@ -205,8 +213,7 @@ impl<A: ChrApplication> Runtime<A> {
         let identity = Greeting { cluster: config.node.cluster, node: config.node.node };
         let (now, broker) = (Instant::now(), status.local_queue());
         broker.attach(wake.clone());
-        let clients =
-            Clients::new(identity, config.clients_max, config.nodes.tls().cloned(), status.rights().clone());
+        let clients = Clients::new(identity, config.clients_max, config.nodes.tls().cloned());
         Ok(Self {
             track: Track::of_node(status.recording(), &config.node, entropy),
             node: Node::with_marks(config.node, application, entropy, metrics.marks.clone())
@@ -235,6 +242,8 @@ impl<A: ChrApplication> Runtime<A> {
             webhooks,
             next_token: FIRST_CONNECTION,
             clock: Clock::start(Arc::clone(status.dev_clock())),
+            anchor,
+            gate,
             identity,
             status,
             status_due: Some(now),
@@ -289,6 +298,11 @@ impl<A: ChrApplication> Runtime<A> {
     /// process.
     pub fn run_within(mut self) -> RuntimeError {
         self.peers.follow(&self.roster.nodes, Instant::now());
+        let first = self.clock.first_reading(A::TIME_RESET.and(self.anchor.booted_at));
+        if let Err(error) = self.step_at(first, NodeInput::Timeout) {
+            self.publish();
+            return error;
+        }
         loop {
             if self.stop.is_to_stop() {
                 return RuntimeError::Stopped;
@@ -418,7 +432,8 @@ impl<A: ChrApplication> Runtime<A> {
         let mut inbox = std::mem::take(&mut self.inbox);
         self.disk.poll(&mut inbox.disk);
         self.peers.receive(&mut self.scratch, &mut inbox.messages, Instant::now());
-        self.clients.receive(&mut self.scratch, &mut inbox.questions);
+        self.gate.refresh(self.peers.has_link_without_tokens());
+        self.clients.receive(&self.gate, &mut self.scratch, &mut inbox.questions);
         self.broker.receive(&mut inbox.questions);
         self.webhooks.ended(&mut inbox.attempts);
         let fed = !(inbox.disk.is_empty()
@@ -451,7 +466,11 @@ impl<A: ChrApplication> Runtime<A> {
                 ClientRequest::Order { route, order, epoch } => self.administer(route, order, epoch)?,
                 ClientRequest::Work { route, work } => self.step(NodeInput::Work { route, work })?,
                 ClientRequest::Status { route, with_consensus } => {
-                    let report = self.report();
+                    let mut report = self.report();
+                    if self.clients.is_stranger(route, &self.gate) {
+                        // They name topics and hosts.
+                        report.endpoints.clear();
+                    }
                     match local::request_id(route) {
                         Some(id) => self.broker_replies.push((id, NodeReply::Status(Box::new(report)))),
                         None if with_consensus => {
@@ -487,10 +506,14 @@ impl<A: ChrApplication> Runtime<A> {
     }
 
     fn step(&mut self, input: NodeInput) -> Result<(), RuntimeError> {
+        self.step_at(self.clock.now(), input)
+    }
+
+    fn step_at(&mut self, now: Now, input: NodeInput) -> Result<(), RuntimeError> {
         if self.status_due.is_none() {
             self.status_due = Some(Instant::now() + STATUS_EVERY);
         }
-        self.track.step_node(&mut self.node, self.clock.now(), input, &mut self.effects);
+        self.track.step_node(&mut self.node, now, input, &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {
                 NodeEffect::Send { to, message } => self.peers.send(to, message),
@@ -555,6 +578,7 @@ impl<A: ChrApplication> Runtime<A> {
                 .cloned()
                 .chain(tls.into_iter().flat_map(NodeTls::warnings))
                 .chain(self.status.access_warning())
+                .chain(self.gate.warnings().filter(|_| tls.is_none_or(|tls| tls.mode() != TlsMode::Require)))
                 .collect(),
         }
     }
@@ -571,7 +595,17 @@ impl<A: ChrApplication> Runtime<A> {
         }
     }
 
+    fn publish_time(&mut self) {
+        let booted_at = self.clock.booted_at(self.node.followed_time());
+        let jump = self.node.held_jump().map(|jump| Duration::from_nanos(jump.as_nanos()));
+        self.anchor.set(booted_at);
+        let was_held = self.status.hold_time(jump.and(Some(booted_at)));
+        status_log::log_held_jump(was_held, jump);
+        self.metrics.held_jump(jump.unwrap_or_default());
+    }
+
     fn publish(&mut self) {
+        self.publish_time();
         self.publish_memberships();
         if let Some((assignment, nodes)) = self.status.take_assigned() {
             self.peers.follow(&nodes, Instant::now());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
 use chronon_broker::io::LocalStatus;
 use chronon_core::node::Role;
@@ -13,9 +13,12 @@ use chronon_core::types::{Assignment, GroupId, NodeId};
 use chronon_wire::status::readiness::{Readiness, Routing};
 use chronon_wire::status::{ConsensusReport, EndpointReport, StatusReport};
 
+use crate::clock::since_boot;
 use crate::dev_clock::DevClock;
+use crate::net::gate::OPEN_PEER_PORT;
 use crate::net::local::LocalQueue;
 use crate::net::rights::Rights;
+use crate::net::tls::TlsMode;
 use crate::recorder::{Queues, Recorder};
 use crate::traces::SpanQueue;
 
@@ -34,6 +37,8 @@ pub struct StatusCell {
     access_warning: Arc<OnceLock<String>>,
     recording: Option<Arc<Queues>>,
     dev_clock: Arc<DevClock>,
+    /// While a clock jump waits for an operator, the start of the system's boot by the node's time.
+    held_boot_time: Arc<Mutex<Option<Duration>>>,
 }
 
 /// The state behind the readiness probes.
@@ -66,6 +71,19 @@ impl StatusCell {
         &self.dev_clock
     }
 
+    /// Unstable: returns the machine's time, without a jump that waits for an operator.
+    #[doc(hidden)]
+    pub fn wall_time(&self) -> SystemTime {
+        let held = *self.held_boot_time.lock().unwrap_or_else(PoisonError::into_inner);
+        held.map_or_else(SystemTime::now, |booted_at| SystemTime::UNIX_EPOCH + booted_at + since_boot())
+    }
+
+    /// Returns true if a time was held before.
+    pub(crate) fn hold_time(&self, booted_at: Option<Duration>) -> bool {
+        std::mem::replace(&mut *self.held_boot_time.lock().unwrap_or_else(PoisonError::into_inner), booted_at)
+            .is_some()
+    }
+
     /// Returns true if the node is the primary of `group`.
     pub fn leads(&self, group: GroupId) -> bool {
         let (report, _) = &*self.report.lock().unwrap_or_else(PoisonError::into_inner);
@@ -90,6 +108,19 @@ impl StatusCell {
     #[doc(hidden)]
     pub fn warn_without_access_control(&self, warning: String) {
         self.access_warning.get_or_init(|| warning);
+    }
+
+    /// Unstable: returns the warnings about the node's ports while access control is on. The report may be older
+    /// than that, so it is not enough.
+    #[doc(hidden)]
+    pub fn security_warnings(&self) -> Vec<String> {
+        let (_, consensus) = self.get_with_consensus();
+        let mut warnings = consensus.security().warnings.clone();
+        warnings.retain(|warning| Some(warning) != self.access_warning.get() && warning != OPEN_PEER_PORT);
+        if consensus.security().node_tls.as_deref() != Some(TlsMode::Require.name()) {
+            warnings.push(OPEN_PEER_PORT.to_owned());
+        }
+        warnings
     }
 
     pub(crate) fn access_warning(&self) -> Option<String> {

@@ -51,15 +51,13 @@ pub(crate) fn log_changes(before: &StatusReport, now: &StatusReport) {
         _ => {}
     }
     if now.clock_leaps && !before.clock_leaps {
-        tracing::warn!(
-            "this node's wall clock has jumped; the node adopts the new time once the clock has been stable for a while"
-        );
+        tracing::warn!("this node's wall clock has jumped; the node keeps its earlier time for now");
     }
     let is_ahead = |report: &StatusReport| report.ahead() >= AHEAD_TOLD;
     match (is_ahead(before), is_ahead(now)) {
         (false, true) => tracing::warn!(
             ahead_s = now.ahead().as_secs(),
-            "the log's time is ahead of the clocks, because a majority of them ran ahead earlier; it will not advance until they catch up"
+            "the log's time is ahead of the clocks, and stands still until they catch up; if the clocks are right, run `chronon cluster clock --accept`"
         ),
         (true, false) => tracing::info!("the clocks have caught up with the log's time"),
         _ => {}
@@ -123,5 +121,17 @@ pub(crate) fn log_changes(before: &StatusReport, now: &StatusReport) {
                 "a log entry is missing locally; fetching it from the other voters"
             );
         }
+    }
+}
+
+/// Logs the start and the end of a clock jump that waits for an operator.
+pub(crate) fn log_held_jump(was_held: bool, jump: Option<std::time::Duration>) {
+    match (was_held, jump) {
+        (false, Some(jump)) => tracing::error!(
+            jump_s = jump.as_secs(),
+            "this node's wall clock has jumped far ahead, and the node does not follow it; correct the clock, or if it is right, run `chronon cluster clock --accept`"
+        ),
+        (true, None) => tracing::info!("the node follows its wall clock again"),
+        _ => {}
     }
 }

@@ -296,7 +296,7 @@ impl StatusReport {
 }
 
 /// The error message for `Answer::NoTime`.
-pub const CLOCKS_DISAGREE: &str = "no majority of the nodes' clocks agrees, so requests are rejected; check time synchronization (NTP) on the nodes";
+pub const CLOCKS_DISAGREE: &str = "no majority of the nodes' clocks agrees, so requests are rejected; check time synchronization (NTP) on the nodes, and `chronon cluster clock` for a log whose time is ahead of them";
 /// The smallest lead of a log's time over the clocks that is reported.
 pub const AHEAD_TOLD: Duration = Duration::from_secs(5);
 

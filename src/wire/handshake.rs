@@ -84,6 +84,8 @@ pub mod internal {
 
     /// Frame kind of a batch of peer messages since version 6.
     pub const TAGGED_MESSAGES: u16 = 20;
+    /// Frame kind of a peer's node token, since version 6.
+    pub const NODE_TOKEN: u16 = 22;
 
     /// Appends a hello that offers the versions up to `version`.
     pub fn write_offer(version: u16, hello: &Hello, out: &mut Vec<u8>) {

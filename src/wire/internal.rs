@@ -23,3 +23,6 @@ impl From<ext::backup_record::What> for ext::BackupRecord {
         Self { what: Some(what) }
     }
 }
+
+/// The response header that lists the partitions that a reply leaves out, because they are down.
+pub const UNAVAILABLE_PARTITIONS: &str = "chronon-unavailable-partitions";

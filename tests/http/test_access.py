@@ -131,7 +131,10 @@ class Access(unittest.TestCase):
         operations = {
             of["operationId"]: (method.upper(), path) for path, all in paths for method, of in all.items()
         }
-        self.assertEqual(set(operations), set(ROWS), "each operation needs a row")
+        self.assertEqual(set(operations), {*ROWS, "getJob", "cancelJob"}, "each operation needs a row")
+        # The id of a job is a secret, which any identity may use.
+        for method in "GET", "DELETE":
+            self.admin.using(None).call(method, "/v1/jobs/1-0", None, 401)
         clients = {name: self.admin.using(self.token(name, *of)["token"]) for name, of in RIGHTS.items()}
         self.admin.post("/v1/topics/vault/batch", {"events": [{"id": "x", "in": "1h"}, {}]})
         [delivery] = self.admin.post("/v1/topics/vault/groups/3/claim", {"wait": "15s"})["deliveries"]

@@ -36,12 +36,13 @@ const CRATES: [(&str, &[&str]); 18] = [
 
 /// The packages that the core may link, directly or indirectly, grouped by the package that needs
 /// them.
-const CORE_MAY_LINK: [&str; 22] = [
+const CORE_MAY_LINK: [&str; 25] = [
     // Direct dependencies.
     "bincode",
     "blake3",
     "bytes",
     "crc32c",
+    "miniz_oxide",
     "rand_chacha",
     "rand_core",
     "thiserror",
@@ -49,6 +50,9 @@ const CORE_MAY_LINK: [&str; 22] = [
     "bincode_derive",
     "unty",
     "virtue",
+    // For miniz_oxide.
+    "adler2",
+    "simd-adler32",
     // For blake3.
     "arrayvec",
     "cfg-if",

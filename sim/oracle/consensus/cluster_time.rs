@@ -4,15 +4,17 @@
 //! The oracle reads each node's wall clock at every input, and the timestamp of every entry that a
 //! primary creates. A timestamp must be later than the previous one, and within the tolerance of a
 //! majority of the group's clocks. After a clock jumps, the oracle ignores the jump until it has
-//! lasted for `Timeouts::clock_leap`.
+//! lasted for `Timeouts::clock_leap`. A node may ignore a large jump forward for longer, which `JumpWaits`
+//! judges. Only an entry that an operator has asked for may go back.
 
 use std::collections::VecDeque;
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::node::internal::RepairRequest;
 use chronon_core::node::{AdminOp, AdminRequest, Effect, Input, Message};
 use chronon_core::types::{
-    Entry, GroupId, GroupInit, Hash, Membership, MembershipChange, Nanos, NodeId, Now, Op, Protocol,
-    Protocols, View,
+    CLOCK_JUMP_MAX, Entry, GroupId, GroupInit, Hash, Membership, MembershipChange, Nanos, NodeId, Now, Op,
+    Protocol, Protocols, View,
 };
 
 use crate::oracle::decode::messages::Act;
@@ -41,6 +43,10 @@ pub struct ClusterTime {
     /// The timestamp of the last committed entry.
     committed: SmallMap<GroupId, u64>,
     protocols: Protocols,
+    /// True once an operator has accepted the clocks.
+    may_reset: bool,
+    /// The time of the current input, if it is a timeout.
+    timeout: Option<Now>,
     /// The last op of each replica before the current step.
     heads: SortedMap<(NodeId, GroupId), Op>,
     monotone: u64,
@@ -79,6 +85,8 @@ struct AcceptedOffset {
     gap: Option<i128>,
     /// A jump that is not accepted yet: its monotonic start time and its latest offset.
     leap: Option<(u64, i128)>,
+    /// The wall clock's offset from world time, while the node may or may not follow a large jump.
+    undecided: Option<i64>,
 }
 
 impl AcceptedOffset {
@@ -92,7 +100,8 @@ impl AcceptedOffset {
             Some((since, last)) if is_same(last) => Some(since),
             Some(_) | None => Some(monotonic),
         };
-        self.leap = since.filter(|since| monotonic - since < lasts_ns).map(|since| (since, gap));
+        let is_large = self.gap.is_some_and(|known| gap - known > i128::from(CLOCK_JUMP_MAX.as_nanos()));
+        self.leap = since.filter(|since| is_large || monotonic - since < lasts_ns).map(|since| (since, gap));
         if self.leap.is_none() {
             self.gap = Some(gap);
         }
@@ -110,6 +119,12 @@ impl Oracle for ClusterTime {
                 self.reading_lifetime_ns = READING_LIFETIME_TIMEOUTS * timeouts.abdicate.as_nanos();
             }
             Observed::Input { node, now, input, .. } => {
+                if matches!(input, Input::Query { query, .. } if RepairRequest::from_query(query) == Some(RepairRequest::AcceptClock))
+                {
+                    self.may_reset = true;
+                    *self.accepted.or_default(*node) = AcceptedOffset::default();
+                }
+                self.timeout = matches!(input, Input::Timeout).then_some(*now);
                 self.note_clock(at, *node, now);
                 if let Input::Order { order: AdminRequest { group, deed: AdminOp::Change(change) }, .. } =
                     input
@@ -134,7 +149,7 @@ impl Oracle for ClusterTime {
                 let stamp = entry.header().timestamp().as_nanos();
                 let before = std::mem::replace(self.committed.or_default(*group), stamp);
                 self.monotone += 1;
-                if stamp <= before {
+                if stamp <= before && !(self.may_reset && entry.header().resets_time()) {
                     let what = format!(
                         "expected timestamps to increase, but committed op {} has timestamp {stamp} after {before}",
                         entry.op()
@@ -142,7 +157,13 @@ impl Oracle for ClusterTime {
                     found.push(Violation::new("TimeMonotone", what).of(*group));
                 }
             }
-            Observed::Step { node, effects, changed, .. } => {
+            Observed::Step { node, effects, changed, status } => {
+                if let Some(now) = self.timeout.filter(|_| !status.clock_leaps)
+                    && self.accepted.or_default(*node).undecided.is_some()
+                {
+                    *self.accepted.or_default(*node) = AcceptedOffset::default();
+                    self.note_clock(at, *node, &now);
+                }
                 for effect in *effects {
                     if let Effect::Send { message: Message::Group { group, body }, .. } = effect
                         && let Act::Proposed { entries, .. } = Act::of(body)
@@ -181,7 +202,11 @@ impl Oracle for ClusterTime {
 
 impl ClusterTime {
     fn note_clock(&mut self, at: WorldTime, node: NodeId, now: &Now) {
-        let wall = self.accepted.or_default(node).wall(now, self.tolerance_ns, self.leap_lasts_ns);
+        let accepted = self.accepted.or_default(node);
+        let wall = accepted.wall(now, self.tolerance_ns, self.leap_lasts_ns);
+        let has_persisted =
+            accepted.leap.is_some_and(|(since, _)| now.monotonic.as_nanos() - since >= self.leap_lasts_ns);
+        accepted.undecided = has_persisted.then(|| now.wall.as_nanos() as i64 - at.as_nanos() as i64);
         let offset = wall as i64 - at.as_nanos() as i64;
         let oldest = WorldTime::from_nanos(at.as_nanos().saturating_sub(self.reading_lifetime_ns));
         let offsets = self.clocks.or_default(node);
@@ -206,7 +231,7 @@ impl ClusterTime {
         let report = |invariant, what: String| Violation::new(invariant, what).at(node).of(group);
         if let Some(parent) = parent {
             self.monotone += 1;
-            if stamp <= parent {
+            if stamp <= parent && !(self.may_reset && header.resets_time()) {
                 let what = format!(
                     "expected timestamps to increase, but op {} has timestamp {stamp} and the previous \
                      op has {parent}",
@@ -269,6 +294,10 @@ impl ClusterTime {
         let others = own + self.tolerance_ns + self.reading_lifetime_ns as i64 / DRIFT_ONE_IN;
         let agrees = |node: &NodeId| {
             let Some(offsets) = self.clocks.get(*node) else { return false };
+            let undecided = self.accepted.get(*node).and_then(|accepted| accepted.undecided);
+            if undecided.is_some_and(|offset| holds(offset, if *node == maker { own } else { others })) {
+                return true;
+            }
             if *node == maker {
                 return offsets.latest().is_some_and(|offset| holds(offset, own));
             }

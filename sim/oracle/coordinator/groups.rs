@@ -8,6 +8,7 @@ use chronon_core::coordinator::{
 };
 
 use super::{IDLE_NS, Step, Violation, expect, group_in};
+use crate::oracle::time_step::StepBack;
 use crate::time::{MILLISECOND, SECOND};
 
 #[derive(Clone, Default)]
@@ -162,6 +163,18 @@ impl Groups {
 
     fn touch(&mut self, name: &str) -> &mut Group {
         self.known.entry(name.to_owned()).or_default()
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        for group in self.known.values_mut() {
+            step.shift(&mut group.deadline);
+            step.shift(&mut group.used_at);
+            group.offered_until.iter_mut().for_each(|until| step.shift(until));
+            for member in group.members.values_mut() {
+                step.shift(&mut member.heard_at);
+                step.shift(&mut member.heard_by);
+            }
+        }
     }
 }
 

@@ -45,6 +45,10 @@ pub(crate) fn run_mix(seed: u64) -> Result<u64, Violation> {
     let mut at_ns = 0;
     let mut count = 0;
     for _ in 0..ENTRIES {
+        if at_ns > 1 && clients.one_in(200) {
+            at_ns = clients.draw.between(1, at_ns - 1);
+            oracle.logged(&clients.scripted.wake(at_ns))?;
+        }
         let next_ns = at_ns
             + 1
             + match clients.draw.below(400) {

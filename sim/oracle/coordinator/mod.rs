@@ -19,6 +19,7 @@ use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
 
 use super::Violation;
 use super::prose::in_words;
+use crate::oracle::time_step::StepBack;
 use groups::Groups;
 pub(crate) use mixes::run_mix;
 use transactions::Transactions;
@@ -28,6 +29,8 @@ pub(crate) struct CoordinatorOracle {
     executor: Executor<Builtin>,
     groups: Groups,
     transactions: Transactions,
+    /// The timestamp of the last entry.
+    now: u64,
 }
 
 /// One entry of the catalog.
@@ -46,7 +49,7 @@ struct Step<'a> {
 impl CoordinatorOracle {
     pub(crate) fn new(catalog: &GroupInit) -> Self {
         let executor = Executor::new(Builtin, catalog.clone());
-        Self { executor, groups: Groups::default(), transactions: Transactions::default() }
+        Self { executor, groups: Groups::default(), transactions: Transactions::default(), now: 0 }
     }
 
     /// Checks the next entry of the catalog. Returns the number of its coordinator's commands.
@@ -56,10 +59,16 @@ impl CoordinatorOracle {
         if self.executor.apply(entry, &mut outcomes, &mut NoMarks).is_err() {
             return Ok(0);
         }
+        let now = entry.header().timestamp().as_nanos();
+        if let Some(step) = StepBack::between(std::mem::replace(&mut self.now, now), now) {
+            self.groups.step_back(step);
+            self.transactions.step_back(step);
+            return Ok(0);
+        }
         let kind = entry.header().kind();
         let command_count = outcomes.len();
         let mut step = Step {
-            now: entry.header().timestamp().as_nanos(),
+            now,
             is_wakeup: kind == EntryKind::Wakeup,
             is_single: command_count == 1,
             has_other_commands: false,
@@ -84,8 +93,8 @@ impl CoordinatorOracle {
                     CoordinatorCommand::Transaction { key, caller, step: request } => {
                         self.transactions.told(step, (key, caller), &request, &verdict, &mut self.groups)?;
                     }
-                    CoordinatorCommand::Adopt { number, id, owner } => {
-                        self.transactions.adopted(number, id, owner, &verdict)?;
+                    CoordinatorCommand::Adopt { transactions, .. } => {
+                        self.transactions.adopted(transactions, &verdict)?;
                     }
                     CoordinatorCommand::Resolved(groups) => {
                         self.transactions.resolved(step, &groups, &mut self.groups)

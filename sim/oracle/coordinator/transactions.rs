@@ -9,7 +9,9 @@ use chronon_core::types::GroupId;
 
 use super::groups::Groups;
 use super::{IDLE_NS, Step, Violation, ask, expect, group_in};
+use crate::oracle::time_step::StepBack;
 use crate::time::{MILLISECOND, SECOND};
+use std::collections::BTreeMap;
 
 #[derive(Clone, Default)]
 pub(super) struct Transactions {
@@ -97,24 +99,30 @@ impl Transactions {
     /// Checks that only an open, unnamed transaction gets a name, and only a free one.
     pub(super) fn adopted(
         &mut self,
-        number: u64,
-        id: String,
-        owner: Option<String>,
+        transactions: BTreeMap<String, (u64, Option<String>)>,
         verdict: &Coordinated,
     ) -> Result<(), Violation> {
-        let named = TransactionKey::Named(id);
-        let source = self.known.iter().find(|(key, model)| {
-            matches!(key, TransactionKey::Unnamed(_)) && model.number == number && model.phase == Phase::Open
+        let mut next = self.known.clone();
+        let is_valid = transactions.into_iter().all(|(id, (number, owner))| {
+            let source = next.iter().find(|(key, model)| {
+                matches!(key, TransactionKey::Unnamed(_))
+                    && model.number == number
+                    && model.phase == Phase::Open
+            });
+            let Some(model) = source.map(|(key, _)| key.clone()).and_then(|key| next.remove(&key)) else {
+                return false;
+            };
+            next.insert(TransactionKey::Named(id), Transaction { owner, phase: Phase::Prepared, ..model })
+                .is_none()
         });
-        let source = source.map(|(key, _)| key.clone()).filter(|_| !self.known.contains_key(&named));
-        expect(source.is_some() == verdict.is_ok(), || {
-            format!("{source:?} to become {named:?}, but got {verdict:?}")
-        })?;
-        if let Some(key) = source {
-            let model = self.known.remove(&key).expect("the model has the transaction");
-            self.known.insert(named, Transaction { owner, phase: Phase::Prepared, ..model });
+        if is_valid {
+            self.known = next;
         }
-        Ok(())
+        expect(is_valid == verdict.is_ok(), || {
+            format!(
+                "an adoption to succeed exactly if its transactions are open and their names free, but got {verdict:?}"
+            )
+        })
     }
 
     pub(super) fn resolved(&mut self, step: Step<'_>, resolved: &[(GroupId, Vec<u64>)], groups: &mut Groups) {
@@ -184,6 +192,13 @@ impl Transactions {
             }
         }
         self.known.retain(|key, model| !matches!(key, TransactionKey::Unnamed(_)) || !model.is_complete());
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        for model in self.known.values_mut() {
+            step.shift(&mut model.deadline);
+            step.shift(&mut model.used_at);
+        }
     }
 }
 

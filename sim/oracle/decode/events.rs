@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use chronon_core::codec;
+use chronon_core::events::internal::Compressed;
 use chronon_core::events::{EventsCommand, LogCommand, LogId};
 use chronon_core::model::{PartitionName, Retention};
 
@@ -17,6 +18,9 @@ pub(crate) fn open(body: &[u8]) -> (Cow<'_, [u8]>, FieldSizes) {
 
 /// Like [`open`], for a valid command about Kafka logs or transactions.
 pub(crate) fn open_log(body: &[u8]) -> Option<(LogCommand, FieldSizes)> {
+    if let Some(compressed) = Compressed::of(body) {
+        return open_log(&compressed.expand().ok()?);
+    }
     let (fields, positional) = body.strip_prefix(&TAGGED).map_or(Some((&[][..], body)), split_counted)?;
     let mut command: LogCommand = codec::decode(positional.strip_prefix(&LOG)?).ok()?;
     if let Some(positions) = field(fields, POSITIONS_FIELD) {
@@ -30,7 +34,7 @@ pub(crate) fn open_log(body: &[u8]) -> Option<(LogCommand, FieldSizes)> {
 }
 
 pub(crate) fn is_tagged(body: &[u8]) -> bool {
-    body.starts_with(&TAGGED)
+    body.starts_with(&TAGGED) || Compressed::of(body).is_some()
 }
 
 /// Returns true if a folded command is one about fates, schedules or splits.

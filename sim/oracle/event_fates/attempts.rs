@@ -17,6 +17,7 @@ use chronon_core::types::Op;
 use super::Compared;
 use super::broken::Broken;
 use super::times::Times;
+use crate::oracle::time_step::StepBack;
 
 /// The last attempts of each event in one consumer group.
 #[derive(Clone, Debug, Default)]
@@ -304,6 +305,15 @@ impl Attempts {
             recent.latest.state = State::Overdue;
         }
         Some(recent)
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        for recent in self.events.values_mut() {
+            for attempt in recent.previous.iter_mut().chain([&mut recent.latest]) {
+                step.shift(&mut attempt.deadline);
+                attempt.refused.iter_mut().for_each(|(_, at)| step.shift(at));
+            }
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 
 use chronon_core::events::TopicConfig;
 
+use crate::oracle::time_step::StepBack;
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Crowding {
     /// An upper bound on the size of the table.
@@ -54,5 +56,9 @@ impl Crowding {
         self.may_have_evicted(accepted_at)
             || self.duplicates > config.dedup_ids_max
             || self.duplicates_evicted_at.is_some_and(|at| accepted_at <= at)
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        self.evicted_at.iter_mut().chain(&mut self.duplicates_evicted_at).for_each(|at| step.clamp(at));
     }
 }

@@ -53,6 +53,7 @@ use super::{Counts, Kind, Observed, Oracle, Violation};
 use crate::oracle::decode::archive;
 use crate::oracle::decode::events::{is_extended, open, open_log};
 use crate::oracle::summary;
+use crate::oracle::time_step::StepBack;
 use crate::record::tally::Tally;
 use crate::time::WorldTime;
 use crate::workload::variant_name;
@@ -345,6 +346,12 @@ impl Ledger {
             return Ok(());
         }
         let (now, kind) = (entry.header().timestamp(), entry.header().kind());
+        let step_back = StepBack::between(self.head.timestamp().as_nanos(), now.as_nanos());
+        if let Some(step) = step_back {
+            self.audit(compared)?;
+            self.model.step_back(step);
+            self.steps.step_back(step);
+        }
         let payload = (kind == EntryKind::Commands).then(|| entry.payload());
         let sent: Vec<Command> =
             payload.into_iter().flat_map(|payload| commands(payload).map_while(Result::ok)).collect();
@@ -387,6 +394,9 @@ impl Ledger {
             if self.states.len() > STATES_KEPT {
                 self.states.pop_front();
             }
+        }
+        if step_back.is_some() {
+            return self.audit(compared);
         }
         self.check_wakeup(entry, now, compared)?;
         self.model.note_new_ready(compared)?;

@@ -27,6 +27,7 @@ use super::sources::Rewinds;
 use super::steps::Act;
 use super::times::Times;
 use super::topic::{Topic, check_due, nanos};
+use crate::oracle::time_step::StepBack;
 use crate::workload::extended::as_base;
 use crate::workload::variant_name;
 
@@ -619,6 +620,17 @@ impl Model {
             histories.filter_map(|(name, history)| Some((name, self.topics.get(name)?, history)));
         histories
             .try_for_each(|(name, topic, history)| history.audit((name, topic), &ask, self.now, compared))
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        for (name, topic) in &mut self.topics {
+            topic.step_back(step);
+            self.histories.get_mut(name).into_iter().for_each(|history| history.step_back(step, topic));
+        }
+        self.logs.step_back(step);
+        self.plans.step_back(step);
+        step.shift(&mut self.woken);
+        step.shift(&mut self.audited);
     }
 }
 

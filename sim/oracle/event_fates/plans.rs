@@ -14,6 +14,7 @@ use chronon_core::types::Op;
 use super::Compared;
 use super::broken::Broken;
 use super::fate::EventFate;
+use crate::oracle::time_step::StepBack;
 
 /// All schedules, by topic and name.
 #[derive(Clone, Debug, Default)]
@@ -206,6 +207,16 @@ impl Plans {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        for known in self.0.values_mut() {
+            known.planned.retain(|_, due| *due > step.from);
+            if known.until_ms < i64::MAX {
+                known.until_ms = known.until_ms.min(step.to_ms());
+                known.wants_from = 0;
+            }
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use chronon_core::events::{
 use super::Compared;
 use super::broken::Broken;
 use super::topic::{Topic, nanos};
+use crate::oracle::time_step::StepBack;
 
 /// The history of one topic.
 #[derive(Clone, Debug, Default)]
@@ -369,6 +370,15 @@ impl History {
 
     fn delivery(&mut self, seq: u64, group: &str) -> &mut Delivery {
         self.deliveries.entry(seq).or_default().entry(group.to_owned()).or_default()
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack, topic: &Topic) {
+        for (offset, event) in &mut self.events {
+            step.clamp(&mut event.accepted_at);
+            if topic.seqs.contains_key(offset) {
+                step.clamp(&mut event.due);
+            }
+        }
     }
 }
 

@@ -18,6 +18,7 @@ use super::pauses::Pauses;
 use super::ready_order::ReadyOrder;
 use super::sources::Sources;
 use super::times::Times;
+use crate::oracle::time_step::StepBack;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topic {
@@ -489,6 +490,29 @@ impl Topic {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        // What the limits have allowed in the wrong time stays gone.
+        self.configure(self.config.clone(), step.from);
+        self.aged_until.iter_mut().for_each(|until| step.clamp(until));
+        self.crowding.step_back(step);
+        for known in self.names.values_mut().chain(self.records.values_mut()) {
+            step.clamp(&mut known.accepted_at);
+            known.seen.values_mut().for_each(|state| step.shift_delivery(state));
+        }
+        self.past.values_mut().for_each(|(_, accepted_at)| step.clamp(accepted_at));
+        // An event that is ready stays so, and so does one that has expired.
+        for offset in self.seqs.keys() {
+            self.waited.remove(offset);
+            self.due.get_mut(offset).into_iter().for_each(|due| step.clamp(due));
+            self.expires
+                .get_mut(offset)
+                .filter(|expires| **expires <= step.from)
+                .into_iter()
+                .for_each(|expires| step.shift(expires));
+        }
+        self.groups.values_mut().for_each(|group| group.step_back(step));
     }
 }
 

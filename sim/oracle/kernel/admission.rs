@@ -7,11 +7,12 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::consensus::VsrMessage;
 use chronon_core::kernel::internal::{FREEZE_PAUSE_MAX, FreezeId, FreezeRequest};
 use chronon_core::kernel::{Attempt, Place, Report};
+use chronon_core::node::internal::RepairRequest;
 use chronon_core::node::{
     AdminRequest, Answer, Effect, Freshness, GroupStatus, Input, Limits, Message, NodeStatus, Phase,
     QueryAnswer, Reply, Role, Route, Timeouts, WorkAnswer,
 };
-use chronon_core::types::{ClientId, Entry, EntryKind, GroupId, NodeId, Op, RequestNumber};
+use chronon_core::types::{CLOCK_JUMP_MAX, ClientId, Entry, EntryKind, GroupId, NodeId, Op, RequestNumber};
 
 use crate::oracle::decode::freezes::{asks_for_excerpts, freeze_request};
 use crate::oracle::decode::journal;
@@ -182,7 +183,11 @@ impl Admission {
                 bytes: request.command.body.as_slice().len(),
             }),
             // It waits for the disk, as a lookup does, and takes no place in the queue of queries.
-            Input::Query { query, .. } if asks_for_excerpts(query) => Handled::Other,
+            Input::Query { query, .. }
+                if asks_for_excerpts(query) || RepairRequest::from_query(query).is_some() =>
+            {
+                Handled::Other
+            }
             Input::Query { route, query } => {
                 let (is_long_poll, lasts) = match query.freshness {
                     Freshness::Awaited { patience } => (true, patience),
@@ -339,7 +344,11 @@ impl Admission {
             self.moved += 1;
             if admitted.queued_at != Some(own.head) || own.role != Role::Primary || own.halted.is_some() {
                 admitted.queued_at = None;
-            } else if own.lacks_clock || status.full || pauses.iter().any(|(paused, ..)| *paused == group) {
+            } else if own.lacks_clock
+                || own.ahead > CLOCK_JUMP_MAX
+                || status.full
+                || pauses.iter().any(|(paused, ..)| *paused == group)
+            {
                 admitted.idle_since = None;
             } else if *disk_ops == 0 && own.commit.covers(own.head) {
                 let waited = self.now - *admitted.idle_since.get_or_insert(self.now);

@@ -11,7 +11,7 @@ use chronon_core::types::slices::Excerpt;
 
 use super::{Brokers, CALL_NS};
 use crate::broker::calm::{Calm, Traffic};
-use crate::broker::users::{Stimulus, wall_ms};
+use crate::broker::users::Stimulus;
 use crate::random::Draw;
 use crate::record::trace::Entity;
 use crate::time::WorldTime;
@@ -64,8 +64,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Some("calm phase: a member is lost")
         } else if !history.has_newest_schema() {
             Some("calm phase: a node runs an old build")
-        } else if history.log_lead_ms(wall_ms(self.now)) > LEAD_MS_MAX {
-            Some("calm phase: a log is ahead of the clocks")
         } else {
             None
         };
@@ -171,9 +169,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         groups.any(|init| !self.is_retired(init.group) && self.membership(init).is_member(node))
     }
 }
-
-/// The lead of a log that has passed before the first tenant has prepared.
-const LEAD_MS_MAX: i64 = 1000;
 
 /// A chunk file's map, its first index page, its head and its padding.
 const CHUNK_FIXED_BYTES: u64 = 4 * 4096;

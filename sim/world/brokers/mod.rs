@@ -32,6 +32,7 @@ use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
 use crate::broker::users::{Generated, Stimulus, Users, wall_ms};
 use crate::config::BrokerSetup;
+use crate::oracle::drills;
 use crate::oracle::{Counts, coordinator, event_fates};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::record::marks::MarkCounts;
@@ -273,7 +274,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (placement, mut owed) = (self.placement(), self.owed_by_placement());
         let Some(brokers) = &mut self.brokers else { return true };
         let is_late = healing_ns >= brokers.delay_ns + brokers.copying_ns + self.config.heal_ns / 4 * 3;
-        let cannot_wait = brokers.delay_ns == DELAY_NS_MAX;
+        // Only schema 3 lets an operator set the time back.
+        let cannot_wait =
+            brokers.delay_ns == DELAY_NS_MAX && !can_activate && !brokers.users.history.has_newest_schema();
+        if can_activate {
+            let lead_ms = brokers.users.history.log_lead_ms(wall_ms(self.now));
+            owed.check("JumpWaits", lead_ms <= LEAD_MS_MAX, || {
+                format!("expected the logs' time to return to the clocks, but one is {lead_ms} ms ahead")
+            });
+        }
         let is_placed = owed.violations.is_empty();
         let to_users = brokers.users.history.owed(self.now, &placement);
         owed.counts.merge(&to_users.counts);
@@ -296,7 +305,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
             }
             Some(_) if cannot_wait && is_placed => {
-                brokers.users.history.findings.waive("brokers' duties: a log is a minute ahead");
+                brokers
+                    .users
+                    .history
+                    .findings
+                    .waive("brokers' duties: an old schema keeps a log's time ahead");
             }
             Some(_) if is_late && self.config.beyond_budget => {
                 brokers.users.history.findings.waive("brokers' duties: beyond the fault budget");
@@ -315,6 +328,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 Randomness::new(self.config.seed, 0).draw(Purpose::Config, index.into(), &[MIXES]).word();
             match event_fates::mixes::run_mix(seed).and_then(|()| coordinator::run_mix(seed)) {
                 Ok(count) => brokers.users.history.findings.counts.add(coordinator::INVARIANT, count),
+                Err(violation) => return self.oracles.report(violation),
+            }
+        }
+        if self.config.broker.as_ref().is_some_and(|setup| setup.mixes > 0) {
+            match drills::run(self.config.seed) {
+                Ok(invariant) => brokers.users.history.findings.counts.add(invariant, 1),
                 Err(violation) => return self.oracles.report(violation),
             }
         }
@@ -437,3 +456,5 @@ const CALL_NS: u64 = MILLISECOND / 4;
 /// The longest lead of a log over the clocks that a run waits out. With more, it skips the checks
 /// of what the brokers owe.
 const DELAY_NS_MAX: u64 = 60 * SECOND;
+/// The lead of a log over the clocks that the calm phase tolerates.
+const LEAD_MS_MAX: i64 = 1000;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronon_broker::api::internal::Refused;
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input, NodeRequest};
 use chronon_broker::report::Report;
@@ -105,6 +106,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
                 self.stimulate(Stimulus::Reply { call, result: Box::new(result), bytes })
             }
+            // The users are of the kind that takes no partial reply.
+            Effect::RespondInPart { call, bytes, left_out, .. } => self.carry_out_for_broker(
+                machine,
+                Effect::Respond { call, result: Err(Refused::partitions_down(&left_out)), bytes },
+            ),
             Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
             Effect::Send { id, to, request, .. } => {
                 if let Some(generated) = &mut brokers.users.generated
@@ -194,6 +200,7 @@ fn effect_words(effect: &Effect) -> [u64; 2] {
         Effect::Send { id, to, .. } => [11 | to.get() << 8, id.0],
         Effect::Post { id, post } => [12 | u64::from(crc32c::crc32c(post.key.as_bytes())) << 8, id.0],
         Effect::Assign { assignment, .. } => [15, assignment.version],
+        Effect::RespondInPart { call, .. } => [20, call.0],
         Effect::HoldArchives(is_held) => [13, u64::from(*is_held)],
         Effect::LoadZone { .. }
         | Effect::SetClockAhead(_)

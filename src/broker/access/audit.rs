@@ -80,6 +80,9 @@ impl Audit {
             return;
         }
         let failure = |effect: &Effect| {
+            if let Effect::RespondInPart { call, .. } = effect {
+                self.running.remove(call);
+            }
             let Effect::Respond { call, result, .. } = effect else { return None };
             let record = self.running.remove(call)?;
             Some(AuditRecord { outcome: AuditOutcome::Failed(text(result.as_ref().err()?)), ..record })

@@ -85,6 +85,20 @@ pub enum Retry {
 }
 
 impl Refused {
+    /// Returns the error of a call that needs partitions whose consensus groups are down.
+    pub fn partitions_down(ids: &[i32]) -> Self {
+        const NAMED_MAX: usize = 32;
+        let names = Vec::from_iter(ids.iter().take(NAMED_MAX).map(i32::to_string)).join(", ");
+        let rest = if ids.len() > NAMED_MAX {
+            format!(" and {} more", ids.len() - NAMED_MAX)
+        } else {
+            String::new()
+        };
+        Self::Unavailable(format!(
+            "these partitions do not answer, and may have no quorum: {names}{rest}; see `chronon cluster status`, and try again"
+        ))
+    }
+
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Unavailable(_) => ErrorCode::Unavailable,

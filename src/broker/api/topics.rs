@@ -114,7 +114,7 @@ pub struct TopicState {
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct PartitionState {
     pub partition: Partition,
-    /// `None` if the partition has never been used.
+    /// `None` if the partition has never been used, or the reply leaves it out.
     pub view: Option<PartitionView>,
 }
 

@@ -1,6 +1,6 @@
 //! Serves native transactions: those of one call, and named ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronon_core::coordinator::{
@@ -96,19 +96,18 @@ pub(crate) fn list_prepared(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<P
     Ok(all.to_vec())
 }
 
-/// Returns true if the coordinator knows a transaction with this id, finished or not.
-pub(crate) fn exists(cx: &mut Context<'_>, id: &str) -> Step<bool> {
-    Ok(transaction(cx, &Viewer::default(), &TransactionKey::Named(id.to_owned()))?.is_ok())
-}
-
-/// Prepares a transaction of a backup, whole or not at all. Returns the obstacle if it is left out.
-pub(crate) fn restore(
+/// Stages a transaction of a backup under no name, for the time of `step_count` requests. Returns its number, or the
+/// obstacle if it is left out.
+pub(crate) fn stage_restored(
     cx: &mut Context<'_>,
     id: &str,
-    owner: Option<&String>,
     parts: &[Transact],
-) -> Step<Option<String>> {
+    step_count: usize,
+) -> Step<Result<u64, String>> {
     let viewer = Viewer::default();
+    if transaction(cx, &viewer, &TransactionKey::Named(id.to_owned()))?.is_ok() {
+        return Ok(Err("this cluster already has a transaction with its id".to_owned()));
+    }
     // Each attempt uses the same key, because it must free the message ids that an interrupted one has staged.
     let key =
         u128::from_le_bytes(*Hash::of(id.as_bytes()).as_bytes().first_chunk().expect("a hash has 32 bytes"));
@@ -116,7 +115,7 @@ pub(crate) fn restore(
     if let Ok(interrupted) = transaction(cx, &viewer, &handle.1)? {
         handle.step(cx, TransactionStep::Abort(interrupted.number))?;
     }
-    let timeout = (cx.config().timeouts.request * u32_of(parts.len() + 1)).min(TIMEOUT_MAX);
+    let timeout = (cx.config().timeouts.request * u32_of(step_count)).min(TIMEOUT_MAX);
     let view = handle.step(cx, TransactionStep::Begin(nanos(timeout), BTreeSet::new()))?;
     let refusals = cx.each(parts, |cx, work| {
         let shares = staging::divide(cx, work)?;
@@ -133,12 +132,20 @@ pub(crate) fn restore(
     })?;
     if let Some(refusal) = refusals.iter().flatten().next() {
         handle.step(cx, TransactionStep::Abort(view.number))?;
-        return Ok(Some(format!("one of its events was refused ({refusal})")));
+        return Ok(Err(format!("one of its events was refused ({refusal})")));
     }
-    // Only this call has staged, and it has seen every result, so no group needs to be sealed.
-    let adopt = CoordinatorCommand::Adopt { number: view.number, id: id.to_owned(), owner: owner.cloned() };
-    execute(cx, &adopt)?.map_err(|error| for_client(&error))?;
-    Ok(None)
+    Ok(Ok(view.number))
+}
+
+/// Names and prepares the transactions that a restore has staged, and ends that restore.
+pub(crate) fn adopt(
+    cx: &mut Context<'_>,
+    transactions: BTreeMap<String, (u64, Option<String>)>,
+    restore: Option<u128>,
+) -> Step<()> {
+    // Only the restore has staged, and it has seen every result, so no group needs to be sealed.
+    execute(cx, &CoordinatorCommand::Adopt { transactions, restore })?.map_err(|error| for_client(&error))?;
+    Ok(())
 }
 
 /// Stops all staging. Returns false if a group has refused something.

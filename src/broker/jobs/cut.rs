@@ -134,7 +134,7 @@ impl States {
         known: &Arc<KnownTopic>,
     ) -> Step<Arc<Vec<ScheduleRecord>>> {
         if matches!(self, Self::Live) {
-            return topics::locate_schedules(cx, known);
+            return topics::locate_schedules(cx, known, &topics::Outage::default());
         }
         cx.scope(|cx| {
             let partitions = cx.placement().partitions(known);

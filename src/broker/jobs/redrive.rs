@@ -15,6 +15,7 @@ use crate::api::internal::{
 use crate::operations::dead_letters::{resolve_in, scan};
 use crate::task::{Context, Next, Step};
 use crate::topics;
+use crate::topics::Outage;
 use crate::units::{millis, u32_of, u64_of, usize_of};
 
 pub(crate) fn redrive(cx: &mut Context<'_>, call: CallId, request: &RedriveMatching) -> Step<()> {
@@ -26,6 +27,7 @@ pub(crate) fn redrive(cx: &mut Context<'_>, call: CallId, request: &RedriveMatch
     }
     let known = topics::existing(cx, &request.topic)?;
     let partitions = cx.placement().partitions(&known);
+    let partitions = Outage::left_out(cx, call, &partitions)?.spared(&partitions);
     let chosen = choose(cx, call, request, &partitions)?;
     let matched = u64_of(chosen.len());
     report(cx, call, RedriveProgress { matched, ..RedriveProgress::default() })?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::EventData;
+use chronon_core::events::internal::{Compressed, Encoding, EventData};
 use chronon_core::events::{
     Due, Ending, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedAnswer, ExtendedCommand,
     LogAnswer, LogCommand, PastName, PlacedEvent, Published, Refusal, RestoredEvent, TopicConfig,
@@ -93,7 +93,7 @@ pub(crate) fn restore(
                 remember(cx, progress, (topic, *partition_id), ids)?
             }
             BackupRecord::Kafka(record) => kafka_backup::restore(cx, progress, record)?,
-            BackupRecord::Transaction(record) => transaction_backup::restore(cx, progress, record)?,
+            BackupRecord::Transaction(record) => transaction_backup::hold(progress, record),
             BackupRecord::Access(_) => *done += access_backup::restore(cx, progress, rest)? - 1,
             BackupRecord::Event(first) => {
                 let events = batch(first, rest, cx.config().limits.bulk_bytes());
@@ -104,10 +104,9 @@ pub(crate) fn restore(
         Ok(Next::Again)
     })?;
     if *is_last {
-        resume::check_no_doubles(cx, &progress)?;
         restored_schedules::start_all(cx, &mut progress)?;
         access_backup::enable(cx, &mut progress)?;
-        resume::end(cx, &mut progress)?;
+        transaction_backup::prepare_all(cx, &mut progress)?;
     }
     Ok(progress)
 }
@@ -346,7 +345,9 @@ fn accept(
     partition: &Partition,
     prepared: &[Prepared],
 ) -> Step<Vec<Prepared>> {
-    let results = send(cx, partition, prepared)?;
+    let results = resume::send_fenced(cx, progress, &partition.topic.name, &|cx, revision| {
+        send(cx, partition, prepared, revision)
+    })?;
     let mut again = Vec::new();
     for (one, result) in prepared.iter().zip(results) {
         match result {
@@ -377,16 +378,27 @@ fn accept(
     Ok(again)
 }
 
-fn send(cx: &mut Context<'_>, partition: &Partition, prepared: &[Prepared]) -> Step<Vec<Published>> {
+fn send(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    prepared: &[Prepared],
+    revision_max: Option<u64>,
+) -> Step<Vec<Published>> {
     topics::form_for(cx, partition.group, prepared.iter().map(|one| &one.event))?;
     if prepared.iter().any(|one| one.seq.is_some()) {
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| one.placed(packer)).collect();
             LogCommand::Restore { log: topics::log_id(partition), events, end: 0 }
         };
-        return match topics::execute_log(cx, std::slice::from_ref(partition), &|encoding| {
-            packed(encoding, encode)
-        })? {
+        // A recording finds the secrets of webhooks only in a command that is not compressed.
+        let are_records = prepared
+            .iter()
+            .all(|one| one.event.fields.as_ref().is_some_and(|fields| fields.kafka_record.is_some()));
+        let body = |encoding| {
+            let plain = packed(Encoding { revision_max, ..encoding }, encode);
+            if are_records { Compressed::body(plain) } else { plain }
+        };
+        return match topics::execute_log(cx, std::slice::from_ref(partition), &body)? {
             LogAnswer::Restored(results) => Ok(results),
             other => Err(Refused::unexpected(&other).into()),
         };
@@ -396,13 +408,16 @@ fn send(cx: &mut Context<'_>, partition: &Partition, prepared: &[Prepared]) -> S
             let events = prepared.iter().map(|one| (one.restored(packer), one.statuses.clone())).collect();
             ExtendedCommand::Restore { topic: partition.state_name(), events }
         };
-        topics::execute(cx, partition, |encoding| packed(encoding, encode))?.1
+        topics::execute(cx, partition, |encoding| packed(Encoding { revision_max, ..encoding }, encode))?.1
     } else {
         let encode = |packer: &mut Packer| {
             let events = prepared.iter().map(|one| one.restored(packer)).collect();
             EventsCommand::Restore { topic: partition.state_name(), events }
         };
-        ExtendedAnswer::Base(topics::execute(cx, partition, |encoding| packed(encoding, encode))?.1)
+        ExtendedAnswer::Base(
+            topics::execute(cx, partition, |encoding| packed(Encoding { revision_max, ..encoding }, encode))?
+                .1,
+        )
     };
     match answer {
         ExtendedAnswer::Base(EventsAnswer::Published(results)) => Ok(results),

@@ -8,13 +8,12 @@
 use std::sync::Arc;
 
 use chronon_core::catalog::RestoreMark;
-use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::internal::{EventData, EventOrigin};
-use chronon_core::events::{EventsQuery, EventsView, Stored};
+use chronon_core::events::{EventsQuery, EventsView, Published, Stored};
 use chronon_core::types::Timestamp;
 
 use crate::api::internal::{BackedUpEvent, KnownTopic, Partition, Refused, RestoreProgress, ResumedTopic};
-use crate::task::{Context, Next, Step};
+use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 
 /// Chooses the attempt's mark at the first topic.
@@ -119,51 +118,33 @@ pub(super) fn check_never_restored(
     if has_expired || (!record.planned_by.is_empty() && !has_removed_ready) {
         return Ok(());
     }
-    Err(inexact(&record.topic, REMOVED))
+    Err(Refused::invalid(format!(
+        "cannot resume the restore of topic {}, because events have left it since the earlier attempt, and could be \
+         restored twice; delete the topic, and run the restore again",
+        record.topic
+    )))
 }
 
-/// Returns true if a transaction with these events has committed since an earlier attempt. Fails if the topics
-/// cannot tell.
-pub(super) fn has_committed(
+/// Sends events under the topic's current revision, which a takeover raises. They cannot arrive after the scan of a
+/// later attempt. A change of the topic's settings raises it too, and they are then sent again.
+pub(super) fn send_fenced(
     cx: &mut Context<'_>,
-    progress: &mut RestoreProgress,
-    events: &[&(String, EventData)],
-) -> Step<bool> {
-    let names: SortedSet<&String> =
-        events.iter().map(|(topic, _)| topic).filter(|topic| progress.resumed.contains_key(*topic)).collect();
-    let mut doubtful = None;
-    for name in names {
-        let known = own_topic(cx, progress, name)?;
-        scan_once(cx, progress, &known)?;
-        let partitions = cx.placement().partitions(&known);
-        if partitions.iter().any(|partition| progress.removals.get(&partition.id) == Some(&true)) {
-            doubtful = Some(name);
+    progress: &RestoreProgress,
+    topic: &str,
+    send: &impl Fn(&mut Context<'_>, Option<u64>) -> Step<Vec<Published>>,
+) -> Step<Vec<Published>> {
+    if progress.mark.is_none() {
+        return send(cx, None);
+    }
+    let revision_of = |cx: &mut Context<'_>| Ok(own_topic(cx, progress, topic)?.topic.config.revision);
+    cx.repeat(Vec::new(), |cx, results| {
+        let revision = cx.scope(revision_of)?;
+        match send(cx, Some(revision)).catch()? {
+            Err(Refused::Invalid(_)) if cx.scope(revision_of)? > revision => return Ok(Next::Again),
+            sent => *results = sent?,
         }
-    }
-    if events.iter().filter_map(|(_, event)| key_of(event)).any(|key| progress.present.contains_key(&key)) {
-        return Ok(true);
-    }
-    match doubtful {
-        Some(topic) => Err(inexact(topic, REMOVED).into()),
-        None => Ok(false),
-    }
-}
-
-/// Fails if a resumed topic has an event twice. An earlier attempt's last batch may have arrived after the first scan.
-pub(super) fn check_no_doubles(cx: &mut Context<'_>, progress: &RestoreProgress) -> Step<()> {
-    let names: Vec<&String> =
-        progress.resumed.iter().filter(|(_, resumed)| resumed.is_scanned).map(|(name, _)| name).collect();
-    cx.each(&names, |cx, name| {
-        let known = own_topic(cx, progress, name)?;
-        scan(cx, &mut RestoreProgress::default(), &known)
-    })?;
-    Ok(())
-}
-
-fn inexact(topic: &str, cause: &str) -> Refused {
-    Refused::invalid(format!(
-        "cannot resume the restore of topic {topic}, because {cause}; delete the topic, and run the restore again"
-    ))
+        Ok(Next::Done)
+    })
 }
 
 fn scan_once(cx: &mut Context<'_>, progress: &mut RestoreProgress, known: &Arc<KnownTopic>) -> Step<()> {
@@ -176,6 +157,8 @@ fn scan_once(cx: &mut Context<'_>, progress: &mut RestoreProgress, known: &Arc<K
 
 fn scan(cx: &mut Context<'_>, progress: &mut RestoreProgress, known: &Arc<KnownTopic>) -> Step<()> {
     let partitions = cx.placement().partitions(known);
+    // The partitions learn the revision of the takeover.
+    topics::open_all(cx, &partitions)?;
     (*progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, index)| {
         // In this order, the scan misses no event that falls due or is removed meanwhile.
         scan_scheduled(cx, progress, &partitions[*index])?;
@@ -225,7 +208,7 @@ fn scan_ready(cx: &mut Context<'_>, progress: &mut RestoreProgress, partition: &
     Ok(())
 }
 
-/// Notes the restored ones among the events at these offsets. Fails if the partition has one twice.
+/// Notes the restored ones among the events at these offsets.
 fn note_present(
     cx: &mut Context<'_>,
     progress: &mut RestoreProgress,
@@ -242,11 +225,6 @@ fn note_present(
     })?;
     for ((offset, _), key) in events.iter().zip(keys.iter()) {
         if let Some(key) = key {
-            if progress.present.get(key).is_some_and(|(id, other)| *id == partition.id && other != offset) {
-                return Err(
-                    inexact(&partition.topic.name, "two attempts at once have doubled an event").into()
-                );
-            }
             progress.present.insert(*key, (partition.id, *offset));
         }
     }
@@ -258,5 +236,3 @@ fn key_of(event: &EventData) -> Option<(i32, u64, Timestamp)> {
     let EventOrigin { partition_id, offset, accepted_at } = event.fields.as_ref()?.origin?;
     Some((partition_id, offset, accepted_at))
 }
-
-const REMOVED: &str = "events have left it since the earlier attempt, and could be restored twice";

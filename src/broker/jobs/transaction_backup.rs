@@ -3,6 +3,7 @@
 //! A transaction returns with all its work, or the restore names it as left out. Open deliveries are in no backup, so
 //! neither is a transaction that acknowledges one: its inputs are delivered again, and its outputs do not exist.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, PreparedTransaction, TransactionKey};
@@ -61,12 +62,9 @@ pub(super) fn write_all(
     Ok(())
 }
 
-pub(super) fn restore(
-    cx: &mut Context<'_>,
-    progress: &mut RestoreProgress,
-    record: &TransactionRecord,
-) -> Step<()> {
-    let (id, obstacle) = match record {
+/// Keeps a record for [`prepare_all`].
+pub(super) fn hold(progress: &mut RestoreProgress, record: &TransactionRecord) {
+    match record {
         TransactionRecord::Event { topic, event, .. } => {
             progress.staged_bytes += u64_of(event_bytes(event) + RECORD_BYTES);
             if progress.staged_bytes <= STAGED_MIB_MAX << 20 {
@@ -74,15 +72,67 @@ pub(super) fn restore(
                 let event = EventData { allow_duplicate: true, ..event.clone() };
                 progress.staged.insert(u64_of(progress.staged.len()), (topic.clone(), event));
             }
-            return Ok(());
         }
-        TransactionRecord::Prepared { id, owner } => (id, prepare(cx, progress, id, owner.as_ref())?),
-        TransactionRecord::LeftOut { id, reason } => (id, Some(reason.clone())),
-    };
-    if let Some(obstacle) = obstacle {
-        progress.notices.add(&format!("the prepared transaction {id} is left out, because {obstacle}"));
+        TransactionRecord::Prepared { id, owner } => {
+            let events = std::mem::take(&mut progress.staged);
+            if progress.staged_bytes > STAGED_MIB_MAX << 20 || progress.prepared.len() >= PREPARED_MAX {
+                let held = progress.prepared.values().flat_map(|(_, events)| events);
+                progress.staged_bytes =
+                    held.map(|(_, event)| u64_of(event_bytes(event) + RECORD_BYTES)).sum();
+                let limits = format!(
+                    "a restore prepares at most {PREPARED_MAX} transactions, with {STAGED_MIB_MAX} MiB of events"
+                );
+                return note_left_out(progress, id, &limits);
+            }
+            progress.prepared.insert(id.clone(), (owner.clone(), events.values().cloned().collect()));
+        }
+        TransactionRecord::LeftOut { id, reason } => note_left_out(progress, id, reason),
     }
-    Ok(())
+}
+
+/// Prepares the transactions and ends the restore, in one command. Until then no client can end one, so a resumed
+/// restore finds none of them.
+pub(super) fn prepare_all(cx: &mut Context<'_>, progress: &mut RestoreProgress) -> Step<()> {
+    let held = std::mem::take(&mut progress.prepared);
+    if held.is_empty() || !await_catalog(cx, progress)? {
+        held.iter().for_each(|(id, _)| note_left_out(progress, id, "it needs schema 3"));
+        return resume::end(cx, progress);
+    }
+    let now_ms = cx.wall_ms()?;
+    let is_live =
+        |(_, event): &&(String, EventData)| !matches!(event.expires, Some(Expires::At(ms)) if ms <= now_ms);
+    let bytes_max = cx.config().limits.bulk_bytes();
+    let works = cx.once(|_| {
+        Arc::new(Vec::from_iter(
+            held.iter()
+                .map(|(id, (_, events))| (id.clone(), divide(events.iter().filter(is_live), bytes_max))),
+        ))
+    })?;
+    let step_count: usize = works.iter().map(|(_, parts)| parts.len() + 1).sum();
+    // Staging may time out, which another attempt can overcome.
+    let failed = |error| {
+        Refused::Unavailable(format!("cannot prepare the transactions ({error}); run the restore again"))
+    };
+    let staged =
+        cx.each(&works, |cx, (id, parts)| transactions::stage_restored(cx, id, parts, step_count)).catch()?;
+
+    let mut adopted = BTreeMap::new();
+    for ((id, (owner, events)), number) in held.iter().zip(staged.map_err(failed)?.iter()) {
+        match number {
+            Ok(number) => {
+                progress.expired += u64_of(events.iter().filter(|event| !is_live(event)).count());
+                adopted
+                    .insert(id.clone(), (*number, owner.as_ref().map(|name| new_owner(progress, id, name))));
+            }
+            Err(obstacle) => note_left_out(progress, id, obstacle),
+        }
+    }
+    let attempt = progress.mark.take().map(|mark| mark.attempt);
+    Ok(transactions::adopt(cx, adopted, attempt).catch()?.map_err(failed)?)
+}
+
+fn note_left_out(progress: &mut RestoreProgress, id: &str, obstacle: &str) {
+    progress.notices.add(&format!("the prepared transaction {id} is left out, because {obstacle}"));
 }
 
 impl Reading<'_> {
@@ -167,58 +217,14 @@ fn leave_out(
     write(cx, call, BackupRecord::Transaction(record))
 }
 
-/// Prepares a transaction with the events that precede its record. Returns the obstacle if it is left out.
-fn prepare(
-    cx: &mut Context<'_>,
-    progress: &mut RestoreProgress,
-    id: &str,
-    owner: Option<&String>,
-) -> Step<Option<String>> {
-    let events = std::mem::take(&mut progress.staged);
-    if std::mem::take(&mut progress.staged_bytes) > STAGED_MIB_MAX << 20 {
-        return Ok(Some(format!("its events exceed {STAGED_MIB_MAX} MiB")));
+fn new_owner(progress: &mut RestoreProgress, id: &str, name: &String) -> String {
+    if !progress.namesakes.contains_key(name) {
+        return name.clone();
     }
-    if !await_catalog(cx, progress)? {
-        return Ok(Some("it needs schema 3".to_owned()));
-    }
-    let all: Vec<&(String, EventData)> = events.values().collect();
-    if transactions::exists(cx, id)? || resume::has_committed(cx, progress, &all)? {
-        if progress.resumed.is_empty() {
-            return Ok(Some("this cluster already has a transaction with its id".to_owned()));
-        }
-        let advice = if all.iter().all(|(topic, _)| progress.resumed.contains_key(topic)) {
-            "do not repeat its work"
-        } else {
-            "it lacks only its events in the topics that were deleted since"
-        };
-        progress.notices.add(&format!(
-            "transaction {id} is already in this cluster, and stays as it is: unless a client has reused its id, an \
-             earlier attempt has restored it, so {advice}"
-        ));
-        return Ok(None);
-    }
-    let nobody = NOBODY.to_owned();
-    let owner = match owner {
-        Some(name) if progress.namesakes.contains_key(name) => {
-            progress.notices.add(&format!(
-                "only an administrator can end transaction {id} now, because its owner {name} has other rights in \
-                 this cluster"
-            ));
-            Some(&nobody)
-        }
-        other => other,
-    };
-    let now_ms = cx.wall_ms()?;
-    let bytes_max = cx.config().limits.bulk_bytes();
-    let live =
-        events.values().filter(|(_, event)| !matches!(event.expires, Some(Expires::At(ms)) if ms <= now_ms));
-    let parts = cx.once(|_| Arc::new(divide(live, bytes_max)))?;
-    progress.expired += u64_of(events.len() - parts.iter().map(|part| part.events.len()).sum::<usize>());
-    // Its staging may time out, which another attempt can overcome.
-    let restored = transactions::restore(cx, id, owner, &parts).catch()?;
-    Ok(restored.map_err(|error| {
-        Refused::Unavailable(format!("cannot prepare transaction {id} ({error}); run the restore again"))
-    })?)
+    progress.notices.add(&format!(
+        "only an administrator can end transaction {id} now, because its owner {name} has other rights in this cluster"
+    ));
+    NOBODY.to_owned()
 }
 
 /// Divides events into the work of commands. The overhead of each also bounds their number.
@@ -239,7 +245,9 @@ fn divide<'a>(events: impl Iterator<Item = &'a (String, EventData)>, bytes_max: 
     parts
 }
 
-/// The size of the events that a restore holds in memory for one transaction.
-const STAGED_MIB_MAX: u64 = 64;
+/// The size of the events that a restore holds in memory for its transactions.
+const STAGED_MIB_MAX: u64 = 256;
+/// The ids and owners of this many transactions fit into one command.
+const PREPARED_MAX: usize = 1000;
 /// An owner that no identity can be, because of the tab. Any caller could end a transaction without an owner.
 const NOBODY: &str = "administrators\tonly";

@@ -6,11 +6,12 @@
 mod enrolment;
 mod groups;
 mod map;
+mod rebuild;
 #[cfg(test)]
 mod tests;
 
 use chronon_core::placement::PlacementError;
-use chronon_core::types::NodeId;
+use chronon_core::types::{GroupId, NodeId};
 
 use crate::api::internal::Refused;
 pub(crate) use enrolment::JOIN_IDENTITY;
@@ -18,6 +19,7 @@ pub use enrolment::{Applicant, founding_access, founding_placement, join_token_c
 pub use groups::{GroupChange, Progress, Setback, needs_force, plan, plan_after_loss, plan_forced};
 pub use map::{check_activation, map_command, plan_map};
 pub(crate) use map::{check_known, has_taken_effect};
+pub use rebuild::{GroupRebuild, plan_rebuild};
 
 /// The reason why a change has no plan.
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -46,6 +48,10 @@ pub enum PlanError {
         "node {0} is running at that address; stop it first, or give this machine's own with --advertise"
     )]
     HolderIsUp(NodeId),
+    #[error("node {node} is a voter of group {group} and does not answer; start it, or name it as lost too")]
+    SilentVoter { node: NodeId, group: GroupId },
+    #[error("no surviving voter has the log of group {0}; restore a backup into a new cluster")]
+    NoLog(GroupId),
     #[error(transparent)]
     Placement(#[from] PlacementError),
 }

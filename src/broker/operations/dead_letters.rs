@@ -9,8 +9,9 @@ use super::page::{Found, PageSize, ROWS_MAX, row_limit};
 use crate::api::internal::{
     CallId, GetDead, KnownTopic, Letter, ListDead, Page, Partition, Refused, Resolution, ResolveDead,
 };
-use crate::task::{Context, Next, Step, Value};
+use crate::task::{Catch, Context, Next, Step, Value};
 use crate::topics;
+use crate::topics::Outage;
 use crate::units::usize_of;
 
 /// A position in the dead letters of a topic: the index of a partition, and a sequence number.
@@ -22,9 +23,13 @@ pub(crate) fn list(cx: &mut Context<'_>, call: CallId, request: &ListDead) -> St
     let first = read_page(page)?;
     let known = topics::existing(cx, topic)?;
     let partitions = cx.placement().partitions(&known);
-    let start = first.map_or((0, 0), |(id, seq)| {
+    let (index, seq) = first.map_or((0, 0), |(id, seq)| {
         (partitions.iter().position(|partition| partition.id == id).unwrap_or(partitions.len()), seq)
     });
+    let outage = Outage::left_out(cx, call, &partitions)?;
+    let start =
+        (0, if partitions.get(index).is_some_and(|partition| outage.spares(partition)) { seq } else { 0 });
+    let partitions = outage.spared(&partitions[index..]);
     let state = (PageSize::default(), String::new());
     let ((_, next), rows) =
         scan(cx, (&partitions, group), start, state, |cx, partition, dead, (size, next), rows| {
@@ -74,8 +79,13 @@ pub(crate) fn resolve(cx: &mut Context<'_>, request: &ResolveDead) -> Step<u32> 
     if letters.is_empty() {
         // One pass, so a letter that dies again meanwhile stays dead.
         let partitions = cx.placement().partitions(&known);
-        let (count, _) =
-            scan(cx, (&partitions, group), (0, 0), 0, |cx, partition, dead, count, _: &mut Vec<()>| {
+        let outage = Outage::among(cx, &partitions)?;
+        let (count, _) = scan(
+            cx,
+            (&outage.spared(&partitions), group),
+            (0, 0),
+            0,
+            |cx, partition, dead, count, _: &mut Vec<()>| {
                 *count += resolve_in(
                     cx,
                     (partition, group),
@@ -83,7 +93,11 @@ pub(crate) fn resolve(cx: &mut Context<'_>, request: &ResolveDead) -> Step<u32> 
                     *resolution,
                 )?;
                 Ok(Next::Again)
-            })?;
+            },
+        )
+        .catch()?
+        .map_err(|error| outage.refuse().err().unwrap_or(error))?;
+        outage.refuse()?;
         return Ok(count);
     }
     let commands = cx.once(|_| {

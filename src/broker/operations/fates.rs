@@ -9,8 +9,8 @@ use crate::task::{Context, Next, Step};
 use crate::topics;
 use crate::units::nanos;
 
-pub(crate) fn describe(cx: &mut Context<'_>, request: &DescribeEvents) -> Step<Described> {
-    let named = ids::find(cx, &request.topic, &request.event)?;
+pub(crate) fn describe(cx: &mut Context<'_>, call: CallId, request: &DescribeEvents) -> Step<Described> {
+    let named = ids::find(cx, Some(call), &request.topic, &request.event)?;
     let (first, rest) =
         named.events.split_at(named.events.len().min(if request.in_full { DESCRIBED_MAX } else { 1 }));
     let events = cx.each(first, |cx, (partition, report)| fate(cx, partition, report))?;
@@ -27,7 +27,7 @@ pub(crate) fn watch(
     call: CallId,
     WatchEvent { topic, event }: &WatchEvent,
 ) -> Step<()> {
-    let (partition, report) = ids::known(cx, topic, event)?.events[0].clone();
+    let (partition, report) = ids::known(cx, None, topic, event)?.events[0].clone();
     cx.send(call, Item::Opened)?;
     cx.repeat((partition, report, Vec::new()), |cx, (partition, report, finished)| {
         let current = fate(cx, partition, report)?;
@@ -37,7 +37,7 @@ pub(crate) fn watch(
         cx.emit(call, |_| Ok((Item::Fate(Some(Box::new(current.clone()))), bytes)))?;
         if is_final {
             finished.push((partition.id, report.view.offset));
-            let named = ids::find(cx, topic, event)?;
+            let named = ids::find(cx, None, topic, event)?;
             let next = named.events.iter().find(|(partition, report)| {
                 !report.statuses.event.is_final() && !finished.contains(&(partition.id, report.view.offset))
             });

@@ -13,6 +13,7 @@ use crate::api::internal::{
     SeekGroup, Sought, WEBHOOK_ENDPOINT, WEBHOOK_TOPIC_PREFIX, error_text,
 };
 use crate::task::{Context, Step};
+use crate::topics::Outage;
 use crate::{consumer, topics};
 
 pub(crate) fn create(cx: &mut Context<'_>, CreateGroup { topic, group, options }: &CreateGroup) -> Step<()> {
@@ -24,16 +25,14 @@ pub(crate) fn create(cx: &mut Context<'_>, CreateGroup { topic, group, options }
 pub(crate) fn alter(cx: &mut Context<'_>, AlterGroup { topic, group, change }: &AlterGroup) -> Step<()> {
     let known = topics::existing(cx, topic)?;
     check_no_endpoint(&known, group)?;
-    everywhere(cx, &known, group)?;
     let alter = |topic| EventsCommand::AlterGroup { topic, group: group.clone(), change: *change };
-    topics::across_splits(cx, &known, |cx, partitions| topics::commands(cx, partitions, alter).map(drop))
+    change_everywhere(cx, &known, group, &alter)
 }
 
 pub(crate) fn pause(cx: &mut Context<'_>, PauseGroup { topic, group, pauses }: &PauseGroup) -> Step<()> {
     let known = topics::existing(cx, topic)?;
-    everywhere(cx, &known, group)?;
     let pause = |topic| EventsCommand::PauseGroup { topic, group: group.clone(), pauses: *pauses };
-    topics::across_splits(cx, &known, |cx, partitions| topics::commands(cx, partitions, pause).map(drop))
+    change_everywhere(cx, &known, group, &pause)
 }
 
 pub(crate) fn seek(cx: &mut Context<'_>, request: &SeekGroup) -> Step<Vec<Sought>> {
@@ -97,6 +96,28 @@ pub(crate) fn delete(
         errors.find(|error| !matches!(error, Refused::NotFound(_))).map_or(Ok(()), |error| Err(error.into()))
     })?;
     Ok(deleted)
+}
+
+/// Executes a command in every partition. If some are down, the others still get it before the call fails.
+fn change_everywhere(
+    cx: &mut Context<'_>,
+    topic: &Arc<KnownTopic>,
+    group: &str,
+    command: &dyn Fn(String) -> EventsCommand,
+) -> Step<()> {
+    let partitions = cx.placement().partitions(topic);
+    let outage = Outage::among(cx, &partitions)?;
+    if let Err(unavailable) = outage.refuse() {
+        let mut errors = topics::try_commands(cx, &outage.spared(&partitions), command)?
+            .into_iter()
+            .filter_map(Result::err);
+        return Err(errors
+            .find(|error| !matches!(error, Refused::NotFound(_)))
+            .unwrap_or(unavailable)
+            .into());
+    }
+    everywhere(cx, topic, group)?;
+    topics::across_splits(cx, topic, |cx, partitions| topics::commands(cx, partitions, command).map(drop))
 }
 
 /// Creates a group in some partitions. Where it exists, it must have these options.
@@ -172,6 +193,7 @@ type Views = Arc<Vec<(Partition, Option<GroupView>)>>;
 fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Views> {
     cx.scope(|cx| {
         let partitions = cx.placement().partitions(topic);
+        Outage::among(cx, &partitions)?.refuse()?;
         let states = topics::partition_views(cx, &partitions)?.into_iter();
         let groups = states.map(|state| state?.groups.into_iter().find(|known| known.name == group));
         Ok(Arc::new(partitions.into_iter().zip(groups).collect()))

@@ -20,6 +20,7 @@ use crate::api::internal::{
 };
 use crate::format::{Packer, packed};
 use crate::task::{Catch, Context, Next, Step};
+use crate::topics::Outage;
 use crate::topics::{self, Routed};
 use crate::trace_context::{TRACEPARENT, TRACESTATE};
 use crate::units::u64_of;
@@ -43,16 +44,24 @@ struct Replacement<'a> {
     named: &'a Named,
 }
 
-pub(crate) fn cancel(cx: &mut Context<'_>, CancelEvents { topic, event }: &CancelEvents) -> Step<u64> {
-    let named = known(cx, topic, event)?;
+pub(crate) fn cancel(
+    cx: &mut Context<'_>,
+    call: CallId,
+    CancelEvents { topic, event }: &CancelEvents,
+) -> Step<u64> {
+    let named = known(cx, Some(call), topic, event)?;
     let cancelled =
         cx.each(&named.partitions_with_scheduled(), |cx, partition| cancel_in(cx, partition, event))?;
     Ok(cancelled.iter().find_map(|offsets| offsets.first().copied()).ok_or_else(|| named.not_scheduled())?)
 }
 
-pub(crate) fn reschedule(cx: &mut Context<'_>, request: &RescheduleEvents) -> Step<Rescheduled> {
+pub(crate) fn reschedule(
+    cx: &mut Context<'_>,
+    call: CallId,
+    request: &RescheduleEvents,
+) -> Step<Rescheduled> {
     let RescheduleEvents { topic, event, due } = request;
-    let named = known(cx, topic, event)?;
+    let named = known(cx, Some(call), topic, event)?;
     if named.more_scheduled {
         return Err(Refused::invalid(format!(
             "too many scheduled events have the id {} to move them at once; cancel them and publish again",
@@ -94,7 +103,7 @@ pub(super) fn replace_in(
 ) -> Step<Replaced> {
     let topic = &known.name;
     let (partition, name) = (cx.placement().partition_for(known, event), &event.name);
-    let named = find(cx, topic, name)?;
+    let named = find(cx, None, topic, name)?;
     let with_scheduled = named.partitions_with_scheduled();
     if name.partition_key.is_empty()
         && with_scheduled.is_empty()
@@ -133,7 +142,7 @@ pub(super) fn replace_in(
 }
 
 pub(crate) fn get_scheduled(cx: &mut Context<'_>, call: CallId, request: &GetScheduled) -> Step<StoredEvent> {
-    let named = known(cx, &request.topic, &request.event)?;
+    let named = known(cx, Some(call), &request.topic, &request.event)?;
     let (partition, report) = &named.events[0];
     let Some((due_ms, stored)) = report.view.open.filter(|_| is_scheduled(report)) else {
         let id = &request.event.message_id;
@@ -143,12 +152,35 @@ pub(crate) fn get_scheduled(cx: &mut Context<'_>, call: CallId, request: &GetSch
     Found { partition, offset: report.view.offset, due_ms, stored }.read_for(cx, call)
 }
 
-pub(super) fn find(cx: &mut Context<'_>, topic: &str, event: &EventName) -> Step<Arc<Named>> {
+/// With `partial`, that call leaves out the partitions that are down. An id that no other has is then an error.
+pub(super) fn find(
+    cx: &mut Context<'_>,
+    partial: Option<CallId>,
+    topic: &str,
+    event: &EventName,
+) -> Step<Arc<Named>> {
     cx.scope(|cx| {
         let known = topics::existing(cx, topic)?;
-        let partitions = cx.placement().partitions(&known);
+        let outage = partial
+            .map(|call| Outage::of_topics(cx, call, std::slice::from_ref(&known)))
+            .transpose()?
+            .unwrap_or_default();
+        let named = find_among(cx, &outage.spared(&cx.placement().partitions(&known)), event)?;
+        if named.events.is_empty() {
+            outage.refuse()?;
+        }
+        Ok(named)
+    })
+}
+
+pub(super) fn find_among(
+    cx: &mut Context<'_>,
+    partitions: &[Partition],
+    event: &EventName,
+) -> Step<Arc<Named>> {
+    cx.scope(|cx| {
         let views =
-            topics::fates_of_all(cx, &partitions, |topic| FateQuery::Named { topic, event: event.clone() })?;
+            topics::fates_of_all(cx, partitions, |topic| FateQuery::Named { topic, event: event.clone() })?;
         let mut named = Named::default();
         for (partition, view) in partitions.iter().zip(views.iter()) {
             let FateView::Named(here) = view else { continue };
@@ -166,8 +198,13 @@ pub(super) fn find(cx: &mut Context<'_>, topic: &str, event: &EventName) -> Step
 }
 
 /// Like [`find`], but an unknown id is an error that says where else to look.
-pub(super) fn known(cx: &mut Context<'_>, topic: &str, event: &EventName) -> Step<Arc<Named>> {
-    let named = find(cx, topic, event)?;
+pub(super) fn known(
+    cx: &mut Context<'_>,
+    partial: Option<CallId>,
+    topic: &str,
+    event: &EventName,
+) -> Step<Arc<Named>> {
+    let named = find(cx, partial, topic, event)?;
     if !named.events.is_empty() {
         return Ok(named);
     }
@@ -253,7 +290,7 @@ impl Replacement<'_> {
             return Ok(false);
         };
         // The earlier attempt may have committed after the first lookup.
-        let named = find(cx, &partition.topic.name, &self.event.name)?;
+        let named = find(cx, None, &partition.topic.name, &self.event.name)?;
         let mut here = named.events.iter().filter(|(holder, _)| holder.id == partition.id);
         let newer = here
             .find(|(_, report)| report.view.offset == offset && report.view.accepted_at >= last_scheduled_at);

@@ -15,6 +15,7 @@ use crate::api::internal::{
 };
 use crate::task::{Context, Next, Step};
 use crate::topics;
+use crate::topics::Outage;
 
 /// A listed event, before its payload has been read.
 struct Row {
@@ -63,8 +64,10 @@ pub(super) fn scheduled_in(
     let limit = row_limit(cx, limit, ROWS_MAX);
     let last = read_last(page)?;
     let at_once = cx.config().limits.page_items(PARTITIONS_AT_ONCE);
-    let partitions: Arc<[Partition]> =
-        cx.once(|shared| all.iter().flat_map(|known| shared.placement.partitions(known)).collect())?;
+    let outage = Outage::of_topics(cx, call, all)?;
+    let partitions: Arc<[Partition]> = cx.once(|shared| {
+        all.iter().flat_map(|known| outage.spared(&shared.placement.partitions(known))).collect()
+    })?;
     let (_, rows) = cx.repeat((0, Arc::new(Vec::new())), |cx, (index, earliest)| {
         let Some(partitions) = partitions.chunks(at_once).nth(*index) else {
             return Ok(Next::Done);
@@ -104,12 +107,15 @@ pub(crate) fn by_status(cx: &mut Context<'_>, call: CallId, request: &ListEvents
     let reads_max = cx.config().limits.page_items(READS_MAX);
     let known = topics::existing(cx, &request.topic)?;
     let partitions = cx.placement().partitions(&known);
+    let outage = Outage::left_out(cx, call, &partitions)?;
     let ((cursor, ..), events) =
         cx.collect((start, PageSize::default(), 0), |cx, (cursor, size, reads), events| {
             let Some(partition) = partitions.get(cursor.index).filter(|_| *reads < reads_max) else {
                 return Ok(Next::Done);
             };
-            let scanned = cx.scope(|cx| Ok(read_rows(cx, partition, request, cursor.last)?.map(Arc::new)))?;
+            let read =
+                |cx: &mut Context<'_>| Ok(read_rows(cx, partition, request, cursor.last)?.map(Arc::new));
+            let scanned = if outage.spares(partition) { cx.scope(read)? } else { None };
             let Some((rows, last_scanned)) = scanned.as_deref() else {
                 *cursor = Cursor { index: cursor.index + 1, last: None };
                 return Ok(Next::Again);

@@ -11,9 +11,10 @@ use crate::api::internal::{
 };
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
+use crate::topics::Outage;
 
 pub(crate) fn inspect(cx: &mut Context<'_>, call: CallId, request: &InspectEvent) -> Step<Inspected> {
-    let named = ids::known(cx, &request.topic, &request.event)?;
+    let named = ids::known(cx, Some(call), &request.topic, &request.event)?;
     let first = &named.events[..named.events.len().min(DESCRIBED_MAX)];
     let fates = cx.each(first, |cx, (partition, report)| fates::fate(cx, partition, report))?;
     let (partition, report) = &first[0];
@@ -22,19 +23,26 @@ pub(crate) fn inspect(cx: &mut Context<'_>, call: CallId, request: &InspectEvent
     Ok(Inspected { event: report.view.open.map(read).transpose()?, fates: fates.to_vec() })
 }
 
-pub(crate) fn find(cx: &mut Context<'_>, viewer: &Viewer, request: &FindEvents) -> Step<Page<Fate>> {
+pub(crate) fn find(
+    cx: &mut Context<'_>,
+    call: CallId,
+    viewer: &Viewer,
+    request: &FindEvents,
+) -> Step<Page<Fate>> {
     let all = readable(cx, viewer)?;
+    let outage = Outage::of_topics(cx, call, &all)?;
     let start = all.partition_point(|known| known.name <= request.page);
     let (end, rows) = cx.collect(start, |cx, index, rows| {
         let Some(known) = all.get(*index).filter(|_| rows.len() < DESCRIBED_MAX) else {
             return Ok(Next::Done);
         };
         *index += 1;
-        let named = match ids::find(cx, &known.name, &request.event).catch()? {
+        let known = match topics::existing(cx, &known.name).catch()? {
             // The topic has been deleted since it was listed.
             Err(Refused::NotFound(_)) => return Ok(Next::Again),
-            named => named?,
+            known => known?,
         };
+        let named = ids::find_among(cx, &outage.spared(&cx.placement().partitions(&known)), &request.event)?;
         if let Some((partition, report)) = named.events.first() {
             rows.push(fates::fate(cx, partition, report)?);
         }

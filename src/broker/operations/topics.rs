@@ -6,12 +6,13 @@ use chronon_core::catalog::{CatalogCommand, LayoutCommand};
 
 use crate::access::{Viewer, reserve_growth};
 use crate::api::internal::{
-    AlterTopic, CreateTopic, Dedicated, DeleteTopic, DeletedCounts, DescribeTopics, Field, KnownTopic,
-    PartitionState, PauseTopic, Refused, TopicState,
+    AlterTopic, CallId, CreateTopic, Dedicated, DeleteTopic, DeletedCounts, DescribeTopics, Field,
+    KnownTopic, PartitionState, PauseTopic, Refused, TopicState,
 };
 use crate::shared::Footprint;
 use crate::task::{Context, Step};
 use crate::topics;
+use crate::topics::Outage;
 
 pub(crate) fn create(cx: &mut Context<'_>, viewer: &Viewer, request: &CreateTopic) -> Step<Arc<KnownTopic>> {
     let CreateTopic { topic: name, partitions, config, dedicated } = request.clone();
@@ -54,15 +55,18 @@ pub(crate) fn list(cx: &mut Context<'_>, viewer: &Viewer) -> Step<Vec<Arc<KnownT
 
 pub(crate) fn describe(
     cx: &mut Context<'_>,
+    call: CallId,
     viewer: &Viewer,
     request: &DescribeTopics,
 ) -> Step<Vec<TopicState>> {
     let all = topics::named_or_all(cx, request.topic.as_deref())?;
     let all = cx.once(|_| Arc::new(visible(viewer, &all)))?;
+    let outage = Outage::of_topics(cx, call, &all)?;
     let states = cx.each(&all, |cx, topic| {
         let partitions = cx.placement().partitions(topic);
-        let views = topics::partition_views(cx, &partitions)?;
-        let partitions = partitions.into_iter().zip(views).map(|(partition, mut view)| {
+        let mut views = topics::partition_views(cx, &outage.spared(&partitions))?.into_iter();
+        let partitions = partitions.into_iter().map(|partition| {
+            let mut view = if outage.spares(&partition) { views.next().flatten() } else { None };
             if let Some(view) = &mut view {
                 view.groups.retain(|group| viewer.sees_group(&topic.name, &group.name));
             }
@@ -99,7 +103,10 @@ pub(crate) fn delete(cx: &mut Context<'_>, DeleteTopic { topic }: &DeleteTopic) 
 /// Passes a change of the catalog on to each partition. If that is interrupted, the topic controller
 /// completes it.
 fn configure_partitions(cx: &mut Context<'_>, topic: Arc<KnownTopic>) -> Step<Arc<KnownTopic>> {
-    topics::open_all(cx, &cx.placement().planned_partitions(&topic))?;
+    let partitions = cx.placement().planned_partitions(&topic);
+    let outage = Outage::among(cx, &partitions)?;
+    topics::open_all(cx, &outage.spared(&partitions))?;
+    outage.refuse()?;
     Ok(topic)
 }
 

@@ -135,6 +135,7 @@ impl Encode for RestoreProgress {
             removals,
             namesakes,
             staged,
+            prepared,
             staged_bytes,
             enables_access,
             notices,
@@ -162,7 +163,14 @@ impl Encode for RestoreProgress {
             Vec::from_iter(namesakes.iter()),
         )
             .encode(encoder)?;
-        (Vec::from_iter(staged.iter()), staged_bytes, enables_access, notices).encode(encoder)
+        (
+            Vec::from_iter(staged.iter()),
+            Vec::from_iter(prepared.iter()),
+            staged_bytes,
+            enables_access,
+            notices,
+        )
+            .encode(encoder)
     }
 }
 
@@ -181,7 +189,7 @@ impl<C> Decode<C> for RestoreProgress {
             starts_schedules_at_once,
         ) = Decode::decode(decoder)?;
         let (mark, resumed, present, removals, namesakes) = Decode::decode(decoder)?;
-        let (staged, staged_bytes, enables_access, notices) = Decode::decode(decoder)?;
+        let (staged, prepared, staged_bytes, enables_access, notices) = Decode::decode(decoder)?;
         let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
         Ok(Self {
             topics,
@@ -200,6 +208,7 @@ impl<C> Decode<C> for RestoreProgress {
             removals: map_of(removals),
             namesakes: map_of(namesakes),
             staged: map_of(staged),
+            prepared: map_of(prepared),
             staged_bytes,
             enables_access,
             notices,

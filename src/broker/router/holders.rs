@@ -1,6 +1,7 @@
 //! Chooses the nodes to ask about a group. Without placement, every node holds every group.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::node::Role;
@@ -19,8 +20,8 @@ pub(super) struct Holders {
     local: SortedSet<GroupId>,
     /// The nodes whose peer links are down.
     unlinked: SortedSet<NodeId>,
-    /// The highest op in any answer to a query, by group.
-    pub seen: SortedMap<GroupId, Op>,
+    /// The highest op in any answer to a query, by group, with the last node that gave it.
+    pub seen: SortedMap<GroupId, (Op, NodeId)>,
 }
 
 impl Router {
@@ -43,7 +44,9 @@ impl Router {
         }
         if holders.map.version != map.version {
             holders.map = Arc::clone(map);
-            holders.seen.retain(|group, _| !is_retired(map, *group));
+            // A group that was rebuilt without a node may lack ops that the node has shown.
+            let is_lost = |node: &NodeId| map.is_enabled() && !map.nodes.contains_key(node);
+            holders.seen.retain(|group, (_, node)| !is_retired(map, *group) && !is_lost(node));
             self.pools.retain(|group, pool| !is_retired(map, *group) || !pool.is_idle());
         }
     }
@@ -77,6 +80,16 @@ impl Router {
         if pool.primary == node {
             pool.primary = next.unwrap_or(node);
         }
+    }
+
+    /// Returns true if placement is on, and the group has been silent for long or most of its voters are unlinked.
+    pub(crate) fn seems_down(&self, now: Duration, group: GroupId) -> bool {
+        let Some(holders) = &self.holders else { return false };
+        holders.map.groups.get(&group).is_some_and(|entry| {
+            let voters = &entry.members.voters;
+            let unlinked = voters.iter().filter(|voter| holders.unlinked.contains(voter));
+            2 * unlinked.count() >= voters.len() || self.stalls.is_down(now, group)
+        })
     }
 
     /// Returns the nodes that may hold a group, ascending.

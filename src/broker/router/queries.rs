@@ -110,7 +110,10 @@ impl Router {
         if let Some(node) = job.node {
             return self.send(scheduler, node, NodeRequest::Query(query), held, Job::Query(job));
         }
-        let seen = self.holders.as_ref().map(|holders| holders.seen.get(&group).copied().unwrap_or_default());
+        let seen = self
+            .holders
+            .as_ref()
+            .map(|holders| holders.seen.get(&group).map(|(op, _)| *op).unwrap_or_default());
         let is_retry = std::mem::replace(&mut job.at_least, seen).is_some();
         let node = if is_retry { self.likely_primary(group) } else { self.reader(group) };
         self.send(scheduler, node, NodeRequest::Query(query), held, Job::Query(job));
@@ -126,7 +129,10 @@ impl Router {
         let result = match reply {
             Ok(NodeReply::Query(QueryAnswer::State { op, body })) if Some(op) >= job.at_least => {
                 if let Some(holders) = &mut self.holders {
-                    holders.seen.entry(job.group).and_modify(|seen| *seen = op.max(*seen)).or_insert(op);
+                    let seen = holders.seen.entry(job.group).or_insert((op, node));
+                    if op >= seen.0 {
+                        *seen = (op, node);
+                    }
                 }
                 Ok((op, body))
             }

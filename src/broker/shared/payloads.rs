@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::internal::{Command, EventData, ExcerptContent, FieldTable};
+use chronon_core::events::internal::{Command, Compressed, EventData, ExcerptContent, FieldTable};
 use chronon_core::events::{EventsCommand, LogCommand, PublishedEvents, RecordBatch, Stored};
 use chronon_core::kernel::commands;
 use chronon_core::types::slices::{EXCERPT_RUNS_MAX, Excerpt, ItemPlace, ItemRun};
@@ -167,7 +167,10 @@ impl CachedEntry {
         let mut bytes = excerpt.bytes() + ENTRY_BYTES;
         let decoded = |events| (Blob::default(), OnceLock::from(events));
         let command = match ExcerptContent::of(excerpt)? {
-            ExcerptContent::Command(body) => (body, OnceLock::new()),
+            ExcerptContent::Command(body) => {
+                bytes += expanded_bytes(&body);
+                (body, OnceLock::new())
+            }
             ExcerptContent::Events(events, first_accepted) => {
                 decoded(Events::Published(events, first_accepted))
             }
@@ -183,6 +186,7 @@ impl CachedEntry {
     fn of(group: GroupId, entry: &Entry) -> Option<Self> {
         let (at, mut bytes) = (entry.header().timestamp(), entry.payload().len() + ENTRY_BYTES);
         let mut cached = |body: Blob| {
+            bytes += expanded_bytes(&body);
             let Some(command) = Command::decode_log(body.as_slice()) else { return (body, OnceLock::new()) };
             if let LogCommand::Append { batches, .. } = &command {
                 bytes += record_bytes(batches);
@@ -306,6 +310,10 @@ impl Events {
         });
         Self::Others(events.collect())
     }
+}
+
+fn expanded_bytes(body: &Blob) -> usize {
+    Compressed::of(body.as_slice()).map_or(0, |compressed| compressed.length)
 }
 
 /// Returns the size of the records after decompression.

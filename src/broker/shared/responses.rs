@@ -42,6 +42,8 @@ struct Account {
     written_at: Duration,
     /// The task that waits for the window or the share, and the bytes that it needs of the share.
     waiter: Option<(Waiter, usize)>,
+    /// The partitions that its reply does not cover.
+    left_out: Vec<i32>,
 }
 
 impl Responses {
@@ -106,6 +108,10 @@ impl Responses {
         }
     }
 
+    pub(crate) fn leave_out(&mut self, call: CallId, partition_ids: &[i32]) {
+        self.accounts.get_mut(&call).into_iter().for_each(|account| account.left_out.extend(partition_ids));
+    }
+
     /// Answers a call, unless it was cancelled.
     pub(crate) fn respond(
         &mut self,
@@ -115,7 +121,15 @@ impl Responses {
     ) {
         result.iter_mut().for_each(redaction::hide_in_response);
         if let Some(bytes) = self.take_reserved(scheduler.now, call) {
-            scheduler.effects.push(Effect::Respond { call, result, bytes });
+            let left_out = self.accounts.get_mut(&call).map(|account| std::mem::take(&mut account.left_out));
+            scheduler.effects.push(match (result, left_out.filter(|ids| !ids.is_empty())) {
+                (Ok(response), Some(left_out)) => Effect::RespondInPart { call, response, bytes, left_out },
+                // It may be in a partition that is down.
+                (Err(Refused::NotFound(_)), Some(ids)) => {
+                    Effect::Respond { call, result: Err(Refused::partitions_down(&ids)), bytes }
+                }
+                (result, _) => Effect::Respond { call, result, bytes },
+            });
         }
         self.close(scheduler, call);
     }

@@ -5,6 +5,7 @@ mod catalog;
 mod endpoint_groups;
 mod logs;
 mod occurrence_ids;
+mod outage;
 mod partition;
 mod publish;
 mod restores;
@@ -30,6 +31,7 @@ pub(crate) use logs::{
     at_position, execute_log, log_command, log_id, log_queries, log_read, read_log, read_logs, require_logs,
 };
 pub(crate) use occurrence_ids::known_occurrences;
+pub(crate) use outage::Outage;
 pub(crate) use partition::{
     applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,
     partition_view, partition_views, prompt_claim, prompt_views, read, try_commands, view, views,

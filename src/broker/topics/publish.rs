@@ -284,7 +284,7 @@ mod tests {
         assert_eq!(split(vec![expiring.clone(), event(rest + 1)]).len(), 2);
         let [events] = split(vec![expiring, event(rest)]).try_into().unwrap();
         let topic = &"t".repeat(usize_of(NAME_BYTES_MAX));
-        let encoding = Encoding { form: Form::Tagged, topic_id: Some(1), guard: None };
+        let encoding = Encoding { form: Form::Tagged, topic_id: Some(1), guard: None, revision_max: None };
         let body = EventData::publish_body(encoding, PartitionName { topic, position: Some(3) }, &events);
         assert_eq!(body.0.len(), usize_of(Limits::default().command_bytes_max));
     }

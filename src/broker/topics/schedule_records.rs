@@ -12,6 +12,7 @@ use chronon_core::events::{EventsQuery, EventsView, NameHash, RecurringView};
 use chronon_core::types::GroupId;
 
 use super::catalog::existing;
+use super::outage::Outage;
 use super::partition::{current, views};
 use super::schedules::find_schedule;
 use crate::api::internal::{KnownTopic, Partition, Refused, topic_of};
@@ -110,12 +111,17 @@ pub(crate) fn locate_schedule(cx: &mut Context<'_>, topic: &str, name: &str) -> 
 pub(crate) fn locate_schedules(
     cx: &mut Context<'_>,
     topic: &Arc<KnownTopic>,
+    outage: &Outage,
 ) -> Step<Arc<Vec<ScheduleRecord>>> {
     cx.scope(|cx| {
         let partitions = cx.placement().partitions(topic);
-        let views = views(cx, &partitions, |_, topic| EventsQuery::Recurring { topic })?;
-        let rows_at = |position: u32| match views.get(usize_of(position)) {
-            Some(EventsView::Recurring(rows)) => rows.as_slice(),
+        let spared = outage.spared(&partitions);
+        let views = views(cx, &spared, |_, topic| EventsQuery::Recurring { topic })?;
+        let rows_at = |position: u32| match spared
+            .binary_search_by_key(&position, Partition::position)
+            .map(|index| &views[index])
+        {
+            Ok(EventsView::Recurring(rows)) => rows.as_slice(),
             _ => &[],
         };
         let by_partition = cx.each(&partitions, |cx, partition| {
@@ -130,6 +136,9 @@ pub(crate) fn locate_schedules(
                     if record.is_running() {
                         return Ok(Some(record));
                     }
+                }
+                if partitions.get(usize_of(position)).is_some_and(|away| !outage.spares(away)) {
+                    return Ok(None);
                 }
                 // The schedule has moved between the reads of the two partitions.
                 locate_schedule(cx, &topic.name, &row.name)

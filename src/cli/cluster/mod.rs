@@ -3,9 +3,12 @@
 //! A membership command drives a plan of `chronon_broker::membership` through the requests port, so it
 //! needs no running broker. With placement, it changes the placement map instead.
 
+mod clock;
 mod invitation;
 mod placement;
 mod plan;
+mod rebuild;
+mod repairs;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -92,6 +95,18 @@ pub(super) enum ClusterVerb {
     /// Record the new peer address of a node that has moved with its disk. Needs placement.
     #[command(after_help = "chronon cluster readdress 3 --address 10.0.1.3:9200")]
     Readdress(ReaddressArgs),
+    /// Continue the consensus groups that have lost their majority for good, from a survivor.
+    ///
+    /// Without --accept-loss, this only says what may be lost. The lost nodes must never run again with their data.
+    #[command(after_help = "\
+        chronon cluster rebuild --lost 4,5\n\
+        chronon cluster rebuild --lost 4,5 --accept-loss")]
+    Rebuild(rebuild::RebuildArgs),
+    /// Show the nodes' clocks, or make the cluster follow them after a large jump.
+    #[command(after_help = "\
+        chronon cluster clock\n\
+        chronon cluster clock --accept")]
+    Clock(clock::ClockArgs),
     /// Make a voter the primary of a consensus group, once it has caught up.
     #[command(after_help = "\
         # Make node 2 the primary of group 4\n\
@@ -200,6 +215,8 @@ pub(super) fn run(verb: &ClusterVerb, output: Format) -> anyhow::Result<Answer> 
         ClusterVerb::Plan(args) => plan::show(&args.nodes, args.groups),
         ClusterVerb::Drain(args) => placement::drain(args),
         ClusterVerb::Decommission(args) => placement::decommission(args),
+        ClusterVerb::Rebuild(args) => rebuild::run(args),
+        ClusterVerb::Clock(args) => clock::run(args),
         ClusterVerb::Transfer(args) => transfer(args),
         ClusterVerb::Backup(args) => events::backup(args),
         ClusterVerb::Restore(args) => events::restore(args),

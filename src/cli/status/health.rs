@@ -8,7 +8,7 @@ use super::map;
 use super::verdict::{Health, Verdict};
 use super::{or_dash, view, warn_of_unanswered};
 use crate::args::NodesArgs;
-use crate::output::{Answer, rows};
+use crate::output::{Answer, rows, warn};
 
 /// Check the cluster's health in one line, with an exit status for scripts.
 ///
@@ -49,7 +49,14 @@ pub(crate) fn run(args: &HealthArgs) -> (Answer, i32) {
         lines.extend((protocol == Protocol::Raft).then(|| raft_line(group)));
         groups.push(group.consensus_json(protocol));
     }
+    let mut warnings = Vec::new();
+    for (address, report) in survey.own() {
+        let own = &survey.consensus[&address].security().warnings;
+        warnings.extend(own.iter().map(|warning| format!("node {}: {warning}", report.node)));
+    }
+    warnings.iter().for_each(|warning| warn(format_args!("{warning}")));
     let mut json = verdict.json();
+    json["warnings"] = warnings.into();
     json["consensus"] = groups.into();
     (Answer { text: rows(lines), json }, status)
 }

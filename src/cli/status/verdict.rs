@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::node::Role;
+use chronon_core::types::CLOCK_JUMP_MAX;
 use chronon_wire::status::{AHEAD_TOLD, GroupReport, StatusReport};
 use serde_json::{Value, json};
 
@@ -174,6 +177,10 @@ fn outage(survey: &Survey, group: &GroupReport) -> Option<&'static str> {
         Some("application halted")
     } else if replica.lacks_clock {
         Some("no clock quorum")
+    } else if replica.ahead_ms > CLOCK_JUMP_MAX.as_nanos() / 1_000_000
+        && Schema(replica.schema).has(Feature::TimeResets)
+    {
+        Some("log time far ahead of the clocks")
     } else if !is_majority(&has_space) || primary.is_some_and(|(report, _)| report.full) {
         Some("no disk space")
     } else if primary.is_some_and(|(_, own)| own.keeps_too_much) {

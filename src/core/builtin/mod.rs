@@ -16,8 +16,9 @@ use crate::demos::register::{RegisterError, RegisterState, Registers};
 use crate::events::{Events, EventsError, EventsState};
 use crate::kernel::internal::FreezeRequest;
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
+use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
-use crate::types::{GroupInit, Op, Timestamp};
+use crate::types::{GroupInit, Op, TimeReset, Timestamp};
 use model::{Query, View};
 pub use released::{BuiltinQuery, BuiltinView};
 
@@ -77,6 +78,7 @@ impl BuiltinState {
 
 impl ChrApplication for Builtin {
     const SCHEMA: Schema = Events::SCHEMA;
+    const TIME_RESET: Option<Schema> = Some(Schema::introducing(Feature::TimeResets));
     type State = BuiltinState;
     type QueryRequest = BuiltinQuery;
     type QueryResponse = BuiltinView;
@@ -155,6 +157,17 @@ impl ChrApplication for Builtin {
         match state {
             BuiltinState::Catalog(state) => Catalog.migrate(state, from, to),
             BuiltinState::Events(state) => Events.migrate(state, from, to),
+            BuiltinState::Bank(_)
+            | BuiltinState::Post(_)
+            | BuiltinState::Register(_)
+            | BuiltinState::Unknown => {}
+        }
+    }
+
+    fn reset_time(&self, state: &mut BuiltinState, reset: TimeReset) {
+        match state {
+            BuiltinState::Catalog(state) => state.reset_time(reset),
+            BuiltinState::Events(state) => state.reset_time(reset),
             BuiltinState::Bank(_)
             | BuiltinState::Post(_)
             | BuiltinState::Register(_)

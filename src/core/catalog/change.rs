@@ -131,6 +131,12 @@ impl TopicChange {
 }
 
 impl CatalogState {
+    pub(super) fn end_restore(&mut self, attempt: u128) {
+        for (number, _) in self.restores.clone().iter().filter(|(_, mark)| mark.attempt == attempt) {
+            self.restores.remove(number);
+        }
+    }
+
     pub(super) fn change_topic(&mut self, change: TopicChange) -> Result<ChangeAnswer, CatalogError> {
         let name = change.name().to_owned();
         let TopicChange { edit, expected, token_base, restore } = change;
@@ -157,17 +163,18 @@ impl CatalogState {
                 Err(error) => return Ok(ChangeAnswer::Refused(error)),
             },
             Edit::ResumeRestore(_, mark) => {
-                let topic = self.topic(name.clone())?.clone();
-                match self.restores.get_mut(&topic.number) {
+                let number = self.topic(name.clone())?.number;
+                match self.restores.get_mut(&number) {
                     Some(earlier) if earlier.backup == mark.backup => *earlier = mark,
                     _ => return Ok(ChangeAnswer::Stale),
                 }
-                topic
+                // By the revision, the partitions refuse the events that the earlier attempt still has in flight.
+                let topic = self.topic(name.clone())?;
+                topic.config.revision += 1;
+                topic.clone()
             }
             Edit::EndRestore(mark) => {
-                for (number, _) in self.restores.clone().iter().filter(|(_, other)| **other == mark) {
-                    self.restores.remove(number);
-                }
+                self.end_restore(mark.attempt);
                 return Ok(ChangeAnswer::RestoreEnded);
             }
         };

@@ -16,7 +16,12 @@ impl CatalogState {
         if self.schema.has(Feature::TimedProducerIds) {
             self.coordinator.advance_producer_ids(now);
         }
-        self.coordinator.execute(command, &Surroundings(&self.topics, &self.placement), now)
+        let ended = if let CoordinatorCommand::Adopt { restore, .. } = command { restore } else { None };
+        let answer = self.coordinator.execute(command, &Surroundings(&self.topics, &self.placement), now)?;
+        if let Some(attempt) = ended {
+            self.end_restore(attempt);
+        }
+        Ok(answer)
     }
 
     pub(crate) fn ask_coordinator(&self, query: &CoordinatorQuery) -> Coordinated {

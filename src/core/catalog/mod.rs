@@ -38,7 +38,7 @@ use crate::kernel::{
 };
 use crate::model::Feature;
 use crate::placement::{Map, MapQuery, MapView};
-use crate::types::{GroupInit, NodeId, Timestamp, u64_of};
+use crate::types::{GroupInit, NodeId, TimeReset, Timestamp, u64_of};
 use access::{AccessPage, AccessQuery, AccessState};
 #[doc(hidden)]
 pub use change::{ChangeAnswer, TopicChange};
@@ -398,6 +398,11 @@ impl CatalogState {
             MapQuery::After(_) => MapView { map: self.placement.clone(), partitions: BTreeMap::new() },
             MapQuery::Full => MapView { map: self.placement.clone(), partitions: self.partitions_by_group() },
         }
+    }
+
+    pub(crate) fn reset_time(&mut self, reset: TimeReset) {
+        self.coordinator.reset_time(reset);
+        self.access.reset_time(reset);
     }
 
     /// Executes a command body, and returns the encoded answer.

@@ -47,6 +47,7 @@ pub(crate) use context::Context;
 pub(crate) use message::GroupMessage;
 pub use message::{DoViewChange, SuffixEntry, VsrMessage};
 pub use released::StepContext;
+pub(crate) use replica::Rebuild;
 pub use replica::{Beat, NoHandOver, NoOutliving, NotNow, ReadTicket, Replica};
 pub use steady_clock::{Patience, SteadyClock};
 

@@ -4,7 +4,7 @@
 //! the clocks, or on a single-node cluster, timers would fire early. The log's time would also move
 //! far ahead and then stall until the clocks caught up. The filter therefore accepts a jump only
 //! after it has persisted for a while. Until then it extrapolates the old wall time with the
-//! monotonic clock.
+//! monotonic clock. A large jump forward can also be held until the caller accepts it.
 
 use crate::types::{Nanos, Now, Wall};
 
@@ -35,6 +35,11 @@ pub struct Patience {
 impl SteadyClock {
     /// Returns the filtered time for the raw clock readings `now`.
     pub fn read(&mut self, now: Now, patience: Patience) -> Now {
+        self.read_within(now, patience, None)
+    }
+
+    /// Like [`Self::read`], but a jump of more than `lead_max` forward waits for [`Self::accept`].
+    pub(crate) fn read_within(&mut self, now: Now, patience: Patience, lead_max: Option<Nanos>) -> Now {
         let Some(followed) = self.followed.filter(|last| !is_continuous(*last, now, patience.tolerance))
         else {
             return self.follow(now);
@@ -43,7 +48,8 @@ impl SteadyClock {
             Some(jump) if is_continuous(jump.last, now, patience.tolerance) => Jump { last: now, ..jump },
             Some(_) | None => Jump { since: now, last: now },
         };
-        if now.monotonic.since(jump.since.monotonic) >= patience.lasts {
+        let is_held = lead_max.is_some_and(|max| lead(followed, now) > max);
+        if !is_held && now.monotonic.since(jump.since.monotonic) >= patience.lasts {
             return self.follow(now);
         }
         self.jump = Some(jump);
@@ -55,6 +61,20 @@ impl SteadyClock {
         self.jump.is_some()
     }
 
+    /// Returns the time by which the wall clock is ahead of the filtered one.
+    pub(crate) fn lead(&self) -> Nanos {
+        self.followed.zip(self.jump).map(|(followed, jump)| lead(followed, jump.last)).unwrap_or_default()
+    }
+
+    pub(crate) fn has_persisted(&self, patience: Patience) -> bool {
+        self.jump.is_some_and(|jump| jump.last.monotonic.since(jump.since.monotonic) >= patience.lasts)
+    }
+
+    /// Accepts the jump that is being ignored, if any, and returns its latest reading.
+    pub(crate) fn accept(&mut self) -> Option<Now> {
+        self.jump.map(|jump| self.follow(jump.last))
+    }
+
     fn follow(&mut self, now: Now) -> Now {
         (self.followed, self.jump) = (Some(now), None);
         now
@@ -64,6 +84,10 @@ impl SteadyClock {
 /// Returns true if both clocks advanced equally from `last` to `now`, within `tolerance`.
 fn is_continuous(last: Now, now: Now, tolerance: Nanos) -> bool {
     expected(last, now).as_nanos().abs_diff(now.wall.as_nanos()) <= tolerance.as_nanos()
+}
+
+fn lead(last: Now, now: Now) -> Nanos {
+    Nanos::from_nanos(now.wall.as_nanos().saturating_sub(expected(last, now).as_nanos()))
 }
 
 /// Extrapolates the wall time from `last` to `now` with the monotonic clock.

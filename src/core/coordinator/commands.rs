@@ -1,6 +1,6 @@
 //! The coordinator's commands, and the types that they carry.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -30,16 +30,15 @@ pub enum CoordinatorCommand {
     },
     /// Records the transactions that each group has resolved.
     Resolved(Vec<(GroupId, Vec<u64>)>),
-    /// Unstable: turns an open, unnamed transaction into a prepared, named one. A restore stages under no
-    /// name, so that no client can commit a part of the work. It needs schema 3.
+    /// Unstable: turns open, unnamed transactions into prepared, named ones, and ends a restore. It does all of
+    /// that or nothing, so no client can end a transaction that a resumed restore would prepare again. It needs
+    /// schema 3.
     #[doc(hidden)]
     Adopt {
-        /// The transaction's number.
-        number: u64,
-        /// Its new name, which must be free.
-        id: String,
-        /// Its new owner.
-        owner: Option<String>,
+        /// The number and the new owner of each transaction, by its new name, which must be free.
+        transactions: BTreeMap<String, (u64, Option<String>)>,
+        /// The attempt whose marks the topics lose.
+        restore: Option<u128>,
     },
 }
 

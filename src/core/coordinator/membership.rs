@@ -17,7 +17,7 @@ use super::error::{CoordinatorError as Error, MEMBERS_MAX, SESSION_TIMEOUTS, che
 use super::views::GroupState::{self, CompletingRebalance, Empty, PreparingRebalance, Stable};
 use super::views::{Assigned, Generation, KafkaMember};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Blob, Nanos, Timestamp};
+use crate::types::{Blob, Nanos, TimeReset, Timestamp};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
@@ -46,6 +46,13 @@ struct Member {
 }
 
 impl Membership {
+    pub(super) fn reset_time(&mut self, reset: TimeReset) {
+        reset.shift(&mut self.not_before);
+        reset.shift(&mut self.deadline);
+        self.invited.values_mut().for_each(|until| reset.shift(until));
+        self.members.values_mut().for_each(|member| reset.shift(&mut member.expires));
+    }
+
     /// Adds or updates a member, if it grows by at most `room` bytes. Returns it with the generation
     /// that answers the join.
     pub(super) fn join(

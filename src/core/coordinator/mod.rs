@@ -23,7 +23,7 @@ use core::ops::Bound;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
-use crate::types::{GroupId, Timestamp};
+use crate::types::{GroupId, TimeReset, Timestamp};
 pub use commands::{
     CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, MemberRef, ProducerEpoch, TopicPartition,
     TransactionKey, TransactionStep,
@@ -105,7 +105,13 @@ impl Coordinator {
                     .step_transaction(key, caller, step, cluster, now)
                     .map(CoordinatorAnswer::Transaction);
             }
-            CoordinatorCommand::Adopt { number, id, owner } => self.adopt(number, id, owner)?,
+            CoordinatorCommand::Adopt { transactions, .. } => {
+                let mut next = self.clone();
+                transactions
+                    .into_iter()
+                    .try_for_each(|(id, (number, owner))| next.adopt(number, id, owner))?;
+                *self = next;
+            }
             CoordinatorCommand::Resolved(groups) => self.note_resolved(&groups, cluster, now),
         }
         Ok(CoordinatorAnswer::Done)
@@ -152,6 +158,22 @@ impl Coordinator {
                 Some((_, Key::Transaction(key))) => self.wake_transaction(key, now),
                 Some((_, Key::Summary)) | None => return,
             }
+        }
+    }
+
+    /// Follows a step back of consensus time. Every timeout keeps the time that it had left.
+    pub(crate) fn reset_time(&mut self, reset: TimeReset) {
+        for (name, _) in self.groups.clone().iter() {
+            let mut group = self.take_group(name).expect("the Kafka group was just listed");
+            reset.shift(&mut group.used_at);
+            group.wakes_at.iter_mut().for_each(|at| reset.shift(at));
+            group.membership.reset_time(reset);
+            self.put_group(name.clone(), group);
+        }
+        for (key, _) in self.transactions.clone().iter() {
+            let mut known = self.take_transaction(key).expect("the transaction was just listed");
+            known.wakes_at.iter_mut().for_each(|at| reset.shift(at));
+            self.put_transaction(key.clone(), known);
         }
     }
 

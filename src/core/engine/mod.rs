@@ -33,8 +33,8 @@ mod inspect;
 mod journal;
 mod manifest;
 mod payloads;
-#[cfg(test)]
-pub(crate) mod perfect_disk;
+#[doc(hidden)]
+pub mod perfect_disk;
 mod reclaiming;
 pub(crate) mod recovery;
 mod released;

@@ -7,12 +7,16 @@ use alloc::vec::Vec;
 use crate::engine::disk::{DiskDone, DiskOp, DiskOutcome, FileId};
 use crate::types::{Blob, usize_of};
 
-/// The contents of each file. Tests modify them to simulate torn writes and corruption.
-#[derive(Clone, Default)]
-pub(crate) struct PerfectDisk(pub BTreeMap<FileId, Vec<u8>>);
+/// Unstable: the contents of each file. Tests modify them to simulate torn writes and corruption.
+#[derive(Clone, Debug, Default)]
+pub struct PerfectDisk(pub BTreeMap<FileId, Vec<u8>>);
 
 impl PerfectDisk {
-    pub(crate) fn run(&mut self, op: DiskOp) -> DiskDone {
+    /// Performs an operation.
+    ///
+    /// # Panics
+    /// If it reaches beyond a file.
+    pub fn run(&mut self, op: DiskOp) -> DiskDone {
         let id = op.id();
         let outcome = match op {
             DiskOp::Allocate { file, bytes, .. } => {

@@ -22,7 +22,7 @@
 //! * An accepted event is scheduled, ready or finished. Only `schedule.rs` creates a
 //!   `schedule::Due`, and no event becomes ready without one. Only `group/settle.rs` creates a
 //!   `group::Ended`, and no group finishes an event without one.
-//! * No event is ready before its due time, because consensus time only increases.
+//! * No event is ready before its due time, by the consensus time of that moment.
 //! * The agenda of timers is derived from the rest of the state.
 //! * A consumer group's floor never passes an event that is neither settled nor dead.
 
@@ -118,7 +118,7 @@ pub mod internal {
     };
     pub use super::event::{EventData, EventOrigin, FieldRow, FieldTable, OptionalFields, RecordParts};
     pub use super::fates::{StagedPage, StagedRow};
-    pub use super::format::{Carriers, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer};
+    pub use super::format::{Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer};
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
 }
 
@@ -242,6 +242,9 @@ impl EventsState {
         }
         if let Some(guard) = envelope.guard {
             self.require_schedule(command.partition_name().ok_or(EventsError::Malformed)?, guard)?;
+        }
+        if let Some(revision) = envelope.revision_max {
+            self.require_revision(command.partition_name().ok_or(EventsError::Malformed)?, revision)?;
         }
         let fields = envelope.events;
         Ok(match command {
@@ -615,6 +618,12 @@ impl EventsState {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Refuses the late command of a restore that another one has taken over.
+    fn require_revision(&self, name: &str, revision: u64) -> Result<(), EventsError> {
+        let current = self.partition_of(name).map_or(0, |partition| partition.config.revision);
+        check_range("the revision of the topic", current, 0, revision)
     }
 
     fn number_of(&self, topic: &str) -> Option<u32> {

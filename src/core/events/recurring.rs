@@ -21,7 +21,7 @@ use crate::events::api::answer::EventsAnswer;
 use crate::events::api::command::{Rule, Stored};
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::name::EventName;
-use crate::types::{Op, Timestamp};
+use crate::types::{Op, TimeReset, Timestamp};
 
 /// A recurring schedule.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -46,6 +46,15 @@ pub(in crate::events) struct Recurring {
 impl Recurring {
     pub(in crate::events) fn wants_plan(&self) -> bool {
         !self.is_paused && self.wants_at.is_none() && self.until_ms < i64::MAX
+    }
+
+    /// Makes a schedule plan again from the new time, unless it has ended. Its planned occurrences stay, and later
+    /// plans meet their ids.
+    pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
+        if self.until_ms < i64::MAX {
+            self.until_ms = self.until_ms.min(reset.to_ms());
+            self.wants_at = None;
+        }
     }
 
     pub(in crate::events) fn place(&self) -> EventsAnswer {

@@ -39,7 +39,7 @@ use crate::events::schedule::{Record, Slot};
 use crate::events::topic::TopicConfig;
 use crate::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
 use crate::model::{Feature, Rejection};
-use crate::types::{Op, Timestamp};
+use crate::types::{Op, TimeReset, Timestamp};
 
 /// A snapshot row. Rows are numerous and often moved, so large, rare variants are boxed.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -85,6 +85,11 @@ struct Head {
 impl Head {
     fn carriers(&mut self) -> Carriers<'_> {
         Carriers { names: vec![&mut self.name], config: Some(&mut self.config) }
+    }
+
+    /// Both alarms fire at once, and then set themselves anew.
+    fn reset_time(&mut self, reset: TimeReset) {
+        self.retain_at.iter_mut().chain(&mut self.closes).for_each(|at| reset.clamp(at));
     }
 
     fn into_row(mut self, schema: Schema) -> Row {
@@ -133,6 +138,49 @@ pub(super) fn write(state: &EventsState, from: &Cursor, out: &mut Chunk) -> Opti
 pub(super) fn read(state: &mut EventsState, schema: Schema, slice: &[u8]) -> Result<(), EventsError> {
     let rows: Vec<Row> = read_rows(slice).map_err(|NoRows| EventsError::Malformed)?;
     rows.into_iter().try_for_each(|row| take(state, schema, row)).ok_or(EventsError::Malformed)
+}
+
+impl EventsState {
+    /// Follows a step back of consensus time. The state passes through its rows, which rebuilds all that derives
+    /// from times. Due times and expiry times are the publishers' own, and stay.
+    pub(crate) fn reset_time(&mut self, reset: TimeReset) {
+        let before = core::mem::take(self);
+        for (_, mut row) in rows(&before, None) {
+            row.reset_time(reset);
+            take(self, before.schema, row).expect("a state's own rows have their parents");
+        }
+    }
+}
+
+impl Row {
+    fn reset_time(&mut self, reset: TimeReset) {
+        match self {
+            Self::FoldedPartition(head) => head.reset_time(reset),
+            Self::Partition(tagged) => tagged.0.reset_time(reset),
+            Self::Name(_, named) | Self::Duplicate(_, named) => reset.clamp(&mut named.accepted_at),
+            Self::Ready(_, ready) => {
+                reset.clamp(&mut ready.at);
+                // Consumer groups may have passed over an event whose expiry only waits for its wake-up.
+                ready.expires.iter_mut().filter(|at| **at <= reset.from).for_each(|at| reset.shift(at));
+            }
+            Self::Group(_, head) => head.deferred_at.iter_mut().for_each(|at| reset.clamp(at)),
+            Self::Of(row) => row.reset_time(reset),
+            Self::Recurring(_, schedule) => schedule.reset_time(reset),
+            Self::Splits(splits) => splits.0.holds_moved_since.iter_mut().for_each(|at| reset.clamp(at)),
+            Self::Log(row) => row.reset_time(reset),
+            Self::Scheduled(_)
+            | Self::Expires(..)
+            | Self::Closed(..)
+            | Self::Source(..)
+            | Self::FoldedReceived(..)
+            | Self::TracksFates
+            | Self::Keyed(..)
+            | Self::AcknowledgedEarlier(_)
+            | Self::Transaction(_)
+            | Self::Received(..)
+            | Self::ForgottenIds(_) => {}
+        }
+    }
 }
 
 /// Consecutive rows of one kind. Sections are boxed, because the compiler instantiates an inner

@@ -28,6 +28,7 @@ impl Feature {
             | Self::AnnouncedAccess
             | Self::JwtKeysUrl
             | Self::WholeRestores
+            | Self::TimeResets
             | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,

@@ -16,6 +16,8 @@ pub(crate) const EXTENDED: u32 = 2 << 16;
 pub(crate) const LOG: u32 = 3 << 16;
 /// A command in an envelope of tagged fields, or the answer to one.
 pub(crate) const TAGGED: u32 = 4 << 16;
+/// A tagged command that is compressed.
+pub(crate) const COMPRESSED: u32 = 5 << 16;
 
 // Commands of the catalog.
 pub(crate) const ACCESS: u32 = 2 << 16;
@@ -35,6 +37,7 @@ pub(crate) const FREEZE_QUERY: u8 = b'F';
 pub(crate) const FREEZE_ANSWER: u32 = 0x46 << 16;
 pub(crate) const EXCERPT_QUERY: u8 = b'X';
 pub(crate) const EXCERPT_ANSWER: u32 = 0x58 << 16;
+pub(crate) const REPAIR: u32 = 0x52 << 16;
 
 /// Splits a command's body into its tag and the rest.
 pub(crate) fn split(body: &[u8]) -> Option<(u32, &[u8])> {

@@ -11,7 +11,9 @@ use crate::kernel::freeze::FreezeRequest;
 use crate::kernel::side_effect::{Place, SideEffect, SideEffectId, SideEffectOutcome};
 use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
-use crate::types::{GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, Timestamp};
+use crate::types::{
+    GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, TimeReset, Timestamp,
+};
 
 /// A version of an application's behaviour. A group changes it only through an activation entry in
 /// its log, so all replicas switch at the same op.
@@ -254,6 +256,15 @@ pub trait ChrApplication: Clone {
     fn has_news(&self, _state: &Self::State, _request: &Self::QueryRequest) -> bool {
         true
     }
+
+    /// Unstable: the first schema whose builds implement [`Self::reset_time`]. With one, a large jump of the clocks
+    /// waits for an operator.
+    #[doc(hidden)]
+    const TIME_RESET: Option<Schema> = None;
+
+    /// Unstable: adapts the times in the state, because consensus time goes back.
+    #[doc(hidden)]
+    fn reset_time(&self, _state: &mut Self::State, _reset: TimeReset) {}
 
     /// Unstable: returns the request for a frozen state that a query carries. The node then answers it.
     #[doc(hidden)]

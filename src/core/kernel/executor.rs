@@ -15,8 +15,8 @@ use crate::kernel::outbox::Outbox;
 use crate::kernel::sessions::{Admission, SESSION_BYTES_MAX, SessionMap};
 use crate::kernel::side_effect::{Place, Report, SideEffectId};
 use crate::types::{
-    Blob, ClientId, Entry, EntryKind, GroupInit, Hash, Mark, Marks, Membership, Op, RequestNumber, Timestamp,
-    u64_of,
+    Blob, ClientId, Entry, EntryKind, GroupInit, Hash, Mark, Marks, Membership, Op, RequestNumber, TimeReset,
+    Timestamp, u64_of,
 };
 
 /// Maximum size of an application's reply to a command or query, in bytes. It leaves space in a
@@ -111,6 +111,7 @@ impl<A: ChrApplication> Executor<A> {
         let first = executed.len();
         match entry.header().kind() {
             EntryKind::Commands => self.apply_commands(op, timestamp, entry.payload(), executed, marks)?,
+            EntryKind::Wakeup if entry.header().resets_time() => self.apply_time_reset(entry)?,
             EntryKind::Wakeup => {
                 // No client waits for the reply to a wake-up. Only the state change matters.
                 let _answer = self.execute(Event::Wakeup, op, 0, timestamp)?;
@@ -146,6 +147,22 @@ impl<A: ChrApplication> Executor<A> {
         self.schema = Schema::FIRST;
         self.sessions = SessionMap::new(self.init.sessions_max, SESSION_BYTES_MAX);
         self.outbox = Outbox::default();
+    }
+
+    fn apply_time_reset(&mut self, entry: &Entry) -> Result<(), Halt> {
+        let from = codec::decode(entry.payload()).expect("a replica checks the payload of a time reset");
+        let reset = TimeReset { from, to: entry.header().timestamp() };
+        let place = EventPlace { op: entry.op(), index: 0 };
+        if self.skips.contains(&place) {
+            self.skipped.insert(place);
+            return Ok(());
+        }
+        let Self { application, state, guard, .. } = self;
+        guard.run(&mut || application.reset_time(state, reset)).map_err(|panic| Halt {
+            place,
+            skippable: true,
+            what: format!("the application panicked when its time was set back: {panic}"),
+        })
     }
 
     fn apply_membership(&mut self, op: Op, payload: &Bytes) {

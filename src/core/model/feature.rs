@@ -50,4 +50,6 @@ pub enum Feature {
     Enrolment,
     /// The catalog marks unfinished restores, and takes identities and prepared transactions from a backup.
     WholeRestores,
+    /// A log whose time is far ahead of the clocks takes no command, until an operator sets it back.
+    TimeResets,
 }

@@ -30,7 +30,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Returns the member whose build supports the oldest schema, and that schema. A member that
     /// has not reported one counts as the oldest, unless placement or the founding vouches for it.
-    fn least_schema(&self, id: GroupId) -> Option<(NodeId, Option<Schema>)> {
+    pub(super) fn least_schema(&self, id: GroupId) -> Option<(NodeId, Option<Schema>)> {
         let Lifecycle::Running(running) = &self.lifecycle else { return None };
         let membership = self.group(id)?.replica.membership();
         let assured = running.assignment.as_ref().map(|assignment| Schema(assignment.schema));

@@ -14,7 +14,10 @@ use crate::node::digests::Digests;
 use crate::node::heartbeat::Heartbeat;
 use crate::node::transfer::chunk::{ChunkGone, RequestChunk};
 use crate::node::transfer::snapshot::RequestSnapshot;
-use crate::types::{Blob, ClientId, GroupId, MembershipChange, Nanos, NodeId, Op, RequestNumber, View};
+use crate::types::{
+    Blob, ClientId, Epoch, GroupId, Membership, MembershipChange, Nanos, NodeId, Op, RequestNumber,
+    Timestamp, View, Wall,
+};
 
 /// An input to a node.
 #[derive(Clone, Debug)]
@@ -289,7 +292,8 @@ pub enum Answer {
     /// Nothing was done: the primary's disk is full, or too few voters have disk space to form a
     /// quorum.
     Full,
-    /// Nothing was done: the primary finds no majority of the voters' clocks in agreement.
+    /// Nothing was done: the primary finds no majority of the voters' clocks in agreement, or they are far behind the
+    /// log's time.
     NoTime,
     /// Nothing was done: this node does not host the group.
     UnknownGroup,
@@ -422,6 +426,63 @@ notation_enum!(QueryAnswer {
     "halted" => Halted(halt),
     "panicked" => Panicked { what },
 });
+
+/// An operator's request to a node itself, which needs no quorum. Repeating one is safe.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum RepairRequest {
+    /// Changes nothing.
+    Inspect,
+    /// Declares the node's wall clock right.
+    AcceptClock,
+    /// Continues a group that has lost its majority for good. Each surviving voter must get the same request.
+    Rebuild {
+        /// The group.
+        group: GroupId,
+        /// The voter whose log goes on.
+        survivor: NodeId,
+        /// The nodes that never return.
+        lost: Vec<NodeId>,
+        /// The latest epoch that the group is known to have had. It goes on in a later one.
+        epoch: Epoch,
+    },
+}
+
+/// The node's state after a [`RepairRequest`], or the reason for its refusal.
+pub type RepairAnswer = Result<NodeFacts, String>;
+
+/// The facts by which an operator decides on a repair.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct NodeFacts {
+    /// The time by which the node goes.
+    pub time: Wall,
+    /// The lead of its wall clock over that time, if the jump waits for an operator.
+    pub held_jump: Option<Nanos>,
+    /// Its replicas that have a state.
+    pub replicas: Vec<ReplicaFacts>,
+}
+
+/// The end of one replica's log.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct ReplicaFacts {
+    /// The group.
+    pub group: GroupId,
+    /// The members, as the replica knows them.
+    pub membership: Membership,
+    /// The members of the next epoch, if its entry is in the log.
+    pub next_membership: Option<Membership>,
+    /// The view whose log it holds.
+    pub log_view: View,
+    /// The last op that it knows to be committed.
+    pub commit: Op,
+    /// Its last op.
+    pub head: Op,
+    /// The timestamp of that op.
+    pub head_time: Timestamp,
+}
 
 /// The reason a node stopped.
 #[derive(Clone, Debug, Eq, PartialEq, Encode)]

@@ -10,6 +10,7 @@
 mod admin;
 mod assignment;
 mod boot_handshake;
+mod clocks;
 mod config;
 mod digests;
 mod divergence;
@@ -23,6 +24,7 @@ mod io;
 mod long_polls;
 mod queries;
 mod released;
+mod repairs;
 mod status;
 mod storage;
 #[cfg(test)]
@@ -36,6 +38,7 @@ pub mod internal {
     pub use super::format::{LinkFeature, PeerProtocol, decode_frame, for_frame};
     pub use super::format::{decode_packet, decode_single, encode_packet, encode_single};
     pub use super::io::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
+    pub use super::io::{NodeFacts, RepairAnswer, RepairRequest, ReplicaFacts};
 }
 
 use alloc::boxed::Box;
@@ -53,7 +56,7 @@ pub use io::{
     About, AdminOp, AdminRequest, Answer, Freshness, HaltReason, Query, QueryAnswer, Reply, Request, Route,
     Work, WorkAnswer, WorkerRequest,
 };
-use io::{NodeEffect, NodeEffects, NodeInput, PeerMessage};
+use io::{NodeEffect, NodeEffects, NodeInput, PeerMessage, RepairRequest};
 pub use released::{Effect, Effects, Input, Message};
 pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
 use storage::eviction::Eviction;
@@ -77,8 +80,8 @@ use crate::engine::{
 };
 use crate::kernel::{ChrApplication, Guard, Pace};
 use crate::types::{
-    Assignment, GroupId, GroupInit, Incarnation, Mark, Marks, Monotonic, Nanos, NoMarks, NodeId, Now, Op,
-    Prng, Timestamp,
+    Assignment, CLOCK_JUMP_MAX, GroupId, GroupInit, Incarnation, Mark, Marks, Monotonic, Nanos, NoMarks,
+    NodeId, Now, Op, Prng, Timestamp,
 };
 
 /// The former name of [`AdminOp`].
@@ -249,7 +252,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Processes `input` at time `now` and appends the resulting effects to `effects`.
     #[doc(hidden)] // Unstable.
     pub fn handle(&mut self, now: Now, input: NodeInput, effects: &mut NodeEffects) {
-        self.now = self.clock.read(now, self.config.timeouts.patience());
+        self.now = self.clock.read_within(
+            now,
+            self.config.timeouts.patience(),
+            A::TIME_RESET.and(Some(CLOCK_JUMP_MAX)),
+        );
         if self.clock.leaps() {
             self.marks.hit(Mark::LeapHeldBack);
         }
@@ -264,7 +271,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
             NodeInput::Disk(done) => self.on_disk(done, effects),
             NodeInput::Client { route, request } => self.on_request(route, request, effects),
-            NodeInput::Query { route, query } => self.on_query(route, &query, effects),
+            NodeInput::Query { route, query } => match RepairRequest::from_query(&query) {
+                Some(request) => self.on_repair_request(route, query.number, request, effects),
+                None => self.on_query(route, &query, effects),
+            },
             NodeInput::SideEffectDone { group, done } => {
                 let pace = pace(&self.config);
                 self.with_group(group, effects, |group, ctx| {
@@ -397,6 +407,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     }
                 });
                 if is_heartbeat_due {
+                    self.follow_confirmed_jump();
                     self.follow_assignment(effects);
                     self.send_heartbeats(effects);
                     self.expire_queries(effects);
@@ -590,9 +601,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// Returns the timestamp for the group's next entry, or `None` without a clock quorum.
+    /// Returns the timestamp for the group's next entry, or `None` if it has no time.
     fn time_of(&self, running: &Running<A>, group: &Group<A>) -> Option<Timestamp> {
-        group.replica.next_timestamp(self.now, running.heartbeats.clock(), &self.config.timeouts)
+        group.next_timestamp(self.now, running.heartbeats.clock(), &self.config.timeouts)
     }
 
     /// Returns the monotonic time of the group's next wake-up, assuming that no clock jumps.

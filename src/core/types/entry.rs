@@ -193,6 +193,17 @@ impl EntryHeader {
         self.kind == EntryKind::Commands && self.payload_bytes == 0
     }
 
+    /// Unstable: returns true for a wake-up that sets the log's time back. Its payload is the earlier timestamp.
+    #[doc(hidden)]
+    pub fn resets_time(&self) -> bool {
+        self.kind == EntryKind::Wakeup && self.payload_bytes > 0
+    }
+
+    /// Returns true if this entry's timestamp may follow `previous`.
+    pub(crate) fn may_follow_time(&self, previous: Timestamp) -> bool {
+        self.timestamp > previous || self.resets_time()
+    }
+
     /// Encodes the header in its fixed binary layout.
     pub fn to_layout(&self) -> [u8; ENTRY_HEADER_BYTES] {
         let fields: [&[u8]; 10] = [

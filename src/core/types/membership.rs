@@ -228,6 +228,23 @@ impl Membership {
         Ok(next)
     }
 
+    /// Returns the membership of a rebuild, in the entry at `at`. It has no learners, because they may have applied
+    /// entries that `survivor` lacks. It has no former members either, because those may fetch entries.
+    pub(crate) fn rebuilt(&self, lost: &[NodeId], at: Op, survivor: NodeId) -> Self {
+        let epoch = self.epoch.next();
+        let voters: Vec<NodeId> = self.voters.iter().copied().filter(|voter| !lost.contains(voter)).collect();
+        let position = voters.iter().position(|voter| *voter == survivor).expect("the survivor is a voter");
+        Self {
+            epoch,
+            at,
+            first_view: View::of(epoch, 1 + u64_of(position)),
+            addresses: self.addresses.iter().filter(|(node, _)| voters.contains(node)).cloned().collect(),
+            voters,
+            learners: Vec::new(),
+            former: Vec::new(),
+        }
+    }
+
     /// Returns the primary of a view in this epoch: voter (v - 1) mod N (VRR section 4).
     pub fn primary_of(&self, view: View) -> NodeId {
         let index = view.in_epoch().saturating_sub(1) % u64_of(self.voters.len());

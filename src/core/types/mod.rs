@@ -23,6 +23,7 @@ pub mod slices;
 #[cfg(test)]
 mod tests;
 mod time;
+mod time_reset;
 
 pub use assignment::{AssignedGroup, Assignment, NODE_REPLICAS_MAX, PLACED_NODES_MAX};
 pub use blob::Blob;
@@ -43,3 +44,5 @@ pub use protocol::{Protocol, Protocols, UnknownProtocol};
 pub use quorum::{Majority, Quorums, ReplicaSet};
 pub use raft_marks::RaftMark;
 pub use time::{Monotonic, Nanos, Now, Timestamp, Wall};
+#[doc(hidden)]
+pub use time_reset::{CLOCK_JUMP_MAX, TimeReset};

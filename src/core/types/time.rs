@@ -52,7 +52,7 @@ nanoseconds!(
 );
 nanoseconds!(
     /// Consensus time, since the Unix epoch: the timestamp that the primary assigns to an entry. It
-    /// strictly increases with the op.
+    /// strictly increases with the op. Only in the built-in applications can an operator set it back.
     Timestamp
 );
 nanoseconds!(

@@ -7,6 +7,7 @@ pub(crate) mod delivery_ids;
 pub(crate) mod fates;
 pub mod host;
 pub(crate) mod kafka_groups;
+pub(crate) mod outage;
 pub(crate) mod pages;
 pub(crate) mod settings;
 mod state;

@@ -15,7 +15,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use chronon_core::events::Published;
 use tokio::net::UdpSocket;
@@ -94,7 +94,7 @@ impl Listener {
     /// Calls the broker at once, so that events keep the order of their arrival.
     fn begin(self: &Arc<Self>, bytes: &[u8], sender: SocketAddr, id: u128) -> Result<(), DatagramDrop> {
         let permit = Arc::clone(&self.in_flight).try_acquire_owned().map_err(|_| DatagramDrop::Overloaded)?;
-        let now = SystemTime::now() + self.gateway.status.dev_clock().ahead();
+        let now = self.gateway.status.wall_time() + self.gateway.status.dev_clock().ahead();
         let Datagram { topic, event, credential, tag } = Datagram::parse(bytes, id, now)?;
         if self.gateway.broker.state().rejection(CallClass::Other).is_some() {
             return Err(DatagramDrop::Unavailable);

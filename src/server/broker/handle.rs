@@ -1,5 +1,6 @@
 //! The front ends' side of the broker: typed calls, their streams, and the memory that they hold.
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,6 +34,8 @@ pub struct BrokerHandle {
 pub struct Caller {
     /// The memory of the responses that the transport has not taken yet.
     held: Arc<Mutex<Vec<Held>>>,
+    /// The partitions that its replies have left out. `None` if it takes only whole replies.
+    left_out: Option<Arc<Mutex<BTreeSet<i32>>>>,
     hangup: Arc<Notify>,
 }
 
@@ -113,7 +116,8 @@ pub(super) enum Sink {
 }
 
 pub(super) type Outbox = mpsc::UnboundedSender<Message>;
-type End = (Result<Response, Refused>, Option<Held>);
+/// A reply, its memory, and the partitions that it leaves out.
+type End = (Result<Response, Refused>, Option<Held>, Vec<i32>);
 /// An item, or with `None`, the successful end of a stream.
 type Output = (Result<Option<Item>, Refused>, Option<Held>);
 
@@ -232,6 +236,10 @@ impl BrokerHandle {
 }
 
 impl Judge for BrokerHandle {
+    fn is_enabled(&self) -> bool {
+        self.access.borrow().is_enabled()
+    }
+
     fn ask(&self, credential: Credential, call: Administer) -> Box<dyn Verdicts> {
         Box::new(self.stream(credential, None, call))
     }
@@ -255,7 +263,23 @@ impl Verdicts for Items {
 impl Caller {
     /// Creates the caller for one request. The broker notifies `hangup` to have its connection closed.
     pub fn new(hangup: Arc<Notify>) -> Self {
-        Self { held: Arc::default(), hangup }
+        Self { held: Arc::default(), left_out: None, hangup }
+    }
+
+    /// Unstable: lets replies leave out the partitions that are down. The front end must pass [`Self::left_out`] on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn taking_parts(self) -> Self {
+        Self { left_out: Some(Arc::default()), ..self }
+    }
+
+    /// Unstable: returns the partitions that the replies so far have left out, in ascending order.
+    #[doc(hidden)]
+    pub fn left_out(&self) -> Vec<i32> {
+        self.left_out
+            .iter()
+            .flat_map(|ids| ids.lock().unwrap_or_else(PoisonError::into_inner).clone())
+            .collect()
     }
 
     /// Takes the memory of the responses so far, which the transport is about to write.
@@ -300,9 +324,17 @@ impl<C: Call> Pending<C> {
 
 impl<C> Pending<C> {
     pub(super) async fn response(mut self) -> Result<Response, Refused> {
-        let (result, held) = (&mut self.end).await.map_err(|_| stopped())?;
+        let (result, held, left_out) = (&mut self.end).await.map_err(|_| stopped())?;
         self.open.driver = None;
         self.open.keep(held);
+        if !left_out.is_empty() {
+            let known = self.open.caller.as_ref().and_then(|caller| caller.left_out.as_ref());
+            known
+                .ok_or_else(|| Refused::partitions_down(&left_out))?
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .extend(left_out);
+        }
         result
     }
 }
@@ -366,9 +398,17 @@ impl Sink {
         }
     }
 
+    /// A stream has sent its head long ago, so only an error can name the partitions.
+    pub(super) fn end_in_part(self, response: Response, held: Option<Held>, left_out: Vec<i32>) {
+        match self {
+            Self::Unary(end) => drop(end.send((Ok(response), held, left_out))),
+            Self::Stream(_) => self.end(Err(Refused::partitions_down(&left_out)), held),
+        }
+    }
+
     pub(super) fn end(self, result: Result<Response, Refused>, held: Option<Held>) {
         match self {
-            Self::Unary(end) => drop(end.send((result, held))),
+            Self::Unary(end) => drop(end.send((result, held, Vec::new()))),
             Self::Stream(outputs) => drop(outputs.send((result.map(|_| None), held))),
         }
     }

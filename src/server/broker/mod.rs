@@ -16,7 +16,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use chronon_broker::Broker;
 use chronon_broker::api::internal::{CallId, Request, WebhookUrl};
@@ -266,6 +266,12 @@ impl Driver {
                     sink.end(result, held);
                 }
             }
+            Effect::RespondInPart { call, response, bytes, left_out } => {
+                let held = self.hold(call, bytes);
+                if let Some((sink, _)) = self.calls.remove(&call) {
+                    sink.end_in_part(response, held, left_out);
+                }
+            }
             Effect::Disconnect { call } => {
                 if let Some((bytes, Some(hangup))) = self.unwritten.get(&call) {
                     tracing::warn!(
@@ -343,8 +349,8 @@ impl Driver {
 
     fn now(&self) -> (Instant, Now) {
         let nanos = |span: Duration| u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
-        let (instant, wall) =
-            (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+        let instant = Instant::now();
+        let wall = self.status.wall_time().duration_since(UNIX_EPOCH).unwrap_or_default();
         let monotonic = Monotonic::from_nanos(nanos(instant - self.origin));
         (instant, Now { monotonic, wall: Wall::from_nanos(nanos(wall)) })
     }

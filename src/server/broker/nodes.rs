@@ -55,7 +55,7 @@ struct Links {
 struct Target {
     node: NodeId,
     address: SocketAddr,
-    tls: Option<NodeTls>,
+    book: AddressBook,
 }
 
 impl Nodes {
@@ -85,8 +85,8 @@ impl Nodes {
             let reply = Err("its request address is not known yet".to_owned());
             return feed(&self.driver, Input::Reply { id, reply });
         };
-        let target = Target { node: to, address, tls: self.addresses.tls().cloned() };
-        let trust_epoch = target.tls.as_ref().map(NodeTls::trust_epoch);
+        let target = Target { node: to, address, book: self.addresses.clone() };
+        let trust_epoch = self.addresses.tls().map(NodeTls::trust_epoch);
         if std::mem::replace(&mut self.trust_epoch, trust_epoch) != trust_epoch {
             self.links.clear();
         }
@@ -167,7 +167,9 @@ impl Links {
 
 impl Target {
     async fn link(&self) -> io::Result<Link> {
-        dial(self.node, self.address, self.tls.as_ref(), set_user_timeout).await.map(Link::over)
+        dial(self.node, self.address, self.book.tls(), self.book.credential_for(self.node), set_user_timeout)
+            .await
+            .map(Link::over)
     }
 }
 
@@ -178,7 +180,11 @@ async fn ask_admin(target: &Target, frame: &[u8]) -> io::Result<NodeReply> {
 
 /// Sends a frame over a new connection, and decodes the first frame of kind `answer`.
 async fn ask<T: Decode<()>>(target: &Target, frame: &[u8], answer: u16) -> io::Result<T> {
-    let mut stream = dial(target.node, target.address, target.tls.as_ref(), |_| Ok(())).await?;
+    let mut stream =
+        dial(target.node, target.address, target.book.tls(), target.book.credential_for(target.node), |_| {
+            Ok(())
+        })
+        .await?;
     stream.write_all(frame).await?;
     stream.flush().await?;
     let mut incoming = BytesMut::new();

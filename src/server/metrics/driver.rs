@@ -20,6 +20,7 @@ pub struct DriverMetrics {
     pub marks: Counted,
     flush: Histogram,
     flush_gap: Seconds,
+    clock_jump: Seconds,
     /// The ages of unfinished side effects.
     pub(super) ages: Ages,
 }
@@ -41,7 +42,13 @@ impl Default for DriverMetrics {
     fn default() -> Self {
         // From 0.1 ms to 3.3 s.
         let flush = Histogram::new(exponential_buckets(0.000_1, 2.0, 16));
-        Self { marks: Counted::default(), flush, flush_gap: Seconds::default(), ages: Ages::default() }
+        Self {
+            marks: Counted::default(),
+            flush,
+            flush_gap: Seconds::default(),
+            clock_jump: Seconds::default(),
+            ages: Ages::default(),
+        }
     }
 }
 
@@ -51,6 +58,8 @@ impl DriverMetrics {
         to.register_with_unit("flush", help, Unit::Seconds, self.flush.clone());
         let help = "Least time between small flushes; 0 unless the disk limits operations a second";
         to.register_with_unit("flush_gap", help, Unit::Seconds, self.flush_gap.clone());
+        let help = "Size of a jump of this node's clock that waits for an operator; otherwise 0";
+        to.register_with_unit("clock_jump", help, Unit::Seconds, self.clock_jump.clone());
         self.marks.register(to);
     }
 
@@ -62,6 +71,10 @@ impl DriverMetrics {
     /// Records the gap that the node keeps between flushes.
     pub(crate) fn paced(&self, gap: Duration) {
         self.flush_gap.set(gap.as_secs_f64());
+    }
+
+    pub(crate) fn held_jump(&self, jump: Duration) {
+        self.clock_jump.set(jump.as_secs_f64());
     }
 
     /// Records the node's current status.

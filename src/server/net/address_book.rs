@@ -1,12 +1,13 @@
 //! Tracks the address on which each node accepts client requests. A configured address overrides
 //! the one that a node announces.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chronon_core::types::NodeId;
 
+use super::node_tokens::NodeTokens;
 use super::tls::NodeTls;
 use chronon_wire::status::StatusReport;
 
@@ -17,13 +18,23 @@ pub struct AddressBook {
     told: Arc<BTreeMap<NodeId, SocketAddr>>,
     announced: Arc<Mutex<BTreeMap<NodeId, SocketAddr>>>,
     tls: Option<NodeTls>,
+    tokens: NodeTokens,
+    /// The peers whose last link was to a release that takes no credential without TLS.
+    old_peers: Arc<Mutex<BTreeSet<NodeId>>>,
     pub(super) may_have_moved: bool,
 }
 
 impl AddressBook {
     /// Creates an address book from the configured addresses, including this node's.
     pub fn new(told: BTreeMap<NodeId, SocketAddr>) -> Self {
-        Self { told: Arc::new(told), announced: Arc::default(), tls: None, may_have_moved: false }
+        Self {
+            told: Arc::new(told),
+            announced: Arc::default(),
+            tls: None,
+            tokens: NodeTokens::default(),
+            old_peers: Arc::default(),
+            may_have_moved: false,
+        }
     }
 
     /// Sets the TLS of the runtime and the gateway that are given this book. It covers peer links,
@@ -42,6 +53,25 @@ impl AddressBook {
 
     pub(crate) fn tls(&self) -> Option<&NodeTls> {
         self.tls.as_ref()
+    }
+
+    pub(crate) fn tokens(&self) -> &NodeTokens {
+        &self.tokens
+    }
+
+    pub(super) fn note_release(&self, peer: NodeId, takes_tokens: bool) {
+        let mut old_peers = self.old_peers.lock().unwrap_or_else(PoisonError::into_inner);
+        if takes_tokens {
+            old_peers.remove(&peer)
+        } else {
+            old_peers.insert(peer)
+        };
+    }
+
+    /// Returns the credential with which a broker reaches a node without TLS.
+    pub(crate) fn credential_for(&self, node: NodeId) -> Option<String> {
+        let is_old = self.old_peers.lock().unwrap_or_else(PoisonError::into_inner).contains(&node);
+        (!is_old).then(|| self.tokens.credential_for(node))
     }
 
     /// Returns a node's address, if known.

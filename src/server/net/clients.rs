@@ -22,11 +22,13 @@ use mio::net::TcpStream;
 use mio::{Registry, Token};
 
 use super::connection::{Connection, ConnectionError};
+use super::gate::Gate;
 use super::handshakes::Handshakes;
 use super::idle::{Usage, longest_idle};
 use super::listening::is_warning_due;
 use super::log_limit::LogLimit;
-use super::rights::{Rights, Verdicts};
+use super::rights::Verdicts;
+use super::standing::Standing;
 use super::tls::{Layer, NodeTls, Port, TlsMode};
 use chronon_wire::protocol::{
     ANSWERS, AUTHORITY, Answered, CLIENTS, CREDENTIAL, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER,
@@ -65,8 +67,7 @@ pub(crate) enum ClientRequest {
 #[derive(Debug)]
 struct Client {
     connection: Connection,
-    /// Reports the end of the client's right, if the broker has admitted it.
-    verdicts: Option<Box<dyn Verdicts>>,
+    standing: Standing,
     replies: Packer,
     answers: Packer,
     usage: Usage,
@@ -84,7 +85,7 @@ struct Client {
 
 impl Clients {
     /// With TLS, up to a quarter of the `max` connections is set aside for handshakes.
-    pub(crate) fn new(greeting: Greeting, max: usize, tls: Option<NodeTls>, rights: Rights) -> Self {
+    pub(crate) fn new(greeting: Greeting, max: usize, tls: Option<NodeTls>) -> Self {
         let handshakes_max = if tls.is_some() { (max / 4).clamp(1, HANDSHAKES_MAX) } else { 0 };
         let admits_plain = tls.as_ref().is_none_or(|tls| tls.mode() != TlsMode::Require);
         Self {
@@ -92,7 +93,7 @@ impl Clients {
             max: max.saturating_sub(handshakes_max),
             clients: BTreeMap::new(),
             tls,
-            handshakes: Handshakes::new(handshakes_max, (!admits_plain).then_some(rights)),
+            handshakes: Handshakes::new(handshakes_max, !admits_plain),
             sweep_due: Instant::now(),
             warned: None,
             failures: LogLimit::default(),
@@ -149,7 +150,9 @@ impl Clients {
 
     /// Returns the time by which [`Clients::flush`] must be called even if nothing happens.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        if self.handshakes.awaits_verdict() {
+        if self.handshakes.awaits_verdict()
+            || self.clients.values().any(|client| client.standing.is_pending())
+        {
             return Some(Instant::now() + VERDICT_INTERVAL);
         }
         (!self.clients.is_empty() || !self.handshakes.is_empty()).then_some(self.sweep_due)
@@ -169,12 +172,12 @@ impl Clients {
     }
 
     /// Reads from all clients and appends their requests.
-    pub(crate) fn receive(&mut self, scratch: &mut [u8], incoming: &mut Vec<ClientRequest>) {
-        for (connection, verdicts) in self.handshakes.advance(scratch) {
+    pub(crate) fn receive(&mut self, gate: &Gate, scratch: &mut [u8], incoming: &mut Vec<ClientRequest>) {
+        for (connection, verdicts) in self.handshakes.advance(gate, scratch) {
             self.admit(connection, verdicts);
         }
         self.clients.retain(|token, client| {
-            match client.receive(*token, self.tls.as_ref(), scratch, incoming) {
+            match client.receive(*token, self.tls.as_ref(), gate, scratch, incoming) {
                 Ok(()) => true,
                 Err(error) => client.closed(&error, &mut self.failures),
             }
@@ -196,6 +199,12 @@ impl Clients {
             let is_packed = client.answers.push(&answered, &mut client.connection.outgoing);
             assert!(is_packed, "the core limits application query answers to a size that fits a frame");
         }
+    }
+
+    /// Returns true if access control is on, and the client has not shown an administrator's rights.
+    pub(crate) fn is_stranger(&self, route: Route, gate: &Gate) -> bool {
+        let client = usize::try_from(route.0).ok().and_then(|token| self.clients.get(&Token(token)));
+        gate.asks() && client.is_some_and(|client| !matches!(client.standing, Standing::Admitted(_)))
     }
 
     /// Queues a status report.
@@ -249,7 +258,7 @@ impl Clients {
                 tracing::debug!(address = %client.connection.address(), "client closed: an authority was removed");
                 return false;
             }
-            if sweeps && let Some(Err(reason)) = client.verdicts.as_mut().and_then(|verdicts| verdicts.poll()) {
+            if sweeps && let Some(reason) = client.standing.lapse() {
                 let error = client.connection.turn_away(reason);
                 return client.closed(&error, &mut self.failures);
             }
@@ -273,8 +282,8 @@ impl Client {
     fn new(connection: Connection, verdicts: Option<Box<dyn Verdicts>>, now: Instant) -> Self {
         Self {
             has_frames: connection.has_input(),
+            standing: Standing::of(&connection, verdicts),
             connection,
-            verdicts,
             replies: Packer::new(CLIENTS, REPLIES),
             answers: Packer::new(CLIENTS, ANSWERS),
             usage: Usage::new(now),
@@ -286,7 +295,9 @@ impl Client {
     }
 
     fn is_readable(&self) -> bool {
-        (self.has_frames || self.connection.is_readable()) && self.connection.backlog() < BACKLOG_BYTES_PAUSE
+        !self.standing.is_pending()
+            && (self.has_frames || self.connection.is_readable())
+            && self.connection.backlog() < BACKLOG_BYTES_PAUSE
     }
 
     fn has_timed_out(&mut self, now: Instant) -> bool {
@@ -299,10 +310,11 @@ impl Client {
         &mut self,
         token: Token,
         tls: Option<&NodeTls>,
+        gate: &Gate,
         scratch: &mut [u8],
         incoming: &mut Vec<ClientRequest>,
     ) -> Result<(), ConnectionError> {
-        if !self.is_readable() {
+        if !self.is_readable() && !self.standing.is_pending() {
             return Ok(());
         }
         // Frames received before the connection closed are still processed, and their errors
@@ -310,11 +322,11 @@ impl Client {
         let received = if self.has_frames { Ok(()) } else { self.connection.receive(scratch) };
         let (route, before) = (Route(token.0 as u64), incoming.len());
         while incoming.len() - before < ROUND_REQUESTS_MAX
-            && let Some(frame) = self.connection.next_frame()?
+            && let Some(frame) = self.standing.next_frame(&mut self.connection, gate)?
         {
             self.is_reader |= frame.kind == QUERIES;
             match (frame.kind, self.connection.layer().identity()) {
-                // Brokers send no credential, so this is an operator.
+                // Brokers send no credential over TLS, so this is an operator.
                 (CREDENTIAL, Some(holder @ Identity::Node(_))) => tracing::info!(
                     target: "audit",
                     client = %self.connection.address(),
@@ -329,7 +341,7 @@ impl Client {
         if count > 0 {
             self.usage.asked(count, Instant::now());
         }
-        self.has_frames = count >= ROUND_REQUESTS_MAX;
+        self.has_frames = count >= ROUND_REQUESTS_MAX || self.standing.is_pending();
         // The next read finds the end of the connection again.
         if self.has_frames { Ok(()) } else { received }
     }

@@ -14,15 +14,16 @@ use mio::Token;
 use mio::event::Event;
 
 use super::connection::{Connection, ConnectionError};
+use super::gate::Gate;
 use super::idle::FIRST_REQUEST_TIMEOUT;
 use super::log_limit::LogLimit;
-use super::rights::{Rights, Verdicts};
+use super::rights::Verdicts;
 
 #[derive(Debug)]
 pub(super) struct Handshakes {
     max: usize,
-    /// `None` while the port admits plain TCP, because a check would then protect nothing.
-    rights: Option<Rights>,
+    /// If false, a client is judged only at its first request, and only while access control is on.
+    requires_tls: bool,
     /// Tokens rise, so the first is the oldest.
     pending: BTreeMap<Token, Pending>,
     warnings: LogLimit,
@@ -39,8 +40,8 @@ struct Pending {
 }
 
 impl Handshakes {
-    pub(super) fn new(max: usize, rights: Option<Rights>) -> Self {
-        Self { max, rights, pending: BTreeMap::new(), warnings: LogLimit::default() }
+    pub(super) fn new(max: usize, requires_tls: bool) -> Self {
+        Self { max, requires_tls, pending: BTreeMap::new(), warnings: LogLimit::default() }
     }
 
     pub(super) fn add(&mut self, connection: Connection, now: Instant) {
@@ -74,8 +75,12 @@ impl Handshakes {
     }
 
     /// Continues every handshake, and returns the connections that are now admitted.
-    pub(super) fn advance(&mut self, scratch: &mut [u8]) -> Vec<(Connection, Option<Box<dyn Verdicts>>)> {
-        self.pending.retain(|_, pending| match pending.advance(scratch, self.rights.as_ref()) {
+    pub(super) fn advance(
+        &mut self,
+        gate: &Gate,
+        scratch: &mut [u8],
+    ) -> Vec<(Connection, Option<Box<dyn Verdicts>>)> {
+        self.pending.retain(|_, pending| match pending.advance(scratch, self.requires_tls.then_some(gate)) {
             Ok(()) => true,
             Err(error @ ConnectionError::Tls(_)) => {
                 pending.drain_after(&error, &mut self.warnings);
@@ -95,7 +100,7 @@ impl Handshakes {
     pub(super) fn sweep(&mut self, now: Instant) {
         self.pending.retain(|_, pending| match pending.refused {
             Some(at) => now < at + DRAIN_TIMEOUT,
-            None if self.rights.is_none() && pending.connection.layer().is_undecided() => {
+            None if !self.requires_tls && pending.connection.layer().is_undecided() => {
                 now < pending.accepted + FIRST_REQUEST_TIMEOUT
             }
             None if now < pending.accepted + HANDSHAKE_TIMEOUT => true,
@@ -114,14 +119,14 @@ impl Handshakes {
 }
 
 impl Pending {
-    fn advance(&mut self, scratch: &mut [u8], rights: Option<&Rights>) -> Result<(), ConnectionError> {
+    fn advance(&mut self, scratch: &mut [u8], gate: Option<&Gate>) -> Result<(), ConnectionError> {
         let received = self.connection.receive(scratch).and_then(|()| self.connection.flush());
         let layer = self.connection.layer();
         if !layer.is_admitted() {
             return received;
         }
-        match rights.filter(|_| !matches!(layer.identity(), Some(Identity::Node(_)))) {
-            Some(rights) => received.and_then(|()| self.check(rights)),
+        match gate.filter(|_| !matches!(layer.identity(), Some(Identity::Node(_)))) {
+            Some(gate) => received.and_then(|()| self.check(gate)),
             None => {
                 self.is_admitted = true;
                 received
@@ -130,7 +135,7 @@ impl Pending {
     }
 
     /// Passes the client's credential to the broker, and applies the verdict.
-    fn check(&mut self, rights: &Rights) -> Result<(), ConnectionError> {
+    fn check(&mut self, gate: &Gate) -> Result<(), ConnectionError> {
         let connection = &mut self.connection;
         if connection.input().len() > INPUT_BYTES_MAX {
             return Err(connection.turn_away(NO_CREDENTIAL.to_owned()));
@@ -141,8 +146,7 @@ impl Pending {
             if frame.kind != CREDENTIAL {
                 return Err(connection.turn_away(NO_CREDENTIAL.to_owned()));
             }
-            self.verdicts =
-                Some(rights.ask(connection.address(), connection.layer().identity(), &frame.body));
+            self.verdicts = Some(gate.judge(connection, &frame.body));
         }
         if let Some(verdict) = self.verdicts.as_mut().and_then(|verdicts| verdicts.poll()) {
             verdict.map_err(|reason| connection.turn_away(reason))?;
@@ -158,10 +162,11 @@ impl Pending {
 }
 
 const CLOSED: &str = "client refused";
-const NO_CREDENTIAL: &str = "the requests port expects a credential of at most 8 KiB before any request";
-const NO_VERDICT: &str = "this node cannot read the cluster's access rules from the catalog; retry on another node, \
-    or give an administrator's certificate and token";
+pub(super) const NO_CREDENTIAL: &str =
+    "the requests port expects a credential of at most 8 KiB before any request";
+pub(super) const NO_VERDICT: &str = "this node cannot read the cluster's access rules from the catalog; retry on another node, \
+    or give --token-file with the file `node-token` in a node's data directory";
 /// The input that a client may send before it is admitted.
-const INPUT_BYTES_MAX: usize = 9 << 10;
+pub(super) const INPUT_BYTES_MAX: usize = 9 << 10;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,6 +3,7 @@
 pub mod address_book;
 pub(super) mod clients;
 pub(crate) mod connection;
+pub(crate) mod gate;
 mod handshakes;
 mod hello;
 pub mod idle;
@@ -10,6 +11,7 @@ pub(crate) mod link;
 pub mod listening;
 pub(crate) mod local;
 mod log_limit;
+mod node_tokens;
 pub mod peer_resolver;
 pub(super) mod peers;
 pub mod preflight;
@@ -17,4 +19,5 @@ pub mod raft_carrier;
 pub(crate) mod rights;
 #[doc(hidden)]
 pub mod roster;
+mod standing;
 pub mod tls;

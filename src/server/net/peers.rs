@@ -32,7 +32,7 @@ use super::log_limit::LogLimit;
 use super::peer_resolver::{PeerResolver, Place};
 use super::raft_carrier::{RaftCarrier, RaftPort};
 use super::tls::{Layer, NodeTls, Port, TlsFailure, TlsMode};
-use chronon_wire::handshake::internal::{TAGGED_MESSAGES, write_offer};
+use chronon_wire::handshake::internal::{NODE_TOKEN, TAGGED_MESSAGES, write_offer};
 use chronon_wire::handshake::{PROFILE, Profile};
 use chronon_wire::protocol::{Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
 use chronon_wire::status::PeerReport;
@@ -145,6 +145,10 @@ impl Peers {
         self.links.iter().filter(|(_, link)| is_tls(link)).map(|(peer, _)| peer.get()).collect()
     }
 
+    pub(crate) fn has_link_without_tokens(&self) -> bool {
+        self.links.values().any(|link| matches!(link.state, LinkState::Up { protocol, .. } if !protocol.has(LinkFeature::NodeTokens)))
+    }
+
     /// Adds a link to a node that has joined the cluster. A configured address takes precedence.
     pub(crate) fn add_peer(&mut self, peer: NodeId, address: &str, now: Instant) {
         if self.links.contains_key(&peer) {
@@ -170,7 +174,11 @@ impl Peers {
             let is_listed = nodes
                 .get(peer)
                 .is_some_and(|address| address.is_empty() || *address == link.place.to_string());
-            is_listed || self.configured.contains(peer)
+            let stays = is_listed || self.configured.contains(peer);
+            if !stays {
+                self.own.book.tokens().forget(*peer);
+            }
+            stays
         });
         let own = self.own.node;
         for (peer, address) in nodes.iter().filter(|(peer, address)| **peer != own && !address.is_empty()) {
@@ -482,6 +490,11 @@ impl Link {
         if protocol.has(LinkFeature::RequestAddresses) {
             write_one(version, LISTENING, &Listening::at(own.requests), &mut connection.outgoing);
         }
+        own.book.note_release(peer, protocol.has(LinkFeature::NodeTokens));
+        if let Some(token) = own.book.tokens().of(own.node).filter(|_| protocol.has(LinkFeature::NodeTokens))
+        {
+            write_one(version, NODE_TOKEN, &token, &mut connection.outgoing);
+        }
         self.state = LinkState::Up { protocol, connection };
     }
 
@@ -528,6 +541,7 @@ impl Link {
             self.outage_logged = true;
         }
         own.set_raft_address(peer, None);
+        own.book.tokens().forget(peer);
         self.state = LinkState::Down { redial: (own.node > peer).then_some(now + self.pause) };
         self.pause = (self.pause * 2).min(PAUSE_MAX);
         self.messages.clear();
@@ -595,6 +609,12 @@ impl Link {
                 LISTENING => {
                     let said: Listening = codec::decode(&frame.body).map_err(ConnectionError::from)?;
                     own.book.note(peer, said.address(), connection.address().ip());
+                    continue;
+                }
+                NODE_TOKEN
+                    if codec::decode::<String>(&frame.body)
+                        .is_ok_and(|token| own.book.tokens().note(peer, &token)) =>
+                {
                     continue;
                 }
                 kind => return Err(ConnectionError::Kind { kind }.into()),

@@ -1,4 +1,4 @@
-//! Has the broker judge the clients of a requests port that requires TLS. Nodes need no check.
+//! Has the broker judge the clients of the requests port. Nodes need no check.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -14,6 +14,9 @@ pub(crate) trait Judge: Debug + Send + Sync {
 
     /// Returns true if access control is known to be off.
     fn is_unrestricted(&self) -> bool;
+
+    /// Returns true if access control is known to be on.
+    fn is_enabled(&self) -> bool;
 }
 
 /// The verdicts on one client: its admission, and later perhaps the end of its right. Dropping this
@@ -27,9 +30,9 @@ pub(crate) trait Verdicts: Debug + Send {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rights(Arc<OnceLock<Box<dyn Judge>>>);
 
-/// The verdict of a node without a broker.
+/// A verdict that needs no broker.
 #[derive(Debug)]
-struct Decided(Option<Result<(), String>>);
+pub(super) struct Decided(pub Option<Result<(), String>>);
 
 impl Rights {
     /// Registers a broker, unless the node has one.
@@ -39,6 +42,10 @@ impl Rights {
 
     pub(crate) fn is_unrestricted(&self) -> bool {
         self.0.get().is_some_and(|judge| judge.is_unrestricted())
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.0.get().is_some_and(|judge| judge.is_enabled())
     }
 
     /// Asks if a client may use the port. A `token` takes precedence over the certificate's `holder`.

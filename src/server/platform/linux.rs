@@ -111,6 +111,11 @@ pub(crate) fn collapse_pages(start: *const u8, length: usize) {
 /// A monotonic clock that advances during suspend.
 pub(crate) const BOOT_CLOCK: ClockId = ClockId::Boottime;
 
+/// Returns a name of the system's current boot, or `None` if `/proc` is not mounted.
+pub(crate) fn boot_id() -> Option<String> {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|id| id.trim().to_owned())
+}
+
 /// The `libc` crate defines this for glibc only.
 const MADV_COLLAPSE: libc::c_int = 25;
 #[cfg(target_env = "gnu")]

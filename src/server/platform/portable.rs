@@ -105,6 +105,11 @@ pub(crate) fn collapse_pages(_start: *const u8, _length: usize) {}
 /// A monotonic clock. On macOS it advances during sleep.
 pub(crate) const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 
+/// No portable call names the system's current boot.
+pub(crate) fn boot_id() -> Option<String> {
+    None
+}
+
 /// The value of `OPEN_MAX` on macOS.
 const OPEN_MAX: u64 = 10_240;
 

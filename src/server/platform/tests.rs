@@ -131,6 +131,7 @@ macro_rules! contract {
                 let before = clock_gettime(BOOT_CLOCK);
                 std::thread::sleep(Duration::from_millis(2));
                 assert!(clock_gettime(BOOT_CLOCK) > before);
+                assert!(boot_id().is_none_or(|id| id.len() == 36 && boot_id() == Some(id)));
             }
 
             #[test]

@@ -76,6 +76,18 @@ class StalledGroups(unittest.TestCase):
         with self.assertRaisesRegex(AssertionError, "^error: no answer within"):
             chronon("effect", "renew", self.stalled_delivery, server, timeout)
 
+    def test_reads_serve_the_other_partitions_and_name_those_that_are_down(self) -> None:
+        self.api.post(f"{TOPIC}/events", {"id": "up", "key": self.keys[False], "in": "1h"}, 201)
+        # A call that begins before the node has noticed the failure gets 503.
+        until(lambda: self.api.exchange("GET", TOPIC).status == 200)
+        lists = ["/v1/topics", "/v1/due", f"{TOPIC}/events", f"{TOPIC}/schedules"]
+        for path in *lists, TOPIC, "/v1/stats", f"{TOPIC}/groups/g/dead-letters":
+            with self.subTest(path):
+                self.assertEqual(len(self.api.get(path)["unavailable_partitions"]), sum(self.is_down))
+        self.assertEqual(self.api.get(f"{TOPIC}/events/up")["state"], "scheduled")
+        self.api.delete(f"{TOPIC}/events/up")
+        self.assertIn("partition", self.api.get(f"{TOPIC}/events/unknown", 503)["detail"])
+
     def test_claims_go_on_with_the_other_partitions(self) -> None:
         for options in [{}, {"lease": "5m"}] * 4:
             claimed = self.api.post(f"{TOPIC}/groups/g/claim", {"options": options})

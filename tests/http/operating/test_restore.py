@@ -168,13 +168,13 @@ class Restore(test_issuers.CommandTest):
         self.interrupt(file)
 
         api = self.target.api
+        self.assertFalse(step(self.target, "Commit", "x"))
         api.patch("/v1/topics/u/groups/g", {"lease": "77s"}, 204)
         api.delete("/v1/topics/t/events/gone")
         self.assertIn("delete the topic", api.post("/v1/restore", file, 400)["detail"])
         api.delete("/v1/topics/t?confirm=t")
         warning = api.post("/v1/restore", file)["warning"]
         self.assertIn("group g of topic u keeps its options", warning)
-        self.assertIn("do not repeat its work", warning)
         self.assertTrue(step(self.target, "Commit", "x"))
         self.assertEqual(api.get("/v1/topics/u")["counters"]["due_total"], 2)
 

@@ -82,6 +82,16 @@ fn chunks(data_dir: &Path) -> Vec<PathBuf> {
     files
 }
 
+fn assert_sound(data_dir: &Path) {
+    let (output, report) = chronon(&["log", "verify", data_dir.to_str().unwrap()]);
+    assert!(output.status.success() && report["sound"] == true, "{report}");
+}
+
+fn fourth_chunk(data_dir: &Path) -> Value {
+    let (_, dumped) = chronon(&["log", "dump", data_dir.to_str().unwrap()]);
+    dumped["chunks"].as_array().unwrap().iter().find(|chunk| chunk["chunk"] == 4).unwrap().clone()
+}
+
 #[test]
 fn archived_entries_are_found_on_every_node_and_repaired_when_corrupt() {
     let folder = Folder::new("archive");
@@ -100,17 +110,12 @@ fn archived_entries_are_found_on_every_node_and_repaired_when_corrupt() {
 
     cluster.kill(2);
     let path = cluster.data_dir(2);
-    let (output, report) = chronon(&["log", "verify", path.to_str().unwrap()]);
-    assert!(output.status.success() && report["sound"] == true, "{report}");
+    assert_sound(&path);
     let files = chunks(&path);
     assert!(files.len() > 8, "{} chunks", files.len());
-    assert_eq!(fs::read(&files[3]).unwrap(), fs::read(&chunks(&cluster.data_dir(0))[3]).unwrap());
 
-    let (_, dumped) = chronon(&["log", "dump", path.to_str().unwrap()]);
-    let chunk =
-        dumped["chunks"].as_array().unwrap().iter().find(|chunk| chunk["chunk"] == 4).unwrap().clone();
-    let intact = fs::read(&files[3]).unwrap();
-    let mut bytes = intact.clone();
+    let chunk = fourth_chunk(&path);
+    let mut bytes = fs::read(&files[3]).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&files[3], bytes).unwrap();
@@ -125,5 +130,10 @@ fn archived_entries_are_found_on_every_node_and_repaired_when_corrupt() {
         let op = op.to_string();
         assert_eq!(entry(addresses[2], &["--op", &op]), entry(addresses[0], &["--op", &op]));
     }
-    assert_eq!(fs::read(&files[3]).unwrap(), intact);
+    // A chunk's file is local to its node, so only its contents can be compared.
+    for index in [2, 0] {
+        cluster.kill(index);
+        assert_sound(&cluster.data_dir(index));
+        assert_eq!(fourth_chunk(&cluster.data_dir(index)), chunk);
+    }
 }

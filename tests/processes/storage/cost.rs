@@ -69,6 +69,10 @@ fn a_payload_is_written_once_leaves_memory_and_is_read_alone() {
     let read_each = (node.counter("io", "read_bytes:") - read_before) / (EVENTS / STRIDE);
     assert!(read_each <= 16 << 10, "{read_each} bytes were read for a delivery");
 
+    println!(
+        "{written} bytes written for {bytes}, {read_each} read for a delivery, {} resident",
+        resident(&node) - resident_before
+    );
     node.end(&[Signal::KILL]);
     deliver_next(&Node::dev_in(&node.folder, &[]), "after", 2 * EVENTS / STRIDE);
 }

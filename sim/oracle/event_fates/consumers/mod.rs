@@ -17,6 +17,7 @@ use super::claims::Claims;
 use super::fate::EventFate;
 use super::pauses::Pauses;
 use super::times::Times;
+use crate::oracle::time_step::StepBack;
 
 /// The model of one consumer group.
 #[derive(Clone, Debug, Default)]
@@ -591,6 +592,15 @@ impl Consumers {
             compared.fate(EventFate::Behind);
         }
         Ok(())
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        for member in self.members.values_mut() {
+            step.shift(&mut member.until);
+            step.shift(&mut member.since);
+        }
+        self.renewed.values_mut().for_each(|deadline| step.shift(deadline));
+        self.attempts.step_back(step);
     }
 }
 

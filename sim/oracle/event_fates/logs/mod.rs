@@ -20,7 +20,7 @@ use chronon_core::events::{
 };
 use chronon_core::kernel::Outcome;
 use chronon_core::model::{PublishOutcome, Rejection};
-use chronon_core::types::Op;
+use chronon_core::types::{Op, Timestamp};
 
 use super::Compared;
 use super::arrivals::{Arrival, results};
@@ -29,6 +29,7 @@ use super::reports::History;
 use super::steps::{Act, Effect};
 use super::times::Times;
 use super::topic::Topic;
+use crate::oracle::time_step::StepBack;
 use crate::workload::variant_name;
 use producers::Producers;
 use transactions::Transactions;
@@ -132,6 +133,23 @@ impl Logs {
             return Err(Broken::new(invariant, what));
         }
         Ok(())
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        for log in self.logs.values_mut() {
+            log.producers.step_back(step);
+            log.cleaning
+                .grace
+                .iter_mut()
+                .for_each(|grace| grace.since = grace.since.min(Timestamp::from_nanos(step.to)));
+            for (arrival, _) in log
+                .staged
+                .values_mut()
+                .filter(|(arrival, _)| super::topic::nanos(arrival.due_ms) <= step.from)
+            {
+                arrival.due_ms = arrival.due_ms.min(step.to_ms());
+            }
+        }
     }
 }
 

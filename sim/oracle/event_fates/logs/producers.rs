@@ -4,6 +4,8 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{AppendError, ProducerSequence};
 use chronon_core::types::Nanos;
 
+use crate::oracle::time_step::StepBack;
+
 /// The answer to one batch.
 pub(super) type Appended = Result<Option<u64>, AppendError>;
 
@@ -63,6 +65,10 @@ impl Producers {
                 self.dropped = self.dropped.max(Some(id));
             }
         }
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        self.by_id.values_mut().for_each(|producer| step.clamp(&mut producer.at));
     }
 }
 

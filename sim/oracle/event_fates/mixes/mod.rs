@@ -31,6 +31,8 @@ use crate::workload::scripted::START_NS;
 struct Users {
     run: Run,
     draw: Draw,
+    /// Draws the steps back of the time.
+    clock: Draw,
     at_ns: u64,
     topic: String,
     topic_id: u32,
@@ -61,6 +63,7 @@ impl Users {
         Self {
             run: Run::new(form_of(seed)),
             draw,
+            clock: Randomness::new(seed, 0).draw(Purpose::Workload, 1, &[]),
             at_ns: 0,
             topic: PartitionName { topic: "t", position }.encode(),
             topic_id: 1,
@@ -77,6 +80,10 @@ impl Users {
 
     /// Draws the next entry. Timers fire late at times, and some entries have several commands.
     fn next_line(&mut self, actions: &[Action]) -> Line {
+        if self.at_ns > 1 && self.clock.below(200) == 0 {
+            self.at_ns = self.clock.between(1, self.at_ns - 1);
+            return Line { at_ns: self.at_ns, orders: Vec::new() };
+        }
         self.at_ns += if self.one_in(2000) { DAY_NS } else { self.draw.between(1, 30 * MS) };
         let wakeup = Builtin.next_wakeup(self.run.scripted.executor.state());
         let mut orders = Vec::new();

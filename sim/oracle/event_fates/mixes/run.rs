@@ -54,7 +54,7 @@ impl Run {
 
     /// Executes an entry without showing it to the oracle.
     pub(in super::super) fn execute(&mut self, line: &Line) -> (Entry, Vec<Outcome>) {
-        if line.orders.is_empty() {
+        if line.orders.is_empty() || self.scripted.is_past(line.at_ns) {
             return (self.scripted.wake(line.at_ns), Vec::new());
         }
         let bodies = line.orders.iter().map(|order| order.body(self.form)).collect();

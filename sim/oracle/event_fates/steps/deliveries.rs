@@ -14,6 +14,7 @@ use super::turns::{Grants, Turns};
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::consumers::is_held;
+use crate::oracle::time_step::StepBack;
 
 #[derive(Clone)]
 pub(super) struct Group {
@@ -574,6 +575,16 @@ impl Group {
             }
             _ => None,
         })
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        self.members.values_mut().for_each(|member| step.shift(&mut member.until));
+        for stage in self.stages.values_mut() {
+            if let Stage::Open { until, .. } | Stage::Resting { until, .. } = stage {
+                step.shift(until);
+            }
+        }
+        self.turns.step_back(step);
     }
 }
 

@@ -17,9 +17,11 @@ use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{EventsCommand, EventsQuery, EventsView, ExtendedCommand, LogId, TopicConfig};
 use chronon_core::kernel::Outcome;
+use chronon_core::types::Timestamp;
 
 use super::Compared;
 use super::broken::Broken;
+use crate::oracle::time_step::StepBack;
 use crate::workload::extended::as_base;
 use acts::Said;
 pub(super) use acts::{Act, Effect};
@@ -133,6 +135,16 @@ impl Steps {
             }
         }
         &acts[from..]
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        for topic in self.topics.values_mut() {
+            topic.groups.values_mut().for_each(|group| group.step_back(step));
+            if let Some(before) = &mut topic.before {
+                before.rows.iter_mut().for_each(|row| row.at = row.at.min(Timestamp::from_nanos(step.to)));
+                before.states.iter_mut().flatten().for_each(|state| step.shift_delivery(state));
+            }
+        }
     }
 }
 

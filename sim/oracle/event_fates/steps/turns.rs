@@ -5,6 +5,7 @@
 use chronon_core::collections::sorted::SortedMap;
 
 use crate::oracle::event_fates::broken::Broken;
+use crate::oracle::time_step::StepBack;
 
 /// The order of grants in one consumer group without ordering keys.
 #[derive(Clone, Default)]
@@ -66,6 +67,10 @@ impl Turns {
             return Err(Broken::new("RetriesTakeTurns", what));
         }
         Ok(repeated.len())
+    }
+
+    pub(super) fn step_back(&mut self, step: StepBack) {
+        self.repeats.values_mut().for_each(|backoff_end| step.shift(backoff_end));
     }
 }
 

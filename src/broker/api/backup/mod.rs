@@ -181,8 +181,11 @@ pub struct RestoreProgress {
     pub(crate) removals: PersistentMap<i32, bool>,
     /// The identities of the backup that have other rights in this cluster.
     pub(crate) namesakes: PersistentMap<String, ()>,
-    /// The events of the next prepared transaction with their topics, in order, and their size.
+    /// The events of the next prepared transaction with their topics, in order.
     pub(crate) staged: PersistentMap<u64, (String, EventData)>,
+    /// The owner and the events of each transaction that the last call prepares.
+    pub(crate) prepared: PersistentMap<String, (Option<String>, StagedEvents)>,
+    /// The size of the events in `staged` and `prepared`.
     pub(crate) staged_bytes: u64,
     /// True if the restore ends by turning access control on.
     pub(crate) enables_access: bool,
@@ -233,3 +236,6 @@ impl RestoreProgress {
 
 const OLD_SCHEMA: &str = "the cluster has not activated schema 3, so fencing tokens may start low and events may have \
     new delivery keys; to keep both, upgrade and start all nodes, delete the topics and restore again";
+
+/// The events of a transaction, with their topics.
+pub(crate) type StagedEvents = Vec<(String, EventData)>;

@@ -12,12 +12,14 @@ use chronon_core::events::{Due, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, P
 
 use crate::access::{self, Viewer};
 use crate::api::internal::{
-    Backfill, Backfilled, DeleteSchedule, Field, GetSchedule, ListSchedules, PauseSchedule, Receipt, Refused,
-    Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text, event_bytes,
+    Backfill, Backfilled, CallId, DeleteSchedule, Field, GetSchedule, ListSchedules, PauseSchedule, Receipt,
+    Refused, Schedule, SetSchedule, TriggerSchedule, UpdateSchedule, WEBHOOK_TOPIC_PREFIX, error_text,
+    event_bytes,
 };
 use crate::recurrence::{self, Series, Terms, occurrence};
 use crate::report::{Report, ScheduleNotice};
 use crate::task::{Catch, Context, Next, Step};
+use crate::topics::Outage;
 use crate::topics::{self, Definition, ScheduleRecord};
 use crate::units::{u32_of, usize_of};
 pub(crate) use declare::Declared;
@@ -106,9 +108,14 @@ pub(crate) fn restore(
     })
 }
 
-pub(crate) fn list(cx: &mut Context<'_>, ListSchedules { topic }: &ListSchedules) -> Step<Vec<Schedule>> {
+pub(crate) fn list(
+    cx: &mut Context<'_>,
+    call: CallId,
+    ListSchedules { topic }: &ListSchedules,
+) -> Step<Vec<Schedule>> {
     let known = topics::existing(cx, topic)?;
-    let records = topics::locate_schedules(cx, &known)?;
+    let outage = Outage::of_topics(cx, call, std::slice::from_ref(&known))?;
+    let records = topics::locate_schedules(cx, &known, &outage)?;
     let mut schedules = cx.each(&records, describe)?.to_vec();
     schedules.order_by(|a, b| a.name.cmp(&b.name));
     Ok(schedules)

@@ -110,12 +110,19 @@ fn enable(server: &ServerArgs) -> anyhow::Result<Answer> {
             _ => status,
         })
     })?;
+    // The token is shown only once, so nothing may fail the command now.
+    match ask(&server, ext::DescribeAccessRequest {}, |mut client, request| async move {
+        client.describe(request).await
+    }) {
+        Ok(described) => described.warnings.iter().for_each(|warning| warn(format_args!("{warning}"))),
+        Err(error) => warn(format_args!("cannot ask for open ports ({error}); `chronon health` names them")),
+    }
     Ok(shown_once("access control is on; created", &created, &token))
 }
 
 fn status(server: &ServerArgs) -> anyhow::Result<Answer> {
     let request = ext::DescribeAccessRequest {};
-    let ext::AccessDescription { enabled, caller, jwt_issuer, jwt_keys_url } =
+    let ext::AccessDescription { enabled, caller, jwt_issuer, jwt_keys_url, warnings: _ } =
         ask(server, request, |mut client, request| async move { client.describe(request).await })?;
     let jwt_issuer = Some(jwt_issuer).filter(|issuer| !issuer.is_empty());
     let jwt_keys_url = Some(jwt_keys_url).filter(|url| !url.is_empty());

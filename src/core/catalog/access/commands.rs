@@ -6,7 +6,7 @@ use super::error::{AccessError, IDENTITIES_MAX, TOKENS_MAX};
 use super::jwt::check_url;
 use super::{AccessState, Allotment, Identity, JwtIssuer, SavedAccess, Token, TokenId};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Blob, Hash, Nanos, Timestamp, u64_of};
+use crate::types::{Blob, Hash, Nanos, TimeReset, Timestamp, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`AccessCommand::body`].
 ///
@@ -117,6 +117,15 @@ impl AccessState {
         next.settings.revision += 1;
         *self = next;
         Ok(token)
+    }
+
+    /// Follows a step back of consensus time. A token that was created in the wrong time keeps its lifetime.
+    pub(in crate::catalog) fn reset_time(&mut self, reset: TimeReset) {
+        for (id, token) in self.tokens.clone().iter().filter(|(_, token)| token.created > reset.to) {
+            let expires = token.expires.map(|expires| reset.to.after(expires.since(token.created)));
+            self.tokens.insert(*id, Token { created: reset.to, expires, ..token.clone() });
+            self.settings.revision += 1;
+        }
     }
 
     /// Applies a command. It may leave a part of its changes behind if it fails.

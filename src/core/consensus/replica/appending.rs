@@ -48,6 +48,18 @@ impl Replica {
         self.append_own(ctx, timestamp, kind, payload)
     }
 
+    /// Returns the timestamp of the last entry.
+    pub(crate) fn head_timestamp(&self) -> Timestamp {
+        self.log.head_timestamp()
+    }
+
+    /// Appends an entry that sets the log's time back to `time`.
+    pub(crate) fn propose_time_reset(&mut self, ctx: &mut Context<'_>, time: Timestamp) {
+        let from = self.log.head_timestamp();
+        assert!(time < from, "a reset sets the time back");
+        self.propose_entry(ctx, time, EntryKind::Wakeup, codec::encode(&from).into());
+    }
+
     pub(super) fn append_own(
         &mut self,
         ctx: &mut Context<'_>,
@@ -128,7 +140,8 @@ impl Replica {
             codec::decode::<Membership>(payload).is_ok_and(|membership| membership.is_sound(entry.op()))
         };
         let is_sound = header.kind() != EntryKind::Membership || is_sound(entry.payload());
-        if header.group() != self.init.group || genesis || !is_sound {
+        let lacks_time = header.resets_time() && codec::decode::<Timestamp>(entry.payload()).is_err();
+        if header.group() != self.init.group || genesis || !is_sound || lacks_time {
             Err(Discard::Inconsistent)
         } else {
             Ok(())

@@ -203,7 +203,7 @@ impl Replica {
     }
 
     /// Returns the membership of the next epoch, if its entry is in the log and intact.
-    pub(super) fn next_membership(&self) -> Option<Membership> {
+    pub(crate) fn next_membership(&self) -> Option<Membership> {
         self.membership_at(self.pending_membership()?)
     }
 
@@ -211,7 +211,7 @@ impl Replica {
     /// head is a membership entry.
     pub(super) fn next_majority(&self) -> Option<Majority> {
         let next = self.next_membership()?;
-        Some(self.members.majority_of(&next))
+        Some(if self.is_rebuilding() { self.members.majority() } else { self.members.majority_of(&next) })
     }
 
     /// Decodes the membership entry at `op`. Returns `None` for another kind of entry or a missing

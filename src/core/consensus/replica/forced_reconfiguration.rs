@@ -17,10 +17,17 @@
 //!
 //! Safety depends on one condition that the code cannot check: the operator must not also tell the
 //! other voter that this one is lost.
+//!
+//! A *rebuild* takes the same steps in a group of any size that has lost its majority. It loses the commits that only
+//! the lost voters held, and those voters must never return, because they are a quorum by themselves.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
 
 use super::{Election, Replica, Status, Write};
 use crate::consensus::Context;
-use crate::types::{Mark, Marks, MembershipChange, MembershipError, NodeId, Op};
+use crate::types::{Epoch, Mark, Marks, Membership, MembershipChange, MembershipError, NodeId, Op, View};
 
 /// The reason a voter refuses a forced reconfiguration.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
@@ -50,7 +57,71 @@ pub enum NoOutliving {
     },
 }
 
+/// The operator's order under which a voter is a quorum by itself.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) enum Forced {
+    /// The only other voter is lost.
+    Outlive(NodeId),
+    Rebuild(Rebuild),
+}
+
+/// The order to go on without the `lost` nodes, in an epoch after `epoch`.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) struct Rebuild {
+    pub lost: Vec<NodeId>,
+    pub epoch: Epoch,
+}
+
+impl Rebuild {
+    pub(crate) fn is_done(&self, membership: &Membership) -> bool {
+        membership.epoch > self.epoch && !membership.voters.iter().any(|voter| self.lost.contains(voter))
+    }
+}
+
+/// A survivor passes through each epoch that it has missed.
+const EPOCHS_MISSED_MAX: u32 = 1000;
+
 impl Replica {
+    /// Returns the view that ranks this log among those of other replicas, as an election would.
+    pub(crate) fn view_of_log(&self) -> View {
+        match self.log.header(self.head()) {
+            Some(head) if self.is_raft() => head.view(),
+            _ => self.log_view,
+        }
+    }
+
+    /// Returns the reason why the group cannot go on with this replica's log.
+    pub(crate) fn check_rebuild(&self, rebuild: &Rebuild) -> Result<(), String> {
+        let group = self.group();
+        let is_lost = |voter: &NodeId| rebuild.lost.contains(voter);
+        if !self.votes() || self.next_membership().is_some_and(|next| next.voters.iter().all(is_lost)) {
+            return Err(format!("it has no vote in group {group}; restore a backup"));
+        }
+        if rebuild.epoch.get().saturating_sub(self.membership().epoch.get()) > EPOCHS_MISSED_MAX {
+            return Err(format!(
+                "it has missed over {EPOCHS_MISSED_MAX} membership changes of group {group}"
+            ));
+        }
+        match self.log.first_faulty_above(self.applied) {
+            Some(op) => Err(format!("op {op} of group {group} is corrupt on its disk; restore a backup")),
+            None => Ok(()),
+        }
+    }
+
+    /// Starts a rebuild from this replica's log. Repeating the call has no effect.
+    pub(crate) fn rebuild(&mut self, ctx: &mut Context<'_>, rebuild: Rebuild) {
+        // The later epochs of the lost nodes are not those that this replica will enter.
+        self.ahead.take_if(|ahead| rebuild.lost.contains(&ahead.node));
+        self.later_heartbeats.retain(|node, _| !rebuild.lost.contains(node));
+        self.last_heartbeat.take_if(|(node, _)| rebuild.lost.contains(node));
+        self.force(ctx, Forced::Rebuild(rebuild));
+    }
+
+    /// Returns true if this replica commits a membership without the voters that it names.
+    pub(super) fn is_rebuilding(&self) -> bool {
+        matches!(self.forced, Some(Forced::Rebuild(_)))
+    }
+
     /// Checks that this voter can continue without `lost`, the only other voter. It must be certain
     /// to hold every committed entry.
     ///
@@ -78,7 +149,11 @@ impl Replica {
     /// Starts a forced reconfiguration that removes `lost`, the only other voter. Repeating the
     /// call has no effect.
     pub(crate) fn force_out(&mut self, ctx: &mut Context<'_>, lost: NodeId) {
-        if self.lost_voter.replace(lost) == Some(lost) {
+        self.force(ctx, Forced::Outlive(lost));
+    }
+
+    fn force(&mut self, ctx: &mut Context<'_>, order: Forced) {
+        if self.forced.replace(order) == self.forced {
             return;
         }
         ctx.marks.hit(Mark::GoesOnAlone);
@@ -101,21 +176,31 @@ impl Replica {
     /// After a restart no quorum could commit it again, and the operator may already have been told
     /// that it succeeded.
     pub(super) fn persist_forced_commit(&mut self, ctx: &mut Context<'_>) -> bool {
-        if self.lost_voter.is_some() && self.hard_state_commit < self.commit {
+        if self.forced.is_some() && self.hard_state_commit < self.commit {
             self.write_hard_state(ctx, None);
         }
-        self.lost_voter.is_none() || !self.writes.iter().any(Write::is_hard_state)
+        self.forced.is_none() || !self.writes.iter().any(Write::is_hard_state)
     }
 
     /// Advances a forced reconfiguration: takes the lead, then proposes the membership without the
     /// lost voter once the view's initial log is committed.
     pub(super) fn advance_forced_reconfiguration(&mut self, ctx: &mut Context<'_>) {
-        let Some(lost) = self.lost_voter else { return };
+        let Some(order) = &self.forced else { return };
         let me = self.members.me();
-        let change = MembershipChange::Outlive { node: lost };
-        let next = self.membership().changed(&change, self.head().next(), self.members.node(me));
-        let Some(next) = next.ok().filter(|_| self.votes()) else {
-            self.lost_voter = None;
+        let at = self.head().next();
+        let next = match order {
+            _ if !self.votes() => None,
+            Forced::Outlive(lost) => self
+                .membership()
+                .changed(&MembershipChange::Outlive { node: *lost }, at, self.members.node(me))
+                .ok(),
+            Forced::Rebuild(rebuild) if rebuild.is_done(self.membership()) => None,
+            Forced::Rebuild(rebuild) => {
+                Some(self.membership().rebuilt(&rebuild.lost, at, self.members.node(me)))
+            }
+        };
+        let Some(next) = next else {
+            self.forced = None;
             return;
         };
         // A pending change may have started another epoch with the same two voters.

@@ -115,7 +115,7 @@ impl Log {
     pub(super) fn can_follow(&self, header: &EntryHeader) -> bool {
         header.op() == self.head_op().next()
             && header.parent() == self.head_hash()
-            && header.timestamp() > self.head_timestamp()
+            && header.may_follow_time(self.head_timestamp())
     }
 
     /// Returns the op below the lowest slot.

@@ -42,7 +42,7 @@ impl Members {
         &self.membership.voters
     }
 
-    /// Makes this voter, one of two, a quorum by itself.
+    /// Makes this voter a quorum by itself.
     pub(super) fn become_sole_quorum(&mut self) {
         self.is_alone = true;
     }

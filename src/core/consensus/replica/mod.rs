@@ -42,6 +42,7 @@ use closed_connection::Closed;
 pub use epochs::NotNow;
 use epochs::PeerAhead;
 pub use forced_reconfiguration::NoOutliving;
+pub(crate) use forced_reconfiguration::Rebuild;
 use hard_state::HardState;
 use leadership_transfer::LeadershipTransfer;
 pub use leadership_transfer::NoHandOver;
@@ -108,8 +109,8 @@ pub struct Replica {
     later_heartbeats: SortedMap<NodeId, Beat>,
     /// True if this replica has become a voter but does not participate yet.
     waits_to_vote: bool,
-    /// The voter that an operator declared lost, during a forced reconfiguration.
-    lost_voter: Option<NodeId>,
+    /// The operator's order, during a forced reconfiguration.
+    forced: Option<forced_reconfiguration::Forced>,
     /// The commit index in the last hard state written.
     hard_state_commit: Op,
     /// The end of the archive, if the archive needs backfill from there up to the log.

@@ -111,7 +111,7 @@ impl Replica {
             ahead: None,
             later_heartbeats: SortedMap::new(),
             waits_to_vote: false,
-            lost_voter: None,
+            forced: None,
             hard_state_commit: Op::GENESIS,
             backfill_after: None,
             backfill: SortedMap::new(),

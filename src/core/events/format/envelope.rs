@@ -28,6 +28,7 @@ const LOG_RETENTION: u8 = 4;
 const EVENT_FIELDS: u8 = 6;
 const TOPIC_ID: u8 = 8;
 const SCHEDULE_GUARD: u8 = 10;
+const REVISION_MAX: u8 = 12;
 
 /// The tagged fields of a command.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +43,8 @@ pub struct Envelope {
     pub(in crate::events) topic_id: Option<u32>,
     /// The schedule that the command's partition must have.
     pub(in crate::events) guard: Option<ScheduleGuard>,
+    /// The highest revision that the partition's configuration may have.
+    pub(in crate::events) revision_max: Option<u64>,
 }
 
 /// The values of a command into which the folded form puts the fields of an [`Envelope`].
@@ -115,7 +118,7 @@ impl Envelope {
     }
 
     fn to_bytes(&self) -> Vec<u8> {
-        let Self { positions, is_log, events, topic_id, guard } = self;
+        let Self { positions, is_log, events, topic_id, guard, revision_max } = self;
         let mut bytes = Vec::new();
         if !positions.is_empty() {
             put(&mut bytes, POSITIONS, positions);
@@ -132,6 +135,9 @@ impl Envelope {
         if let Some(guard) = guard {
             put(&mut bytes, SCHEDULE_GUARD, guard);
         }
+        if let Some(revision) = revision_max {
+            put(&mut bytes, REVISION_MAX, revision);
+        }
         bytes
     }
 
@@ -142,8 +148,9 @@ impl Envelope {
         let events = reader.take_bytes(EVENT_FIELDS)?.map(FieldTable::from_bytes).transpose()?;
         let topic_id = reader.take(TOPIC_ID)?;
         let guard = reader.take(SCHEDULE_GUARD)?;
+        let revision_max = reader.take(REVISION_MAX)?;
         reader.finish()?;
-        Ok(Self { positions, is_log, events: events.unwrap_or_default(), topic_id, guard })
+        Ok(Self { positions, is_log, events: events.unwrap_or_default(), topic_id, guard, revision_max })
     }
 }
 
@@ -165,7 +172,11 @@ wire::impl_borrow_decode!(Envelope);
 impl Form {
     /// Returns the form of a command's body.
     pub fn of(body: &[u8]) -> Self {
-        if tags::strip(body, tags::TAGGED).is_some() { Self::Tagged } else { Self::Folded }
+        if matches!(tags::split(body), Some((tags::TAGGED | tags::COMPRESSED, _))) {
+            Self::Tagged
+        } else {
+            Self::Folded
+        }
     }
 }
 

@@ -35,11 +35,13 @@ pub struct Encoding {
     pub topic_id: Option<u32>,
     /// The schedule that the sender has read. Likewise, only the tagged form has room for it.
     pub guard: Option<ScheduleGuard>,
+    /// The revision of the topic that the sender has read, if a later one must refuse the command. Likewise.
+    pub revision_max: Option<u64>,
 }
 
 impl From<Form> for Encoding {
     fn from(form: Form) -> Self {
-        Self { form, topic_id: None, guard: None }
+        Self { form, topic_id: None, guard: None, revision_max: None }
     }
 }
 
@@ -64,6 +66,7 @@ impl Encoding {
                     events,
                     topic_id: self.topic_id,
                     guard: self.guard,
+                    revision_max: self.revision_max,
                     ..Envelope::lift(command.carriers())
                 };
                 codec::encode(&(tags::TAGGED, &envelope, F::PREFIX, &command)).into()

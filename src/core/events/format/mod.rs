@@ -1,6 +1,7 @@
 //! The log form of the event database's commands.
 
 mod answers;
+mod compressed;
 mod envelope;
 mod families;
 mod fields;
@@ -24,6 +25,7 @@ use crate::events::released::{RECORD_META_BYTES_MAX, RECORD_META_KEY};
 use crate::format::tags;
 use crate::types::usize_of;
 pub use answers::FamilyAnswer;
+pub use compressed::Compressed;
 pub use envelope::{Carriers, Envelope};
 pub use families::{Encoding, Family};
 pub use published::PublishedEvents;
@@ -48,6 +50,14 @@ impl<'a> Command<'a> {
     }
 
     pub(super) fn decode_with_envelope(body: &'a [u8]) -> Result<(Self, Envelope), CodecError> {
+        if let Some(compressed) = Compressed::of(body) {
+            return match Command::decode_with_envelope(&compressed.expand()?)? {
+                (Command::Log(restore @ LogCommand::Restore { .. }), envelope) => {
+                    Ok((Self::Log(restore), envelope))
+                }
+                _ => Err(CodecError::Malformed("only a restore is compressed".into())),
+            };
+        }
         let (envelope, body) = Envelope::open(body)?;
         let mut command = Self::decode_positional(body)?;
         if envelope.has_lifted_values() {

@@ -49,8 +49,12 @@ impl EventData {
     /// # Panics
     /// If an event has optional fields, and the form is not [`Form::Tagged`].
     pub fn publish_body(encoding: Encoding, partition: PartitionName<'_>, events: &[Self]) -> Blob {
-        let mut envelope =
-            Envelope { topic_id: encoding.topic_id, guard: encoding.guard, ..Envelope::default() };
+        let mut envelope = Envelope {
+            topic_id: encoding.topic_id,
+            guard: encoding.guard,
+            revision_max: encoding.revision_max,
+            ..Envelope::default()
+        };
         for (item, event) in (0..).zip(events) {
             if let Some(fields) = &event.fields {
                 envelope.events.push(item, fields.clone());

@@ -27,7 +27,7 @@ pub(in crate::events) struct Overdue {
     /// The hash of the event's ordering key.
     key: u64,
     /// The time from which an acknowledgement no longer removes the event's dead letter.
-    grace_until: Timestamp,
+    pub(super) grace_until: Timestamp,
 }
 
 impl Group {

@@ -12,7 +12,7 @@ use crate::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::MemberId;
 use crate::events::status::EventStatus;
-use crate::types::Timestamp;
+use crate::types::{TimeReset, Timestamp};
 
 /// A snapshot row, including its key.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -64,6 +64,30 @@ pub(in crate::events) enum GroupRowKey {
 }
 
 impl GroupRow {
+    pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
+        match self {
+            Self::Member(_, member) => reset.shift(&mut member.until),
+            Self::Open(_, open) => reset.shift(&mut open.until),
+            Self::Backoff(_, backoff) => reset.shift(&mut backoff.until),
+            Self::Overdue(_, overdue) => reset.shift(&mut overdue.grace_until),
+            Self::Repeat((backoff_end, _), _) => {
+                *backoff_end = backoff_end.saturating_sub(reset.from.since(reset.to).as_nanos())
+            }
+            Self::StaleAt(at) => reset.clamp(at),
+            // The times of attempts and dead letters are only shown, and stay as they were recorded.
+            Self::Dead(..) | Self::Success(..) | Self::History(..) => {}
+            Self::Again(..)
+            | Self::Held(..)
+            | Self::Busy(..)
+            | Self::Settled(_)
+            | Self::Unsettled(..)
+            | Self::Earlier(_)
+            | Self::Revived(_)
+            | Self::Outcome(..)
+            | Self::RepeatsYield => {}
+        }
+    }
+
     pub(in crate::events) fn place(&self) -> GroupRowKey {
         match self {
             Self::Member(member, _) => GroupRowKey::Member(*member),

@@ -11,6 +11,7 @@ use crate::collections::PersistentMap;
 use crate::events::api::log_view::Cleaning;
 use crate::events::name::{NameHash, NameTag};
 use crate::events::schedule::Record;
+use crate::types::TimeReset;
 pub(in crate::events) use participants::{ParticipantKey, ParticipantRow, Participants};
 use producers::{Producer, Producers};
 pub(in crate::events) use time_index::PAGE as TIME_PAGE;
@@ -74,6 +75,22 @@ pub(in crate::events) enum LogKey {
     Time(u64),
     Staged((u64, u64)),
     Ack((u64, u32, u64)),
+}
+
+impl LogRow {
+    pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
+        match self {
+            Self::Head(head, _) => {
+                head.cleaning.grace.iter_mut().for_each(|grace| reset.clamp(&mut grace.since))
+            }
+            Self::Producer(_, producer) => reset.clamp(&mut producer.at),
+            // An event that was due when it was staged must not wait after its commit.
+            Self::Staged(_, event) if event.record.due() <= reset.from => {
+                event.record.due_ms = event.record.due_ms.min(reset.to_ms());
+            }
+            Self::Staged(..) | Self::Time(..) | Self::Ack(_) => {}
+        }
+    }
 }
 
 impl LogState {

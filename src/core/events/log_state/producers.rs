@@ -19,7 +19,7 @@ pub(in crate::events) struct Producers {
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Producer {
     epoch: i16,
-    at: Timestamp,
+    pub(super) at: Timestamp,
     /// Oldest first: the number of the first record, that of the next batch, and the answer.
     batches: Vec<(i32, i32, Option<u64>)>,
 }

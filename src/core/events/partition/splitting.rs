@@ -26,7 +26,7 @@ pub(in crate::events) struct Splits {
     /// The keys that have moved to its children.
     fence: Vec<KeyHalf>,
     /// The last time at which it may have taken an id of a moved key, until it has forgotten them all.
-    holds_moved_since: Option<Timestamp>,
+    pub holds_moved_since: Option<Timestamp>,
     has_inherited: bool,
 }
 

@@ -136,7 +136,8 @@ fn a_command_for_an_earlier_topic_of_the_same_name_is_refused() {
     fixture.upgrade();
     let mut publish = |topic_id| {
         let events = vec![event("a", "", Due::In(0))];
-        let encoding = Encoding { form: Form::Tagged, topic_id: Some(topic_id), guard: None };
+        let encoding =
+            Encoding { form: Form::Tagged, topic_id: Some(topic_id), guard: None, revision_max: None };
         let body = encoding.encode(EventsCommand::Publish { topic: "t".to_string(), events });
         let moment = fixture.moment();
         let answer = fixture.state.apply(body.as_slice(), 0, moment)?;

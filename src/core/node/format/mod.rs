@@ -2,6 +2,7 @@
 //! chooses its layout here.
 
 mod protocol;
+mod repairs;
 mod tagged;
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,8 @@ pub enum LinkFeature {
     Profiles,
     /// Raft's messages have their own kind, and every message has optional fields.
     TaggedMessages,
+    /// Each node announces its node token, and its broker presents tokens at the requests port.
+    NodeTokens,
 }
 
 impl PeerProtocol {
@@ -36,7 +38,7 @@ impl PeerProtocol {
         let first_version = match feature {
             LinkFeature::RequestAddresses => 3,
             LinkFeature::Profiles => 5,
-            LinkFeature::TaggedMessages => 6,
+            LinkFeature::TaggedMessages | LinkFeature::NodeTokens => 6,
         };
         self.0 >= first_version
     }

@@ -6,6 +6,7 @@ pub(super) mod chunk_cursor;
 mod halted;
 mod queue;
 pub(super) mod state_reads;
+mod time;
 mod work;
 
 use alloc::vec::Vec;
@@ -64,6 +65,8 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     is_outvoted: bool,
     /// Lead of the log's time over the cluster clock, as last measured.
     ahead: Nanos,
+    /// A head of the log, and the latest cluster time while it was the head. An idle log does not record that time.
+    idle_time: Option<(Op, Timestamp)>,
     pub chunk: ChunkCursor,
     pub comparison: Comparison,
     /// The first corrupt part of the archive, as of the last heartbeat.
@@ -112,6 +115,7 @@ impl<A: ChrApplication> Group<A> {
             heartbeats_without_clock: 0,
             is_outvoted: false,
             ahead: Nanos::default(),
+            idle_time: None,
             chunk: ChunkCursor::default(),
             archive_rot: None,
             queries: Queries::default(),
@@ -180,8 +184,9 @@ impl<A: ChrApplication> Group<A> {
         if self.is_outvoted {
             ctx.marks.hit(Mark::ClockOutvoted);
         }
-        let next = self.replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
-        self.ahead = time.zip(next).map_or(self.ahead, |(time, next)| next.since(time));
+        if let Some(time) = time {
+            self.note_time(time);
+        }
         // Before the boot handshake completes, the node has too few clock samples.
         if !self.awaits_handshake() {
             self.replica.check_health(ctx, !lacks_clock, disk_owes_since);
@@ -343,7 +348,7 @@ impl<A: ChrApplication> Group<A> {
         }
         // At a node's first heartbeat the peers' clock samples have not arrived yet. Requests wait
         // for them.
-        if self.heartbeats_without_clock > 1 && !is_waited_for() {
+        if (self.heartbeats_without_clock > 1 || self.is_too_far(self.ahead)) && !is_waited_for() {
             marks.hit(Mark::RefusedWithoutClock);
             return Some(Answer::NoTime);
         }
@@ -417,7 +422,7 @@ impl<A: ChrApplication> Group<A> {
         if self.queue.is_empty() && self.wakeup().is_none() && !self.side_effects.wants_to_report() {
             return;
         }
-        let Some(time) = self.replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts) else {
+        let Some(time) = self.next_timestamp(ctx.now, ctx.clock, ctx.timeouts) else {
             ctx.marks.hit(Mark::ClockHeldBack);
             return;
         };

@@ -9,6 +9,7 @@ use chronon_core::types::Hash;
 use tokio::sync::watch;
 
 use super::decode::json;
+use super::jobs::{Jobs, Progress};
 use super::problem::Problem;
 use crate::shared::Gateway;
 use crate::shared::access::Permit;
@@ -25,6 +26,8 @@ pub(super) type Parameters = Vec<(&'static str, String)>;
 
 struct Request {
     gateway: Arc<Gateway>,
+    jobs: Arc<Jobs>,
+    progress: Progress,
     credential: Credential,
     caller: Caller,
     parameters: Parameters,
@@ -45,7 +48,7 @@ struct Charged {
 
 impl Context {
     pub(super) fn new(
-        gateway: Arc<Gateway>,
+        (gateway, jobs): (Arc<Gateway>, Arc<Jobs>),
         (credential, caller): (Credential, Caller),
         parameters: Parameters,
         headers: &HeaderMap,
@@ -58,6 +61,8 @@ impl Context {
             headers.get("last-event-id").and_then(|id| HeaderValue::from_bytes(id.as_bytes()).ok());
         Self(Arc::new(Request {
             gateway,
+            jobs,
+            progress: Progress::default(),
             credential,
             caller,
             parameters,
@@ -72,6 +77,26 @@ impl Context {
 
     pub(super) fn gateway(&self) -> &Gateway {
         &self.0.gateway
+    }
+
+    pub(super) fn jobs(&self) -> &Jobs {
+        &self.0.jobs
+    }
+
+    /// Returns the progress that the request shows if it runs as a job.
+    pub(super) fn progress(&self) -> &Progress {
+        &self.0.progress
+    }
+
+    /// Returns the partitions that the broker's replies have left out.
+    pub(super) fn left_out(&self) -> Vec<i32> {
+        self.0.caller.left_out()
+    }
+
+    /// Fails if a reply has left out a partition.
+    pub(super) fn require_whole(&self) -> Result<(), Refused> {
+        let left_out = self.left_out();
+        if left_out.is_empty() { Ok(()) } else { Err(Refused::partitions_down(&left_out)) }
     }
 
     pub(super) fn credential(&self) -> Credential {
@@ -111,7 +136,7 @@ impl Context {
 
     /// Returns the cluster's time as this node knows it.
     pub(super) fn now(&self) -> SystemTime {
-        SystemTime::now() + self.0.gateway.status.dev_clock().ahead()
+        self.0.gateway.status.wall_time() + self.0.gateway.status.dev_clock().ahead()
     }
 
     pub(super) fn begin<C: Call>(&self, call: C) -> Pending<C> {

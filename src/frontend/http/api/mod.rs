@@ -10,6 +10,7 @@
 mod body;
 mod context;
 mod decode;
+mod jobs;
 mod model;
 mod openapi;
 mod origin;
@@ -32,6 +33,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use self::jobs::Jobs;
 use crate::shared::access::{Peer, Port};
 use crate::shared::transactions::metadata;
 use crate::shared::{Gateway, Serving};
@@ -56,6 +58,7 @@ pub struct ApiOptions {
 pub(super) struct Api {
     options: Option<(ApiOptions, Port)>,
     routes: Vec<Route>,
+    jobs: Arc<Jobs>,
     document: OnceLock<Bytes>,
 }
 
@@ -102,7 +105,7 @@ impl Api {
             );
             (options, port)
         });
-        Self { options, routes: routes::all(), document: OnceLock::new() }
+        Self { options, routes: routes::all(), jobs: Arc::default(), document: OnceLock::new() }
     }
 
     /// Returns true unless the node knows that the API is off. One that has just started does not
@@ -172,12 +175,12 @@ impl Api {
         if broker.is_unrestricted() {
             options.check_without_credential(client, head)?;
         }
-        let caller = Caller::new(Arc::clone(&client.hangup));
+        let caller = Caller::new(Arc::clone(&client.hangup)).taking_parts();
         // The decoded request lives until the handler answers, and so does its charge.
         let charge = gateway.requests.open();
         let body = body::read(&head.headers, body, route, &charge).await?;
         let cx = Context::new(
-            Arc::clone(gateway),
+            (Arc::clone(gateway), Arc::clone(&self.jobs)),
             (credential, caller),
             parameters,
             &head.headers,
@@ -185,8 +188,22 @@ impl Api {
             open,
             permit,
         );
+        let job = (route.is_job && prefers_async(&head.headers)).then(|| cx.clone());
         let answer = route.start(cx, head.uri.query().unwrap_or_default(), body)?;
-        if route.is_job {
+        if let Some(cx) = job {
+            let work = async move {
+                let response = answer.await.unwrap_or_else(Problem::respond);
+                drop(charge);
+                response
+            };
+            let job = self.jobs.start(
+                gateway.status.get().node,
+                route.operation_id,
+                cx.progress().clone(),
+                work,
+            )?;
+            Ok(reply::accepted(&cx, &job))
+        } else if route.is_job {
             answer.await
         } else {
             timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| no_answer())?
@@ -211,6 +228,14 @@ impl ApiOptions {
         // A browser accepts the node's certificate only for the node's own names.
         if client.has_tls { Ok(()) } else { origin::check_host(&head.headers, &self.hosts) }
     }
+}
+
+/// Returns true if the request has `Prefer: respond-async` (RFC 7240).
+fn prefers_async(headers: &header::HeaderMap) -> bool {
+    let values = headers.get_all("prefer").iter().filter_map(|value| value.to_str().ok());
+    values
+        .flat_map(|value| value.split([',', ';']))
+        .any(|preference| preference.trim().eq_ignore_ascii_case("respond-async"))
 }
 
 fn no_answer() -> Problem {

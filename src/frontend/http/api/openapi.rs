@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::decode::path;
+use super::jobs::Job;
 use super::problem::{self, Problem};
 use super::reply::{FILE, JSON, Schemas, described, file_schema};
 use super::route::{Route, Signature};
@@ -36,6 +37,13 @@ pub(super) fn document(routes: &[Route]) -> Value {
 
 fn operation(route: &Route, schemas: &mut Schemas) -> Value {
     let Signature { query, body, mut responses } = (route.describe)(schemas);
+    if route.is_job {
+        responses["202"] = described(
+            "The request has `Prefer: respond-async`, and runs as a job.",
+            JSON,
+            schemas.refer::<Job>(),
+        );
+    }
     for (status, name, _) in ERRORS {
         responses[status] = json!({ "$ref": format!("#/components/responses/{name}") });
     }
@@ -81,7 +89,8 @@ fn not_null(schema: &Value) -> Value {
 }
 
 const DESCRIPTION: &str = "The HTTP API of Chronon, a replicated, timestamp-triggered event database. Any node \
-    takes any request. Percent-encode names and ids in paths; write the names `.` and `..` as `=.` and `=..`.";
+    takes any request. Percent-encode names and ids in paths; write the names `.` and `..` as `=.` and `=..`. \
+    A reply that leaves out partitions that are down has their ids in the further field `unavailable_partitions`.";
 
 const ERRORS: [(&str, &str, &str); 10] = [
     ("400", "Invalid", "The request is malformed or invalid."),

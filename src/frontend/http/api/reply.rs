@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 use utoipa::openapi::{RefOr, Schema};
 
 use super::context::Context;
+use super::jobs::Job;
 
 /// The result of a handler.
 pub(super) trait Reply {
@@ -119,8 +120,24 @@ pub(super) fn file_schema() -> Value {
     json!({ "type": "string", "format": "binary" })
 }
 
+/// Answers the request that has started a job.
+pub(super) fn accepted(cx: &Context, job: &Job) -> Response {
+    let mut response = encode(cx, StatusCode::ACCEPTED, job);
+    response.headers_mut().insert("preference-applied", HeaderValue::from_static("respond-async"));
+    response
+}
+
+/// Gives a JSON object one more field, which names the partitions that it leaves out.
+fn add_left_out(object: &mut Vec<u8>, partition_ids: &[i32]) {
+    if !partition_ids.is_empty() && object.pop_if(|last| *last == b'}').is_some() {
+        let separator = if object.len() > 1 { "," } else { "" };
+        object.extend(format!("{separator}\"unavailable_partitions\":{}}}", json!(partition_ids)).bytes());
+    }
+}
+
 fn encode(cx: &Context, status: StatusCode, value: &impl Serialize) -> Response {
     let mut json = serde_json::to_vec(value).expect("the keys of a reply are strings");
+    add_left_out(&mut json, &cx.left_out());
     json.push(b'\n');
     json.shrink_to_fit();
     response(status, JSON, cx.charged(json).into())

@@ -14,6 +14,7 @@ use super::decode::{json, path, query};
 use super::problem::{Code, Problem};
 use super::reply::{Reply, Schemas};
 use crate::shared::access::Stay;
+use crate::shared::outage::name_left_out;
 use chronon_broker::drain::CallClass;
 
 /// One operation of the API.
@@ -25,7 +26,7 @@ pub(super) struct Route {
     pub tag: &'static str,
     pub class: CallClass,
     pub body_bytes_max: usize,
-    /// True if the answer may take any time.
+    /// True if the answer may take any time. The client may then have the request run as a job.
     pub is_job: bool,
     /// True if the body is a file, and not JSON.
     pub is_upload: bool,
@@ -149,7 +150,11 @@ impl Route {
 }
 
 fn answer<R: Reply>(reply: impl Future<Output = Result<R, Problem>> + Send + 'static, cx: Context) -> Answer {
-    Box::pin(async move { Ok(reply.await?.respond(&cx)) })
+    Box::pin(async move {
+        let mut response = reply.await?.respond(&cx);
+        name_left_out(response.headers_mut(), &cx.left_out());
+        Ok(response)
+    })
 }
 
 /// Returns the route of a request, with the parameters of its path.

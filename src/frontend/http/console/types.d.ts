@@ -67,6 +67,7 @@ declare namespace Api {
   }
 
   interface Stats {
+    unavailable_partitions?: number[];
     counters: Counters;
     topics: number;
   }

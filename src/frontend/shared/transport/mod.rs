@@ -34,6 +34,7 @@ use tower::ServiceExt as _;
 
 use super::access::Peer;
 use super::budget::Budget;
+use crate::shared::outage::name_left_out;
 use chronon_server::broker::Caller;
 use chronon_server::net::listening::Activity;
 pub(crate) use counts::Schema;
@@ -102,9 +103,13 @@ impl Transport {
         let peer = Arc::new(peer);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&peer));
-            let caller = Caller::new(Arc::clone(&of_callers));
+            let caller = Caller::new(Arc::clone(&of_callers)).taking_parts();
             let (transport, call) = (Arc::clone(&transport), of_calls.begin());
-            async move { Ok::<_, Infallible>(call.until_sent(transport.answer(request, caller).await)) }
+            async move {
+                let mut response = transport.answer(request, caller.clone()).await;
+                name_left_out(response.headers_mut(), &caller.left_out());
+                Ok::<_, Infallible>(call.until_sent(response))
+            }
         });
         let mut connection = pin!(
             http2::Builder::new(TokioExecutor::new())

@@ -92,6 +92,10 @@ impl Items {
 }
 
 impl Judge for BrokerHandle {
+    fn is_enabled(&self) -> bool {
+        self.0.is_enabled()
+    }
+
     fn ask(&self, credential: Credential, call: Administer) -> Box<dyn Verdicts> {
         self.0.ask(credential, call)
     }

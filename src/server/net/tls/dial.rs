@@ -3,9 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 
+use chronon_core::codec::frame::write_frame;
 use chronon_core::types::NodeId;
+use chronon_wire::protocol::{CLIENTS, CREDENTIAL};
 use chronon_wire::tls;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -16,11 +18,13 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Connects to `node`. `prepare` sets the socket's options. The caller sets the time limit.
+/// Connects to `node`. `prepare` sets the socket's options. Without TLS it presents `credential`.
+/// The caller sets the time limit.
 pub(crate) async fn dial(
     node: NodeId,
     address: SocketAddr,
     tls: Option<&NodeTls>,
+    credential: Option<String>,
     prepare: fn(&TcpStream) -> io::Result<()>,
 ) -> io::Result<Box<dyn Stream>> {
     let connect = async || {
@@ -39,5 +43,11 @@ pub(crate) async fn dial(
             None => return Err(error),
         }
     }
-    Ok(Box::new(connect().await?))
+    let mut stream = connect().await?;
+    if let Some(credential) = credential {
+        let mut frame = Vec::new();
+        write_frame(CLIENTS, CREDENTIAL, credential.as_bytes(), &mut frame);
+        stream.write_all(&frame).await?;
+    }
+    Ok(Box::new(stream))
 }

@@ -118,6 +118,8 @@ const WITH_A_NODE: &[Step] = &[
     run("status", "/0/groups/5/kind", "catalog"),
     run("cluster status", "/0/members/0", ""),
     run("cluster transfer 1 1", "/primary", "1"),
+    run("cluster clock", "/nodes/0/clock", "follows these clocks"),
+    run("cluster rebuild --lost 2", "/groups", "every group has a majority"),
     refused("cluster drain 1", 1, "placement is off"),
     run("cluster placement --replicas 1 --replicas-per-node 8", "/groups/7", "settled: 8 groups"),
     run("cluster plan --groups", "/nodes/0/replicas", "catalog"),

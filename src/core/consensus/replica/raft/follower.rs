@@ -89,7 +89,7 @@ impl Replica {
             prev = (entry.op(), entry.hash());
         }
         let ascends = |a: &Entry, b: &Entry| {
-            a.header().view() <= b.header().view() && a.header().timestamp() < b.header().timestamp()
+            a.header().view() <= b.header().view() && b.header().may_follow_time(a.header().timestamp())
         };
         if entries.is_sorted_by(ascends) { Ok(()) } else { Err(Discard::Inconsistent) }
     }

@@ -199,7 +199,10 @@ impl Replica {
         let matched = |voter| self.members.index(voter).map_or(Op::GENESIS, |index| self.match_index(index));
         let voters = self.members.quorum_voters();
         let held = quorum_index(&[voters], matched).unwrap_or_default();
-        match self.next_membership().filter(|next| next.voters != self.members.voters()) {
+        match self
+            .next_membership()
+            .filter(|next| next.voters != self.members.voters() && !self.is_rebuilding())
+        {
             Some(next) => {
                 let jointly = quorum_index(&[voters, &next.voters], matched).unwrap_or_default();
                 jointly.max(held.min(next.at.previous().unwrap_or_default()))

@@ -42,7 +42,9 @@ impl AccessService for Api {
         _request: Request<ext::DescribeAccessRequest>,
     ) -> Result<Response<ext::AccessDescription>, Status> {
         let described = self.ask(DescribeAccess).await?;
+        let is_admin = described.caller.as_ref().is_some_and(|(_, identity)| identity.is_admin);
         Ok(Response::new(ext::AccessDescription {
+            warnings: if is_admin { self.0.status.security_warnings() } else { Vec::new() },
             jwt_keys_url: self.0.keys.url_for(&described).unwrap_or_default(),
             enabled: described.is_enabled,
             caller: described

@@ -186,6 +186,7 @@ async fn change_nodes(
     while let Some(item) = items.next().await {
         let Item::MembershipStep(step) = item? else { return Err(Problem::unexpected()) };
         cx.release_items();
+        cx.progress().set(serde_json::json!({ "group": step.group.get(), "change": step.change.to_string(), "waits_for": step.waits_for }));
         if step.waits_for.is_none() {
             changes.push(MembershipChange { group: step.group.get(), change: step.change.to_string() });
         }

@@ -151,6 +151,7 @@ async fn redrive(cx: Context, _: Nothing, input: RedriveInput) -> Result<Json<Re
         let Item::Redriven(progress) = item? else { return Err(Problem::unexpected()) };
         cx.release_items();
         (done.matched, done.redriven) = (Count(progress.matched), Count(progress.redriven));
+        cx.progress().set(serde_json::json!({ "matched": done.matched, "redriven": done.redriven }));
         let room = LETTERS_SHOWN_MAX - done.letters.len();
         done.letters.extend(progress.letters.into_iter().take(room).map(name));
     }

@@ -9,6 +9,7 @@ mod deliveries;
 mod endpoints;
 mod events;
 mod groups;
+mod jobs;
 mod kafka_groups;
 mod layout;
 mod placement;
@@ -42,6 +43,7 @@ pub(super) fn all() -> Vec<Route> {
         ("cluster", placement::routes()),
         ("cluster", clock::routes()),
         ("cluster", backup::routes()),
+        ("jobs", jobs::routes()),
         ("access", access::routes()),
     ];
     subjects

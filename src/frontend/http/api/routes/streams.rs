@@ -95,6 +95,7 @@ async fn tail(cx: Context, query: TailQuery, _: Nothing) -> Result<Events<Listed
         (None, Start::Since(since)) => Cursor { since, ..Cursor::default() },
         (None, Start::Latest) => {
             let topics = cx.call(DescribeTopics { topic: Some(cx.topic()) }).await?;
+            cx.require_whole()?;
             let partitions = topics.iter().flat_map(|topic| &topic.partitions);
             let next_seqs = partitions.filter_map(|of| Some((of.partition.id, of.view.as_ref()?.next_seq)));
             Cursor { next_seqs: next_seqs.collect(), ..Cursor::default() }

@@ -71,7 +71,9 @@ export async function sample(signal) {
   const stats = await get("v1/stats", signal);
   const reading = { at: Date.now(), stats, metrics: await scrapeNodes(signal) };
   if (last && reading.at - last.at < INTERVAL_MS_MIN) return reading;
-  const previous = last && reading.at - last.at < GAP_MS ? last : undefined;
+  // Totals over different partitions give no rate.
+  const isComparable = String(last?.stats.unavailable_partitions) === String(stats.unavailable_partitions);
+  const previous = last && isComparable && reading.at - last.at < GAP_MS ? last : undefined;
   history = [...history.filter(({ at }) => reading.at - at < HISTORY_MS), sampleOf(previous, reading)];
   last = reading;
   return reading;

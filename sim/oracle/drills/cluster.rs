@@ -1,0 +1,199 @@
+//! The cluster of a drill: real nodes with one consensus group, on disks that lose nothing.
+
+use chronon_core::builtin::Builtin;
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::engine::perfect_disk::PerfectDisk;
+use chronon_core::engine::{self, EngineConfig, Identity};
+use chronon_core::kernel::Command;
+use chronon_core::node::internal::{NodeEffect, NodeInput, PeerMessage, RepairAnswer, RepairRequest};
+use chronon_core::node::{Answer, Limits, Node, NodeConfig, Request, Route, Timeouts};
+use chronon_core::types::{
+    ClientId, EntryHeader, GroupInit, Monotonic, Nanos, NodeId, Now, Op, Protocol, Wall,
+};
+
+use crate::random::{Draw, Purpose, Randomness};
+use crate::time::{MILLISECOND, SECOND};
+use crate::workload::scripted::{START_NS, lone_group};
+
+pub(super) struct Cluster {
+    pub draw: Draw,
+    pub init: GroupInit,
+    /// A lost machine is removed.
+    pub machines: SortedMap<NodeId, Machine>,
+    /// The share of messages that is lost, in percent.
+    pub loss_percent: u64,
+    now_ns: u64,
+    /// The messages in flight, each with its sender and receiver.
+    messages: Vec<(NodeId, NodeId, PeerMessage)>,
+    /// The last client that has asked to register, and the header of its entry once that has committed.
+    write: (ClientId, Option<EntryHeader>),
+}
+
+pub(super) struct Machine {
+    pub node: Node<Builtin>,
+    pub is_cut_off: bool,
+    pub clock_error_ns: i64,
+    disk: PerfectDisk,
+}
+
+impl Cluster {
+    /// Draws the protocol, and one of these numbers of voters.
+    pub(super) fn new(seed: u64, sizes: &[u64]) -> Self {
+        let mut draw = Randomness::new(seed, 0).draw(Purpose::Operator, 0, &[]);
+        let init =
+            GroupInit { voters: (1..=*draw.pick(sizes)).map(NodeId::new).collect(), ..lone_group("catalog") };
+        let protocols = [(init.group, *draw.pick(&[Protocol::Vsr, Protocol::Raft]))].into_iter().collect();
+        let mut machines = SortedMap::new();
+        for &id in &init.voters {
+            let mut disk = PerfectDisk::default();
+            let identity = Identity { cluster: init.cluster, node: id, groups: vec![init.clone()] };
+            for op in engine::format_with(&identity, &protocols).expect("the group is valid") {
+                disk.run(op);
+            }
+            machines.insert(
+                id,
+                Machine { node: boot(&init, id, &mut draw), is_cut_off: false, clock_error_ns: 0, disk },
+            );
+        }
+        Self {
+            draw,
+            init,
+            machines,
+            loss_percent: 0,
+            now_ns: 0,
+            messages: Vec::new(),
+            write: (ClientId::new(0), None),
+        }
+    }
+
+    pub(super) fn nodes(&self) -> Vec<NodeId> {
+        self.machines.keys().copied().collect()
+    }
+
+    pub(super) fn any_node(&mut self) -> NodeId {
+        let nodes = self.nodes();
+        *self.draw.pick(&nodes)
+    }
+
+    pub(super) fn machine(&mut self, id: NodeId) -> &mut Machine {
+        self.machines.get_mut(&id).expect("the machine is not lost")
+    }
+
+    pub(super) fn true_time_ns(&self) -> u64 {
+        START_NS + self.now_ns
+    }
+
+    pub(super) fn restart(&mut self, id: NodeId) {
+        self.machine(id).node = boot(&self.init, id, &mut self.draw);
+        self.step(id, NodeInput::Timeout);
+    }
+
+    pub(super) fn run_for(&mut self, span_ns: u64) {
+        for _ in 0..span_ns.div_ceil(TICK_NS) {
+            self.now_ns += TICK_NS;
+            for (from, to, message) in std::mem::take(&mut self.messages) {
+                let is_linked = |id| self.machines.get(id).is_some_and(|machine| !machine.is_cut_off);
+                if is_linked(&from) && is_linked(&to) && self.draw.below(100) >= self.loss_percent {
+                    self.step(to, NodeInput::Message { from, message });
+                }
+            }
+            for id in self.nodes() {
+                if self.machine(id).node.deadline().is_some_and(|at| at.as_nanos() <= self.now_ns) {
+                    self.step(id, NodeInput::Timeout);
+                }
+            }
+        }
+    }
+
+    /// Sends a new command to all nodes, until it commits or `timeout_ns` has passed. Returns its entry's header.
+    pub(super) fn write(&mut self, timeout_ns: u64) -> Option<EntryHeader> {
+        self.write = (ClientId::new(self.write.0.get() + 1), None);
+        let request = Request { group: self.init.group, command: Command::register(self.write.0) };
+        let deadline_ns = self.now_ns + timeout_ns;
+        while self.write.1.is_none() && self.now_ns < deadline_ns {
+            self.send_to_all(&NodeInput::Client { route: Route(0), request: request.clone() });
+            self.run_for(timeout_ns.min(5 * TICK_NS));
+        }
+        self.write.1
+    }
+
+    pub(super) fn send_to_all(&mut self, input: &NodeInput) {
+        for id in self.nodes() {
+            self.step(id, input.clone());
+        }
+    }
+
+    pub(super) fn repair(&mut self, id: NodeId, request: &RepairRequest) -> RepairAnswer {
+        self.step(id, NodeInput::Query { route: Route(0), query: request.to_query(0) })
+            .expect("a node answers at once")
+    }
+
+    /// Returns the headers of the entries that a node knows to be committed.
+    pub(super) fn committed(&self, id: NodeId) -> Vec<EntryHeader> {
+        let entry = |op| self.machines[&id].node.committed_entry(self.init.group, Op::new(op));
+        (1..).map_while(entry).map(|entry| *entry.header()).collect()
+    }
+
+    /// Steps a node until its disk is idle. Returns its answer to a repair request.
+    fn step(&mut self, id: NodeId, input: NodeInput) -> Option<RepairAnswer> {
+        let true_time_ns = self.true_time_ns();
+        let Machine { node, clock_error_ns, disk, .. } = self.machines.get_mut(&id)?;
+        let wall = Wall::from_nanos(true_time_ns.saturating_add_signed(*clock_error_ns));
+        let now = Now { monotonic: Monotonic::from_nanos(self.now_ns), wall };
+        let mut effects = Vec::new();
+        let mut repair_answer = None;
+        node.handle(now, input, &mut effects);
+        while !effects.is_empty() {
+            for effect in std::mem::take(&mut effects) {
+                match effect {
+                    NodeEffect::Disk(op) => node.handle(now, NodeInput::Disk(disk.run(op)), &mut effects),
+                    NodeEffect::Send { to, message } => self.messages.push((id, to, message)),
+                    NodeEffect::Answer { answer, .. } => repair_answer = answer.to_repair(),
+                    NodeEffect::Reply { reply, .. } => {
+                        if let Answer::Committed { op, .. } = reply.answer
+                            && reply.client == self.write.0
+                        {
+                            self.write.1 = node.committed_entry(reply.group, op).map(|entry| *entry.header());
+                        }
+                    }
+                    NodeEffect::Halt(reason) => panic!("node {id} of a drill halts: {reason}"),
+                    NodeEffect::AdminReply { .. }
+                    | NodeEffect::Execute { .. }
+                    | NodeEffect::Worked { .. }
+                    | NodeEffect::Found { .. }
+                    | NodeEffect::Meet { .. } => {}
+                }
+            }
+        }
+        repair_answer
+    }
+}
+
+fn boot(init: &GroupInit, node: NodeId, draw: &mut Draw) -> Node<Builtin> {
+    let config = NodeConfig {
+        cluster: init.cluster,
+        node,
+        engine: EngineConfig {
+            segment_bytes: 512 << 10,
+            flush_bytes_max: 64 << 10,
+            long_flush_bytes: 32 << 10,
+            snapshot_chunk_bytes: 16 << 10,
+            segment_hurried_within: Nanos::default(),
+            ..EngineConfig::default()
+        },
+        limits: Limits {
+            batch_bytes_max: 4096,
+            command_bytes_max: 4096,
+            pipeline_entries_max: 8,
+            ..Limits::default()
+        },
+        timeouts: Timeouts { clock_leap: Nanos::from_nanos(LEAP_NS), ..Timeouts::default() },
+    };
+    Node::new(config, Builtin, std::array::from_fn(|_| draw.word() as u8))
+}
+
+/// The time after which a node follows a small jump of its clock.
+pub(super) const LEAP_NS: u64 = SECOND;
+/// It covers the lifetime of a clock sample, and several elections.
+pub(super) const RECOVERY_NS: u64 = 30 * SECOND;
+const TICK_NS: u64 = 10 * MILLISECOND;

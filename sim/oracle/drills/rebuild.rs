@@ -1,0 +1,104 @@
+//! A group loses its majority in the middle of faults, and an operator rebuilds it (`RebuildKeeps`).
+
+use chronon_broker::membership::plan_rebuild;
+use chronon_core::node::internal::{NodeInput, RepairRequest};
+use chronon_core::node::{AdminOp, AdminRequest, Route};
+use chronon_core::placement::Members;
+use chronon_core::types::{EntryHeader, MembershipChange, NodeId};
+
+use super::cluster::{Cluster, RECOVERY_NS};
+use crate::time::MILLISECOND;
+
+pub(super) fn run(cluster: &mut Cluster) -> Result<(), String> {
+    cluster.write(RECOVERY_NS).ok_or("a new group to commit")?;
+    cluster.loss_percent = *cluster.draw.pick(&[0, 5, 20]);
+    let acknowledged: Vec<EntryHeader> =
+        (0..cluster.draw.between(1, 12)).filter_map(|_| write_under_a_fault(cluster)).collect();
+
+    let memberships =
+        cluster.machines.values().filter_map(|machine| machine.node.membership(cluster.init.group));
+    let epoch = memberships.map(|membership| membership.epoch).max().unwrap_or_default();
+    let placed = Members { epoch, voters: cluster.init.voters.clone(), learners: Vec::new() };
+    let size = cluster.init.voters.len() as u64;
+    let mut lost = Vec::new();
+    for _ in 0..cluster.draw.between(size.div_ceil(2), size - 1) {
+        let node = cluster.any_node();
+        cluster.machines.remove(&node);
+        lost.push(node);
+    }
+    cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
+    let mut owed: Vec<EntryHeader> =
+        cluster.nodes().into_iter().flat_map(|node| cluster.committed(node)).collect();
+    // Every majority of an even number of voters includes one of the other half.
+    if 2 * lost.len() as u64 == size {
+        owed.extend(acknowledged);
+    }
+
+    rebuild(cluster, &lost, &placed)?;
+    cluster.loss_percent = 0;
+    let restarted = cluster.any_node();
+    cluster.restart(restarted);
+    owed.push(cluster.write(RECOVERY_NS).ok_or("the rebuilt group to commit, but it does not")?);
+    cluster.run_for(500 * MILLISECOND);
+    for node in cluster.nodes() {
+        let log = cluster.committed(node);
+        if let Some(missing) = owed.iter().find(|header| !log.contains(header)) {
+            return Err(format!("node {node} to keep the committed op {}, but it lacks it", missing.op()));
+        }
+        let membership = cluster.machines[&node].node.membership(cluster.init.group);
+        if membership.is_none_or(|members| members.epoch <= epoch || !members.members().eq(cluster.nodes())) {
+            return Err(format!(
+                "the survivors alone in an epoch after {epoch}, but node {node} has {membership:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn write_under_a_fault(cluster: &mut Cluster) -> Option<EntryHeader> {
+    let node = cluster.any_node();
+    match cluster.draw.below(6) {
+        0 => cluster.restart(node),
+        1 | 2 => cluster.machine(node).is_cut_off ^= true,
+        3 => {
+            // The learner never runs. Its entry ends an epoch.
+            let learner = NodeId::new(cluster.draw.between(10, 13));
+            let deed =
+                AdminOp::Change(MembershipChange::AddLearner { node: learner, address: String::new() });
+            cluster.send_to_all(&NodeInput::Order {
+                route: Route(0),
+                order: AdminRequest { group: cluster.init.group, deed },
+            });
+        }
+        _ => {}
+    }
+    let timeout_ms = *cluster.draw.pick(&[10, 20, 30, 300, 1500]);
+    cluster.write(timeout_ms * MILLISECOND)
+}
+
+/// Acts as `chronon cluster rebuild`. In the first rounds, survivors restart.
+fn rebuild(cluster: &mut Cluster, lost: &[NodeId], placed: &Members) -> Result<(), String> {
+    let mut refusal = None;
+    for round in 0..ROUNDS_MAX {
+        if round < 20 && cluster.draw.below(6) == 0 {
+            let node = cluster.any_node();
+            cluster.restart(node);
+        }
+        let facts = cluster
+            .nodes()
+            .into_iter()
+            .map(|node| Ok((node, cluster.repair(node, &RepairRequest::Inspect)?)));
+        let facts = facts.collect::<Result<_, String>>()?;
+        let plan = plan_rebuild(cluster.init.group, lost, &facts, Some(placed));
+        let Some(plan) = plan.map_err(|error| format!("a plan, but {error}"))? else {
+            cluster.run_for(100 * MILLISECOND);
+            return Ok(());
+        };
+        refusal = plan.voters.iter().find_map(|voter| cluster.repair(*voter, &plan.request).err());
+        let pause_ms = *cluster.draw.pick(&[10, 30, 200]);
+        cluster.run_for(pause_ms * MILLISECOND);
+    }
+    Err(format!("the rebuild to end, but it does not; the last refusal is {refusal:?}"))
+}
+
+const ROUNDS_MAX: usize = 400;

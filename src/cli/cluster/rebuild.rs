@@ -1,0 +1,136 @@
+//! `chronon cluster rebuild`: continues the consensus groups that have lost their majority, from a survivor.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use chronon_broker::membership::{GroupRebuild, PlanError, plan_rebuild};
+use chronon_core::node::Freshness;
+use chronon_core::node::internal::RepairRequest;
+use chronon_core::placement::Map;
+use chronon_core::types::{GroupId, NodeId};
+use clap::Args;
+use serde_json::json;
+
+use super::repairs::{Repairs, format_nanos};
+use crate::args::{NodesArgs, parse_node_id};
+use crate::output::{Answer, rows};
+use crate::status::map::Catalog;
+use crate::status::survey::Survey;
+
+#[derive(Args, Debug)]
+pub(crate) struct RebuildArgs {
+    /// The nodes that are lost for good.
+    #[arg(long, required = true, value_name = "NODE,...", value_delimiter = ',', value_parser = parse_node_id)]
+    lost: Vec<NodeId>,
+    /// Rebuild the groups, and give up what only the lost nodes held. This cannot be undone.
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    nodes: NodesArgs,
+}
+
+/// The groups that have no majority.
+#[derive(Default)]
+struct Plan {
+    rebuilds: Vec<GroupRebuild>,
+    /// Those without a surviving voter.
+    gone: Vec<GroupId>,
+}
+
+pub(super) fn run(args: &RebuildArgs) -> anyhow::Result<Answer> {
+    let RebuildArgs { lost, accept_loss, nodes } = args;
+    anyhow::ensure!(lost.len() <= LOST_MAX, "--lost takes at most {LOST_MAX} nodes");
+    let survey = Survey::of_connected(nodes).require_an_answer()?;
+    let repairs = Repairs::new(&survey, nodes);
+    let first = plan(&repairs, lost, &known_map(&survey, nodes))?;
+    if !accept_loss {
+        return Ok(show(&first, args));
+    }
+    // A restarted node shows the map only once the catalog is rebuilt.
+    complete(&repairs, lost, &Map::default())?;
+    let gone = complete(&repairs, lost, &known_map(&survey, nodes))?;
+    Ok(show(&Plan { gone, ..first }, args))
+}
+
+/// Returns the placement map, or an empty one if no survivor shows any.
+fn known_map(survey: &Survey, nodes: &NodesArgs) -> Map {
+    match Catalog::find(survey, nodes).and_then(|catalog| catalog.read(Freshness::Stale)) {
+        Ok(view) => view.map,
+        Err(error) => {
+            tracing::debug!("the plan has only the groups that the survivors hold: {error:#}");
+            Map::default()
+        }
+    }
+}
+
+/// Repeats the requests until no group needs one. Returns the groups that are gone.
+fn complete(repairs: &Repairs<'_>, lost: &[NodeId], map: &Map) -> anyhow::Result<Vec<GroupId>> {
+    let deadline = Instant::now() + REBUILD_MAX;
+    loop {
+        let Plan { rebuilds, gone } = plan(repairs, lost, map)?;
+        let Some(first) = rebuilds.first() else { return Ok(gone) };
+        anyhow::ensure!(
+            Instant::now() < deadline,
+            "group {} is not rebuilt yet; see the log of node {}, and run this command again",
+            first.log.group,
+            first.survivor
+        );
+        for GroupRebuild { voters, request, .. } in &rebuilds {
+            voters.iter().try_for_each(|voter| repairs.send(*voter, request).map(drop))?;
+        }
+        std::thread::sleep(ROUND);
+    }
+}
+
+fn plan(repairs: &Repairs<'_>, lost: &[NodeId], map: &Map) -> anyhow::Result<Plan> {
+    let facts = repairs.send_to_all(&RepairRequest::Inspect)?;
+    if let Some(node) = lost.iter().find(|node| facts.contains_key(node)) {
+        anyhow::bail!("node {node} answers, so it is not lost");
+    }
+    let held = facts.values().flat_map(|node| &node.replicas).map(|replica| replica.group);
+    let mut plan = Plan::default();
+    for group in BTreeSet::from_iter(held.chain(map.groups.keys().copied())) {
+        match plan_rebuild(group, lost, &facts, map.groups.get(&group).map(|entry| &entry.members)) {
+            Err(PlanError::NoLog(_)) => plan.gone.push(group),
+            rebuild => plan.rebuilds.extend(rebuild?),
+        }
+    }
+    Ok(plan)
+}
+
+fn show(Plan { rebuilds, gone }: &Plan, args: &RebuildArgs) -> Answer {
+    let verb = if args.accept_loss { "goes" } else { "would go" };
+    let mut lines = Vec::new();
+    let mut groups = Vec::new();
+    for GroupRebuild { survivor, log, .. } in rebuilds {
+        let time = format_nanos(log.head_time.as_nanos());
+        let end = if log.head.get() == 0 {
+            "is empty".to_owned()
+        } else {
+            format!("ends with op {} of {time}", log.head)
+        };
+        lines.push(format!("group {} {verb} on from node {survivor}, whose log {end}", log.group));
+        groups.push(json!({ "group": log.group.get(), "survivor": survivor.get(), "op": log.head.get(), "time": time }));
+    }
+    lines.extend(gone.iter().map(|group| PlanError::NoLog(*group).to_string()));
+    let advice = match (rebuilds.is_empty(), args.accept_loss) {
+        (true, _) if gone.is_empty() => &[UNNEEDED][..],
+        (true, _) => &[],
+        (false, false) => &[LOSS, UNCHANGED],
+        (false, true) => &[LOSS, NEXT],
+    };
+    lines.extend(advice.iter().map(|line| (*line).to_owned()));
+    let gone: Vec<u32> = gone.iter().map(|group| group.get()).collect();
+    Answer { text: rows(lines), json: json!({ "rebuilt": args.accept_loss, "groups": groups, "gone": gone }) }
+}
+
+const UNNEEDED: &str =
+    "every group has a majority without these nodes; remove them with `chronon cluster remove`";
+const LOSS: &str = "whatever a group committed after the end of that log is lost: accepted events may be missing, \
+    settled ones may come again, and their offsets and fencing tokens may be given out again";
+const UNCHANGED: &str =
+    "nothing has changed; to rebuild, erase the lost nodes' data, and run this again with --accept-loss";
+const NEXT: &str = "never start the lost nodes with their data; add new nodes, and run `chronon cluster remove` for each lost one";
+const LOST_MAX: usize = 256;
+const ROUND: Duration = Duration::from_millis(200);
+const REBUILD_MAX: Duration = Duration::from_secs(60);

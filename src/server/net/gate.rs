@@ -1,0 +1,97 @@
+//! Knows whether the requests port asks for a credential even without TLS, and judges credentials.
+//!
+//! It asks while access control is on. The file with the node token exists for just that long, so a restarted node
+//! asks from its first moment, before it has read the catalog.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use chronon_core::types::NodeId;
+
+use super::connection::Connection;
+use super::node_tokens::NodeTokens;
+use super::rights::{Decided, Rights, Verdicts};
+
+#[derive(Debug)]
+pub(crate) struct Gate {
+    file: PathBuf,
+    node: NodeId,
+    tokens: NodeTokens,
+    rights: Rights,
+    has_access_control: bool,
+    /// True while a linked peer runs a release whose broker presents no credential.
+    has_old_peer: bool,
+}
+
+impl Gate {
+    pub(crate) fn load(
+        data_dir: &Path,
+        node: NodeId,
+        tokens: NodeTokens,
+        rights: Rights,
+    ) -> io::Result<Self> {
+        let file = data_dir.join(FILE);
+        let stored = match fs::read(&file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            read => Some(String::from_utf8_lossy(&read?).into_owned()),
+        };
+        let gate =
+            Self { file, node, tokens, rights, has_access_control: stored.is_some(), has_old_peer: false };
+        if !stored.is_some_and(|token| gate.tokens.note(node, token.trim())) {
+            gate.tokens.note(node, &NodeTokens::draw().map_err(|error| io::Error::other(error.to_string()))?);
+            if gate.has_access_control {
+                gate.store();
+            }
+        }
+        Ok(gate)
+    }
+
+    /// Follows the broker's knowledge of access control.
+    pub(crate) fn refresh(&mut self, has_old_peer: bool) {
+        self.has_old_peer = has_old_peer;
+        let is_on = !self.rights.is_unrestricted() && (self.has_access_control || self.rights.is_enabled());
+        if std::mem::replace(&mut self.has_access_control, is_on) != is_on {
+            self.store();
+        }
+    }
+
+    pub(super) fn asks(&self) -> bool {
+        self.has_access_control && !self.has_old_peer
+    }
+
+    /// Starts to judge the credential that a client has sent.
+    pub(super) fn judge(&self, client: &Connection, credential: &[u8]) -> Box<dyn Verdicts> {
+        if self.tokens.admit(credential) {
+            return Box::new(Decided(Some(Ok(()))));
+        }
+        self.rights.ask(client.address(), client.layer().identity(), credential)
+    }
+
+    /// Returns the warnings for a node that does not require TLS.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let open = [OPEN_PEER_PORT].into_iter().chain(self.has_old_peer.then_some(OPEN_REQUESTS_PORT));
+        open.filter(|_| self.has_access_control).map(str::to_owned)
+    }
+
+    fn store(&self) {
+        let stored = if self.has_access_control { self.write_token() } else { fs::remove_file(&self.file) };
+        if let Err(error) = stored {
+            tracing::warn!(%error, "cannot update {}", self.file.display());
+        }
+    }
+
+    fn write_token(&self) -> io::Result<()> {
+        let mut file =
+            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&self.file)?;
+        writeln!(file, "{}", self.tokens.of(self.node).expect("a node has its own token"))?;
+        file.sync_all()
+    }
+}
+
+const FILE: &str = "node-token";
+pub(crate) const OPEN_PEER_PORT: &str = "the peer port is still open, so whoever reaches it can pose as a node and \
+    bypass access control; run `chronon tls init`, and require TLS with `node_certificate`, `node_key` and `node_ca`";
+const OPEN_REQUESTS_PORT: &str =
+    "the requests port is still open, because a peer runs an earlier release; upgrade it";

@@ -1,0 +1,99 @@
+//! A client's right to use the requests port, after its handshake.
+//!
+//! A port that does not require TLS judges a client at its first request while access control is on, which may be long
+//! after it has connected. Anyone may ask for the status, as health checks do.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use chronon_core::codec::frame::Frame;
+use chronon_wire::protocol::{CREDENTIAL, STATUS_QUESTION};
+use chronon_wire::tls::Identity;
+
+use super::connection::{Connection, ConnectionError};
+use super::gate::Gate;
+use super::handshakes::{INPUT_BYTES_MAX, NO_CREDENTIAL, NO_VERDICT};
+use super::rights::Verdicts;
+
+#[derive(Debug)]
+pub(super) enum Standing {
+    /// It has sent this credential, or none.
+    Unjudged(Bytes),
+    /// Its frame waits for the broker.
+    Pending { verdicts: Box<dyn Verdicts>, frame: Frame, since: Instant },
+    /// The verdicts report the end of its right. A node has none.
+    Admitted(Option<Box<dyn Verdicts>>),
+    /// It may still ask for the status.
+    Refused(String),
+}
+
+impl Standing {
+    pub(super) fn of(connection: &Connection, verdicts: Option<Box<dyn Verdicts>>) -> Self {
+        let is_node = matches!(connection.layer().identity(), Some(Identity::Node(_)));
+        if is_node || verdicts.is_some() { Self::Admitted(verdicts) } else { Self::Unjudged(Bytes::new()) }
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        matches!(self, Self::Pending { .. })
+    }
+
+    /// Returns the reason if an admitted client has lost its right.
+    pub(super) fn lapse(&mut self) -> Option<String> {
+        if let Self::Admitted(Some(verdicts)) = self { verdicts.poll()?.err() } else { None }
+    }
+
+    /// Returns the client's next frame, once it may be served.
+    pub(super) fn next_frame(
+        &mut self,
+        connection: &mut Connection,
+        gate: &Gate,
+    ) -> Result<Option<Frame>, ConnectionError> {
+        let frame = if self.is_pending() { self.take_judged() } else { connection.next_frame()? };
+        let Some(frame) = frame else { return Ok(None) };
+        let is_public = frame.kind == STATUS_QUESTION;
+        match self {
+            Self::Unjudged(credential) if frame.kind == CREDENTIAL => {
+                if frame.body.len() > INPUT_BYTES_MAX {
+                    return Err(connection.turn_away(NO_CREDENTIAL.to_owned()));
+                }
+                *credential = Bytes::copy_from_slice(&frame.body);
+            }
+            Self::Unjudged(credential) if gate.asks() => {
+                if !credential.is_empty() || connection.layer().identity().is_some() {
+                    *self = Self::Pending {
+                        verdicts: gate.judge(connection, credential),
+                        frame,
+                        since: Instant::now(),
+                    };
+                    return self.next_frame(connection, gate);
+                }
+                if !is_public {
+                    return Err(connection.turn_away(NO_TOKEN.to_owned()));
+                }
+            }
+            Self::Refused(reason) if !is_public => return Err(connection.turn_away(reason.clone())),
+            Self::Unjudged(_) | Self::Pending { .. } | Self::Admitted(_) | Self::Refused(_) => {}
+        }
+        Ok(Some(frame))
+    }
+
+    /// Returns the waiting frame once its client has a verdict.
+    fn take_judged(&mut self) -> Option<Frame> {
+        let Self::Pending { verdicts, frame, since } = self else { return None };
+        let timeout = if frame.kind == STATUS_QUESTION { STATUS_TIMEOUT } else { VERDICT_TIMEOUT };
+        let verdict =
+            verdicts.poll().or_else(|| (since.elapsed() >= timeout).then(|| Err(NO_VERDICT.to_owned())))?;
+        let Self::Pending { verdicts, frame, .. } = std::mem::replace(self, Self::Admitted(None)) else {
+            return None;
+        };
+        *self = verdict.map_or_else(Self::Refused, |()| Self::Admitted(Some(verdicts)));
+        Some(frame)
+    }
+}
+
+const NO_TOKEN: &str = "access control is on, so the requests port needs an administrator's token; give --token, or \
+    --token-file with the file `node-token` in a node's data directory";
+/// It is shorter than a client's attempt, so that the client learns the reason.
+const VERDICT_TIMEOUT: Duration = Duration::from_millis(800);
+/// The status must come promptly even if the catalog has no quorum.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(100);
