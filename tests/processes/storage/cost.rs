@@ -24,7 +24,8 @@ fn payload(number: u64) -> Vec<u8> {
 fn deliver_next(node: &Node, group: &str, count: u64) {
     node.text("dev advance 20m");
     node.with_events(&[], async |events| {
-        let mut deliveries = events.subscribe(Subscribe::new("t", group).credits(count as i32)).unwrap();
+        // The partitions get equal shares of the credits, but not of the events.
+        let mut deliveries = events.subscribe(Subscribe::new("t", group).credits(2 * count as i32)).unwrap();
         let mut open = Vec::new();
         for _ in 0..count {
             let delivered = next(&mut deliveries).await;
@@ -69,10 +70,6 @@ fn a_payload_is_written_once_leaves_memory_and_is_read_alone() {
     let read_each = (node.counter("io", "read_bytes:") - read_before) / (EVENTS / STRIDE);
     assert!(read_each <= 16 << 10, "{read_each} bytes were read for a delivery");
 
-    println!(
-        "{written} bytes written for {bytes}, {read_each} read for a delivery, {} resident",
-        resident(&node) - resident_before
-    );
     node.end(&[Signal::KILL]);
     deliver_next(&Node::dev_in(&node.folder, &[]), "after", 2 * EVENTS / STRIDE);
 }
