@@ -236,9 +236,9 @@ impl Tour<'_> {
         self.ask("identity delete", "shop");
         self.ask("auth jwt", "--off");
         self.ask("auth status", "");
-        self.ask("auth enable", "");
+        let first = self.ask("auth enable", "");
         self.shapes.note("topic list without a token", &self.client.output("topic list"));
-        let admin = self.ask("auth recover", "");
+        let admin = self.ask("auth recover", &format!("--token={}", text(&first["token"])));
         self.ask("auth disable", &format!("--token={}", text(&admin["token"])));
     }
 

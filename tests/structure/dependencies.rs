@@ -52,7 +52,6 @@ const CORE_MAY_LINK: [&str; 25] = [
     "virtue",
     // For miniz_oxide.
     "adler2",
-    "simd-adler32",
     // For blake3.
     "arrayvec",
     "cfg-if",

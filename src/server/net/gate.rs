@@ -20,7 +20,7 @@ pub(crate) struct Gate {
     node: NodeId,
     tokens: NodeTokens,
     rights: Rights,
-    has_access_control: bool,
+    is_protected: bool,
     /// True while a linked peer runs a release whose broker presents no credential.
     has_old_peer: bool,
 }
@@ -37,11 +37,10 @@ impl Gate {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             read => Some(String::from_utf8_lossy(&read?).into_owned()),
         };
-        let gate =
-            Self { file, node, tokens, rights, has_access_control: stored.is_some(), has_old_peer: false };
+        let gate = Self { file, node, tokens, rights, is_protected: stored.is_some(), has_old_peer: false };
         if !stored.is_some_and(|token| gate.tokens.note(node, token.trim())) {
             gate.tokens.note(node, &NodeTokens::draw().map_err(|error| io::Error::other(error.to_string()))?);
-            if gate.has_access_control {
+            if gate.is_protected {
                 gate.store();
             }
         }
@@ -51,14 +50,14 @@ impl Gate {
     /// Follows the broker's knowledge of access control.
     pub(crate) fn refresh(&mut self, has_old_peer: bool) {
         self.has_old_peer = has_old_peer;
-        let is_on = !self.rights.is_unrestricted() && (self.has_access_control || self.rights.is_enabled());
-        if std::mem::replace(&mut self.has_access_control, is_on) != is_on {
+        let is_on = !self.rights.is_unrestricted() && (self.is_protected || self.rights.is_enabled());
+        if std::mem::replace(&mut self.is_protected, is_on) != is_on {
             self.store();
         }
     }
 
     pub(super) fn asks(&self) -> bool {
-        self.has_access_control && !self.has_old_peer
+        self.is_protected && !self.has_old_peer
     }
 
     /// Starts to judge the credential that a client has sent.
@@ -72,11 +71,11 @@ impl Gate {
     /// Returns the warnings for a node that does not require TLS.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let open = [OPEN_PEER_PORT].into_iter().chain(self.has_old_peer.then_some(OPEN_REQUESTS_PORT));
-        open.filter(|_| self.has_access_control).map(str::to_owned)
+        open.filter(|_| self.is_protected).map(str::to_owned)
     }
 
     fn store(&self) {
-        let stored = if self.has_access_control { self.write_token() } else { fs::remove_file(&self.file) };
+        let stored = if self.is_protected { self.write_token() } else { fs::remove_file(&self.file) };
         if let Err(error) = stored {
             tracing::warn!(%error, "cannot update {}", self.file.display());
         }

@@ -37,7 +37,10 @@ fn the_access_state_is_replicated_durable_and_recoverable() {
     nodes.json(&kept, "publish t x");
 
     let addresses: Vec<String> = nodes.cluster.addresses().iter().map(ToString::to_string).collect();
-    let recovered = last_line(nodes.run("", &format!("auth recover --nodes {}", addresses.join(","))));
+    let recover = format!("auth recover --nodes {}", addresses.join(","));
+    assert_refused(nodes.run("", &recover), "needs an administrator's token");
+    let file = nodes.cluster.data_dir(0).join("node-token");
+    let recovered = last_line(nodes.run("", &format!("{recover} --token-file {}", file.display())));
     assert_eq!(nodes.json(&recovered, "auth status")["caller"]["admin"], true);
     assert_refused(nodes.run(&nodes.admin, "auth status"), "unknown or revoked");
 }

@@ -8,7 +8,7 @@ use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion};
 use chronon_core::node::internal::{PeerProtocol, decode_frame};
 use chronon_core::node::versions::read_messages;
 use chronon_core::types::NodeId;
-use chronon_wire::handshake::internal::{TAGGED_MESSAGES, write_offer};
+use chronon_wire::handshake::internal::{NODE_TOKEN, TAGGED_MESSAGES, write_offer};
 use chronon_wire::handshake::{PROFILE, Profile};
 use chronon_wire::protocol::{HELLO, Hello, LISTENING, MESSAGES, write_one};
 
@@ -36,6 +36,7 @@ pub fn link_as(stream: &mut (impl Read + Write), from: u64, to: u64, version: u1
     }
     expect_frame(stream, 4, LISTENING);
     let count = if version >= 6 {
+        expect_frame(stream, 4, NODE_TOKEN);
         decode_frame(PeerProtocol::NEWEST, &expect_frame(stream, 4, TAGGED_MESSAGES)).unwrap().len()
     } else {
         read_messages(ProtocolVersion::V4, &expect_frame(stream, 4, MESSAGES)).unwrap().len()

@@ -10,6 +10,7 @@
 mod body;
 mod context;
 mod decode;
+mod job_routes;
 mod jobs;
 mod model;
 mod openapi;

@@ -9,7 +9,6 @@ mod deliveries;
 mod endpoints;
 mod events;
 mod groups;
-mod jobs;
 mod kafka_groups;
 mod layout;
 mod placement;
@@ -43,7 +42,7 @@ pub(super) fn all() -> Vec<Route> {
         ("cluster", placement::routes()),
         ("cluster", clock::routes()),
         ("cluster", backup::routes()),
-        ("jobs", jobs::routes()),
+        ("jobs", super::job_routes::routes()),
         ("access", access::routes()),
     ];
     subjects
