@@ -9,7 +9,7 @@ from datetime import datetime
 
 from machines import Machine, only_in_full
 from test_machines import SERVE, serve
-from witness import Api, Consumer, Producer
+from witness import GROUP_OPTIONS, Api, Consumer, Producer
 
 TOPICS = ("orders", "copies", "ledger", "ticks")
 
@@ -31,7 +31,7 @@ class Disasters(unittest.TestCase):
         for topic in "orders", "copies", "ticks":
             self.api.call("PUT", f"/topics/{topic}", {"partitions": 2})
         for topic in TOPICS:
-            self.api.call("PUT", f"/topics/{topic}/groups/audit", {})
+            self.api.call("PUT", f"/topics/{topic}/groups/audit", GROUP_OPTIONS)
         self.api.call("PUT", "/topics/orders/endpoints/copy", {"target": "topic:copies"})
         self.api.call("PUT", "/topics/ticks/schedules/tick", {"every": "1s", "payload": {}})
 

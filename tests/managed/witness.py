@@ -12,6 +12,7 @@ from contextlib import closing
 from datetime import UTC, datetime
 
 TOLERANCE_SECONDS = 0.5
+GROUP_OPTIONS = {"lease": "10s"}
 
 
 class Api:
@@ -78,7 +79,7 @@ class Consumer:
         self.settled = set()
 
     def step(self):
-        wanted = {"count": 200, "wait": "1s", "options": {"lease": "10s", "max_attempts": 100}}
+        wanted = {"count": 200, "wait": "1s", "options": GROUP_OPTIONS}
         deliveries = self.api.call("POST", f"{self.path}/claim", wanted)["deliveries"]
         if not deliveries:
             return

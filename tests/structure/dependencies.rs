@@ -36,7 +36,7 @@ const CRATES: [(&str, &[&str]); 18] = [
 
 /// The packages that the core may link, directly or indirectly, grouped by the package that needs
 /// them.
-const CORE_MAY_LINK: [&str; 25] = [
+const CORE_MAY_LINK: [&str; 24] = [
     // Direct dependencies.
     "bincode",
     "blake3",

@@ -40,7 +40,7 @@ class Clocks(unittest.TestCase):
             (self.node.data_dir / "clock-anchor").unlink()
         self.node.log.unlink()
         self.start(offset)
-        until(lambda: " serving " in self.node.log.read_text())
+        until(lambda: "role or view changed" in self.node.log.read_text())
 
     def clock(self, *flags):
         shown = chronon("cluster", "clock", "--json", f"--nodes={self.node.address('requests')}", *flags)
