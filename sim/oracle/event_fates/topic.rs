@@ -493,7 +493,7 @@ impl Topic {
     }
 
     pub(super) fn step_back(&mut self, step: StepBack) {
-        // What the limits have allowed in the wrong time stays gone.
+        // A reset does not bring back data that retention dropped under the wrong time.
         self.configure(self.config.clone(), step.from);
         self.aged_until.iter_mut().for_each(|until| step.clamp(until));
         self.crowding.step_back(step);

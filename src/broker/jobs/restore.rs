@@ -393,7 +393,7 @@ fn send(
         // A recording finds the secrets of webhooks only in a command that is not compressed.
         let are_records = prepared
             .iter()
-            .all(|one| one.event.fields.as_ref().is_some_and(|fields| fields.kafka_record.is_some()));
+            .all(|row| row.event.fields.as_ref().is_some_and(|fields| fields.kafka_record.is_some()));
         let body = |encoding| {
             let plain = packed(Encoding { revision_max, ..encoding }, encode);
             if are_records { Compressed::body(plain) } else { plain }
