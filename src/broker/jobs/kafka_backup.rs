@@ -12,6 +12,7 @@ use chronon_core::events::{FateQuery, FateView, LogCommand};
 use chronon_core::model::Retention;
 
 use super::cut::States;
+use super::resume;
 use crate::access::Viewer;
 use crate::api::internal::{
     CommitOffsets, ConfigureLog, DescribeKafkaGroup, KafkaRecord, KnownTopic, Partition, Refused,
@@ -94,7 +95,11 @@ pub(super) fn record_facts(event: &EventData) -> (i64, bool) {
     records::with_record(event, 0, |record| (record.timestamp, is_named || record.has_id()))
 }
 
-pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: &KafkaRecord) -> Step<()> {
+pub(super) fn restore(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    record: &KafkaRecord,
+) -> Step<()> {
     let outcome = match record.clone() {
         KafkaRecord::Settings { topic, settings } => {
             let settings = settings.into_iter().map(|(key, value)| (key, Some(value))).collect();
@@ -108,6 +113,7 @@ pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: 
         }
         KafkaRecord::Bounds { partition, start, end } => {
             let found = [topics::at_position(cx, &partition)?];
+            note_foreign_records(cx, progress, &found[0], end)?;
             topics::log_command(cx, &found, || LogCommand::Restore {
                 log: topics::log_id(&found[0]),
                 events: Vec::new(),
@@ -117,7 +123,12 @@ pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: 
                 .map(drop)
                 .map_err(|error| error.to_string())
         }
-        KafkaRecord::Offsets { group, offsets } => {
+        KafkaRecord::Offsets { group, mut offsets } => {
+            for (partition, committed) in &mut offsets {
+                if let Some(foreign) = progress.foreign_offsets.get(partition) {
+                    committed.offset = committed.offset.min(foreign.cast_signed());
+                }
+            }
             let call = CommitOffsets {
                 group,
                 member: MemberRef { generation: -1, ..MemberRef::default() },
@@ -132,4 +143,29 @@ pub(super) fn restore(cx: &mut Context<'_>, progress: &RestoreProgress, record: 
     };
     Ok(outcome
         .map_err(|error| Refused::invalid(format!("cannot restore the state of Kafka clients: {error}")))?)
+}
+
+/// Finds the records that clients have written during the restore. They displace those of the backup, and a Kafka group
+/// that went on from its old offset would pass over them.
+fn note_foreign_records(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    partition: &Partition,
+    end: u64,
+) -> Step<()> {
+    let topic = &partition.topic.name;
+    // Without a mark, restored events may lack the delivery keys by which they differ from the others.
+    if progress.mark.is_none() {
+        return Ok(());
+    }
+    let log = topics::read_log(cx, partition.group, topics::log_read(partition, 0, 0))?;
+    if (log.end > end || progress.resumed.contains_key(topic))
+        && let Some(offset) = resume::first_foreign_offset(cx, partition, end)?
+    {
+        progress.foreign_offsets.insert((topic.clone(), partition.position()), offset);
+        progress.notices.add(&format!(
+            "clients wrote to topic {topic} during the restore, so later records may have other offsets, and Kafka groups may read some again"
+        ));
+    }
+    Ok(())
 }

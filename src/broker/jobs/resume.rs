@@ -16,6 +16,9 @@ use crate::api::internal::{BackedUpEvent, KnownTopic, Partition, Refused, Restor
 use crate::task::{Catch, Context, Next, Step};
 use crate::topics;
 
+/// The partition, offset and time of an event's first acceptance.
+type DeliveryKey = (i32, u64, Timestamp);
+
 /// Chooses the attempt's mark at the first topic.
 pub(super) fn begin(cx: &mut Context<'_>, progress: &mut RestoreProgress, backup: Option<u128>) -> Step<()> {
     if let Some(backup) = backup.filter(|_| progress.topics == 0) {
@@ -147,6 +150,26 @@ pub(super) fn send_fenced(
     })
 }
 
+/// Returns the first Kafka offset below `end` whose record a client has written, and not the restore.
+pub(super) fn first_foreign_offset(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    end: u64,
+) -> Step<Option<u64>> {
+    let (_, found) = cx.repeat((0, None), |cx, (from, found)| {
+        let query = EventsQuery::Endings { topic: partition.state_name(), from: *from };
+        let view = topics::view(cx, partition, query)?;
+        let EventsView::Endings { rows, is_end } = &*view else { return Ok(Next::Done) };
+        let earlier = rows.iter().take_while(|(row, _)| row.seq < end);
+        let events: Vec<_> = earlier.map(|(row, _)| (row.seq, row.stored)).collect();
+        let keys = read_keys(cx, partition, &events)?;
+        *found = keys.iter().position(Option::is_none).map(|index| events[index].0);
+        *from = rows.last().map_or(*from, |(last, _)| last.seq + 1);
+        Ok(Next::again_if(found.is_none() && !is_end && *from < end))
+    })?;
+    Ok(found)
+}
+
 fn scan_once(cx: &mut Context<'_>, progress: &mut RestoreProgress, known: &Arc<KnownTopic>) -> Step<()> {
     let Some(resumed) = progress.resumed.get_mut(&known.name) else { return Ok(()) };
     if !std::mem::replace(&mut resumed.is_scanned, true) {
@@ -215,14 +238,7 @@ fn note_present(
     partition: &Partition,
     events: &[(u64, Stored)],
 ) -> Step<()> {
-    let (_, keys) = cx.collect(0, |cx, index: &mut usize, keys| {
-        let Some((_, stored)) = events.get(*index) else { return Ok(Next::Done) };
-        *index += 1;
-        let upcoming = events[*index..].iter().map(|(_, stored)| *stored);
-        let (_, event) = cx.next_event(partition.group, *stored, upcoming)?;
-        keys.push(key_of(&event));
-        Ok(Next::Again)
-    })?;
+    let keys = read_keys(cx, partition, events)?;
     for ((offset, _), key) in events.iter().zip(keys.iter()) {
         if let Some(key) = key {
             progress.present.insert(*key, (partition.id, *offset));
@@ -231,8 +247,24 @@ fn note_present(
     Ok(())
 }
 
+fn read_keys(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    events: &[(u64, Stored)],
+) -> Step<Arc<Vec<Option<DeliveryKey>>>> {
+    let (_, keys) = cx.collect(0, |cx, index: &mut usize, keys| {
+        let Some((_, stored)) = events.get(*index) else { return Ok(Next::Done) };
+        *index += 1;
+        let upcoming = events[*index..].iter().map(|(_, stored)| *stored);
+        let (_, event) = cx.next_event(partition.group, *stored, upcoming)?;
+        keys.push(key_of(&event));
+        Ok(Next::Again)
+    })?;
+    Ok(keys)
+}
+
 /// Returns the delivery key of an event that comes from a backup.
-fn key_of(event: &EventData) -> Option<(i32, u64, Timestamp)> {
+fn key_of(event: &EventData) -> Option<DeliveryKey> {
     let EventOrigin { partition_id, offset, accepted_at } = event.fields.as_ref()?.origin?;
     Some((partition_id, offset, accepted_at))
 }

@@ -133,6 +133,7 @@ impl Encode for RestoreProgress {
             resumed,
             present,
             removals,
+            foreign_offsets,
             namesakes,
             staged,
             prepared,
@@ -160,6 +161,7 @@ impl Encode for RestoreProgress {
             Vec::from_iter(resumed.iter()),
             Vec::from_iter(present.iter()),
             Vec::from_iter(removals.iter()),
+            Vec::from_iter(foreign_offsets.iter()),
             Vec::from_iter(namesakes.iter()),
         )
             .encode(encoder)?;
@@ -188,7 +190,7 @@ impl<C> Decode<C> for RestoreProgress {
             has_old_schema,
             starts_schedules_at_once,
         ) = Decode::decode(decoder)?;
-        let (mark, resumed, present, removals, namesakes) = Decode::decode(decoder)?;
+        let (mark, resumed, present, removals, foreign_offsets, namesakes) = Decode::decode(decoder)?;
         let (staged, prepared, staged_bytes, enables_access, notices) = Decode::decode(decoder)?;
         let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
         Ok(Self {
@@ -206,6 +208,7 @@ impl<C> Decode<C> for RestoreProgress {
             resumed: map_of(resumed),
             present: map_of(present),
             removals: map_of(removals),
+            foreign_offsets: map_of(foreign_offsets),
             namesakes: map_of(namesakes),
             staged: map_of(staged),
             prepared: map_of(prepared),

@@ -148,6 +148,20 @@ class Restore(test_issuers.CommandTest):
         self.assertEqual(len(api.get("/v1/topics/t/layout")["partitions"]), 2)
         self.assertIn("already exists", api.post("/v1/restore", file, 400)["detail"])
 
+    def test_a_kafka_group_skips_no_record_that_was_produced_before_a_resume(self) -> None:
+        kafka_requests.create_log(self.source, "log")
+        for _ in range(3):
+            self.assertEqual(kafka_requests.produce(self.source, "log", 0), 0)
+        kafka_requests.commit(self.source, "g", "log", 2)
+        file = download(self.source)
+        with grpc_calls.call(self.target, "none", "ext.v1.ClusterService/Restore", messages_of(file)[0]) as answer:
+            self.assertIsNone(answer)
+        self.assertEqual(kafka_requests.produce(self.target, "log", 0), 0)
+
+        self.assertIn("clients wrote to topic log", self.target.api.post("/v1/restore", file)["warning"])
+        (position,) = self.target.api.get("/v1/kafka-groups/g")["offsets"]
+        self.assertEqual((position["committed"], position["end"]), ("0", "4"))
+
     def interrupt(self, file: bytes) -> None:
         """Restores all records of a file without ending the restore."""
         with grpc_calls.call(

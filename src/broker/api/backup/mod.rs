@@ -179,6 +179,8 @@ pub struct RestoreProgress {
     pub(crate) present: PersistentMap<(i32, u64, Timestamp), (i32, u64)>,
     /// The resumed partitions that may have removed events, each with true if ready ones may be among those.
     pub(crate) removals: PersistentMap<i32, bool>,
+    /// The offset of the first record that is not from the backup, for each partition that has one.
+    pub(crate) foreign_offsets: PersistentMap<(String, u32), u64>,
     /// The identities of the backup that have other rights in this cluster.
     pub(crate) namesakes: PersistentMap<String, ()>,
     /// The events of the next prepared transaction with their topics, in order.
