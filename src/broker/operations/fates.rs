@@ -27,7 +27,7 @@ pub(crate) fn watch(
     call: CallId,
     WatchEvent { topic, event }: &WatchEvent,
 ) -> Step<()> {
-    let (partition, report) = ids::known(cx, None, topic, event)?.events[0].clone();
+    let (partition, report) = ids::known(cx, Some(call), topic, event)?.events[0].clone();
     cx.send(call, Item::Opened)?;
     cx.repeat((partition, report, Vec::new()), |cx, (partition, report, finished)| {
         let current = fate(cx, partition, report)?;

@@ -26,7 +26,7 @@ use crate::trace_context::{TRACEPARENT, TRACESTATE};
 use crate::units::u64_of;
 
 /// The events of one id in all partitions of a topic.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Named {
     /// Scheduled events by due time, then unfinished ones, then the newest.
     pub events: Vec<(Partition, FateReport)>,
@@ -35,6 +35,8 @@ pub(super) struct Named {
     /// True if some of those are scheduled.
     more_scheduled: bool,
     under_other_keys: Vec<(Partition, Stored)>,
+    /// The partitions that the lookup has left out.
+    outage: Arc<Outage>,
 }
 
 /// A new event, and the events that its id has so far.
@@ -169,7 +171,7 @@ pub(super) fn find(
         if named.events.is_empty() {
             outage.refuse()?;
         }
-        Ok(named)
+        Ok(Arc::new(Named { outage, ..Arc::unwrap_or_clone(named) }))
     })
 }
 
@@ -357,6 +359,10 @@ impl Named {
     }
 
     fn not_scheduled(&self) -> Refused {
+        // A partition that is down may have a scheduled event of the id, so the refusal cannot be final.
+        if let Err(refusal) = self.outage.refuse() {
+            return refusal;
+        }
         let state = match self.events.first().map(|(_, report)| report.view.state) {
             Some(EventState::Ready { .. }) => "ready",
             Some(EventState::Settled) => "settled",
