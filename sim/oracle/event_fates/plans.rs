@@ -212,10 +212,8 @@ impl Plans {
     pub(super) fn step_back(&mut self, step: StepBack) {
         for known in self.0.values_mut() {
             known.planned.retain(|_, due| *due > step.from);
-            if known.until_ms < i64::MAX {
-                known.until_ms = known.until_ms.min(step.to_ms());
-                known.wants_from = 0;
-            }
+            known.until_ms = known.until_ms.min(step.to_ms());
+            known.wants_from = 0;
         }
     }
 }

@@ -48,13 +48,11 @@ impl Recurring {
         !self.is_paused && self.wants_at.is_none() && self.until_ms < i64::MAX
     }
 
-    /// Makes a schedule plan again from the new time, unless it has ended. Its planned occurrences stay, and later
-    /// plans meet their ids.
+    /// Makes a schedule plan again from the new time, even if it has ended: the wrong time may have ended it. Its
+    /// planned occurrences stay, and later plans meet their ids.
     pub(in crate::events) fn reset_time(&mut self, reset: TimeReset) {
-        if self.until_ms < i64::MAX {
-            self.until_ms = self.until_ms.min(reset.to_ms());
-            self.wants_at = None;
-        }
+        self.until_ms = self.until_ms.min(reset.to_ms());
+        self.wants_at = None;
     }
 
     pub(in crate::events) fn place(&self) -> EventsAnswer {

@@ -21,8 +21,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.now
     }
 
-    /// Follows a held jump that ends at the time of the other voters, or that starts long before a time that a
-    /// group has already reached.
+    /// Follows a held jump that ends at the time of the other voters, or that brings the node nearer to a time
+    /// that a group has reached and the node lags far behind.
     pub(super) fn follow_confirmed_jump(&mut self) {
         let Some(jump) = self.held_jump() else { return };
         let Lifecycle::Running(running) = &self.lifecycle else { return };
@@ -31,7 +31,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let is_confirmed = running.groups.iter().any(|group| {
             let agreed = group.replica.time(self.now, running.heartbeats.clock(), &self.config.timeouts);
             let is_agreed = agreed.is_some_and(|time| shown.since(time) <= CLOCK_JUMP_MAX);
-            is_agreed || group.reached_time().since(kept) > CLOCK_JUMP_MAX
+            let lag = group.reached_time().since(kept);
+            is_agreed || (lag > CLOCK_JUMP_MAX && shown.since(group.reached_time()) < lag)
         });
         if is_confirmed && self.clock.has_persisted(self.config.timeouts.patience()) {
             self.now = self.clock.accept().expect("a jump is held");

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::internal::{PlanCursor, Room};
+use chronon_core::events::internal::{PlanCursor, Room, ScheduleRole};
 use chronon_core::events::{EventsAnswer, FateQuery, FateView, RecurringView};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
@@ -85,6 +85,10 @@ impl Sweep {
             }
             *index += 1;
             let planned = match plannable(cx, group, view).catch()? {
+                // A reset of the time has revived it with the schedules that had ended.
+                Ok(Some(pointer)) if is_pointer(&pointer) => {
+                    Ok(Some((pointer, Plan { dues: Vec::new(), until_ms: None, skipped: None })))
+                }
                 Ok(Some(schedule)) => {
                     let plan = plan::next_paid(cx, &schedule, &self.attendance, room)?;
                     plan.map(|plan| Some(schedule).zip(plan)).map_err(Refused::invalid)
@@ -112,10 +116,14 @@ impl Sweep {
 fn plannable(cx: &mut Context<'_>, group: GroupId, view: &RecurringView) -> Step<Option<Arc<Definition>>> {
     let schedule = Definition::read(cx, group, view)?;
     let partition = topics::partition_of_schedule(cx, group, view)?;
-    if topics::awaits_move(cx, &partition, &schedule)? {
+    if !is_pointer(&schedule) && topics::awaits_move(cx, &partition, &schedule)? {
         return pass_over(cx, &partition, &view.name).map(|()| None);
     }
     Ok(Some(schedule))
+}
+
+fn is_pointer(schedule: &Definition) -> bool {
+    matches!(schedule.role, Some(ScheduleRole::Pointer { .. }))
 }
 
 /// Queues a schedule for its move. If the queue is full, a later sweep meets the schedule again.
