@@ -27,6 +27,8 @@ from waiting import until
 BUDGET = Path(__file__).with_name("instructions.json")
 # The fraction by which a count may exceed the budget.
 TOLERANCE = 0.05
+# No budget lifts this limit.
+BATCHED_MAX = 25_000
 BATCH = 100
 SHORT_BATCHES, LONG_BATCHES = 10, 60
 PAYLOAD = b"7" * 256
@@ -135,6 +137,8 @@ def main() -> None:
     sys.path.append(str(Path(__file__).resolve().parent.parent / "proto"))
     each = measure(args.chronon.resolve(), args.batched, args.profile)
     print(f"{each} instructions to publish, deliver and acknowledge an event")
+    if args.batched and each > BATCHED_MAX:
+        raise Failure(f"that is over the limit of {BATCHED_MAX}; find the cause with --profile")
     if args.record:
         BUDGET.write_text(json.dumps(budgets | {machine: each}, indent=2, sort_keys=True) + "\n")
         return
