@@ -244,6 +244,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a group that is rebuilt keeps every commit that a survivor holds, and its survivors agree and go on",
     ),
     (
+        "RebuildServes",
+        "after a rebuild, each new event arrives once under a new number and a higher token, whatever the groups have \
+         lost; before it, answers name exactly the partitions that are down",
+    ),
+    (
         "LateAckHolds",
         "under schema 2, an acknowledgement that comes after its timeout is accepted exactly if no later \
          delivery attempt has begun",

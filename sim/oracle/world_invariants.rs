@@ -77,6 +77,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "ReadsComplete",
     "ReadsInOrder",
     "RebuildKeeps",
+    "RebuildServes",
     "RecallHolds",
     "RecordIntact",
     "RecordOnce",

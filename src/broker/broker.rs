@@ -253,7 +253,12 @@ impl Broker {
 
     fn on_status(&mut self, status: LocalStatus) {
         let (now, grace) = (self.shared.now(), self.shared.config.timeouts.cut_off);
+        let must_reset =
+            status.broker_resets > self.shared.status.broker_resets || self.shared.catalog.has_met_rebuild;
         self.shared.status = status;
+        if must_reset {
+            self.reset();
+        }
         self.shared.follow_map();
         crate::logs::note_reachable(&mut self.shared);
         self.controllers.follow_groups(&mut self.shared);
@@ -264,6 +269,19 @@ impl Broker {
         if has_changed {
             self.on_serving_state_changed();
         }
+    }
+
+    /// Drops all that is keyed or ordered by ops. A rebuilt group uses the ops of its lost entries again, so a cached
+    /// payload would belong to another event, and a cursor would pass over new grants. Subscriptions also keep the
+    /// base of fencing tokens with which they began.
+    fn reset(&mut self) {
+        let shared = &mut self.shared;
+        let error = Refused::Unavailable("the cluster is being rebuilt; subscribe again".to_owned());
+        self.subscriptions.end_all(shared, &error, false);
+        self.endpoints.close_lanes(shared);
+        self.controllers.stop(shared);
+        shared.forget_logs();
+        self.controllers = Controllers::start(shared);
     }
 
     fn on_serving_state_changed(&mut self) {

@@ -171,6 +171,8 @@ pub struct LocalStatus {
     pub protocols: Protocols,
     /// The peer addresses that the driver knows and the last [`Effect::Assign`] lacked.
     pub addresses: Vec<(NodeId, String)>,
+    /// The result of [`node::Node::broker_resets`].
+    pub broker_resets: u64,
 }
 
 impl PostOutcome {

@@ -46,6 +46,8 @@ pub enum Report {
     Survey(Vec<GroupSurvey>),
     /// A partition had an older configuration than the catalog, and now has this revision.
     PartitionReconciled { topic: String, group: GroupId, revision: u64 },
+    /// The primary of a group has removed a difference from the catalog that a rebuild had left.
+    Repaired { group: GroupId, repair: Repair },
     /// A schema was activated.
     SchemaActivated { group: GroupId, op: Op, schema: Schema },
     /// The balancer has transferred the leadership of a group.
@@ -119,6 +121,15 @@ pub struct GroupSurvey {
     pub partitions: Arc<Vec<(String, PartitionView)>>,
     /// The message ids that each partition has forgotten within their window, if any.
     pub forgotten_ids: Arc<Vec<(String, u64)>>,
+}
+
+/// The removal of a difference between an events group and the catalog.
+#[derive(Clone, Debug, Encode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub enum Repair {
+    TransactionsAborted(usize),
+    PartitionDeleted { topic: String, scheduled: u64, ready: u64, dead: u64 },
+    SplitRepeated(String),
 }
 
 /// The cause of a compaction.

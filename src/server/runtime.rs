@@ -628,6 +628,7 @@ impl<A: ChrApplication> Runtime<A> {
             addresses: unaddressed
                 .filter_map(|(node, _)| Some((*node, self.peers.address(*node)?)))
                 .collect(),
+            broker_resets: self.node.broker_resets(),
         });
         status_log::log_changes(&self.status.get(), &report);
         self.metrics.seen(&report);

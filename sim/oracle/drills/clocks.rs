@@ -92,4 +92,4 @@ fn expect_no_commit(cluster: &mut Cluster) -> Result<(), String> {
 }
 
 /// After this time, every node has decided about a jump, and has new samples of its peers' clocks.
-const SETTLING_NS: u64 = LEAP_NS + 2 * SECOND;
+pub(super) const SETTLING_NS: u64 = LEAP_NS + 2 * SECOND;

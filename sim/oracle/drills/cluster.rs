@@ -1,14 +1,16 @@
-//! The cluster of a drill: real nodes with one consensus group, on disks that lose nothing.
+//! The cluster of a drill: real nodes with a few consensus groups, on disks that lose nothing.
 
+use chronon_broker::io::NodeReply;
 use chronon_core::builtin::Builtin;
-use chronon_core::collections::sorted::SortedMap;
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::perfect_disk::PerfectDisk;
 use chronon_core::engine::{self, EngineConfig, Identity};
 use chronon_core::kernel::Command;
 use chronon_core::node::internal::{NodeEffect, NodeInput, PeerMessage, RepairAnswer, RepairRequest};
-use chronon_core::node::{Answer, Limits, Node, NodeConfig, Request, Route, Timeouts};
+use chronon_core::node::{Answer, Limits, Node, NodeConfig, Reply, Request, Route, Timeouts};
 use chronon_core::types::{
-    ClientId, EntryHeader, GroupInit, Monotonic, Nanos, NodeId, Now, Op, Protocol, Wall,
+    ClientId, EntryHeader, GroupId, GroupInit, Monotonic, Nanos, NodeId, Now, Op, Protocol, RequestNumber,
+    SessionId, Wall,
 };
 
 use crate::random::{Draw, Purpose, Randomness};
@@ -17,11 +19,17 @@ use crate::workload::scripted::{START_NS, lone_group};
 
 pub(super) struct Cluster {
     pub draw: Draw,
+    /// The first of the groups.
     pub init: GroupInit,
+    pub groups: Vec<GroupInit>,
     /// A lost machine is removed.
     pub machines: SortedMap<NodeId, Machine>,
     /// The share of messages that is lost, in percent.
     pub loss_percent: u64,
+    /// The replicas that get no message of their groups, and send none.
+    pub isolated: SortedSet<(NodeId, GroupId)>,
+    /// The answers on all routes but 0, which is the drill's own.
+    pub replies: Vec<(Route, NodeReply)>,
     now_ns: u64,
     /// The messages in flight, each with its sender and receiver.
     messages: Vec<(NodeId, NodeId, PeerMessage)>,
@@ -37,16 +45,23 @@ pub(super) struct Machine {
 }
 
 impl Cluster {
-    /// Draws the protocol, and one of these numbers of voters.
-    pub(super) fn new(seed: u64, sizes: &[u64]) -> Self {
+    /// Draws the protocols of groups of these kinds, and one of these numbers of voters.
+    pub(super) fn new(seed: u64, sizes: &[u64], kinds: &[&str]) -> Self {
         let mut draw = Randomness::new(seed, 0).draw(Purpose::Operator, 0, &[]);
-        let init =
-            GroupInit { voters: (1..=*draw.pick(sizes)).map(NodeId::new).collect(), ..lone_group("catalog") };
-        let protocols = [(init.group, *draw.pick(&[Protocol::Vsr, Protocol::Raft]))].into_iter().collect();
+        let voters: Vec<NodeId> = (1..=*draw.pick(sizes)).map(NodeId::new).collect();
+        let groups = Vec::from_iter((1..).zip(kinds).map(|(id, kind)| GroupInit {
+            group: GroupId::new(id),
+            voters: voters.clone(),
+            sessions_max: SESSIONS_MAX,
+            ..lone_group(kind)
+        }));
+        let init = groups[0].clone();
+        let protocols =
+            groups.iter().map(|init| (init.group, *draw.pick(&[Protocol::Vsr, Protocol::Raft]))).collect();
         let mut machines = SortedMap::new();
         for &id in &init.voters {
             let mut disk = PerfectDisk::default();
-            let identity = Identity { cluster: init.cluster, node: id, groups: vec![init.clone()] };
+            let identity = Identity { cluster: init.cluster, node: id, groups: groups.clone() };
             for op in engine::format_with(&identity, &protocols).expect("the group is valid") {
                 disk.run(op);
             }
@@ -58,8 +73,11 @@ impl Cluster {
         Self {
             draw,
             init,
+            groups,
             machines,
             loss_percent: 0,
+            isolated: SortedSet::new(),
+            replies: Vec::new(),
             now_ns: 0,
             messages: Vec::new(),
             write: (ClientId::new(0), None),
@@ -83,6 +101,17 @@ impl Cluster {
         START_NS + self.now_ns
     }
 
+    /// Returns the clocks of a machine.
+    pub(super) fn clocks(&self, id: NodeId) -> Now {
+        let wall_ns = self.true_time_ns().saturating_add_signed(self.machines[&id].clock_error_ns);
+        Now { monotonic: Monotonic::from_nanos(self.now_ns), wall: Wall::from_nanos(wall_ns) }
+    }
+
+    pub(super) fn is_linked(&self, from: NodeId, to: NodeId) -> bool {
+        let is_on_network = |id| self.machines.get(&id).is_some_and(|machine| !machine.is_cut_off);
+        from == to || (is_on_network(from) && is_on_network(to))
+    }
+
     pub(super) fn restart(&mut self, id: NodeId) {
         self.machine(id).node = boot(&self.init, id, &mut self.draw);
         self.step(id, NodeInput::Timeout);
@@ -92,8 +121,9 @@ impl Cluster {
         for _ in 0..span_ns.div_ceil(TICK_NS) {
             self.now_ns += TICK_NS;
             for (from, to, message) in std::mem::take(&mut self.messages) {
-                let is_linked = |id| self.machines.get(id).is_some_and(|machine| !machine.is_cut_off);
-                if is_linked(&from) && is_linked(&to) && self.draw.below(100) >= self.loss_percent {
+                let is_isolated = matches!(&message, PeerMessage::Group { group, .. }
+                    if [from, to].iter().any(|node| self.isolated.contains(&(*node, *group))));
+                if self.is_linked(from, to) && !is_isolated && self.draw.below(100) >= self.loss_percent {
                     self.step(to, NodeInput::Message { from, message });
                 }
             }
@@ -108,7 +138,19 @@ impl Cluster {
     /// Sends a new command to all nodes, until it commits or `timeout_ns` has passed. Returns its entry's header.
     pub(super) fn write(&mut self, timeout_ns: u64) -> Option<EntryHeader> {
         self.write = (ClientId::new(self.write.0.get() + 1), None);
-        let request = Request { group: self.init.group, command: Command::register(self.write.0) };
+        self.commit(Command::register(self.write.0), timeout_ns)
+    }
+
+    /// Like [`Self::write`], and then executes a command in the new session.
+    pub(super) fn execute(&mut self, body: Vec<u8>, timeout_ns: u64) -> Option<EntryHeader> {
+        let session = SessionId::new(self.write(timeout_ns)?.op().get());
+        self.write.1 = None;
+        let number = RequestNumber::default().next();
+        self.commit(Command { client: self.write.0, session, number, body: body.into() }, timeout_ns)
+    }
+
+    fn commit(&mut self, command: Command, timeout_ns: u64) -> Option<EntryHeader> {
+        let request = Request { group: self.init.group, command };
         let deadline_ns = self.now_ns + timeout_ns;
         while self.write.1.is_none() && self.now_ns < deadline_ns {
             self.send_to_all(&NodeInput::Client { route: Route(0), request: request.clone() });
@@ -135,11 +177,9 @@ impl Cluster {
     }
 
     /// Steps a node until its disk is idle. Returns its answer to a repair request.
-    fn step(&mut self, id: NodeId, input: NodeInput) -> Option<RepairAnswer> {
-        let true_time_ns = self.true_time_ns();
-        let Machine { node, clock_error_ns, disk, .. } = self.machines.get_mut(&id)?;
-        let wall = Wall::from_nanos(true_time_ns.saturating_add_signed(*clock_error_ns));
-        let now = Now { monotonic: Monotonic::from_nanos(self.now_ns), wall };
+    pub(super) fn step(&mut self, id: NodeId, input: NodeInput) -> Option<RepairAnswer> {
+        let now = self.machines.contains_key(&id).then(|| self.clocks(id))?;
+        let Machine { node, disk, .. } = self.machines.get_mut(&id)?;
         let mut effects = Vec::new();
         let mut repair_answer = None;
         node.handle(now, input, &mut effects);
@@ -148,8 +188,8 @@ impl Cluster {
                 match effect {
                     NodeEffect::Disk(op) => node.handle(now, NodeInput::Disk(disk.run(op)), &mut effects),
                     NodeEffect::Send { to, message } => self.messages.push((id, to, message)),
-                    NodeEffect::Answer { answer, .. } => repair_answer = answer.to_repair(),
-                    NodeEffect::Reply { reply, .. } => {
+                    NodeEffect::Answer { route: Route(0), answer, .. } => repair_answer = answer.to_repair(),
+                    NodeEffect::Reply { route: Route(0), reply } => {
                         if let Answer::Committed { op, .. } = reply.answer
                             && reply.client == self.write.0
                         {
@@ -157,11 +197,20 @@ impl Cluster {
                         }
                     }
                     NodeEffect::Halt(reason) => panic!("node {id} of a drill halts: {reason}"),
-                    NodeEffect::AdminReply { .. }
+                    NodeEffect::AdminReply { route: Route(0), .. }
                     | NodeEffect::Execute { .. }
                     | NodeEffect::Worked { .. }
-                    | NodeEffect::Found { .. }
                     | NodeEffect::Meet { .. } => {}
+                    NodeEffect::Answer { route, answer, .. } => {
+                        self.replies.push((route, NodeReply::Query(answer)))
+                    }
+                    NodeEffect::Found { route, found } => {
+                        self.replies.push((route, NodeReply::LookUp(found)))
+                    }
+                    NodeEffect::Reply { route, reply: Reply { answer, .. } }
+                    | NodeEffect::AdminReply { route, answer, .. } => {
+                        self.replies.push((route, NodeReply::Answer(answer)))
+                    }
                 }
             }
         }
@@ -182,8 +231,8 @@ fn boot(init: &GroupInit, node: NodeId, draw: &mut Draw) -> Node<Builtin> {
             ..EngineConfig::default()
         },
         limits: Limits {
-            batch_bytes_max: 4096,
-            command_bytes_max: 4096,
+            batch_bytes_max: COMMAND_BYTES_MAX as u32,
+            command_bytes_max: COMMAND_BYTES_MAX as u32,
             pipeline_entries_max: 8,
             ..Limits::default()
         },
@@ -196,4 +245,7 @@ fn boot(init: &GroupInit, node: NodeId, draw: &mut Draw) -> Node<Builtin> {
 pub(super) const LEAP_NS: u64 = SECOND;
 /// It covers the lifetime of a clock sample, and several elections.
 pub(super) const RECOVERY_NS: u64 = 30 * SECOND;
-const TICK_NS: u64 = 10 * MILLISECOND;
+pub(super) const TICK_NS: u64 = 10 * MILLISECOND;
+/// Five brokers fill their pools.
+const SESSIONS_MAX: u32 = 128;
+pub(super) const COMMAND_BYTES_MAX: usize = 4096;

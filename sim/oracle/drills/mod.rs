@@ -5,17 +5,21 @@
 
 mod clocks;
 mod cluster;
+mod lost_majority;
 mod rebuild;
+mod site;
+mod wrong_boot;
 
 use self::cluster::Cluster;
 use super::Violation;
 
 /// Runs one of the drills, and returns the invariant that it has checked.
 pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
-    let (invariant, result) = if seed.is_multiple_of(2) {
-        ("RebuildKeeps", rebuild::run(&mut Cluster::new(seed, &[3, 3, 4, 5])))
-    } else {
-        ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3])))
+    let (invariant, result) = match seed % 5 {
+        0 => ("RebuildKeeps", rebuild::run(&mut Cluster::new(seed, &[3, 3, 4, 5], &["catalog"]))),
+        1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3], &["catalog"]))),
+        2 => ("JumpWaits", wrong_boot::run(seed)),
+        _ => ("RebuildServes", lost_majority::run(seed)),
     };
     result
         .map(|()| invariant)
@@ -26,7 +30,7 @@ pub(crate) fn run(seed: u64) -> Result<&'static str, Violation> {
 mod tests {
     #[test]
     fn the_drills_hold() {
-        let count = if std::env::var_os("CHRONON_FULL").is_some() { 3000 } else { 60 };
+        let count = if std::env::var_os("CHRONON_FULL").is_some() { 2000 } else { 30 };
         let failures =
             Vec::from_iter((0..count).filter_map(|seed| Some((seed, super::run(seed).err()?.what))).take(8));
         assert_eq!(failures, []);

@@ -1,10 +1,10 @@
 //! A group loses its majority in the middle of faults, and an operator rebuilds it (`RebuildKeeps`).
 
-use chronon_broker::membership::plan_rebuild;
+use chronon_broker::membership::{GroupRebuild, plan_rebuild};
 use chronon_core::node::internal::{NodeInput, RepairRequest};
 use chronon_core::node::{AdminOp, AdminRequest, Route};
 use chronon_core::placement::Members;
-use chronon_core::types::{EntryHeader, MembershipChange, NodeId};
+use chronon_core::types::{EntryHeader, GroupId, MembershipChange, NodeId};
 
 use super::cluster::{Cluster, RECOVERY_NS};
 use crate::time::MILLISECOND;
@@ -84,13 +84,7 @@ fn rebuild(cluster: &mut Cluster, lost: &[NodeId], placed: &Members) -> Result<(
             let node = cluster.any_node();
             cluster.restart(node);
         }
-        let facts = cluster
-            .nodes()
-            .into_iter()
-            .map(|node| Ok((node, cluster.repair(node, &RepairRequest::Inspect)?)));
-        let facts = facts.collect::<Result<_, String>>()?;
-        let plan = plan_rebuild(cluster.init.group, lost, &facts, Some(placed));
-        let Some(plan) = plan.map_err(|error| format!("a plan, but {error}"))? else {
+        let Some(plan) = plan(cluster, cluster.init.group, lost, Some(placed))? else {
             cluster.run_for(100 * MILLISECOND);
             return Ok(());
         };
@@ -99,6 +93,18 @@ fn rebuild(cluster: &mut Cluster, lost: &[NodeId], placed: &Members) -> Result<(
         cluster.run_for(pause_ms * MILLISECOND);
     }
     Err(format!("the rebuild to end, but it does not; the last refusal is {refusal:?}"))
+}
+
+pub(super) fn plan(
+    cluster: &mut Cluster,
+    group: GroupId,
+    lost: &[NodeId],
+    placed: Option<&Members>,
+) -> Result<Option<GroupRebuild>, String> {
+    let facts =
+        cluster.nodes().into_iter().map(|node| Ok((node, cluster.repair(node, &RepairRequest::Inspect)?)));
+    let facts = facts.collect::<Result<_, String>>()?;
+    plan_rebuild(group, lost, &facts, placed).map_err(|error| format!("a plan, but {error}"))
 }
 
 const ROUNDS_MAX: usize = 400;

@@ -209,6 +209,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             assignment: process.node.assignment_version(),
             protocols: self.config.consensus.clone(),
             addresses: Vec::new(),
+            broker_resets: process.node.broker_resets(),
         })
     }
 }

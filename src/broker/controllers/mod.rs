@@ -10,6 +10,7 @@ mod coordinator;
 mod endpoint;
 mod placement;
 mod recurring;
+mod repair;
 mod schema;
 mod topic;
 
@@ -52,6 +53,10 @@ impl Controllers {
         controllers
     }
 
+    pub(crate) fn stop(&mut self, shared: &mut Shared) {
+        self.tasks.cancel_all(shared);
+    }
+
     /// Starts the controllers of the groups that the node has taken up, and stops those of the others.
     pub(crate) fn follow_groups(&mut self, shared: &mut Shared) {
         if self.version.replace(shared.placed.map.version) == self.version {
@@ -67,6 +72,7 @@ impl Controllers {
                 recurring::run,
                 compaction::run,
                 cleaner::run,
+                repair::run,
             ];
             self.of_groups.entry(group).or_insert_with(|| {
                 all.map(|run| self.tasks.spawn(shared, move |cx| run(cx, group), |ended| ended)).into()

@@ -8,4 +8,4 @@ mod staging;
 pub(crate) mod transactions;
 
 pub(crate) use client::{activate, execute, summary};
-pub(crate) use resolution::{resolve_in, resolve_pending};
+pub(crate) use resolution::{abort_in, resolve_in, resolve_pending, unfinished_among};

@@ -49,6 +49,20 @@ pub(crate) fn resolve_in(
     first_failure(&send(cx, &groups, decisions.floor)?)
 }
 
+/// Returns those of some transactions that the coordinator has yet to complete.
+pub(crate) fn unfinished_among(cx: &mut Context<'_>, numbers: &[u64]) -> Step<Vec<u64>> {
+    match ask(cx, Freshness::Linearizable, &CoordinatorQuery::UnfinishedAmong(numbers.to_vec()))? {
+        Ok(CoordinatorAnswer::Unfinished(unfinished)) => Ok(unfinished),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+/// Has a group abort transactions that the coordinator will never tell it about.
+pub(crate) fn abort_in(cx: &mut Context<'_>, group: GroupId, numbers: &[u64]) -> Step<()> {
+    let aborts = Vec::from_iter(numbers.iter().map(|number| (*number, false)));
+    first_failure(&send(cx, &[(&group, &aborts)], 0)?)
+}
+
 /// A group that is unavailable holds up only its own transactions.
 fn resolve(cx: &mut Context<'_>, Decisions { floor, groups, .. }: &Decisions) -> Step<()> {
     let groups: Vec<_> = groups.iter().collect();

@@ -64,6 +64,10 @@ impl SessionPool {
         self.busy == 0 && self.queue.is_empty()
     }
 
+    pub(super) fn drop_idle(&mut self) {
+        self.idle.clear();
+    }
+
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.queue.front().map(|queued| queued.until)
     }

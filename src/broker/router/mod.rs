@@ -101,6 +101,14 @@ impl Router {
         self.nodes = all.into_iter().collect();
     }
 
+    /// Drops the idle sessions and the ops that answers have shown. Both may be ahead of a rebuilt group.
+    pub(crate) fn forget_logs(&mut self) {
+        self.pools.values_mut().for_each(SessionPool::drop_idle);
+        if let Some(holders) = &mut self.holders {
+            holders.seen = SortedMap::new();
+        }
+    }
+
     /// Asks every node for its status.
     pub(crate) fn statuses(&mut self, scheduler: &mut Scheduler, waiter: Waiter) {
         self.surveys.insert(waiter, (SortedMap::new(), self.nodes.len()));

@@ -24,6 +24,8 @@ pub(crate) struct Catalog {
     /// The split partitions that have forgotten all ids of moved keys, by topic number and position, with
     /// the topic's partition count for which that holds.
     drained: SortedMap<(u32, u32), u32>,
+    /// True once two answers have given a topic different bases of fencing tokens, which only a rebuild does.
+    pub has_met_rebuild: bool,
 }
 
 /// Maps topics to partitions.
@@ -73,6 +75,10 @@ impl Catalog {
 
     /// Records the state of a topic as of `op`. A topic that is being deleted counts as absent.
     pub(crate) fn note(&mut self, op: Op, name: &str, topic: Option<&Arc<KnownTopic>>) {
+        if let Some((cached, topic)) = self.get(name).zip(topic) {
+            self.has_met_rebuild |=
+                cached.topic.number == topic.topic.number && cached.token_base != topic.token_base;
+        }
         let known_at = self.topics.get(name).map(|(at, _)| *at);
         // Clients can ask for any name, so absence is recorded only for a topic that existed.
         if op < known_at.unwrap_or(self.listed_at) || (known_at.is_none() && topic.is_none()) {

@@ -26,6 +26,12 @@ pub(crate) struct MapCopy {
     holds_archives: bool,
 }
 
+impl MapCopy {
+    pub(super) fn forget_catalog_op(&mut self) {
+        self.catalog_op = Op::default();
+    }
+}
+
 impl Shared {
     /// Returns true if the cluster is known to use placement.
     pub(crate) fn is_placed(&self) -> bool {

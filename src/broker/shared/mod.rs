@@ -142,6 +142,16 @@ impl Shared {
         self.scheduler.now
     }
 
+    /// Empties the caches of the groups' logs and states.
+    pub(crate) fn forget_logs(&mut self) {
+        self.catalog = Catalog::default();
+        self.payloads = PayloadCache::new(self.config.buffers.cache);
+        self.tracking_fates = SortedSet::new();
+        self.tagged_groups = SortedSet::new();
+        self.placed.forget_catalog_op();
+        self.router.forget_logs();
+    }
+
     /// Lends out the usages, so that `action` can charge them while it borrows the access state.
     pub(crate) fn with_usages<T>(&mut self, action: impl FnOnce(&mut Self, &mut Usages) -> T) -> T {
         let mut usages = std::mem::take(&mut self.usages);
@@ -151,7 +161,7 @@ impl Shared {
         result
     }
 
-    /// Returns the newest form that a group is known to accept. It never falls.
+    /// Returns the newest form that a group is known to accept. Only a rebuild makes it fall.
     pub(crate) fn form(&mut self, group: GroupId) -> Form {
         if !self.tagged_groups.contains(&group) {
             if !self.status.group(group).is_some_and(|report| Schema(report.schema).has(Feature::TaggedForm))

@@ -108,6 +108,12 @@ impl<T> Tasks<T> {
         Some(event)
     }
 
+    pub(crate) fn cancel_all(&mut self, shared: &mut Shared) {
+        for id in Vec::from_iter(self.running.keys().copied()) {
+            self.cancel(shared, id);
+        }
+    }
+
     /// Drops a task. A command that it has begun may still be executed.
     pub(crate) fn cancel(&mut self, shared: &mut Shared, id: TaskId) {
         if let Some(mut task) = self.running.remove(&id) {

@@ -44,10 +44,14 @@ pub(crate) fn get(cx: &mut Context<'_>, name: &str) -> Step<Arc<KnownTopic>> {
 
 /// Looks a topic up with a linearizable read.
 pub(crate) fn find(cx: &mut Context<'_>, name: &str) -> Step<Option<Arc<KnownTopic>>> {
+    Ok(find_entry(cx, name)?.filter(|known| !known.topic.is_going))
+}
+
+/// Like [`find`], but also returns a topic that is being deleted.
+pub(crate) fn find_entry(cx: &mut Context<'_>, name: &str) -> Step<Option<Arc<KnownTopic>>> {
     let (op, found) = ask(cx, CatalogQuery::Topic(name.to_owned()), Freshness::Linearizable)?;
-    let found = found.iter().find(|known| !known.topic.is_going).cloned();
-    cx.once(|shared| shared.catalog.note(op, name, found.as_ref()))?;
-    Ok(found)
+    cx.once(|shared| shared.catalog.note(op, name, found.first()))?;
+    Ok(found.first().cloned())
 }
 
 /// Like [`find`], but a topic that does not exist is an error.
@@ -148,10 +152,8 @@ pub(crate) fn change(cx: &mut Context<'_>, name: &str, command: &CatalogCommand)
 
 /// Reads a topic again after a command. The folded answer has no room for the layout.
 pub(super) fn after_change(cx: &mut Context<'_>, name: &str, changed: &Topic) -> Step<Arc<KnownTopic>> {
-    let (op, found) = ask(cx, CatalogQuery::Topic(name.to_owned()), Freshness::Linearizable)?;
-    cx.once(|shared| shared.catalog.note(op, name, found.first()))?;
-    let same = found.first().filter(|known| known.topic.number == changed.number);
-    Ok(same.cloned().ok_or_else(|| Refused::NotFound(format!("topic {name} has just been deleted")))?)
+    let same = find_entry(cx, name)?.filter(|known| known.topic.number == changed.number);
+    Ok(same.ok_or_else(|| Refused::NotFound(format!("topic {name} has just been deleted")))?)
 }
 
 /// Like [`change`], for a command that needs the catalog's schema 2.

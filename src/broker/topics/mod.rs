@@ -24,7 +24,7 @@ pub(crate) use activation::{
 };
 pub(crate) use catalog::{
     GROUP_PARTITIONS_MAX, change, change_layout, check_new, check_partitions, create, existing, find,
-    finish_deletion, get, list, list_stale, named_or_all,
+    find_entry, finish_deletion, get, list, list_stale, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use logs::{
@@ -33,7 +33,7 @@ pub(crate) use logs::{
 pub(crate) use occurrence_ids::known_occurrences;
 pub(crate) use outage::Outage;
 pub(crate) use partition::{
-    applied_op, command, commands, execute, group_view, log_time_ms, long_poll, open, open_all,
+    applied_op, command, commands, current, execute, group_view, log_time_ms, long_poll, open, open_all,
     partition_view, partition_views, prompt_claim, prompt_views, read, try_commands, view, views,
 };
 pub(crate) use publish::{PublishCommand, publish, publish_all, publish_occurrences};
@@ -54,5 +54,5 @@ pub(crate) use schema::{extended, extended_or, fates, fates_of_all};
 pub(crate) use selection::{
     at_most_one, cached_group, means_all, partition, replayed_partitions, select, select_all, some_partitions,
 };
-pub(crate) use split::{across_splits, finish_split, settled};
+pub(crate) use split::{across_splits, finish_split, settled, take_split_steps};
 pub(crate) use update::update;

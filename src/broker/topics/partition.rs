@@ -107,7 +107,7 @@ pub(crate) fn commands(
 
 /// Returns a topic as it is now. It may have been changed, deleted, or even created again since it
 /// was cached.
-pub(super) fn current(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<KnownTopic>> {
+pub(crate) fn current(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<KnownTopic>> {
     let current = existing(cx, &cached.name)?;
     if current.topic.number != cached.topic.number {
         let why = format!("topic {} was deleted and created again; try again", current.name);
@@ -119,8 +119,8 @@ pub(super) fn current(cx: &mut Context<'_>, cached: &KnownTopic) -> Step<Arc<Kno
 /// Like [`open`], for many partitions at a time.
 pub(crate) fn open_all(cx: &mut Context<'_>, partitions: &[Partition]) -> Step<()> {
     let opened = cx.execute_each::<_, EventsAnswer>(partitions, group_of, open_command)?;
-    if let Some(Err(failure)) = opened.iter().find(|result| result.is_err()) {
-        return Err(refused(failure).into());
+    for (partition, result) in partitions.iter().zip(opened.iter()) {
+        result.as_ref().map_err(|failure| open_refusal(partition, failure))?;
     }
     let groups: SortedSet<GroupId> = partitions.iter().map(|partition| partition.group).collect();
     groups.into_iter().try_for_each(|group| track_fates(cx, group))
@@ -148,7 +148,22 @@ pub(crate) fn log_time_ms(cx: &mut Context<'_>, partition: &Partition) -> Step<i
 
 fn execute_open(cx: &mut Context<'_>, partition: &Partition) -> Step<Op> {
     let opened = cx.execute::<EventsAnswer>(partition.group, |encoding| open_command(partition, encoding))?;
-    Ok(opened.map_err(|failure| refused(&failure))?.0)
+    Ok(opened.map_err(|failure| open_refusal(partition, &failure))?.0)
+}
+
+fn open_refusal(partition: &Partition, failure: &Failure) -> Refused {
+    // The repair controller deletes an earlier topic that a rebuild has left behind.
+    if let Failure::Refused(error) = failure
+        && let Ok(BuiltinError::Events(EventsError::OtherTopic { id, .. })) = codec::decode(error.as_slice())
+        && id < partition.topic.topic.number
+    {
+        let Partition { group, topic, .. } = partition;
+        return Refused::Unavailable(format!(
+            "group {group} has yet to delete an earlier topic {}",
+            topic.name
+        ));
+    }
+    refused(failure)
 }
 
 /// Makes the group refuse a command if it holds a later topic of the same name.

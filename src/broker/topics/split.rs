@@ -20,7 +20,18 @@ pub(crate) fn finish_split(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Ste
     if topic.layout.pending.is_empty() {
         return Ok(Arc::clone(topic));
     }
-    let (number, splits) = (topic.topic.number, &topic.layout.pending);
+    take_split_steps(cx, topic, &topic.layout.pending)?;
+    let end = LayoutCommand::EndSplit {
+        name: topic.name.clone(),
+        number: topic.topic.number,
+        from: topic.topic.partitions,
+    };
+    change_layout(cx, &topic.name, &end)
+}
+
+/// Opens the children of some splits with their parents' consumer groups, and fences the parents.
+pub(crate) fn take_split_steps(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, splits: &[Split]) -> Step<()> {
+    let number = topic.topic.number;
     let (parents, children): (Vec<_>, Vec<_>) = splits
         .iter()
         .map(|Split { parent, child, .. }| {
@@ -39,9 +50,7 @@ pub(crate) fn finish_split(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Ste
         topic,
         id: number,
         half: splits[index].half,
-    })?;
-    let (name, from) = (topic.name.clone(), topic.topic.partitions);
-    change_layout(cx, &topic.name, &LayoutCommand::EndSplit { name, number, from })
+    })
 }
 
 /// Returns a topic with every split in force that has begun so far.

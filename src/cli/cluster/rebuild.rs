@@ -3,17 +3,23 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use chronon_broker::membership::{GroupRebuild, PlanError, plan_rebuild};
+use chronon_core::catalog::{ChangeAnswer, TopicChange};
+use chronon_core::kernel::Schema;
+use chronon_core::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::node::internal::RepairRequest;
 use chronon_core::placement::Map;
 use chronon_core::types::{GroupId, NodeId};
+use chronon_wire::status::GroupReport;
 use clap::Args;
 use serde_json::json;
 
 use super::repairs::{Repairs, format_nanos};
 use crate::args::{NodesArgs, parse_node_id};
 use crate::output::{Answer, rows};
+use crate::status::kinds;
 use crate::status::map::Catalog;
 use crate::status::survey::Survey;
 
@@ -35,6 +41,7 @@ struct Plan {
     rebuilds: Vec<GroupRebuild>,
     /// Those without a surviving voter.
     gone: Vec<GroupId>,
+    warnings: Vec<String>,
 }
 
 pub(super) fn run(args: &RebuildArgs) -> anyhow::Result<Answer> {
@@ -46,10 +53,37 @@ pub(super) fn run(args: &RebuildArgs) -> anyhow::Result<Answer> {
     if !accept_loss {
         return Ok(show(&first, args));
     }
+    repairs.send_to_all(&RepairRequest::ResetBroker)?;
+    std::thread::sleep(RESET_TIME);
     // A restarted node shows the map only once the catalog is rebuilt.
     complete(&repairs, lost, &Map::default())?;
-    let gone = complete(&repairs, lost, &known_map(&survey, nodes))?;
-    Ok(show(&Plan { gone, ..first }, args))
+    let map = known_map(&survey, nodes);
+    let gone = complete(&repairs, lost, &map)?;
+    let mut warnings = Vec::from_iter(end_rebuild(&Survey::of_connected(nodes), nodes, &gone)?);
+    for node in map.nodes.keys().filter(|node| !lost.contains(node) && !survey.is_up(node.get())) {
+        warnings
+            .push(format!("node {node} did not answer; if it is running, restart it before it reconnects"));
+    }
+    Ok(show(&Plan { gone, warnings, ..first }, args))
+}
+
+/// Has the catalog raise the fencing tokens. Returns a warning if its schema cannot.
+fn end_rebuild(survey: &Survey, nodes: &NodesArgs, gone: &[GroupId]) -> anyhow::Result<Option<String>> {
+    let catalog = kinds::of(survey).into_iter().find(|(_, kind)| *kind == "catalog");
+    let Some(group) = catalog.map(|(group, _)| GroupId::new(group)).filter(|group| !gone.contains(group))
+    else {
+        return Ok(None);
+    };
+    let has_schema =
+        |report: &GroupReport| report.group == group.get() && Schema(report.schema).has(Feature::Rebuilds);
+    if !survey.groups().iter().any(|(_, report)| has_schema(report)) {
+        return Ok(Some(OLD_SCHEMA.to_owned()));
+    }
+    let _: ChangeAnswer =
+        Catalog::at(survey, nodes, group).execute(TopicChange::end_rebuild().body()).context(
+            "the groups are rebuilt, but the fencing tokens are not raised yet; run this command again",
+        )?;
+    Ok(None)
 }
 
 /// Returns the placement map, or an empty one if no survivor shows any.
@@ -67,7 +101,7 @@ fn known_map(survey: &Survey, nodes: &NodesArgs) -> Map {
 fn complete(repairs: &Repairs<'_>, lost: &[NodeId], map: &Map) -> anyhow::Result<Vec<GroupId>> {
     let deadline = Instant::now() + REBUILD_MAX;
     loop {
-        let Plan { rebuilds, gone } = plan(repairs, lost, map)?;
+        let Plan { rebuilds, gone, .. } = plan(repairs, lost, map)?;
         let Some(first) = rebuilds.first() else { return Ok(gone) };
         anyhow::ensure!(
             Instant::now() < deadline,
@@ -98,7 +132,7 @@ fn plan(repairs: &Repairs<'_>, lost: &[NodeId], map: &Map) -> anyhow::Result<Pla
     Ok(plan)
 }
 
-fn show(Plan { rebuilds, gone }: &Plan, args: &RebuildArgs) -> Answer {
+fn show(Plan { rebuilds, gone, warnings }: &Plan, args: &RebuildArgs) -> Answer {
     let verb = if args.accept_loss { "goes" } else { "would go" };
     let mut lines = Vec::new();
     let mut groups = Vec::new();
@@ -120,17 +154,25 @@ fn show(Plan { rebuilds, gone }: &Plan, args: &RebuildArgs) -> Answer {
         (false, true) => &[LOSS, NEXT],
     };
     lines.extend(advice.iter().map(|line| (*line).to_owned()));
+    lines.extend_from_slice(warnings);
     let gone: Vec<u32> = gone.iter().map(|group| group.get()).collect();
-    Answer { text: rows(lines), json: json!({ "rebuilt": args.accept_loss, "groups": groups, "gone": gone }) }
+    Answer {
+        text: rows(lines),
+        json: json!({ "rebuilt": args.accept_loss, "groups": groups, "gone": gone, "warnings": warnings }),
+    }
 }
 
 const UNNEEDED: &str =
     "every group has a majority without these nodes; remove them with `chronon cluster remove`";
 const LOSS: &str = "whatever a group committed after the end of that log is lost: accepted events may be missing, \
-    settled ones may come again, and their offsets and fencing tokens may be given out again";
+    settled ones may come again, and changes of topics, schedules and rights may be undone";
+const OLD_SCHEMA: &str = "the cluster lacks schema 3, so sequence numbers and fencing tokens may be given out again, and \
+    forwards and Kafka consumers may then pass over new events; back it up, and restore it into a new cluster";
 const UNCHANGED: &str =
     "nothing has changed; to rebuild, erase the lost nodes' data, and run this again with --accept-loss";
 const NEXT: &str = "never start the lost nodes with their data; add new nodes, and run `chronon cluster remove` for each lost one";
 const LOST_MAX: usize = 256;
+/// A broker learns of a reset from its node's status, which it gets ten times a second.
+const RESET_TIME: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(200);
 const REBUILD_MAX: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@
 //! `verdict` judges them.
 
 pub(crate) mod health;
-mod kinds;
+pub(crate) mod kinds;
 pub(crate) mod map;
 pub(crate) mod members;
 pub(crate) mod survey;

@@ -175,6 +175,17 @@ impl ChrApplication for Builtin {
         }
     }
 
+    fn note_rebuild(&self, state: &mut BuiltinState, now: Timestamp) {
+        match state {
+            BuiltinState::Catalog(state) => state.skip_lost_numbers(now),
+            BuiltinState::Events(state) => state.skip_lost_numbers(),
+            BuiltinState::Bank(_)
+            | BuiltinState::Post(_)
+            | BuiltinState::Register(_)
+            | BuiltinState::Unknown => {}
+        }
+    }
+
     fn next_wakeup(&self, state: &BuiltinState) -> Option<Timestamp> {
         match state {
             BuiltinState::Bank(state) => Bank.next_wakeup(state),

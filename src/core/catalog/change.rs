@@ -8,7 +8,7 @@ use super::layout::{LayoutCommand, LayoutError, RestoreMark, TopicEntry};
 use super::{CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Hash, Protocol};
+use crate::types::{Hash, Protocol, Timestamp};
 
 /// Unstable: a change of one topic. Its answer is a [`ChangeAnswer`].
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -28,6 +28,7 @@ pub(super) enum Edit {
     Layout(LayoutCommand),
     ResumeRestore(String, RestoreMark),
     EndRestore(RestoreMark),
+    EndRebuild,
 }
 
 /// Unstable: the result of a [`TopicChange`].
@@ -43,6 +44,8 @@ pub enum ChangeAnswer {
     Refused(LayoutError),
     /// No topic has the restore's mark any more.
     RestoreEnded,
+    /// The fencing tokens of all topics have jumped.
+    RebuildEnded,
 }
 
 impl From<CatalogCommand> for TopicChange {
@@ -87,6 +90,11 @@ impl TopicChange {
         Self::of(Edit::EndRestore(mark))
     }
 
+    /// Tells the catalog that some consensus groups were rebuilt. Repeating it is safe.
+    pub fn end_rebuild() -> Self {
+        Self::of(Edit::EndRebuild)
+    }
+
     /// Makes the change conditional on the topic being as it was read. A broker changes one setting by
     /// replacing the whole configuration or endpoint, so two brokers would otherwise undo each other's change.
     pub fn unless_changed(self, read: &Topic) -> Self {
@@ -97,7 +105,11 @@ impl TopicChange {
     pub fn endpoint_mut(&mut self) -> Option<&mut Endpoint> {
         match &mut self.edit {
             Edit::Topic(CatalogCommand::SetEndpoint { endpoint, .. }) => Some(endpoint),
-            Edit::Topic(_) | Edit::Layout(_) | Edit::ResumeRestore(..) | Edit::EndRestore(_) => None,
+            Edit::Topic(_)
+            | Edit::Layout(_)
+            | Edit::ResumeRestore(..)
+            | Edit::EndRestore(_)
+            | Edit::EndRebuild => None,
         }
     }
 
@@ -125,7 +137,7 @@ impl TopicChange {
                 | LayoutCommand::Configure { name, .. },
             )
             | Edit::ResumeRestore(name, _) => name,
-            Edit::EndRestore(_) => "",
+            Edit::EndRestore(_) | Edit::EndRebuild => "",
         }
     }
 }
@@ -137,10 +149,14 @@ impl CatalogState {
         }
     }
 
-    pub(super) fn change_topic(&mut self, change: TopicChange) -> Result<ChangeAnswer, CatalogError> {
+    pub(super) fn change_topic(
+        &mut self,
+        change: TopicChange,
+        now: Timestamp,
+    ) -> Result<ChangeAnswer, CatalogError> {
         let name = change.name().to_owned();
         let TopicChange { edit, expected, token_base, restore } = change;
-        // A base never changes, so only the creation of a new topic may have one.
+        // Only the creation of a new topic may have a base, which could otherwise fall.
         if token_base.is_some() || restore.is_some() {
             let Edit::Layout(
                 LayoutCommand::CreateWithSettings { partitions, .. }
@@ -176,6 +192,10 @@ impl CatalogState {
             Edit::EndRestore(mark) => {
                 self.end_restore(mark.attempt);
                 return Ok(ChangeAnswer::RestoreEnded);
+            }
+            Edit::EndRebuild => {
+                self.end_rebuild(now);
+                return Ok(ChangeAnswer::RebuildEnded);
             }
         };
         if let Some(mark) = restore {

@@ -17,6 +17,7 @@ mod format;
 mod layout;
 mod model;
 mod node_ids;
+mod rebuild;
 #[cfg(test)]
 mod tests;
 
@@ -50,6 +51,7 @@ pub use layout::{Layout, LayoutCommand, LayoutError, Split};
 #[doc(hidden)]
 pub use layout::{RestoreMark, TopicEntry};
 use model::Command;
+use rebuild::RebuildRow;
 
 /// A command to the catalog. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -198,12 +200,14 @@ pub struct CatalogState {
     topics: PersistentMap<String, Topic>,
     /// The layouts other than the default, by topic number.
     layouts: PersistentMap<u32, Layout>,
-    /// The [`TopicEntry::token_base`] of each restored topic, by topic number.
+    /// The [`TopicEntry::token_base`] of each topic that has one, by topic number.
     token_bases: PersistentMap<u32, u64>,
     /// The [`TopicEntry::restore`] of each topic that has one, by topic number.
     restores: PersistentMap<u32, RestoreMark>,
     /// The id of the most recently created topic.
     last_number: u32,
+    /// The last time at which a rebuild has made `last_number` jump.
+    ids_skipped_at: Option<Timestamp>,
     access: AccessState,
     placement: Map,
     /// The highest id of a node that has left the map under schema 3.
@@ -230,6 +234,8 @@ enum Row {
     },
     /// The map, with [`CatalogState::last_left`].
     PlacementAfter(Map, NodeId),
+    /// `LastNumber`, after a rebuild.
+    Rebuilt(u32, RebuildRow),
 }
 
 /// The position of a snapshot row.
@@ -305,8 +311,12 @@ impl ChrApplication for Catalog {
             Some(Key::Access(key)) => (None, Some(key)),
             Some(Key::Placement | Key::Coordinator(_)) => return write(&mut coordinator),
         };
+        let head = match state.rebuild_row() {
+            Some(row) => Row::Rebuilt(state.last_number, row),
+            None => Row::LastNumber(state.last_number),
+        };
         // No topic has the empty name.
-        let first = after.is_none().then(|| (Key::Topic(String::new()), Row::LastNumber(state.last_number)));
+        let first = after.is_none().then(|| (Key::Topic(String::new()), head));
         let topics = topics_from.into_iter().flat_map(|from| state.topics.range(from));
         let topics = topics.map(|(name, topic)| {
             let row = match state.layouts.get(&topic.number) {
@@ -344,6 +354,10 @@ impl ChrApplication for Catalog {
         for row in rows {
             match row {
                 Row::LastNumber(number) => state.last_number = number,
+                Row::Rebuilt(number, row) => {
+                    state.last_number = number;
+                    state.restore_rebuild(row);
+                }
                 Row::Topic(name, topic) => {
                     state.topics.insert(name, topic);
                 }
@@ -413,7 +427,7 @@ impl CatalogState {
         }
         let answer = match command {
             Command::Topic(command) => codec::encode(&self.execute(command)?),
-            Command::Change(change) => codec::encode(&self.change_topic(change)?),
+            Command::Change(change) => codec::encode(&self.change_topic(change, now)?),
             Command::Access(command) => codec::encode(&self.access.execute(command, now)),
             Command::Layout(command) => codec::encode(&self.change_layout(command)),
             Command::Placement(command) => codec::encode(&self.place(command)),

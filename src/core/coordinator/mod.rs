@@ -23,11 +23,13 @@ use core::ops::Bound;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
+use crate::model::NUMBERS_SKIPPED;
 use crate::types::{GroupId, TimeReset, Timestamp};
 pub use commands::{
     CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, MemberRef, ProducerEpoch, TopicPartition,
     TransactionKey, TransactionStep,
 };
+pub(crate) use error::UNFINISHED_MAX;
 pub use error::{CoordinatorError, Phase};
 use records::{Group, Transaction};
 pub use views::{
@@ -53,6 +55,8 @@ pub(crate) struct Coordinator {
     /// The complete named transactions, by number.
     outcomes: PersistentMap<u64, TransactionKey>,
     bytes: usize,
+    /// The producers up to this id may have had epochs that a rebuild has lost. The catalog stores it.
+    pub doubtful_producer_max: i64,
 }
 
 /// The coordinator's view of the rest of the catalog.
@@ -133,6 +137,9 @@ impl Coordinator {
             CoordinatorQuery::DecidedOffsetsAfter(name) => {
                 CoordinatorAnswer::Offsets(self.decided_offsets_after(name))
             }
+            CoordinatorQuery::UnfinishedAmong(numbers) => CoordinatorAnswer::Unfinished(
+                numbers.iter().copied().filter(|number| self.unfinished.contains_key(number)).collect(),
+            ),
             CoordinatorQuery::Decided => CoordinatorAnswer::Decided(
                 (!self.decided.is_empty())
                     .then(|| self.decisions(u64::MAX, |group| cluster.has_group(group))),
@@ -175,6 +182,14 @@ impl Coordinator {
             known.wakes_at.iter_mut().for_each(|at| reset.shift(at));
             self.put_transaction(key.clone(), known);
         }
+    }
+
+    /// Moves the counters past the values that the entries which a rebuild has lost may have given out. Producer ids
+    /// follow the time.
+    pub(crate) fn skip_lost_numbers(&mut self) {
+        self.summary.revision += NUMBERS_SKIPPED;
+        self.summary.last_transaction += NUMBERS_SKIPPED;
+        self.doubtful_producer_max = self.summary.last_producer;
     }
 
     /// Counts a command of the catalog that is not the coordinator's.

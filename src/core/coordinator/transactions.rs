@@ -171,7 +171,8 @@ impl Coordinator {
 
     fn raise_epoch(&mut self, known: &mut Transaction) {
         let (id, epoch) = known.producer;
-        let needs_id = known.producer == NO_PRODUCER || epoch >= i16::MAX - 1;
+        let needs_id =
+            known.producer == NO_PRODUCER || epoch >= i16::MAX - 1 || id <= self.doubtful_producer_max;
         known.producer = if needs_id { (self.new_producer(), 0) } else { (id, epoch + 1) };
         known.offsets_connection = None;
     }

@@ -32,6 +32,9 @@ pub enum CoordinatorQuery {
     /// transactions are complete. Only builds that support schema 3 know this query.
     #[doc(hidden)]
     DecidedOffsetsAfter(String),
+    /// Selects the transactions that are not complete. Only builds that support schema 3 know this query.
+    #[doc(hidden)]
+    UnfinishedAmong(Vec<u64>),
 }
 
 /// The result of a command or a query.
@@ -66,6 +69,9 @@ pub enum CoordinatorAnswer {
     /// A group's name and offsets, or `None` after the last group.
     #[doc(hidden)]
     Offsets(Option<(String, Vec<(TopicPartition, CommittedOffset)>)>),
+    /// The selected transaction numbers.
+    #[doc(hidden)]
+    Unfinished(Vec<u64>),
 }
 
 /// A join or a sync that waits.

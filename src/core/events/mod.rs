@@ -35,6 +35,7 @@ mod event;
 mod fates;
 mod format;
 mod forwarding_dedup;
+mod gaps;
 mod group;
 mod ids;
 mod in_place;
@@ -44,6 +45,7 @@ mod model;
 mod name;
 mod partition;
 mod query;
+mod rebuild;
 mod recurring;
 mod references;
 mod released;
@@ -99,6 +101,7 @@ use model::Command;
 pub use name::{EventName, NameHash, ordering_hash};
 use partition::Partition;
 use partition::table::Partitions;
+use rebuild::Rebuilds;
 use recurring::Plan;
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
 pub use released::{FATES_SCHEMA, LOG_KEPT_MAX, RECORD_META_BYTES_MAX, RECORD_META_KEY};
@@ -120,6 +123,7 @@ pub mod internal {
     pub use super::fates::{StagedPage, StagedRow};
     pub use super::format::{Carriers, Compressed, Encoding, Envelope, ExcerptContent, Family, FamilyAnswer};
     pub use super::model::{AppendOutcome, Command, CommandAnswer};
+    pub use super::rebuild::{Inventory, PartitionFacts};
 }
 
 /// The former name of [`GrantId`].
@@ -140,6 +144,7 @@ pub struct EventsState {
     agenda: Agenda,
     schema: Schema,
     transactions: Participants,
+    rebuilds: Rebuilds,
 }
 
 impl ChrApplication for Events {
@@ -467,7 +472,11 @@ impl EventsState {
         }
         let number = self.partitions.last().map_or(1, |(last, _)| last + 1);
         self.numbers.insert(topic.clone(), number);
-        self.partitions.insert(number, Partition::new(number, (topic, id), config, self.schema));
+        let mut partition = Partition::new(number, (topic, id), config, self.schema);
+        if let first_seq @ 1.. = self.rebuilds.first_seq_of(id) {
+            partition.leave_gap(first_seq);
+        }
+        self.partitions.insert(number, partition);
         Ok(EventsAnswer::Opened)
     }
 

@@ -28,12 +28,14 @@ use crate::events::api::error::{EventsError, Refusal};
 use crate::events::backlog::Ready;
 use crate::events::format::{Carriers, Envelope};
 use crate::events::forwarding_dedup::{ForwardDedup, Origin, Received};
+use crate::events::gaps::Gaps;
 use crate::events::group::{self, Group, GroupRow, GroupRowKey};
 use crate::events::ids::{Named, OlderNames};
 use crate::events::log_state::{LogKey, LogRow, ParticipantKey, ParticipantRow};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::partition::Partition;
 use crate::events::partition::splitting::Splits;
+use crate::events::rebuild::Rebuilds;
 use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
 use crate::events::topic::TopicConfig;
@@ -66,6 +68,9 @@ enum Row {
     Partition(Box<(Head, Envelope)>),
     Received(u64, Received),
     ForgottenIds(u64),
+    Gaps(Box<Gaps>),
+    /// It stands for `TracksFates` too.
+    Rebuilds(Rebuilds),
 }
 
 /// The fields of a partition other than its collections.
@@ -106,6 +111,7 @@ impl Head {
 #[bincode(crate = "crate::codec::wire")]
 enum RowKey {
     Head,
+    Gaps,
     ForgottenIds,
     Splits,
     Log(LogKey),
@@ -178,7 +184,9 @@ impl Row {
             | Self::AcknowledgedEarlier(_)
             | Self::Transaction(_)
             | Self::Received(..)
-            | Self::ForgottenIds(_) => {}
+            | Self::ForgottenIds(_)
+            | Self::Gaps(_)
+            | Self::Rebuilds(_) => {}
         }
     }
 }
@@ -201,8 +209,10 @@ fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item
     let closed = closed.map(|(id, op)| ((NO_PARTITION, RowKey::Closed(*id)), Row::Closed(*id, *op)));
     let begun = state.partitions.get(&number).map(|partition| sections_of(partition, place));
     let later = state.partitions.range(Bound::Excluded(&number));
-    let schema = (after.is_none() && state.schema.has(Feature::Fates))
-        .then_some(((NO_PARTITION, RowKey::Head), Row::TracksFates));
+    let head =
+        if state.rebuilds == Rebuilds::default() { Row::TracksFates } else { Row::Rebuilds(state.rebuilds) };
+    let schema =
+        (after.is_none() && state.schema.has(Feature::Fates)).then_some(((NO_PARTITION, RowKey::Head), head));
     let mut sections: Vec<Section<'_>> =
         vec![Box::new(schema.into_iter()), Box::new(closed), Box::new(transactions)];
     sections.extend(begun.unwrap_or_default());
@@ -284,10 +294,10 @@ fn sections_of(partition: &Partition, after: RowKey) -> Vec<Section<'_>> {
     ]
 }
 
-/// Returns the rows that schema 2 adds to a partition, after `after`.
+/// Returns the rows that schemas 2 and 3 add to a partition, after `after`.
 fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (RowKey, Row)> {
     let (duplicates, keyed, acknowledged) = match after {
-        RowKey::Head | RowKey::ForgottenIds | RowKey::Splits | RowKey::Log(_) => {
+        RowKey::Head | RowKey::Gaps | RowKey::ForgottenIds | RowKey::Splits | RowKey::Log(_) => {
             (Some(None), Some(None), Some(None))
         }
         RowKey::Duplicate(last) => (Some(Some(last)), Some(None), Some(None)),
@@ -298,15 +308,17 @@ fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (
     let duplicates = duplicates.into_iter().flat_map(|last| partition.ids.duplicates.saved(last));
     let keyed = keyed.into_iter().flat_map(|last| partition.ids.keyed.saved(last));
     let acknowledged = acknowledged.into_iter().flat_map(|last| partition.acknowledged_earlier.behind(last));
-    let forgotten = (after == RowKey::Head && partition.ids.forgotten_early > 0)
+    let gaps = (after == RowKey::Head && !partition.gaps.is_empty())
+        .then(|| (RowKey::Gaps, Row::Gaps(Box::new(partition.gaps.clone()))));
+    let forgotten = (after < RowKey::ForgottenIds && partition.ids.forgotten_early > 0)
         .then_some((RowKey::ForgottenIds, Row::ForgottenIds(partition.ids.forgotten_early)));
     let splits = (after < RowKey::Splits && partition.splits != Splits::default())
         .then(|| (RowKey::Splits, Row::Splits(Box::new((partition.splits.clone(), partition.ids.older)))));
     let last = if let RowKey::Log(last) = after { Some(last) } else { None };
     let log =
         (after <= RowKey::Splits || last.is_some()).then(|| partition.log.saved(last)).into_iter().flatten();
-    forgotten
-        .into_iter()
+    gaps.into_iter()
+        .chain(forgotten)
         .chain(splits)
         .chain(log.map(|(key, row)| (RowKey::Log(key), Row::Log(Box::new(row)))))
         .chain(duplicates.map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, named))))
@@ -348,7 +360,10 @@ fn rows_of_group(
 
 /// Restores one row. Returns `None` if its partition, source or group is missing.
 fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
-    if let Row::TracksFates = row {
+    if let Row::Rebuilds(rebuilds) = row {
+        state.rebuilds = rebuilds;
+    }
+    if let Row::TracksFates | Row::Rebuilds(_) = row {
         state.schema = schema.max(Schema::introducing(Feature::Fates));
         return Some(());
     }
@@ -378,7 +393,9 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         | Row::Partition(_)
         | Row::Closed(..)
         | Row::TracksFates
+        | Row::Rebuilds(_)
         | Row::Transaction(_) => {}
+        Row::Gaps(gaps) => partition.gaps = *gaps,
         Row::Log(row) => {
             if let LogRow::Staged(_, event) = &*row {
                 partition.references.add(event.record.stored.op);
@@ -424,6 +441,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
             }
             let mut group = Group::restored(*head);
             group.records_attempts = partition.schema.has(Feature::Fates);
+            group.follow_gaps(&partition.gaps);
             partition.groups.insert(number, group);
         }
         Row::Of(row) => {

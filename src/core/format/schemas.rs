@@ -29,6 +29,7 @@ impl Feature {
             | Self::JwtKeysUrl
             | Self::WholeRestores
             | Self::TimeResets
+            | Self::Rebuilds
             | Self::Allotments
             | Self::Enrolment
             | Self::TimedProducerIds => 3,

@@ -266,6 +266,10 @@ pub trait ChrApplication: Clone {
     #[doc(hidden)]
     fn reset_time(&self, _state: &mut Self::State, _reset: TimeReset) {}
 
+    /// Unstable: tells the state that the group was rebuilt, and may have lost committed entries at this point.
+    #[doc(hidden)]
+    fn note_rebuild(&self, _state: &mut Self::State, _now: Timestamp) {}
+
     /// Unstable: returns the request for a frozen state that a query carries. The node then answers it.
     #[doc(hidden)]
     fn freeze_request(&self, _state: &Self::State, _request: &Self::QueryRequest) -> Option<FreezeRequest> {

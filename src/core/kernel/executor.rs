@@ -119,7 +119,7 @@ impl<A: ChrApplication> Executor<A> {
             EntryKind::SideEffects => self.apply_reports(op, timestamp, entry.payload(), marks)?,
             EntryKind::Skip => self.apply_skip(op, entry.payload())?,
             EntryKind::Activation => self.apply_activation(op, entry.payload(), marks)?,
-            EntryKind::Membership => self.apply_membership(op, entry.payload()),
+            EntryKind::Membership => self.apply_membership(op, timestamp, entry.payload())?,
             EntryKind::Redrive => self.apply_redrive(op, entry.payload(), marks),
             EntryKind::Discard => self.apply_discard(op, entry.payload(), marks),
             EntryKind::Genesis => panic!("the genesis entry (op 0) is never stored or applied"),
@@ -152,24 +152,38 @@ impl<A: ChrApplication> Executor<A> {
     fn apply_time_reset(&mut self, entry: &Entry) -> Result<(), Halt> {
         let from = codec::decode(entry.payload()).expect("a replica checks the payload of a time reset");
         let reset = TimeReset { from, to: entry.header().timestamp() };
-        let place = EventPlace { op: entry.op(), index: 0 };
+        self.adapt_state(entry.op(), "its time was set back", |application, state| {
+            application.reset_time(state, reset)
+        })
+    }
+
+    fn apply_membership(&mut self, op: Op, timestamp: Timestamp, payload: &Bytes) -> Result<(), Halt> {
+        let membership: Membership = match codec::decode(payload) {
+            Ok(membership) => membership,
+            Err(error) => panic!("group {} op {op}: invalid membership entry: {error}", self.init.group),
+        };
+        if membership.is_rebuild_of(&self.membership) {
+            self.adapt_state(op, "its group was rebuilt", |application, state| {
+                application.note_rebuild(state, timestamp)
+            })?;
+        }
+        self.membership = membership;
+        Ok(())
+    }
+
+    /// Lets the application follow an operator's repair, unless the log skips that entry.
+    fn adapt_state(&mut self, op: Op, repair: &str, adapt: impl Fn(&A, &mut A::State)) -> Result<(), Halt> {
+        let place = EventPlace { op, index: 0 };
         if self.skips.contains(&place) {
             self.skipped.insert(place);
             return Ok(());
         }
         let Self { application, state, guard, .. } = self;
-        guard.run(&mut || application.reset_time(state, reset)).map_err(|panic| Halt {
+        guard.run(&mut || adapt(application, state)).map_err(|panic| Halt {
             place,
             skippable: true,
-            what: format!("the application panicked when its time was set back: {panic}"),
+            what: format!("the application panicked when {repair}: {panic}"),
         })
-    }
-
-    fn apply_membership(&mut self, op: Op, payload: &Bytes) {
-        match codec::decode(payload) {
-            Ok(membership) => self.membership = membership,
-            Err(error) => panic!("group {} op {op}: invalid membership entry: {error}", self.init.group),
-        }
     }
 
     /// Applies an operator's skip entry. A replica that gets here has either skipped the event

@@ -52,4 +52,6 @@ pub enum Feature {
     WholeRestores,
     /// A log whose time is far ahead of the clocks takes no command, until an operator sets it back.
     TimeResets,
+    /// A rebuilt group leaves the numbers unused that its lost entries may have given out.
+    Rebuilds,
 }

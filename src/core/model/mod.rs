@@ -8,6 +8,7 @@ mod feature;
 mod form;
 mod partition_name;
 mod publish;
+mod rebuild;
 mod retention;
 
 pub use endpoint_secrets::EndpointSecrets;
@@ -15,4 +16,5 @@ pub use feature::Feature;
 pub use form::Form;
 pub use partition_name::PartitionName;
 pub use publish::{PublishOutcome, Rejection};
+pub(crate) use rebuild::{IDS_SKIPPED, NUMBERS_SKIPPED};
 pub use retention::Retention;

@@ -447,6 +447,8 @@ pub enum RepairRequest {
         /// The latest epoch that the group is known to have had. It goes on in a later one.
         epoch: Epoch,
     },
+    /// Has the node's broker drop all that it has learned from the groups, which may include lost entries.
+    ResetBroker,
 }
 
 /// The node's state after a [`RepairRequest`], or the reason for its refusal.

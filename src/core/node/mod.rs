@@ -115,6 +115,7 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     snapshot_threshold: Option<NonZeroU64>,
     /// True if a founding member that has never been heard counts as running this build.
     trusts_founders: bool,
+    broker_resets: u64,
     marks: M,
 }
 
@@ -211,6 +212,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             holds_archives: false,
             snapshot_threshold: None,
             trusts_founders: false,
+            broker_resets: 0,
             marks,
         }
     }

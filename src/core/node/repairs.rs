@@ -36,6 +36,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         match request {
             RepairRequest::Inspect => {}
             RepairRequest::AcceptClock => self.accept_clock(effects),
+            RepairRequest::ResetBroker => self.broker_resets += 1,
             RepairRequest::Rebuild { group: id, survivor, lost, epoch } => {
                 let me = self.config.node;
                 let mut result = Err(format!("it has no state of group {id}"));
@@ -46,6 +47,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
         }
         Ok(self.facts())
+    }
+
+    /// Unstable: counts the [`RepairRequest::ResetBroker`] since the node's start.
+    #[doc(hidden)]
+    pub fn broker_resets(&self) -> u64 {
+        self.broker_resets
     }
 
     /// Unstable: returns the answer to [`RepairRequest::Inspect`].

@@ -245,6 +245,14 @@ impl Membership {
         }
     }
 
+    /// Returns true if [`Self::rebuilt`] has made this membership from `previous`. Every other change adds a learner
+    /// or a voter, or remembers a former member.
+    pub(crate) fn is_rebuild_of(&self, previous: &Self) -> bool {
+        self.learners.is_empty()
+            && self.former.is_empty()
+            && self.voters.iter().all(|voter| previous.voters.contains(voter))
+    }
+
     /// Returns the primary of a view in this epoch: voter (v - 1) mod N (VRR section 4).
     pub fn primary_of(&self, view: View) -> NodeId {
         let index = view.in_epoch().saturating_sub(1) % u64_of(self.voters.len());

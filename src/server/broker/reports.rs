@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use chronon_broker::api::internal::Partition;
 use chronon_broker::report::{
-    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, GroupSurvey, Report, ScheduleNotice, Skipped,
+    AuditOutcome, AuditRecord, CompactionReason, EndpointChange, GroupSurvey, Repair, Report, ScheduleNotice,
+    Skipped,
 };
 use chronon_broker::trace_context::Traced;
 use chronon_core::events::Published;
 use chronon_core::placement::{Map, PlacementCommand};
+use chronon_core::types::GroupId;
 
 use super::sample::Samples;
 use crate::metrics::GatewayMetrics;
@@ -83,6 +85,7 @@ impl Reports {
             Report::PartitionReconciled { topic, group, revision } => {
                 tracing::info!(topic, %group, revision, "applied the topic's latest configuration to a partition that lacked it");
             }
+            Report::Repaired { group, repair } => log_repair(group, repair),
             Report::SchemaActivated { group, op, schema } => {
                 tracing::info!(%group, %op, "activated schema {schema}");
             }
@@ -277,6 +280,21 @@ fn note_schedule(metrics: &GatewayMetrics, topic: &str, schedule: &str, notice: 
                 ?schedule,
                 "the schedule keeps its stored recurrence rule, but a new schedule with that rule would be refused: {why}"
             );
+        }
+    }
+}
+
+fn log_repair(group: GroupId, repair: Repair) {
+    match repair {
+        Repair::TransactionsAborted(count) => {
+            tracing::warn!(%group, count, "aborted transactions whose outcome a rebuild has lost");
+        }
+        Repair::PartitionDeleted { topic, scheduled, ready, dead } => tracing::warn!(
+            topic, %group, scheduled, ready, dead,
+            "deleted a partition and its events, because the catalog lacks its topic since a rebuild"
+        ),
+        Repair::SplitRepeated(topic) => {
+            tracing::warn!(topic, %group, "repeated a split of which a rebuild had lost a step");
         }
     }
 }

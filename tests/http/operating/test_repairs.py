@@ -59,6 +59,45 @@ class Repairs(unittest.TestCase):
         until(has_all)
         self.assertCountEqual(claimed, ids)
 
+    def claim(self, api, topic, ids):
+        """Acknowledges deliveries until all of `ids` have come, and returns them."""
+        deliveries = []
+
+        def has_all():
+            answer = api.exchange("POST", f"{topic}/groups/g/claim", {"count": 99, "wait": "1s"})
+            for delivery in answer.json["deliveries"] if answer.status == 200 else []:
+                deliveries.append(delivery)
+                api.post("/v1/settlements", {"settlements": [{"delivery_id": delivery["delivery_id"], "action": "ack"}]})
+            return ids <= {delivery["id"].rpartition(":")[2] for delivery in deliveries}
+
+        until(has_all)
+        return deliveries
+
+    def test_a_survivor_that_lags_gives_out_no_number_again(self):
+        self.start()
+        self.api.put("/v1/topics/copies", {})
+        self.api.put(f"{TOPIC}/endpoints/onward", {"target": "topic:copies"})
+        self.claim(self.api, "/v1/topics/copies", self.publish("before"))
+        survivor, *others = self.members
+        survivor.kill()
+        other = Client(others[0].ports["http"])
+        lost_ids = {f"lost{number}" for number in range(40)}
+        batch = {"events": [{"id": id} for id in lost_ids]}
+        until(lambda: other.exchange("POST", f"{TOPIC}/batch", batch).status == 200)
+        earlier = self.claim(other, TOPIC, lost_ids)
+        for member in others:
+            member.kill()
+
+        survivor.start()
+        until(lambda: succeeds("cluster", "rebuild", "--lost=2,3", self.nodes, "--accept-loss"))
+        survivor.wait_ready()
+        ids = self.publish("after")
+        later = [delivery for delivery in self.claim(self.api, TOPIC, ids) if delivery["id"] in ids]
+        for field in "seq", "fencing_token":
+            highest = max(int(delivery[field]) for delivery in earlier)
+            self.assertGreater(min(int(delivery[field]) for delivery in later), highest, field)
+        self.claim(self.api, "/v1/topics/copies", ids)
+
     def test_a_survivor_rebuilds_placed_raft_groups(self):
         self.start("--consensus=raft")
         chronon("cluster", "placement", "--replicas=3", "--replicas-per-node=8", self.nodes)

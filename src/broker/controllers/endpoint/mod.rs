@@ -165,6 +165,13 @@ impl Endpoints {
         }
     }
 
+    /// Closes all lanes, and leaves their members attached. The next reconciliation opens them again.
+    pub(crate) fn close_lanes(&mut self, shared: &mut Shared) {
+        let is_enabled = self.is_enabled;
+        self.enable(shared, false);
+        self.is_enabled = is_enabled;
+    }
+
     /// Returns true if no outcome waits to be committed.
     pub(crate) fn is_idle(&self) -> bool {
         self.settler.is_idle()

@@ -25,6 +25,7 @@ use core::ops::Bound;
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::PersistentMap;
+use crate::model::NUMBERS_SKIPPED;
 use crate::types::{Blob, Hash, Timestamp};
 pub use commands::{ADMIN, AccessAnswer, AccessCommand};
 pub use error::AccessError;
@@ -152,6 +153,13 @@ impl AccessState {
     /// Returns a number that grows with every change.
     pub fn revision(&self) -> u64 {
         self.settings.revision
+    }
+
+    /// Makes the state newer than any copy of one that a rebuild has lost. A state without commands stays so.
+    pub(super) fn skip_lost_revisions(&mut self) {
+        if self.settings.revision > 0 {
+            self.settings.revision += NUMBERS_SKIPPED;
+        }
     }
 
     /// Returns true if brokers must check calls.

@@ -90,7 +90,8 @@ fn carriers_of_edit(edit: &mut Edit) -> Carriers<'_> {
         )
         | Edit::Layout(LayoutCommand::BeginSplit { .. } | LayoutCommand::EndSplit { .. })
         | Edit::ResumeRestore(..)
-        | Edit::EndRestore(_) => Carriers::default(),
+        | Edit::EndRestore(_)
+        | Edit::EndRebuild => Carriers::default(),
     }
 }
 

@@ -17,7 +17,7 @@ pub struct TopicEntry {
     /// Its layout.
     pub layout: Layout,
     /// A delivery's fencing token is this number plus the op of its grant. It is 0 unless the topic was
-    /// restored, and it never changes.
+    /// restored or a consensus group was rebuilt.
     pub token_base: u64,
     /// The restore that has created the topic, until that restore ends.
     pub restore: Option<RestoreMark>,

@@ -180,10 +180,12 @@ fn a_token_base_needs_schema_3_and_lasts_as_long_as_its_topic() {
     let mut state = CatalogState { schema: Schema(2), ..CatalogState::default() };
     assert_eq!(state.apply(&create.body(), Timestamp::default()), Err(CatalogError::Malformed));
     state.schema = Schema(3);
-    let Ok(ChangeAnswer::Changed(entry)) = state.change_topic(create.clone()) else { panic!("a new topic") };
+    let Ok(ChangeAnswer::Changed(entry)) = state.change_topic(create.clone(), Default::default()) else {
+        panic!("a new topic")
+    };
     assert_eq!(entry.token_base, 77);
     let exists = CatalogError::Exists { name: name(), partitions: 1 };
-    assert_eq!(state.change_topic(create), Ok(ChangeAnswer::Refused(exists.into())));
+    assert_eq!(state.change_topic(create, Default::default()), Ok(ChangeAnswer::Refused(exists.into())));
 
     let mut slice = Vec::new();
     assert!(Catalog.snapshot(&state, Cursor::START, &mut slice).is_none());

@@ -50,7 +50,9 @@ impl Command {
                 matches!(command, LayoutCommand::Configure { .. })
             }
             Self::Change(TopicChange { edit: Edit::ResumeRestore(..) | Edit::EndRestore(_), .. }) => false,
-            Self::Coordinator(_) | Self::Placement(_) => true,
+            Self::Change(TopicChange { edit: Edit::EndRebuild, .. })
+            | Self::Coordinator(_)
+            | Self::Placement(_) => true,
         }
     }
 }

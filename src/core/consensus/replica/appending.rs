@@ -12,6 +12,11 @@ impl Replica {
     /// durable view, with room in its pipeline and no membership change or leadership transfer in
     /// progress.
     pub fn can_propose(&self, limits: &Limits) -> bool {
+        // Before the entry of a rebuild, the application would give out the numbers of lost entries again.
+        self.can_append(limits) && !self.is_rebuilding()
+    }
+
+    pub(super) fn can_append(&self, limits: &Limits) -> bool {
         self.leads()
             && self.waiting() < u64::from(limits.pipeline_entries_max)
             && !self.ends_epoch()
@@ -44,7 +49,7 @@ impl Replica {
         kind: EntryKind,
         payload: Bytes,
     ) -> Op {
-        assert!(self.can_propose(ctx.limits), "propose requires can_propose to be true");
+        assert!(self.can_append(ctx.limits), "propose requires can_propose to be true");
         self.append_own(ctx, timestamp, kind, payload)
     }
 

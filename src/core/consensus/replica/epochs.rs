@@ -181,7 +181,7 @@ impl Replica {
     /// be committed first (Ongaro, "bug in single-server membership changes", raft-dev 2015).
     pub(super) fn can_change(&self, limits: &Limits) -> bool {
         let Status::Primary(primary) = &self.status else { return false };
-        self.can_propose(limits) && self.commit >= primary.read_rounds.began_with()
+        self.can_append(limits) && self.commit >= primary.read_rounds.began_with()
     }
 
     /// Returns true if the group is known to be in a later epoch.

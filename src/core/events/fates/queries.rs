@@ -13,6 +13,7 @@ use crate::events::api::planning::{PlanCursor, UnplannedPage};
 use crate::events::api::view::{EventView, EventsQuery, EventsView, RecurringView};
 use crate::events::group::DeliveryAttempt;
 use crate::events::name::EventName;
+use crate::events::rebuild::Inventory;
 use crate::events::split::MovedEvent;
 use crate::types::Timestamp;
 
@@ -121,6 +122,9 @@ pub enum FateQuery {
         /// The `partition_number` and `offset` of the last row of the previous page.
         after: Option<(u32, u64)>,
     },
+    /// Lists the partitions whose names sort after this one, and the unresolved transactions.
+    #[doc(hidden)]
+    InventoryAfter(String),
 }
 
 /// The answer to a [`FateQuery`].
@@ -171,6 +175,9 @@ pub enum FateView {
     /// The work of a transaction.
     #[doc(hidden)]
     Staged(StagedPage),
+    /// The parts of the state that must agree with the catalog.
+    #[doc(hidden)]
+    Inventory(Inventory),
 }
 
 /// The work that a transaction has staged in one consensus group.

@@ -21,6 +21,7 @@ impl EventsState {
             FateQuery::Staged { transaction, after } => {
                 Some(FateView::Staged(self.staged(*transaction, *after)))
             }
+            FateQuery::InventoryAfter(name) => Some(FateView::Inventory(self.inventory(name))),
             FateQuery::IsTracking => Some(FateView::IsTracking(self.schema.has(Feature::Fates))),
             FateQuery::Named { topic, event } => {
                 self.partition_of(topic).map(|partition| FateView::Named(partition.named(event)))

@@ -129,7 +129,7 @@ impl Group {
     }
 
     fn buffered(&self, end: u64) -> u64 {
-        u64_of(self.again.len() + self.repeats.len()) + end.saturating_sub(self.head.next)
+        u64_of(self.again.len() + self.repeats.len()) + self.count_new(end)
     }
 
     fn has_room(&self, member: MemberId) -> bool {
@@ -158,7 +158,7 @@ impl Group {
             return None;
         }
         let seq = self.head.next;
-        self.head.next += 1;
+        self.head.next = self.gaps.skip(seq + 1);
         Some((Queue::New, seq, 0))
     }
 

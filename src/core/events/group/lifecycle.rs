@@ -49,6 +49,7 @@ impl Group {
         (group.dead, group.unsettled) = (self.dead.clone(), self.unsettled.clone());
         group.outcomes = self.outcomes.clone();
         group.records_attempts = self.records_attempts;
+        group.gaps = self.gaps.clone();
         (group.successes, group.histories) = (self.successes.clone(), self.histories.clone());
         for (seq, _) in self.dead.iter() {
             if *seq < start {

@@ -42,6 +42,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::api::command::{DeadLetter, GrantId, GroupOptions, MemberId};
 use crate::events::api::error::EventsError;
+use crate::events::gaps::Gaps;
 use crate::events::status::EventStatus;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
@@ -152,6 +153,8 @@ pub(in crate::events) struct Group {
     successes: RunMap<Success>,
     histories: PersistentMap<u64, Vec<DeliveryAttempt>>,
     members: BTreeMap<MemberId, Member>,
+    /// A copy of the partition's gaps. Neither the floor nor `next` is in one.
+    gaps: Gaps,
 }
 
 impl Group {
@@ -195,6 +198,14 @@ impl Group {
             successes: RunMap::default(),
             histories: PersistentMap::default(),
             members: BTreeMap::new(),
+            gaps: Gaps::default(),
+        }
+    }
+
+    pub(in crate::events) fn follow_gaps(&mut self, gaps: &Gaps) {
+        if !gaps.is_empty() {
+            self.gaps.clone_from(gaps);
+            self.raise_floor();
         }
     }
 
@@ -247,7 +258,12 @@ impl Group {
     /// sequence.
     pub(in crate::events) fn lag(&self, end: u64) -> u64 {
         let Counts { open, resting, again, .. } = self.counts();
-        end - self.head.next + u64_of(open + resting + again) - self.settled.count_from(self.head.next)
+        self.count_new(end) + u64_of(open + resting + again) - self.settled.count_from(self.head.next)
+    }
+
+    /// Counts the sequence numbers below `end` that the group has yet to reach.
+    fn count_new(&self, end: u64) -> u64 {
+        end.saturating_sub(self.head.next) - self.gaps.count_from(self.head.next)
     }
 
     /// Returns true if the group has finished with the event and will not deliver it again. `key`

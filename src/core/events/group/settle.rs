@@ -324,9 +324,15 @@ impl Group {
     }
 
     pub(super) fn raise_floor(&mut self) {
-        self.head.floor = self.settled.remove_from(self.head.floor).unwrap_or(self.head.floor);
+        loop {
+            let unsettled = self.settled.remove_from(self.head.floor).unwrap_or(self.head.floor);
+            self.head.floor = self.gaps.skip(unsettled);
+            if self.head.floor == unsettled {
+                break;
+            }
+        }
         // Expiry can raise the floor past events that were never granted.
-        self.head.next = self.head.next.max(self.head.floor);
+        self.head.next = self.gaps.skip(self.head.next.max(self.head.floor));
     }
 
     /// Returns the backoff after `attempts` failures.

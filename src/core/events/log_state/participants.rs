@@ -50,6 +50,11 @@ impl Participants {
         self.open.get_mut(&transaction)
     }
 
+    /// Returns the transactions that are not resolved here, oldest first.
+    pub(in crate::events) fn numbers(&self) -> impl Iterator<Item = u64> {
+        self.open.iter().map(|(number, _)| *number)
+    }
+
     /// Returns the partitions that may hold a transaction's work, in ascending order.
     pub(in crate::events) fn partitions(&self, transaction: u64) -> impl Iterator<Item = &u32> {
         self.open.get(&transaction).into_iter().flat_map(|participant| &participant.partitions)

@@ -10,10 +10,12 @@ use crate::events::api::log_command::{Grace, PlacedEvent};
 use crate::events::api::log_view::{LogPage, LogRead, LogRun};
 use crate::events::backlog::Ready;
 use crate::events::event::FieldTable;
+use crate::events::gaps::GAP_MIN;
 use crate::events::group::Moment;
 use crate::events::ids::Fate;
 use crate::events::name::NameHash;
 use crate::events::partition::Partition;
+use crate::model::Feature;
 use crate::types::{Nanos, Timestamp};
 
 impl Partition {
@@ -156,10 +158,20 @@ impl Partition {
         Ok(results)
     }
 
+    /// Leaves the many sequence numbers below `end` unused.
+    pub(in crate::events) fn leave_gap(&mut self, end: u64) {
+        self.pin_start();
+        self.gaps.push(self.backlog.next_seq(), end);
+        self.backlog.restore_next(end);
+        self.groups.values_mut().for_each(|group| group.follow_gaps(&self.gaps));
+    }
+
     /// Leaves the sequence numbers below `seq` unused. Returns the next one.
     fn skip_to(&mut self, seq: u64) -> u64 {
         let next = self.backlog.next_seq();
-        if seq > next {
+        if seq.saturating_sub(next) >= GAP_MIN && self.schema.has(Feature::Rebuilds) {
+            self.leave_gap(seq);
+        } else if seq > next {
             self.backlog.restore_next(seq);
             for group in self.groups.values_mut().filter(|group| group.head.floor == next) {
                 (group.head.floor, group.head.next) = (seq, seq);

@@ -29,6 +29,7 @@ use crate::events::api::error::{EventsError, check_name};
 use crate::events::backlog::Backlog;
 use crate::events::event::{FIELDS_BYTES_MAX, FieldTable};
 use crate::events::forwarding_dedup::ForwardDedup;
+use crate::events::gaps::Gaps;
 use crate::events::group::{Candidate, Group, GroupKey, Moment};
 use crate::events::ids::{Fate, IdLimits, Ids, Named, PREFETCH_MAX};
 use crate::events::in_place::EventInPlace;
@@ -57,6 +58,7 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) ids: Ids,
     pub(in crate::events) schedule: Schedule,
     pub(in crate::events) backlog: Backlog,
+    pub(in crate::events) gaps: Gaps,
     pub(in crate::events) groups: BTreeMap<u32, Group>,
     /// The expiry times of scheduled events, by offset.
     pub(in crate::events) expiries: PersistentMap<u64, i64>,
@@ -92,6 +94,7 @@ impl Partition {
             ids: Ids::default(),
             schedule: Schedule::default(),
             backlog: Backlog::default(),
+            gaps: Gaps::default(),
             groups: BTreeMap::new(),
             expiries: PersistentMap::default(),
             recurring: BTreeMap::new(),
@@ -355,6 +358,7 @@ impl Partition {
         let start = self.place_of(options.start);
         let mut group = Group::new(name.to_string(), options.clone(), start, moment.op);
         group.records_attempts = self.schema.has(Feature::Fates);
+        group.follow_gaps(&self.gaps);
         self.groups.insert(number, group);
         Ok(number)
     }

@@ -24,10 +24,10 @@ use crate::types::Timestamp;
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Splits {
     /// The keys that have moved to its children.
-    fence: Vec<KeyHalf>,
+    pub fence: Vec<KeyHalf>,
     /// The last time at which it may have taken an id of a moved key, until it has forgotten them all.
     pub holds_moved_since: Option<Timestamp>,
-    has_inherited: bool,
+    pub has_inherited: bool,
 }
 
 impl Partition {

@@ -1,0 +1,377 @@
+//! The cluster of a drill with a broker on each node, and the clients that call them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_broker::Broker;
+use chronon_broker::api::internal::{
+    Call, CallId, CreateTopic, Credential, Delivered, GroupRequest, Item, Publish, Refused, Request,
+    Response, Retry, Settle, Subscribe, WhenFull,
+};
+use chronon_broker::config::{Config, TopicPolicy};
+use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, RequestId};
+use chronon_core::builtin::Builtin;
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::events::internal::EventData;
+use chronon_core::events::{Disposition, Due, EventName, Published, Settlement, Start, TopicConfig};
+use chronon_core::kernel::ChrApplication;
+use chronon_core::node::Route;
+use chronon_core::node::internal::NodeInput;
+use chronon_core::placement::Map;
+use chronon_core::types::{GroupId, NodeId, Wall};
+use chronon_status::{PeerReport, StatusReport};
+use jiff::tz::TimeZone;
+
+use super::cluster::{COMMAND_BYTES_MAX, Cluster, RECOVERY_NS, TICK_NS};
+use crate::time::{MILLISECOND, SECOND};
+
+pub(super) struct Site {
+    pub cluster: Cluster,
+    /// All that the consumers have received, with the true time.
+    pub deliveries: Vec<(u64, Delivered)>,
+    /// The nodes that clients call.
+    pub gateways: Vec<NodeId>,
+    brokers: SortedMap<NodeId, Broker>,
+    inputs: VecDeque<(NodeId, Input)>,
+    /// The origin of each request that a node has yet to answer, by its route.
+    askers: SortedMap<u64, (NodeId, RequestId)>,
+    /// The node and the call of each topic's consumer.
+    subscriptions: SortedMap<&'static str, Option<(NodeId, CallId)>>,
+    /// The call that the drill waits for, and its end.
+    awaited: (CallId, Option<Ending>),
+    last_number: u64,
+    status_due_ns: u64,
+}
+
+/// The result of a call, and the partitions that it does not cover.
+pub(super) type Ending = (Result<Response, Refused>, Vec<i32>);
+
+impl Site {
+    /// Starts a catalog and two events groups on one of these numbers of nodes.
+    pub(super) fn start(seed: u64, sizes: &[u64]) -> Result<Self, String> {
+        let cluster = Cluster::new(seed, sizes, &["catalog", "events", "events"]);
+        let mut site = Self {
+            gateways: cluster.nodes(),
+            cluster,
+            deliveries: Vec::new(),
+            brokers: SortedMap::new(),
+            inputs: VecDeque::new(),
+            askers: SortedMap::new(),
+            subscriptions: SortedMap::new(),
+            awaited: (CallId(0), None),
+            last_number: 0,
+            status_due_ns: 0,
+        };
+        site.cluster.nodes().into_iter().for_each(|node| site.start_broker(node));
+        site.run_until("all groups to activate the newest schema", |site| {
+            let mut statuses = site.cluster.machines.values().flat_map(|machine| {
+                site.cluster.groups.iter().map(|init| machine.node.group_status(init.group))
+            });
+            statuses.all(|status| status.is_some_and(|status| status.schema == Builtin::SCHEMA))
+        })?;
+        Ok(site)
+    }
+
+    pub(super) fn restart(&mut self, node: NodeId) {
+        self.stop_broker(node);
+        self.cluster.restart(node);
+        self.start_broker(node);
+    }
+
+    pub(super) fn destroy(&mut self, node: NodeId) {
+        self.stop_broker(node);
+        self.cluster.machines.remove(&node);
+        self.gateways.retain(|gateway| *gateway != node);
+    }
+
+    /// Returns the newest placement map that a broker knows.
+    pub(super) fn map(&self) -> Arc<Map> {
+        let maps = self.brokers.values().filter_map(Broker::placement_map);
+        maps.max_by_key(|map| map.version).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn run_for(&mut self, span_ns: u64) {
+        (0..span_ns.div_ceil(TICK_NS)).for_each(|_| self.tick());
+    }
+
+    pub(super) fn run_until(&mut self, goal: &str, is_reached: impl Fn(&Self) -> bool) -> Result<(), String> {
+        let deadline_ns = self.cluster.true_time_ns() + 2 * RECOVERY_NS;
+        while !is_reached(self) {
+            if self.cluster.true_time_ns() > deadline_ns {
+                return Err(format!("{goal}, but that does not happen"));
+            }
+            self.run_for(5 * TICK_NS);
+        }
+        Ok(())
+    }
+
+    /// Makes a call through any gateway, and gives up after `timeout_ns`.
+    pub(super) fn try_call(&mut self, request: impl Into<Request>, timeout_ns: u64) -> Ending {
+        let node = *self.cluster.draw.pick(&self.gateways);
+        let call = self.begin_call(node, request.into());
+        self.awaited = (call, None);
+        for _ in 0..timeout_ns / TICK_NS {
+            self.tick();
+            if let Some(ending) = self.awaited.1.take() {
+                return ending;
+            }
+        }
+        self.inputs.push_back((node, Input::Cancel { call }));
+        (Err(Refused::Unavailable("the client has given up".to_owned())), Vec::new())
+    }
+
+    /// Like [`Self::try_call`], for a call whose outcome the drill does not rely on.
+    pub(super) fn attempt(&mut self, request: impl Into<Request>) {
+        let (_unknown, _) = self.try_call(request, PATIENCE_NS);
+    }
+
+    /// Repeats a call for as long as its refusals ask for that.
+    pub(super) fn call<C: Call + Clone>(&mut self, request: &C) -> Result<C::Reply, String> {
+        let name = request.clone().into().name();
+        let deadline_ns = self.cluster.true_time_ns() + RECOVERY_NS;
+        loop {
+            match self.try_call(request.clone(), 10 * SECOND).0 {
+                Ok(response) => return Ok(C::reply(response).expect("a reply fits its call")),
+                Err(refusal)
+                    if refusal.retry() == Retry::Never || self.cluster.true_time_ns() > deadline_ns =>
+                {
+                    return Err(format!("{name} to succeed, but got: {refusal}"));
+                }
+                Err(_) => self.run_for(200 * MILLISECOND),
+            }
+        }
+    }
+
+    pub(super) fn create_topic(&mut self, topic: &str, partitions: u32) -> Result<(), String> {
+        self.call(&creation(topic, partitions)).map(drop)
+    }
+
+    pub(super) fn publish(&mut self, topic: &str, event: EventData) -> Result<Published, String> {
+        let publish = Publish { topic: topic.to_owned(), event, when_full: WhenFull::Wait };
+        Ok(self.call(&publish)?.published)
+    }
+
+    /// Starts a consumer that acknowledges everything, and subscribes again whenever its stream ends.
+    pub(super) fn consume(&mut self, topic: &'static str) {
+        self.subscriptions.insert(topic, None);
+    }
+
+    /// Returns the deliveries of the events with this payload.
+    pub(super) fn deliveries_of<'a>(
+        &'a self,
+        topic: &'a str,
+        payload: &'a str,
+    ) -> impl Iterator<Item = &'a (u64, Delivered)> {
+        self.deliveries.iter().filter(move |(_, delivered)| {
+            delivered.partition.topic.name == topic
+                && delivered.event.payload.as_slice() == payload.as_bytes()
+        })
+    }
+
+    fn start_broker(&mut self, node: NodeId) {
+        let mut config = Config::new(node, self.cluster.groups.clone(), TopicPolicy::default());
+        config.timeouts.survey = Duration::from_secs(1);
+        config.timeouts.member_lease = Duration::from_secs(4);
+        config.limits.batch_bytes = COMMAND_BYTES_MAX / 2;
+        let entropy = std::array::from_fn(|_| self.cluster.draw.word() as u8);
+        self.brokers.insert(node, Broker::new(config, entropy).expect("the cluster has event groups"));
+    }
+
+    fn stop_broker(&mut self, node: NodeId) {
+        self.brokers.remove(&node);
+        self.inputs.retain(|(receiver, _)| *receiver != node);
+        self.askers.retain(|_, (asker, _)| *asker != node);
+        for subscription in self.subscriptions.values_mut() {
+            subscription.take_if(|(server, _)| *server == node);
+        }
+    }
+
+    fn tick(&mut self) {
+        self.cluster.run_for(TICK_NS);
+        if self.cluster.true_time_ns() >= self.status_due_ns {
+            self.status_due_ns = self.cluster.true_time_ns() + 100 * MILLISECOND;
+            for node in self.cluster.nodes() {
+                self.inputs.push_back((node, Input::Status(Box::new(self.status(node)))));
+            }
+            self.subscribe_again();
+        }
+        self.feed_brokers();
+        for (node, broker) in self.brokers.iter() {
+            if broker.deadline().is_some_and(|at| at <= self.cluster.clocks(*node).monotonic) {
+                self.inputs.push_back((*node, Input::Timeout));
+            }
+        }
+        self.feed_brokers();
+    }
+
+    fn subscribe_again(&mut self) {
+        let ended = self.subscriptions.iter().filter(|(_, subscription)| subscription.is_none());
+        for topic in Vec::from_iter(ended.map(|(topic, _)| *topic)) {
+            let subscribe = Subscribe {
+                topic: topic.to_owned(),
+                group: GROUP.to_owned(),
+                partition_id: -1,
+                options: group_options(),
+                subscription_id: String::new(),
+                credits: 10,
+                deliveries_max: u64::MAX,
+            };
+            let node = *self.cluster.draw.pick(&self.gateways);
+            let call = self.begin_call(node, subscribe.into());
+            self.subscriptions.insert(topic, Some((node, call)));
+        }
+    }
+
+    fn begin_call(&mut self, node: NodeId, request: Request) -> CallId {
+        self.last_number += 1;
+        let call = CallId(self.last_number);
+        self.inputs.push_back((node, Input::Call { call, credential: Credential::None, request }));
+        call
+    }
+
+    fn feed_brokers(&mut self) {
+        let mut effects = Vec::new();
+        loop {
+            for (Route(route), reply) in std::mem::take(&mut self.cluster.replies) {
+                if let Some((node, id)) = self.askers.remove(&route) {
+                    self.inputs.push_back((node, Input::Reply { id, reply: Ok(reply) }));
+                }
+            }
+            let Some((node, input)) = self.inputs.pop_front() else { return };
+            // As in the server, the broker goes by the time that its node follows.
+            let mut now = self.cluster.clocks(node);
+            let held_ns = self.cluster.machines[&node].node.held_jump().unwrap_or_default().as_nanos();
+            now.wall = Wall::from_nanos(now.wall.as_nanos() - held_ns);
+            self.brokers.get_mut(&node).expect("a stopped broker has no input").step(
+                now,
+                input,
+                &mut effects,
+            );
+            effects.drain(..).for_each(|effect| self.carry_out(node, effect));
+        }
+    }
+
+    fn carry_out(&mut self, node: NodeId, effect: Effect) {
+        if let Effect::Item { call, bytes: bytes @ 1.., .. }
+        | Effect::Respond { call, bytes: bytes @ 1.., .. }
+        | Effect::RespondInPart { call, bytes: bytes @ 1.., .. } = effect
+        {
+            self.inputs.push_back((node, Input::Consumed { call, bytes }));
+        }
+        match effect {
+            Effect::Item { item: Item::Deliveries(deliveries), .. } => {
+                deliveries.into_iter().for_each(|delivered| self.receive(node, delivered))
+            }
+            Effect::Respond { call, result, .. } => self.end_call(call, (result, Vec::new())),
+            Effect::RespondInPart { call, response, left_out, .. } => {
+                self.end_call(call, (Ok(response), left_out))
+            }
+            Effect::Send { id, to, request, .. } => self.send(node, id, to, request),
+            Effect::HoldArchives(is_held) => self.cluster.machine(node).node.hold_archives(is_held),
+            Effect::Assign { assignment, .. } => self.cluster.machine(node).node.assign(*assignment),
+            Effect::LoadZone { name } => {
+                self.inputs.push_back((node, Input::Zone { name, zone: Ok(TimeZone::UTC) }))
+            }
+            Effect::Item { .. } | Effect::Serving(_) | Effect::Report(_) => {}
+            Effect::Disconnect { .. } | Effect::Post { .. } | Effect::SetClockAhead(_) | Effect::Drained => {
+                panic!("no call of a drill causes {effect:?}")
+            }
+        }
+    }
+
+    fn receive(&mut self, node: NodeId, delivered: Delivered) {
+        let grant = delivered.delivery.grant;
+        let attempt = delivered.delivery.attempt;
+        let ack = Settlement { seq: grant.seq, attempt, granted: grant.op, disposition: Disposition::Ack };
+        self.begin_call(
+            node,
+            Settle { membership: (*delivered.membership).clone(), settlements: vec![ack] }.into(),
+        );
+        self.deliveries.push((self.cluster.true_time_ns(), delivered));
+    }
+
+    fn end_call(&mut self, call: CallId, ending: Ending) {
+        for subscription in self.subscriptions.values_mut() {
+            subscription.take_if(|(_, stream)| *stream == call);
+        }
+        if self.awaited.0 == call {
+            self.awaited.1 = Some(ending);
+        }
+    }
+
+    fn send(&mut self, from: NodeId, id: RequestId, to: NodeId, request: NodeRequest) {
+        let Some(machine) = self.cluster.machines.get(&to).filter(|_| self.cluster.is_linked(from, to))
+        else {
+            return self
+                .inputs
+                .push_back((from, Input::Reply { id, reply: Err("no connection".to_owned()) }));
+        };
+        self.last_number += 1;
+        let route = Route(self.last_number);
+        self.askers.insert(route.0, (from, id));
+        let input = match request {
+            NodeRequest::Command(request) => NodeInput::Client { route, request },
+            NodeRequest::Query(query) => NodeInput::Query { route, query },
+            NodeRequest::LookUp { group, sought } => NodeInput::LookUp { route, group, sought },
+            NodeRequest::Admin(order) => NodeInput::Order { route, order },
+            NodeRequest::AdminIn(epoch, order) => match machine.node.refusal_of(&order, Some(epoch)) {
+                Some(answer) => return self.cluster.replies.push((route, NodeReply::Answer(answer))),
+                None => NodeInput::Order { route, order },
+            },
+            NodeRequest::Status => {
+                let report = Box::new(self.status(to).report);
+                return self.cluster.replies.push((route, NodeReply::Status(report)));
+            }
+        };
+        self.cluster.step(to, input);
+    }
+
+    fn status(&self, id: NodeId) -> LocalStatus {
+        let node = &self.cluster.machines[&id].node;
+        let nodes = self.cluster.init.voters.clone();
+        let peers = nodes.iter().filter(|peer| **peer != id).map(|peer| PeerReport {
+            node: peer.get(),
+            linked: self.cluster.is_linked(id, *peer),
+            requests: None,
+        });
+        let report = StatusReport::of(self.cluster.init.cluster, id, node, peers.collect());
+        let groups = report.groups.iter().map(|group| GroupId::new(group.group));
+        LocalStatus {
+            pinned: groups.clone().filter_map(|group| Some((group, node.pinned_archive(group)?))).collect(),
+            protocols: groups.filter_map(|group| Some((group, node.protocol(group)?))).collect(),
+            assignment: node.assignment_version(),
+            addresses: Vec::new(),
+            broker_resets: node.broker_resets(),
+            nodes,
+            report,
+        }
+    }
+}
+
+pub(super) fn creation(topic: &str, partitions: u32) -> CreateTopic {
+    CreateTopic { topic: topic.to_owned(), partitions, config: TopicConfig::default(), dedicated: None }
+}
+
+/// Returns an event whose payload is its id.
+pub(super) fn event(id: &str, delay_ms: u64) -> EventData {
+    EventData {
+        name: EventName { partition_key: String::new(), message_id: id.to_owned() },
+        ordering_key: String::new(),
+        due: Due::In(delay_ms),
+        expires: None,
+        payload: id.as_bytes().to_vec().into(),
+        meta: Vec::new(),
+        allow_duplicate: false,
+        fields: None,
+    }
+}
+
+pub(super) fn group_options() -> GroupRequest {
+    GroupRequest { start: Some(Start::Earliest), ..GroupRequest::default() }
+}
+
+/// The consumer group of all consumers.
+pub(super) const GROUP: &str = "drill";
+/// The time for which a client waits for a cluster in trouble.
+pub(super) const PATIENCE_NS: u64 = 1500 * MILLISECOND;

@@ -1,0 +1,98 @@
+//! The clocks of a cluster with brokers jump while it runs, and are wrong again at a boot (`JumpWaits`).
+
+use chronon_broker::api::internal::{CatchUp, Publish, ScheduleOptions, SetSchedule, WhenFull};
+use chronon_core::events::internal::EventData;
+use chronon_core::node::internal::RepairRequest;
+
+use super::clocks::SETTLING_NS;
+use super::site::{Site, event};
+use crate::time::{MILLISECOND, SECOND};
+
+pub(super) fn run(seed: u64) -> Result<(), String> {
+    let site = &mut Site::start(seed, &[1, 3])?;
+    site.create_topic(TOPIC, 2)?;
+    site.consume(TOPIC);
+    let jump_ns = (*site.cluster.draw.pick(&[3600, 365 * 86_400]) * SECOND) as i64;
+
+    site.publish(TOPIC, event("in half an hour", 1_800_000))?;
+    set_clocks(site, jump_ns);
+    expect_on_time(site, "during a held jump")?;
+    if site.deliveries_of(TOPIC, "in half an hour").next().is_some() {
+        return Err("a held jump to fire nothing, but an event has fired".to_owned());
+    }
+    set_clocks(site, 0);
+
+    // The wrong boot passes over all of its occurrences, and so ends it.
+    let start_ns = site.cluster.true_time_ns() + 7 * SETTLING_NS;
+    let schedule = schedule(site, start_ns);
+    site.call(&schedule)?;
+    site.cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = jump_ns);
+    site.cluster.nodes().into_iter().for_each(|node| site.restart(node));
+    site.run_for(SETTLING_NS);
+    site.publish(TOPIC, event("at the wrong time", 0))?;
+    set_clocks(site, 0);
+    let publish =
+        Publish { topic: TOPIC.to_owned(), event: event("early", 60_000), when_full: WhenFull::Wait };
+    if site.try_call(publish, SECOND).0.is_ok() {
+        return Err("no publish while the logs are far ahead of the clocks, but one has succeeded".to_owned());
+    }
+    for _ in 0..SETTLING_NS / SECOND {
+        for node in site.cluster.nodes() {
+            site.cluster.repair(node, &RepairRequest::AcceptClock)?;
+        }
+        site.run_for(SECOND);
+    }
+    expect_on_time(site, "after the time was set back")?;
+
+    site.run_until("a schedule that the wrong time has ended to go on", |site| {
+        site.deliveries_of(TOPIC, SCHEDULE).count() >= OCCURRENCES as usize
+    })?;
+    site.run_for(2 * SECOND);
+    let times_ns = Vec::from_iter(site.deliveries_of(TOPIC, SCHEDULE).map(|(at_ns, _)| *at_ns));
+    if times_ns.len() != OCCURRENCES as usize || times_ns[0] < start_ns {
+        return Err(format!(
+            "{OCCURRENCES} occurrences from {start_ns} ns on, but they came at {times_ns:?}"
+        ));
+    }
+    Ok(())
+}
+
+/// With a key, the schedule may run in another partition than that of its name.
+fn schedule(site: &mut Site, start_ns: u64) -> SetSchedule {
+    let ordering_key = (*site.cluster.draw.pick(&["", "a", "b", "c"])).to_owned();
+    SetSchedule {
+        topic: TOPIC.to_owned(),
+        name: SCHEDULE.to_owned(),
+        cron: String::new(),
+        zone: String::new(),
+        every_ms: 1000,
+        event: EventData { ordering_key, ..event(SCHEDULE, 0) },
+        options: ScheduleOptions {
+            start_ms: Some(start_ns.div_ceil(MILLISECOND) as i64),
+            count: Some(OCCURRENCES),
+            catch_up: CatchUp::Skip,
+            ..ScheduleOptions::default()
+        },
+    }
+}
+
+fn set_clocks(site: &mut Site, error_ns: i64) {
+    site.cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = error_ns);
+    site.run_for(SETTLING_NS);
+}
+
+fn expect_on_time(site: &mut Site, moment: &str) -> Result<(), String> {
+    let due_ns = site.cluster.true_time_ns() + SECOND;
+    site.publish(TOPIC, event(moment, 1000))?;
+    site.run_until(&format!("an event to arrive {moment}"), |site| {
+        site.deliveries_of(TOPIC, moment).count() > 0
+    })?;
+    match site.deliveries_of(TOPIC, moment).find(|(at_ns, _)| *at_ns < due_ns) {
+        Some((at_ns, _)) => Err(format!("no early event {moment}, but one came {} ns early", due_ns - at_ns)),
+        None => Ok(()),
+    }
+}
+
+const TOPIC: &str = "reminders";
+const SCHEDULE: &str = "limited";
+const OCCURRENCES: u32 = 3;

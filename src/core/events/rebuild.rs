@@ -1,0 +1,88 @@
+//! The state of a consensus group after a rebuild, which may have lost the end of its log.
+//!
+//! Invariant: a sequence number that a lost entry has given to an event is never given to another. The targets of
+//! forwards would drop the new event as a repeat, and Kafka consumers would pass over it.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use super::EventsState;
+use super::split::KeyHalf;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::model::{Feature, IDS_SKIPPED, NUMBERS_SKIPPED};
+
+/// The start of the partitions that lost entries may have opened.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(super) struct Rebuilds {
+    /// The catalog gives higher ids to the topics that it creates after a rebuild.
+    topic_id_max: u32,
+    first_seq: u64,
+}
+
+/// Unstable: the parts of a consensus group's state that must agree with the catalog.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct Inventory {
+    /// A page of the partitions, by name. An empty page is the last.
+    pub partitions: Vec<PartitionFacts>,
+    /// The oldest transactions that have work here.
+    pub transactions: Vec<u64>,
+}
+
+/// Unstable: one partition of an [`Inventory`].
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct PartitionFacts {
+    /// Its name in the group.
+    pub name: String,
+    /// The id of its topic.
+    pub topic_id: u32,
+    /// The keys that it has handed to its children.
+    pub fence: Vec<KeyHalf>,
+    /// True if it has copied the consumer groups of its parent.
+    pub has_inherited: bool,
+}
+
+impl Rebuilds {
+    /// Returns the first sequence number of a partition that is opened now.
+    pub(super) fn first_seq_of(self, topic_id: u32) -> u64 {
+        if topic_id <= self.topic_id_max { self.first_seq } else { 0 }
+    }
+}
+
+impl EventsState {
+    pub(crate) fn skip_lost_numbers(&mut self) {
+        if !self.schema.has(Feature::Rebuilds) {
+            return;
+        }
+        let open_ids = self.partitions.values().map(|partition| partition.id);
+        let highest_id = open_ids.chain(self.closed.keys().copied()).max().unwrap_or_default();
+        self.rebuilds.topic_id_max = highest_id.saturating_add(IDS_SKIPPED);
+        self.rebuilds.first_seq += NUMBERS_SKIPPED;
+        for number in self.numbers.values() {
+            let partition = self.partitions.get_mut(number).expect("a name belongs to a partition");
+            partition.leave_gap(partition.backlog.next_seq() + NUMBERS_SKIPPED);
+        }
+    }
+
+    pub(super) fn inventory(&self, after: &String) -> Inventory {
+        let numbers = self.numbers.range(Bound::Excluded(after)).take(PAGE_PARTITIONS);
+        let partitions = numbers.filter_map(|(_, number)| self.partitions.get(number));
+        let facts = partitions.map(|partition| PartitionFacts {
+            name: partition.name.clone(),
+            topic_id: partition.id,
+            fence: partition.splits.fence.clone(),
+            has_inherited: partition.splits.has_inherited,
+        });
+        Inventory {
+            partitions: facts.collect(),
+            transactions: self.transactions.numbers().take(TRANSACTIONS_MAX).collect(),
+        }
+    }
+}
+
+const PAGE_PARTITIONS: usize = 1000;
+/// More than the coordinator keeps unfinished, so prepared transactions cannot hide an orphan.
+const TRANSACTIONS_MAX: usize = 2 * crate::coordinator::UNFINISHED_MAX;
