@@ -178,7 +178,7 @@ fn list(topic: &str, state: State, group: &str, limit: usize, server: &ServerArg
             let (topic, state) = (topic.to_owned(), state.word().to_owned());
             let consumer_group = group.to_owned();
             let request = ext::ListByStateRequest { topic, state, consumer_group, limit, page };
-            let answer = events.call(request, list).await?;
+            let answer = server.coverage().call(&events, request, list).await?;
             Ok((answer.events, answer.next_page))
         })
         .await

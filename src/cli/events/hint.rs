@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use super::coverage::Coverage;
 use super::{ServerArgs, block_on, connect, lists};
 use crate::output::warn;
 use chronon_client::events::Events;
@@ -41,7 +42,10 @@ async fn is_endpoint_only(events: &Events, topic: &str, name: &str) -> anyhow::R
         if !lists::endpoints(events, topic).await?.iter().any(|endpoint| endpoint.name == name) {
             return Ok(false);
         }
-        Ok(!lists::groups(events, topic).await?.iter().any(|group| group.consumer_group == name))
+        Ok(!lists::groups(events, topic, Coverage::Whole)
+            .await?
+            .iter()
+            .any(|group| group.consumer_group == name))
     };
     tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await?
 }

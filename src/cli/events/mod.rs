@@ -3,6 +3,7 @@
 mod access;
 mod backup;
 mod consumers;
+mod coverage;
 mod dev;
 mod dlq;
 pub(super) mod effect;
@@ -46,6 +47,7 @@ use chronon_client::events::{ConnectOptions, Events, EventsError, TokenSource, p
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::tls;
+use coverage::Coverage;
 
 pub(super) use access::{AuthVerb, ContextVerb, IdentityArgs, TokenArgs, auth, context, identity, token};
 pub(super) use backup::{BackupArgs, RestoreArgs, backup, restore};
@@ -96,11 +98,18 @@ pub(super) struct ServerArgs {
     /// Take the options that are not given from this saved context; see `chronon context`.
     #[arg(long, global = true, env = "CHRONON_CONTEXT", value_name = "NAME", help_heading = CONNECTION)]
     context: Option<String>,
+    /// While some partitions are down, let lists and counters cover the others, with a warning.
+    #[arg(long, global = true, help_heading = CONNECTION)]
+    allow_partial: bool,
     #[command(flatten)]
     timeout: Timeout,
 }
 
 impl ServerArgs {
+    fn coverage(&self) -> Coverage {
+        if self.allow_partial { Coverage::Partial } else { Coverage::Whole }
+    }
+
     /// Completes the options from a context. The current context does not apply to an explicit server,
     /// so that its token never goes to another cluster by accident.
     fn profile(&self) -> anyhow::Result<Profile> {

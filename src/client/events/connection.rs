@@ -13,7 +13,6 @@ use tonic::{Response, Status};
 use super::error::{EventsError, is_transient};
 use super::gateway::{Gateway, public_authorities};
 use super::login::{Login, Relogin};
-use chronon_wire::internal::UNAVAILABLE_PARTITIONS;
 use chronon_wire::proto::ext::DescribeAccessRequest;
 use chronon_wire::proto::ext::access_service_client::AccessServiceClient;
 use chronon_wire::tls::{self, HTTP_2};
@@ -174,7 +173,7 @@ impl Gateways {
             let words = match timeout(left, asked).await {
                 Ok(Ok(Ok(answer))) => {
                     relogin.accepted();
-                    return Ok(body_of(answer));
+                    return Ok(answer.into_inner());
                 }
                 Ok(Ok(Err(status))) if is_transient(&status) => status.message().to_owned(),
                 Ok(Ok(Err(status))) => {
@@ -212,7 +211,7 @@ impl Gateways {
         let start = Instant::now();
         let connected = self.connect_with_fresh_token().await?;
         let words = match timeout(self.0.patience, ask(connected.channel, question)).await {
-            Ok(Ok(answer)) => return Ok(body_of(answer)),
+            Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status)) if is_transient(&status) => status.message().to_owned(),
             Ok(Err(status)) => return Err(EventsError::of(&status)),
             Err(_) => "the node did not answer".to_owned(),
@@ -232,14 +231,6 @@ impl Gateways {
     fn current(&self) -> MutexGuard<'_, Current> {
         self.0.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Returns the body of an answer, and warns if it leaves partitions out.
-fn body_of<T>(answer: Response<T>) -> T {
-    if let Some(partitions) = answer.metadata().get(UNAVAILABLE_PARTITIONS) {
-        tracing::warn!(?partitions, "the answer leaves out partitions that are unavailable");
-    }
-    answer.into_inner()
 }
 
 /// The delay before a retry.

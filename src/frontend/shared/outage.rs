@@ -1,7 +1,28 @@
 //! Tells a client which partitions a reply leaves out.
+//!
+//! Only a request that asks for it gets such a reply. Any other client would take it for a whole one, and might
+//! conclude that a topic is drained or that a schedule is missing.
+
+use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue};
-use chronon_wire::internal::UNAVAILABLE_PARTITIONS;
+use chronon_broker::api::internal::Refused;
+use chronon_server::broker::Caller;
+use chronon_wire::internal::{ALLOW_PARTIAL, UNAVAILABLE_PARTITIONS};
+use tokio::sync::Notify;
+
+/// Returns the caller for a request with these headers.
+pub(crate) fn caller_of(headers: &HeaderMap, hangup: &Arc<Notify>) -> Caller {
+    let caller = Caller::new(Arc::clone(hangup));
+    let allows_partial = headers.get(ALLOW_PARTIAL).is_some_and(|value| value == "true");
+    if allows_partial { caller.taking_parts() } else { caller }
+}
+
+/// Fails if a reply to `caller` has left out a partition. What such a reply lacks may still exist.
+pub(crate) fn require_whole(caller: &Caller) -> Result<(), Refused> {
+    let left_out = caller.left_out();
+    if left_out.is_empty() { Ok(()) } else { Err(Refused::partitions_down(&left_out)) }
+}
 
 pub(crate) fn name_left_out(headers: &mut HeaderMap, partition_ids: &[i32]) {
     if !partition_ids.is_empty() {

@@ -1,5 +1,8 @@
 """A consensus group without a quorum holds up no consumer or producer of the others."""
 
+import socket
+import struct
+import subprocess
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -9,11 +12,13 @@ import nodes
 from api_client import Client
 from launcher import Node, cluster
 from nodes import chronon, until
+from operating import grpc_calls
 
 TOPIC = "/v1/topics/jobs"
 PARTITIONS = 8
 REQUEST_TIMEOUT_SECONDS = 8
 NOT_ENOUGH_REPLICAS = 19
+PARTIAL = {"chronon-allow-partial": "true"}
 
 
 class StalledGroups(unittest.TestCase):
@@ -64,6 +69,40 @@ class StalledGroups(unittest.TestCase):
             cls.api.put(f"{TOPIC}/schedules/{name}", body | {"key": cls.keys[is_down]})
         return f"{TOPIC}/schedules/{name}"
 
+    def await_outage(self) -> None:
+        """A call that begins before the node has noticed the failure gets 503, even if it allows a partial answer."""
+        until(lambda: self.api.exchange("GET", TOPIC, headers=PARTIAL).status == 200)
+
+    def get_part(self, path: str, status: int = 200) -> dict:
+        return self.api.call("GET", path, None, status, PARTIAL)
+
+    def server_flags(self) -> list[str]:
+        return [f"--server=http://{self.node.address('grpc')}", "--timeout=2s"]
+
+    def answers_over_grpc(self, method: str, request: dict[int, int | bytes]) -> bool:
+        """Calls ConsumerGroupService, and allows a partial answer. Returns False for an error status."""
+        path = f"/cronos_db.ConsumerGroupService/{method}"
+        fields = {":method": "POST", ":scheme": "http", ":path": path, "content-type": "application/grpc"}
+        literals = [
+            f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in (fields | PARTIAL).items()
+        ]
+        message = grpc_calls.encode(request)
+        address = ("127.0.0.1", self.node.ports["grpc"])
+        with socket.create_connection(address, nodes.WAIT_SECONDS_MAX) as link, link.makefile("rb") as frames:
+            link.sendall(
+                b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+                + grpc_calls.frame(grpc_calls.SETTINGS, 0, b"")
+                + grpc_calls.frame(grpc_calls.HEADERS, grpc_calls.END_HEADERS, "".join(literals).encode())
+                + grpc_calls.frame(
+                    grpc_calls.DATA, grpc_calls.END_STREAM, struct.pack(">BI", 0, len(message)) + message
+                )
+            )
+            while True:
+                length, kind, flags, _ = struct.unpack(">IBBI", b"\0" + frames.read(9))
+                frames.read(length)
+                if kind == grpc_calls.HEADERS:
+                    return not flags & grpc_calls.END_STREAM
+
     def test_a_new_rule_needs_a_former_partition_only_while_its_instants_may_have_fired_there(self) -> None:
         passed, recent = (self.api.exchange("PATCH", path, {"cron": "0 1 29 2 *"}) for path in self.moved)
         self.assertEqual(passed.status, 200, passed.body)
@@ -78,15 +117,40 @@ class StalledGroups(unittest.TestCase):
 
     def test_reads_serve_the_other_partitions_and_name_those_that_are_down(self) -> None:
         self.api.post(f"{TOPIC}/events", {"id": "up", "key": self.keys[False], "in": "1h"}, 201)
-        # A call that begins before the node has noticed the failure gets 503.
-        until(lambda: self.api.exchange("GET", TOPIC).status == 200)
+        self.await_outage()
         lists = ["/v1/topics", "/v1/due", f"{TOPIC}/events", f"{TOPIC}/schedules"]
         for path in *lists, TOPIC, "/v1/stats", f"{TOPIC}/groups/g/dead-letters":
             with self.subTest(path):
-                self.assertEqual(len(self.api.get(path)["unavailable_partitions"]), sum(self.is_down))
-        self.assertEqual(self.api.get(f"{TOPIC}/events/up")["state"], "scheduled")
-        self.api.delete(f"{TOPIC}/events/up")
-        self.assertIn("partition", self.api.get(f"{TOPIC}/events/unknown", 503)["detail"])
+                self.assertEqual(len(self.get_part(path)["unavailable_partitions"]), sum(self.is_down))
+        self.assertEqual(self.get_part(f"{TOPIC}/events/up")["state"], "scheduled")
+        self.api.call("DELETE", f"{TOPIC}/events/up", headers=PARTIAL)
+
+    def test_what_the_other_partitions_lack_is_not_called_missing(self) -> None:
+        self.await_outage()
+        for path in f"{TOPIC}/events/unknown", f"{TOPIC}/groups/unknown":
+            with self.subTest(path):
+                self.assertIn("partitions do not answer", self.get_part(path, 503)["detail"])
+        with self.assertRaisesRegex(AssertionError, "partitions do not answer"):
+            chronon("consumers", "describe", "jobs", "unknown", "--allow-partial", *self.server_flags())
+
+    def test_only_a_caller_that_asks_gets_a_partial_answer(self) -> None:
+        self.await_outage()
+        for path in TOPIC, f"{TOPIC}/groups/g", f"{TOPIC}/schedules":
+            with self.subTest(path):
+                self.assertIn("partitions do not answer", self.api.get(path, 503)["detail"])
+        self.assertEqual(len(self.api.get(f"{TOPIC}/layout")["partitions"]), PARTITIONS)
+        describe = ["topic", "describe", "jobs", *self.server_flags()]
+        with self.assertRaisesRegex(AssertionError, "partitions do not answer"):
+            chronon(*describe)
+        command = [nodes.BINARY, *describe, "--allow-partial"]
+        done = subprocess.run(command, env=nodes.ENVIRONMENT, capture_output=True, text=True, check=True)
+        self.assertIn("leaves out partitions", done.stderr)
+
+    def test_a_rebalance_needs_every_partition(self) -> None:
+        self.await_outage()
+        self.assertTrue(self.answers_over_grpc("ListConsumerGroups", {1: b"jobs"}))
+        self.assertFalse(self.answers_over_grpc("RebalanceConsumerGroup", {1: b"g", 2: b"member"}))
+        self.assertFalse(self.answers_over_grpc("GetConsumerGroup", {1: b"g"}))
 
     def test_claims_go_on_with_the_other_partitions(self) -> None:
         for options in [{}, {"lease": "5m"}] * 4:

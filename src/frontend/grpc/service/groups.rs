@@ -85,9 +85,11 @@ impl ConsumerGroupService for Api {
 
 impl Api {
     /// Finds a consumer group in `topic` or, if that is empty, in the first topic that has one of
-    /// this name.
+    /// this name. It needs every partition: one that is down would get no member, or hide the group.
     async fn group_of(&self, group_id: &str, topic: &str) -> Result<ConsumerGroupMetadata, Refused> {
-        let group = self.groups_of(topic).await?.into_iter().find(|group| group.group_id == group_id);
+        let groups = self.groups_of(topic).await?;
+        Self::require_whole()?;
+        let group = groups.into_iter().find(|group| group.group_id == group_id);
         group.ok_or_else(|| Refused::NotFound(format!("no such consumer group: {group_id}")))
     }
 

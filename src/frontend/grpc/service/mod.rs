@@ -31,6 +31,7 @@ use tonic::{Response, Status};
 
 use crate::shared::Gateway;
 use crate::shared::access::credential;
+use crate::shared::outage;
 use crate::shared::transport::caller;
 use chronon_broker::api::internal::{Call, Credential, ErrorCode, Item, Refused, Retry, WatchCredential};
 use chronon_server::broker::internal::{Items, Pending};
@@ -101,6 +102,11 @@ impl Api {
     /// Like [`Self::call`], with the error as a gRPC status.
     async fn ask<C: Call>(&self, call: C) -> Result<C::Reply, Status> {
         self.call(call).await.map_err(|error| status(&error))
+    }
+
+    /// Fails if a reply to the current request has left out a partition.
+    fn require_whole() -> Result<(), Refused> {
+        caller().as_ref().map_or(Ok(()), outage::require_whole)
     }
 
     fn stream(&self, call: impl Call) -> Items {

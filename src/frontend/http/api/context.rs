@@ -13,8 +13,9 @@ use super::jobs::{Jobs, Progress};
 use super::problem::Problem;
 use crate::shared::Gateway;
 use crate::shared::access::Permit;
+use crate::shared::outage;
 use crate::shared::trace_headers::TraceHeaders;
-use chronon_broker::api::internal::{Call, Credential, Refused};
+use chronon_broker::api::internal::{Call, Credential, DescribeTopics, Refused, TopicState};
 use chronon_server::broker::internal::{Caller, Held, Items, Pending};
 
 /// One request. A clone is the same request, which counts as open until the last clone is dropped.
@@ -95,8 +96,7 @@ impl Context {
 
     /// Fails if a reply has left out a partition.
     pub(super) fn require_whole(&self) -> Result<(), Refused> {
-        let left_out = self.left_out();
-        if left_out.is_empty() { Ok(()) } else { Err(Refused::partitions_down(&left_out)) }
+        outage::require_whole(&self.0.caller)
     }
 
     pub(super) fn credential(&self) -> Credential {
@@ -145,6 +145,13 @@ impl Context {
 
     pub(super) async fn call<C: Call>(&self, call: C) -> Result<C::Reply, Refused> {
         self.begin(call).reply().await
+    }
+
+    /// Describes the request's topic for a handler that reads only its layout, which is whole in any outage.
+    pub(super) async fn layout(&self) -> Result<Vec<TopicState>, Refused> {
+        let caller = self.0.caller.clone().taking_parts();
+        let call = DescribeTopics { topic: Some(self.topic()) };
+        self.0.gateway.broker.begin(self.credential(), Some(caller), call).reply().await
     }
 
     pub(super) fn stream(&self, call: impl Call) -> Items {

@@ -36,9 +36,9 @@ use tokio::time::timeout;
 
 use self::jobs::Jobs;
 use crate::shared::access::{Peer, Port};
+use crate::shared::outage::caller_of;
 use crate::shared::transactions::metadata;
 use crate::shared::{Gateway, Serving};
-use chronon_server::broker::Caller;
 use context::Context;
 use problem::{Code, Problem};
 use route::Route;
@@ -176,7 +176,7 @@ impl Api {
         if broker.is_unrestricted() {
             options.check_without_credential(client, head)?;
         }
-        let caller = Caller::new(Arc::clone(&client.hangup)).taking_parts();
+        let caller = caller_of(&head.headers, &client.hangup);
         // The decoded request lives until the handler answers, and so does its charge.
         let charge = gateway.requests.open();
         let body = body::read(&head.headers, body, route, &charge).await?;

@@ -90,7 +90,8 @@ fn not_null(schema: &Value) -> Value {
 
 const DESCRIPTION: &str = "The HTTP API of Chronon, a replicated, timestamp-triggered event database. Any node \
     takes any request. Percent-encode names and ids in paths; write the names `.` and `..` as `=.` and `=..`. \
-    A reply that leaves out partitions that are down has their ids in the further field `unavailable_partitions`.";
+    With the header `chronon-allow-partial: true`, a reply may leave out partitions that are down. It then has their \
+    ids in the further field `unavailable_partitions`.";
 
 const ERRORS: [(&str, &str, &str); 10] = [
     ("400", "Invalid", "The request is malformed or invalid."),

@@ -34,7 +34,7 @@ use tower::ServiceExt as _;
 
 use super::access::Peer;
 use super::budget::Budget;
-use crate::shared::outage::name_left_out;
+use crate::shared::outage::{caller_of, name_left_out};
 use chronon_server::broker::Caller;
 use chronon_server::net::listening::Activity;
 pub(crate) use counts::Schema;
@@ -103,7 +103,7 @@ impl Transport {
         let peer = Arc::new(peer);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&peer));
-            let caller = Caller::new(Arc::clone(&of_callers)).taking_parts();
+            let caller = caller_of(request.headers(), &of_callers);
             let (transport, call) = (Arc::clone(&transport), of_calls.begin());
             async move {
                 let mut response = transport.answer(request, caller.clone()).await;

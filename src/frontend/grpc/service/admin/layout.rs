@@ -3,10 +3,12 @@
 use chronon_core::types::Protocol;
 use tonic::{Request, Response, Status};
 
-use crate::grpc::service::{Api, given, topics};
+use crate::grpc::service::{Api, given, status, topics};
+use crate::shared::transport::caller;
 use chronon_broker::api::internal::{
     CreateTopic, Dedicated, DescribeTopics, PartitionState, SplitTopic, TopicSplit, TopicState,
 };
+use chronon_server::broker::Caller;
 use chronon_wire::internal::ext;
 use chronon_wire::internal::ext::layout_service_server::LayoutService;
 
@@ -16,8 +18,11 @@ impl LayoutService for Api {
         &self,
         request: Request<ext::DescribeTopicRequest>,
     ) -> Result<Response<ext::TopicLayout>, Status> {
-        let state =
-            self.ask(DescribeTopics { topic: Some(request.into_inner().topic) }).await?.swap_remove(0);
+        // The layout comes from the catalog, so it is whole even if the reply lacks some partitions' states.
+        let caller = caller().map(Caller::taking_parts);
+        let call = DescribeTopics { topic: Some(request.into_inner().topic) };
+        let states = self.0.broker.begin(self.credential(), caller, call).reply().await;
+        let state = states.map_err(|error| status(&error))?.swap_remove(0);
         let TopicState { topic, partitions } = &state;
         let route = |PartitionState { partition, .. }: &PartitionState| ext::PartitionRoute {
             partition_id: partition.shown_id,

@@ -111,9 +111,10 @@ impl GroupService for Api {
 impl Api {
     async fn describe_one(&self, topic: String, group: &str) -> Result<Response<GroupInfo>, Status> {
         let topics = self.ask(DescribeTopics { topic: Some(topic.clone()) }).await?;
-        respond(
-            topics.iter().find_map(|state| infos(state).remove(group)).ok_or_else(|| unknown(&topic, group)),
-        )
+        respond(match topics.iter().find_map(|state| infos(state).remove(group)) {
+            Some(info) => Ok(info),
+            None => Self::require_whole().and_then(|()| Err(unknown(&topic, group))),
+        })
     }
 
     async fn pause(&self, of: GroupRequest, pauses: bool) -> Result<Response<GroupInfo>, Status> {

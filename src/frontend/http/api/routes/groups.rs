@@ -167,6 +167,9 @@ async fn list(cx: Context, query: ListQuery, _: Nothing) -> Result<Json<GroupLis
 async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<Group>, Problem> {
     let name = cx.group();
     let found = groups(&cx, Some(cx.topic())).await?.into_iter().find(|group| group.name == name);
+    if found.is_none() {
+        cx.require_whole()?;
+    }
     found.map(Json).ok_or_else(|| Problem::new(Code::NotFound, format!("no such consumer group: {name}")))
 }
 

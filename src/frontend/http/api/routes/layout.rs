@@ -7,7 +7,7 @@ use crate::http::api::context::Context;
 use crate::http::api::problem::Problem;
 use crate::http::api::reply::Json;
 use crate::http::api::route::{Nothing, Route};
-use chronon_broker::api::internal::{DescribeTopics, PartitionState, SplitTopic, TopicSplit, TopicState};
+use chronon_broker::api::internal::{PartitionState, SplitTopic, TopicSplit, TopicState};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -71,7 +71,7 @@ struct PartitionSplit {
 }
 
 async fn get(cx: Context, _: Nothing, _: Nothing) -> Result<Json<TopicLayout>, Problem> {
-    let states = cx.call(DescribeTopics { topic: Some(cx.topic()) }).await?;
+    let states = cx.layout().await?;
     let TopicState { topic, partitions } = states.first().ok_or_else(Problem::unexpected)?;
     let route = |PartitionState { partition, .. }: &PartitionState| PartitionRoute {
         partition: partition.shown_id,

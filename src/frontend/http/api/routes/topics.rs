@@ -183,7 +183,7 @@ async fn create(cx: Context, _: Nothing, input: TopicInput) -> Result<Json<Topic
     let config = wanted.applied_to(&TopicConfig::default())?;
     let partitions = match input.partitions {
         Some(given) => given,
-        None => match cx.call(DescribeTopics { topic: Some(cx.topic()) }).await {
+        None => match cx.layout().await {
             Ok(found) => found.first().and_then(|state| state.partitions.len().try_into().ok()).unwrap_or(0),
             // 0 selects the default.
             Err(Refused::NotFound(_)) => 0,
